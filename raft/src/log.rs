@@ -135,6 +135,9 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             }));
             let _ = wait.await;
         }
+        // tokio runs a woken task next, so openraft would append each proposal by itself. After this yield, the requests
+        // that are ready propose first and share one append. An idle node continues at once.
+        tokio::task::yield_now().await;
         Ok(())
     }
 
