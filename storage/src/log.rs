@@ -47,9 +47,9 @@ pub const BATCH_ENTRIES: usize = 512;
 /// The maximum size of the entries in a batch, in bytes.
 pub const BATCH_BYTES: usize = 1 << 20;
 
-/// The maximum number of keys that one purge step removes. sled needs 9 µs per key, so a step delays the
-/// queue by less than 5 ms.
-pub const PURGE_STEP: usize = 500;
+/// The maximum number of keys that one purge step removes. sled needs about 10 µs per key, and appends wait meanwhile.
+/// All nodes purge at the same time, so a long step delays every commit.
+pub const PURGE_STEP: usize = 16;
 
 /// Called once with the result of a write. Runs on the writer's thread and must not block.
 pub type OnDurable = Box<dyn FnOnce(Result<(), StorageError>) + Send>;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use bytes::Bytes;
 use campanile_storage::{
     StorageError,
-    log::{Entry, Limits, Log, MemoryDisk, MemoryLog, OnDurable, SledLog, Writer},
+    log::{Entry, Limits, Log, LogStore, MemoryDisk, MemoryLog, OnDurable, SledLog, Writer},
 };
 use history::{History, mix};
 
@@ -57,6 +57,23 @@ fn read(log: &Log, range: std::ops::Range<u64>) -> Vec<Entry> {
         all.extend(more);
     }
     all
+}
+
+#[test]
+fn a_purge_delays_small_appends_little_and_keeps_up_with_large_ones() {
+    let store = MemoryLog::open(&MemoryDisk::default());
+    let reader = store.reader();
+    let (log, mut writer) = Log::without_thread(Box::new(store), Limits::default()).unwrap();
+    let results = Results::default();
+    let mut removed_after_append = |range| {
+        log.append(entries(range), results.done("append")).unwrap();
+        writer.run_once();
+        (1..=400).filter(|index| reader.read_range(*index..index + 1, 100).unwrap().is_empty()).count()
+    };
+    assert_eq!(removed_after_append(1..401), 0);
+    log.purge_to(400, Bytes::new(), results.done("purge"));
+    assert_eq!(removed_after_append(401..402), 16);
+    assert_eq!(removed_after_append(402..502), 16 + 112);
 }
 
 #[test]

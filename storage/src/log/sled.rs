@@ -248,15 +248,13 @@ impl LogStore for SledLog {
 
     fn purge_step(&mut self) -> Result<bool, StorageError> {
         let Some(purged) = self.bounds.purged.filter(|_| self.purging) else { return Ok(false) };
-        let mut batch = Batch::default();
-        let mut removed = 0;
-        for row in self.db.range(key(0)..=key(purged)).take(PURGE_STEP) {
-            let (key, _) = row.map_err(|error| sled_error(&self.dir, READING, error))?;
-            batch.remove(key);
-            removed += 1;
+        let keys: Result<Vec<_>, _> = self.db.range(key(0)..=key(purged)).keys().take(PURGE_STEP).collect();
+        let keys = keys.map_err(|error| sled_error(&self.dir, READING, error))?;
+        // A step need not be atomic, and sled would write a batch to the disk by itself.
+        for key in &keys {
+            self.db.remove(key).map_err(|error| sled_error(&self.dir, WRITING, error))?;
         }
-        self.apply(batch)?;
-        self.purging = removed == PURGE_STEP;
+        self.purging = keys.len() == PURGE_STEP;
         Ok(self.purging)
     }
 

@@ -5,7 +5,8 @@
 //!   take      at most 512 entries or 1 MiB; votes and truncations are in the same queue
 //!   write     consecutive appends as one batch, everything else in its place between them
 //!   sync      once for the whole batch
-//!   callbacks in the order of the queue; then one purge step
+//!   callbacks in the order of the queue
+//!   purge     a few more keys than the batch has added
 //! ```
 //!
 //! The writer runs on its own thread ([`Log::open`](super::Log::open)), or where a simulation calls
@@ -15,14 +16,17 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use super::{
-    Entry, LogStore,
+    Entry, LogStore, PURGE_STEP,
     group::{LogOp, PendingOp, Shared, WriteBatch},
 };
 use crate::{error::StorageError, mutant};
+
+/// The pause between two purge steps while there is nothing to write. Without it, a purge would occupy a processor.
+const PURGE_PAUSE: Duration = Duration::from_millis(2);
 
 /// Writes the operations of a [`Log`](super::Log).
 pub struct Writer {
@@ -36,6 +40,13 @@ pub struct UnsyncedBatch {
     batch: WriteBatch,
     started: Instant,
     result: Result<(), StorageError>,
+}
+
+impl UnsyncedBatch {
+    fn entry_count(&self) -> usize {
+        let count = |job: &PendingOp| if let LogOp::Append(entries) = &job.work { entries.len() } else { 0 };
+        self.batch.jobs.iter().map(count).sum()
+    }
 }
 
 impl std::fmt::Debug for UnsyncedBatch {
@@ -77,11 +88,16 @@ impl Writer {
     /// Writes one batch, makes it durable and runs its callbacks. Then removes some purged keys, if there are
     /// any. Does not wait for work.
     pub fn run_once(&mut self) {
+        let mut appended = 0;
         if let Some(written) = self.write() {
+            appended = written.entry_count();
             self.sync(written);
         }
-        if self.purging {
-            self.purge();
+        // Removes more keys than were added, so that a log that is never idle does not grow.
+        for _ in 0..=appended / PURGE_STEP {
+            if self.purging {
+                self.purge();
+            }
         }
     }
 
@@ -120,7 +136,7 @@ impl Writer {
 
     /// Runs until the log is closed and everything that it accepted is written.
     pub(super) fn run(mut self) {
-        while self.shared.wait(self.purging) {
+        while self.shared.wait(self.purging.then_some(PURGE_PAUSE)) {
             let turn = catch_unwind(AssertUnwindSafe(|| self.run_once()));
             if turn.is_err() {
                 // Only callbacks can panic here, which is a bug of a caller. Poisons the log, so that the

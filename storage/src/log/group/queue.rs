@@ -47,13 +47,17 @@ impl Shared {
         state.is_closed() && !state.has_work()
     }
 
-    /// Waits until there is something to write. Does not wait if the writer is `busy` with other work.
-    /// Returns false when the log is closed and everything is written.
-    pub(in crate::log) fn wait(&self, busy: bool) -> bool {
-        let mut state = self.lock();
-        while !busy && !state.has_work() && !state.is_closed() {
-            state = self.work.wait(state).unwrap_or_else(PoisonError::into_inner);
-        }
+    /// Waits until there is something to write, but no longer than `timeout`. Returns false when the log is closed and
+    /// everything is written.
+    pub(in crate::log) fn wait(&self, timeout: Option<Duration>) -> bool {
+        let is_idle = |state: &mut State| !state.has_work() && !state.is_closed();
+        let state = match timeout {
+            None => self.work.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner),
+            Some(timeout) => {
+                let waited = self.work.wait_timeout_while(self.lock(), timeout, is_idle);
+                waited.unwrap_or_else(PoisonError::into_inner).0
+            }
+        };
         state.has_work() || !state.is_closed()
     }
 

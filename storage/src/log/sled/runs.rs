@@ -2,7 +2,7 @@
 //! together share one value.
 //!
 //! ```text
-//!   key     l, index of the last entry of the run
+//!   key     r, index of the last entry of the run
 //!   value   for each entry: length u32, encrypted entry ([`keys`](super::keys))
 //! ```
 
