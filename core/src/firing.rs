@@ -35,17 +35,16 @@ impl fmt::Display for FiringId {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Flips the sign bit, so that negative timestamps sort first.
         let scheduled_at = (self.scheduled_at.as_millis() as u64) ^ (1 << 63);
-        let high = (u128::from(self.uid.0) << 64) | u128::from(scheduled_at);
+        let mut high = (u128::from(self.uid.0) << 64) | u128::from(scheduled_at);
+        let mut run = self.run.0;
+        // `high` and `run` are one number of 160 bits. Each digit shifts its first five bits out.
+        let digits: [u8; DIGITS] = std::array::from_fn(|_| {
+            let digit = ALPHABET[(high >> 123) as usize];
+            (high, run) = (high << 5 | u128::from(run >> 27), run << 5);
+            digit
+        });
         out.write_str("frg_")?;
-        for place in 0..DIGITS {
-            // 160 bits: 128 of `high`, then 32 of the run.
-            let bit = |n: usize| {
-                if n < 128 { (high >> (127 - n)) & 1 } else { u128::from(self.run.0 >> (159 - n)) & 1 }
-            };
-            let digit = (0..5).fold(0, |digit, n| digit << 1 | bit(place * 5 + n) as usize);
-            fmt::Write::write_char(out, ALPHABET[digit] as char)?;
-        }
-        Ok(())
+        out.write_str(str::from_utf8(&digits).expect("the alphabet is ASCII"))
     }
 }
 
@@ -66,16 +65,9 @@ impl FromStr for FiringId {
     fn from_str(text: &str) -> Result<Self, BadFiringId> {
         let digits = text.strip_prefix("frg_").filter(|digits| digits.len() == DIGITS).ok_or(BadFiringId)?;
         let (mut high, mut run) = (0u128, 0u32);
-        for (place, letter) in digits.bytes().enumerate() {
+        for letter in digits.bytes() {
             let digit = ALPHABET.iter().position(|known| *known == letter).ok_or(BadFiringId)?;
-            for n in 0..5 {
-                let bit = (digit >> (4 - n)) & 1;
-                if place * 5 + n < 128 {
-                    high = high << 1 | bit as u128;
-                } else {
-                    run = run << 1 | bit as u32;
-                }
-            }
+            (high, run) = (high << 5 | u128::from(run >> 27), run << 5 | digit as u32);
         }
         let scheduled_at = Timestamp::from_millis((high as u64 ^ (1 << 63)) as i64);
         Ok(Self { uid: ScheduleUid((high >> 64) as u64), scheduled_at, run: RerunNumber(run) })

@@ -184,7 +184,7 @@ impl IdempotencyCache {
 
 /// Prefixes the key with the user, so that the keys of two users never collide.
 fn full_key(request: &RequestMeta, text: &str) -> String {
-    format!("{}\n{text}", request.by)
+    [&request.by, "\n", text].concat()
 }
 
 #[cfg(test)]

@@ -58,12 +58,11 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
     if NOT_FORWARDED.contains(&request.uri().path()) {
         return next.run(request).await;
     }
-    let local = |request| next.clone().run(request);
     let is_of_holder = is_lease_request(request.uri().path());
     match ForwardableWrite::read(app, request).await {
         Err(problem) => problem_response(&problem),
-        Ok(write) if is_of_holder => local(write.request()).await,
-        Ok(write) => write.execute(&app.service, local).await,
+        Ok(write) if is_of_holder => next.run(write.request.map(Body::from)).await,
+        Ok(write) => write.execute(&app.service, |request| next.clone().run(request)).await,
     }
 }
 

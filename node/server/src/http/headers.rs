@@ -19,6 +19,7 @@ const HEADERS: [(HeaderName, HeaderValue); 8] = [
 
 /// Adds the headers to a response.
 pub(crate) fn add_to(headers: &mut HeaderMap) {
+    headers.reserve(HEADERS.len());
     for (name, value) in HEADERS {
         headers.entry(name).or_insert(value);
     }

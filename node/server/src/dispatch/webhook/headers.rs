@@ -18,7 +18,8 @@ pub(super) fn of(
 ) -> Result<HeaderMap, String> {
     let firing = order.firing;
     let id = firing.id.to_string();
-    let mut headers = HeaderMap::new();
+    let ours = ours(order, &id, unix_secs);
+    let mut headers = HeaderMap::with_capacity(ours.len() + webhook.headers.len() + 1);
     if !body.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
@@ -27,7 +28,6 @@ pub(super) fn of(
             HeaderName::from_bytes(name.as_bytes()).map_err(|error| format!("header {name:?}: {error}"))?;
         headers.insert(name, value_of(value)?);
     }
-    let ours = ours(order, &id, unix_secs);
     let signature = sign::signatures(keys, &id, unix_secs, body.as_bytes());
     let signature = (!signature.is_empty()).then_some(("webhook-signature", signature));
     let cause = firing.cause.as_ref().map(|cause| ("campanile-cause", cause.firing.to_string()));
