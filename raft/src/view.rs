@@ -54,7 +54,11 @@ impl AppliedState {
     /// Publishes a machine. Replaces the machine before it sends the signal, so that a woken reader finds it.
     pub(crate) fn publish(&self, machine: Machine) {
         let applied = machine.applied();
-        *self.machine.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(machine);
+        let machine = Arc::new(machine);
+        let old =
+            std::mem::replace(&mut *self.machine.write().unwrap_or_else(PoisonError::into_inner), machine);
         self.applied.send_replace(applied);
+        // Freeing it can take milliseconds after a large tick, so the lock must not be held.
+        drop(old);
     }
 }

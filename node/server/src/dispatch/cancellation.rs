@@ -94,7 +94,10 @@ impl CancellationWatcher {
                     signal.send(kind);
                 }
             }
-            self.quorum.wait_applied(view.applied()).await;
+            let applied = view.applied();
+            // An old state is freed faster while it is still in the processor's cache.
+            drop(view);
+            self.quorum.wait_applied(applied).await;
             tokio::time::sleep(MIN_POLL_INTERVAL).await;
         }
     }

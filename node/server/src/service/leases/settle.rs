@@ -70,13 +70,13 @@ impl Service {
         order: SettleRequest,
     ) -> Result<SettleResponse, WriteError> {
         let firing = self.leased(lease).await?;
-        let view = self.quorum.state();
-        let verdict = verdict_of(&order, self.now().max(view.clock()));
-        if firing.is_none() && !view.awaits_report(lease.firing, lease.attempt) {
+        let log_time = self.quorum.state().clock();
+        let verdict = verdict_of(&order, self.now().max(log_time));
+        if firing.is_none() && !self.quorum.state().awaits_report(lease.firing, lease.attempt) {
             return Ok(self.recorded_settlement(lease, verdict, LeaseError::NotLive).await?);
         }
         let started_at = firing.as_ref().and_then(|firing| firing.lease()).map(|lease| lease.started_at);
-        let sent_at = started_at.unwrap_or(view.clock());
+        let sent_at = started_at.unwrap_or(log_time);
         let error = tail(&order.error).into();
         let output = self.store_reported_output(lease, order.output).await.into();
         let report = AttemptReport { result: verdict, sent_at, status: None, error, output };
