@@ -207,9 +207,6 @@ impl Options {
             // One purge step of the log. It must not exceed `keep_entries`, or a log that keeps little would never be
             // purged.
             purge_batch_size: self.keep_entries.clamp(1, 500),
-            // A follower that is further behind gets a snapshot. This must exceed the distance of two snapshots.
-            // Otherwise a follower could need the next snapshot as soon as it has installed one.
-            replication_lag_threshold: (2 * self.image_every_entries + self.keep_entries).max(10_000),
             // The limit for a whole snapshot, which has its own connection. Each chunk has a shorter limit.
             install_snapshot_timeout: 3_600_000,
             // These queues have room for all proposals in flight and for the requests of peers.
