@@ -23,7 +23,7 @@ pub(crate) struct Report {
 }
 
 /// The targets: the name of a result, and its limit.
-const TARGETS: [(&str, &str); 16] = [
+const TARGETS: &[(&str, &str)] = &[
     ("year_of_seconds_ms", "50 or less"),
     ("year_of_a_union_ms", "50 or less"),
     ("healthy_lateness_p99_ms", "50 or less"),
@@ -31,14 +31,20 @@ const TARGETS: [(&str, &str); 16] = [
     ("verify_week_s", "60 or less"),
     ("verify_week_rss_mb", "1,024 or less"),
     ("explain_p50_ms", "50 or less"),
-    ("explain_p99_ms", "50 or less"),
+    ("explain_p99_ms", "10 or less"),
     ("explain_max_ms", "50 or less"),
-    ("committed_per_s", "50,000 or more"),
-    ("drained_per_s", "5,000 or more"),
+    ("history_page_p99_ms", "10 or less"),
+    ("history_after_start_s", "2 or less"),
+    ("disk_bytes_per_firing", "250 or less"),
+    ("created_per_s", "5,000 or more"),
+    ("committed_per_s", "90,000 or more"),
+    ("delivered_per_s", "8,000 or more"),
+    ("drained_per_s", "6,500 or more"),
     ("drain_flatness", "0.8 or more"),
-    ("lateness_p99_ms", "15 or less"),
+    ("lateness_p99_ms", "8 or less"),
     ("failover_median_ms", "700 or less"),
     ("rss_bytes_per_schedule", "1,024 or less"),
+    ("rss_restarted_bytes_per_schedule", "1,200 or less"),
     ("leader_changes_under_load", "0"),
 ];
 
