@@ -153,7 +153,7 @@ async fn pages(
     what: &str,
     questions: &[(Picked, Question)],
 ) -> Result<()> {
-    let mut took = Vec::new();
+    let (mut received, mut took) = (Vec::new(), Vec::new());
     for (_, question) in questions {
         let path = format!(
             "/v1/schedules/{}/firings?limit=100&before={}",
@@ -161,19 +161,20 @@ async fn pages(
             timestamp_text(question.at)
         );
         let started = Instant::now();
-        let reply = cluster.api(NODE).get(&path).await?;
+        let response = cluster.api(NODE).request(reqwest::Method::GET, &path).send().await?;
+        let (status, text) = (response.status(), response.text().await?);
+        received.push(started.elapsed().as_secs_f64() * 1_000.0);
+        let body: serde_json::Value = serde_json::from_str(&text)?;
         took.push(started.elapsed().as_secs_f64() * 1_000.0);
-        ensure!(
-            reply.is_success() || reply.status == 404,
-            "{path} was answered {} {}",
-            reply.status,
-            reply.body
-        );
+        ensure!(status.is_success() || status == 404, "{path} was answered {status} {body}");
     }
+    received.sort_by(f64::total_cmp);
     took.sort_by(f64::total_cmp);
     let how = format!("{} pages of 100 firings, each once, in HTTP, one node: {what}", took.len());
     report.add("history_page_p50_ms", "ms", vec![quantile(&took, 50)], how.clone());
     report.add("history_page_p99_ms", "ms", vec![quantile(&took, 99)], how);
+    let how = "the same until the last byte, before the bench parses the JSON".to_owned();
+    report.add("history_page_received_p99_ms", "ms", vec![quantile(&received, 99)], how);
     Ok(())
 }
 
