@@ -6,7 +6,7 @@
 //!   write     consecutive appends as one batch, everything else in its place between them
 //!   sync      once for the whole batch
 //!   callbacks in the order of the queue
-//!   purge     a few more keys than the batch has added
+//!   purge     a few more keys than the batch has entries
 //! ```
 //!
 //! The writer runs on its own thread ([`Log::open`](super::Log::open)), or where a simulation calls
@@ -40,13 +40,6 @@ pub struct UnsyncedBatch {
     batch: WriteBatch,
     started: Instant,
     result: Result<(), StorageError>,
-}
-
-impl UnsyncedBatch {
-    fn entry_count(&self) -> usize {
-        let count = |job: &PendingOp| if let LogOp::Append(entries) = &job.work { entries.len() } else { 0 };
-        self.batch.jobs.iter().map(count).sum()
-    }
 }
 
 impl std::fmt::Debug for UnsyncedBatch {
@@ -90,7 +83,7 @@ impl Writer {
     pub fn run_once(&mut self) {
         let mut appended = 0;
         if let Some(written) = self.write() {
-            appended = written.entry_count();
+            appended = written.batch.jobs.iter().map(|job| job.work.size().0).sum();
             self.sync(written);
         }
         // Removes more keys than were added, so that a log that is never idle does not grow.

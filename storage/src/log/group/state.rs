@@ -36,7 +36,7 @@ pub(in crate::log) enum LogOp {
 
 impl LogOp {
     /// Returns the number of entries and their size in bytes.
-    fn size(&self) -> (usize, usize) {
+    pub(in crate::log) fn size(&self) -> (usize, usize) {
         match self {
             Self::Append(entries) => (entries.len(), entries.iter().map(|(_, bytes)| bytes.len()).sum()),
             _ => (0, 0),
