@@ -204,8 +204,8 @@ impl Options {
             // `SnapshotTrigger` requests snapshots, because it also counts bytes.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: self.keep_entries,
-            // One purge step of the log. It must not exceed `keep_entries`, or a log that keeps little would never be
-            // purged.
+            // The minimum number of entries in a purge. It must not exceed `keep_entries`, or a log that keeps little
+            // would never be purged.
             purge_batch_size: self.keep_entries.clamp(1, 500),
             // The limit for a whole snapshot, which has its own connection. Each chunk has a shorter limit.
             install_snapshot_timeout: 3_600_000,

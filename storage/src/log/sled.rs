@@ -250,7 +250,7 @@ impl LogStore for SledLog {
         let Some(purged) = self.bounds.purged.filter(|_| self.purging) else { return Ok(false) };
         let keys: Result<Vec<_>, _> = self.db.range(key(0)..=key(purged)).keys().take(PURGE_STEP).collect();
         let keys = keys.map_err(|error| sled_error(&self.dir, READING, error))?;
-        // A step need not be atomic, and sled would write a batch to the disk by itself.
+        // A sled batch would cost an extra disk write, and a purge step need not be atomic.
         for key in &keys {
             self.db.remove(key).map_err(|error| sled_error(&self.dir, WRITING, error))?;
         }
