@@ -5,6 +5,7 @@
 //! `SO_REUSEADDR`: a node can then listen on it, and no process that looks for a free port gets it.
 
 use std::io;
+use std::mem::ManuallyDrop;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -41,6 +42,18 @@ impl Reserved {
     }
 }
 
+/// Returns a loopback address at which nothing listens. It stays reserved until this process ends.
+#[must_use]
+pub fn free_address() -> SocketAddr {
+    ManuallyDrop::new(Reserved::take()).address
+}
+
+/// Returns the port of a new [`free_address`].
+#[must_use]
+pub fn free_port() -> u16 {
+    free_address().port()
+}
+
 /// Each process starts at another port, so that two of them rarely try the same one.
 fn next() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
@@ -55,6 +68,11 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
+
+    #[test]
+    fn a_free_port_stays_reserved() {
+        assert!(Reserved::bind(free_port()).is_err());
+    }
 
     #[test]
     fn a_reserved_port_can_be_bound_repeatedly_but_not_reserved_twice() {

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ports;
 mod serve_support;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,8 @@ use std::path::Path;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use serve_support::{Running, free_port, tls_config};
+use ports::free_port;
+use serve_support::{Running, tls_config};
 
 /// Compares a page with the committed one, or writes it.
 #[track_caller]

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ports;
 mod serve_support;
 
 use std::io::{Read, Write};
@@ -13,7 +14,8 @@ use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options};
 use serde_json::json;
 use tempfile::TempDir;
 
-use serve_support::{Running, config, free_port};
+use ports::free_port;
+use serve_support::{Running, config};
 
 /// More than the buffers of the sockets and the node. Each payload is in the state and in the ledger.
 const SCHEDULES: usize = 160;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ports;
 mod serve_support;
 
 use std::fs;
@@ -12,7 +13,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use serve_support::{Running, config, free_port, get, send, serve};
+use ports::free_port;
+use serve_support::{Running, config, get, send, serve};
 
 #[test]
 fn a_node_with_too_little_disk_space_is_not_ready_and_refuses_writes_but_not_deletes() {

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ports;
+
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -10,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use ports::free_port;
 use tempfile::TempDir;
 
 const TOKEN: &str = "token-of-an-administrator";
@@ -35,11 +38,7 @@ struct Node {
 impl Node {
     fn start() -> Self {
         let dir = TempDir::new().unwrap();
-        let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-        // Keep both listeners open, so that the ports differ.
-        let held = [free(), free()];
-        let [api, peer] = held.each_ref().map(|listener| listener.local_addr().unwrap().port());
-        drop(held);
+        let (api, peer) = (free_port(), free_port());
         let config = configuration(dir.path(), api, peer);
         let mut serve = campanile();
         serve.args(["serve", "--log", "error", "--config"]).arg(config);

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ports;
 mod serve_support;
 
 use std::fs;
@@ -10,7 +11,8 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
-use serve_support::{Running, campanile, config, free_port, serve};
+use ports::free_port;
+use serve_support::{Running, campanile, config, serve};
 
 /// Returns the one error line of a process that exited with code 2.
 #[track_caller]

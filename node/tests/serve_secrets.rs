@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ports;
 mod serve_support;
 
 use std::fs;
@@ -14,7 +15,8 @@ use campanile_api::sign::{SignatureHeaders, SigningKey, verify};
 use serde_json::json;
 use tempfile::TempDir;
 
-use serve_support::{Running, config, free_port, send};
+use ports::free_port;
+use serve_support::{Running, config, send};
 
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const SECRET: &str = "whsec_HxAeHRwbGhkYFxYVFBMSERAPDg0MCwoJCAcGBQQDAgE=";

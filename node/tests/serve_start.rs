@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ports;
 mod serve_support;
 
 use std::fs;
@@ -11,7 +12,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use serve_support::{Running, TestCa, config, free_port, get, serve, tls_config};
+use ports::free_port;
+use serve_support::{Running, TestCa, config, get, serve, tls_config};
 
 #[test]
 fn a_node_that_waits_for_other_founders_answers_health_checks_and_stops_on_request() {

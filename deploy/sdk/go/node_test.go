@@ -32,12 +32,7 @@ func startNode(t *testing.T) *node {
 	if _, err := os.Stat(program); err != nil {
 		t.Fatalf("build the node with `cargo build`, or set CAMPANILE_BINARY: %v", err)
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := listener.Addr().String()
-	listener.Close()
+	address := freeAddress(t)
 	n := &node{
 		Client:  &campanile.Client{Endpoints: []string{"http://" + address}},
 		t:       t,
@@ -53,6 +48,24 @@ func startNode(t *testing.T) *node {
 		}
 	})
 	return n
+}
+
+// freeAddress returns an address for a node. An open connection keeps the kernel from choosing its port again.
+func freeAddress(t *testing.T) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	keepOpen := func(connection net.Conn, err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { connection.Close() })
+	}
+	keepOpen(net.Dial("tcp", listener.Addr().String()))
+	keepOpen(listener.Accept())
+	return listener.Addr().String()
 }
 
 func (n *node) start() {

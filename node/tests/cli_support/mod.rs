@@ -138,10 +138,11 @@ where
     response.body(Body::from(scripted.body)).unwrap()
 }
 
-/// Returns a URL at which nothing listens.
+/// Returns a URL at which nothing listens. Its port stays bound, so that no other test gets it.
 pub fn dead_url() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+    let socket = std::mem::ManuallyDrop::new(tokio::net::TcpSocket::new_v4().unwrap());
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    format!("http://{}", socket.local_addr().unwrap())
 }
 
 /// The result of a command.

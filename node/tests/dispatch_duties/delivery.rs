@@ -15,6 +15,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::receiver::{Receiver, ok};
 use super::stage::{TestCluster, in_time, on_demand, with_policy, with_webhook};
+use crate::ports::free_address;
 
 /// Returns the attempts from the ledger: the number, the result, and the result of the firing if it ended.
 fn attempts(events: &[Event]) -> Vec<(u32, Option<AttemptResult>, Option<FiringResult>)> {
@@ -147,7 +148,7 @@ async fn a_response_with_status_410_pauses_the_schedule() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_connection_is_retried_even_with_at_most_once_delivery() {
     let cluster = TestCluster::one_node();
-    let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let closed = free_address();
     let once = with_policy(on_demand(&format!("http://{closed}")), |policy| {
         policy.delivery = Delivery::AtMostOnce;
         policy.retry.max_attempts = 2;

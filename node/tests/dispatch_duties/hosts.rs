@@ -19,12 +19,13 @@ use futures_util::future::BoxFuture;
 
 use super::receiver::{Receiver, ok};
 use super::stage::{TestCluster, in_time, on_demand, with_policy};
+use crate::ports::free_address;
 
 const LONGEST: Span = Span::from_secs(LONGEST_PAUSE.as_secs());
 
 /// Returns an address at which nothing listens.
 fn closed() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    free_address().to_string()
 }
 
 /// Returns the circuit of a host, and its number of requests in a row without a response.

@@ -12,6 +12,8 @@ mod local;
 mod node;
 mod nodes;
 mod office;
+#[path = "../ports/mod.rs"]
+mod ports;
 mod receiver;
 mod stage;
 mod stops;

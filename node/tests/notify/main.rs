@@ -6,6 +6,8 @@
 mod cli_support;
 mod configuration;
 mod mail_server;
+#[path = "../ports/mod.rs"]
+mod ports;
 #[path = "../serve_support/mod.rs"]
 mod serve_support;
 
@@ -18,7 +20,8 @@ use tempfile::TempDir;
 
 use cli_support::{Node as Receiver, json_response};
 use mail_server::MailServer;
-use serve_support::{Running, campanile, config, free_port, serve};
+use ports::free_port;
+use serve_support::{Running, campanile, config, serve};
 
 /// The port of the node, its configuration, and everything that it calls.
 struct Setting {

@@ -1,14 +1,13 @@
 //! Tests `campanile serve --dev --worker`, which is a node and a worker in one process.
 
-use std::net::TcpListener;
-
 use super::process::{Process, campanile, is_running, lines, wait_for};
+use crate::ports::free_address;
 
 #[test]
 fn a_test_node_with_a_worker_runs_commands_and_stops_them_when_it_ends() {
     let folder = tempfile::tempdir().unwrap();
     let (data, pids) = (folder.path().join("data"), folder.path().join("pids"));
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let address = free_address().to_string();
     let mut line = campanile();
     line.args(["serve", "--dev", "--worker", "--listen", &address, "--data-dir"]).arg(&data);
     let node = Process::start(line);

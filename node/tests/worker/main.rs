@@ -11,6 +11,8 @@ mod fake;
 mod library;
 mod node;
 mod output;
+#[path = "../ports/mod.rs"]
+mod ports;
 mod process;
 mod scheduled;
 mod terms;

@@ -2,8 +2,9 @@
 
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { mkdtempSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
+import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -25,16 +26,15 @@ export async function waitFor(what, check, ms = 20_000) {
   }
 }
 
-/** Returns a free port below those that the kernel gives to outgoing connections, which could take it during a restart. */
+/** Returns a free port. An open connection keeps the kernel from choosing it again, also while its node is down. */
 async function freePort() {
-  for (;;) {
-    const port = 15_000 + Math.floor(Math.random() * 17_000);
-    const isFree = await new Promise((resolve) => {
-      const server = createServer().once("error", () => resolve(false));
-      server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
-    });
-    if (isFree) return port;
-  }
+  const server = createServer((socket) => socket.unref()).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  connect(port, "127.0.0.1").unref();
+  await once(server, "connection");
+  server.close();
+  return port;
 }
 
 export class Cluster {

@@ -28,7 +28,7 @@ use campanile_raft::{ClusterSecret, Consensus, LogOpener, Options, Proposer, Sta
 use campanile_storage::log::{MemoryDisk, MemoryLog};
 use proxy::Proxy;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 /// Maximum duration of any wait. It is generous, because the machine is shared.
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -49,6 +49,8 @@ pub struct Cluster {
     /// The addresses on which the nodes listen. They differ from the others behind proxies.
     ports: Vec<String>,
     reserved: BTreeMap<usize, TcpListener>,
+    /// Bound without listening, so that no other test gets the port of a stopped node.
+    _port_guards: Vec<TcpSocket>,
     logs: BTreeMap<usize, MemoryDisk>,
     pub nodes: BTreeMap<usize, Consensus>,
     /// The certificates of the nodes that use TLS.
@@ -65,9 +67,13 @@ impl Cluster {
 
     /// Reserves an address on each of these hosts, and starts no node.
     pub async fn on(hosts: &[&str], disk: Disk) -> Self {
-        let mut listeners = Vec::new();
+        let (mut listeners, mut port_guards) = (Vec::new(), Vec::new());
         for host in hosts {
-            let listener = TcpListener::bind((*host, 0)).await.unwrap();
+            let guard = TcpSocket::new_v4().unwrap();
+            guard.bind(format!("{host}:0").parse().unwrap()).unwrap();
+            guard.set_reuseaddr(true).unwrap();
+            let listener = TcpListener::bind(guard.local_addr().unwrap()).await.unwrap();
+            port_guards.push(guard);
             listeners.push((listener.local_addr().unwrap().to_string(), listener));
         }
         // Node ids follow the order of addresses, so node `n` of a test gets the id `n + 1`.
@@ -80,6 +86,7 @@ impl Cluster {
             ports: addresses.clone(),
             addresses,
             reserved,
+            _port_guards: port_guards,
             logs: BTreeMap::new(),
             nodes: BTreeMap::new(),
             tls: BTreeMap::new(),

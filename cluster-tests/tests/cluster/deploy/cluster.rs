@@ -1,11 +1,11 @@
 //! Three nodes on loopback with the files of `campanile init`. Dropping them kills the processes and removes their files.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use campanile_cluster_tests::binary::{CommandOutput, campanile, run_to_end};
+use campanile_cluster_tests::ports::free_port;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -135,8 +135,7 @@ fn log_of(folder: &Path) -> PathBuf {
     folder.join("node.log")
 }
 
-/// Returns an address with a free port for each host. All are bound at the same time, and then released.
-fn free_addresses() -> Vec<String> {
-    let listeners = HOSTS.map(|host| TcpListener::bind((host, 0)).unwrap());
-    listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
+/// Returns an address with a free port for each host.
+fn free_addresses() -> [String; 3] {
+    HOSTS.map(|host| format!("{host}:{}", free_port()))
 }

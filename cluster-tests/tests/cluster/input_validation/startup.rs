@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use campanile_cluster_tests::binary::{CommandOutput, campanile};
-use campanile_cluster_tests::ports::Reserved;
+use campanile_cluster_tests::ports::free_address;
 use campanile_cluster_tests::process::Process;
 use tempfile::TempDir;
 
@@ -79,7 +79,7 @@ async fn missing_config_file_is_reported() {
 }
 
 fn free() -> String {
-    Reserved::take().address.to_string()
+    free_address().to_string()
 }
 
 /// Returns the configuration of a single node on loopback without secrets.

@@ -4,7 +4,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import type { AddressInfo } from "node:net";
-import { createServer } from "node:net";
+import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -26,9 +26,12 @@ export class Node {
   }
 
   static async start(): Promise<Node> {
-    const server = createServer().listen(0, "127.0.0.1");
+    const server = createServer((socket) => socket.unref()).listen(0, "127.0.0.1");
     await once(server, "listening");
     const { port } = server.address() as AddressInfo;
+    // An open connection keeps the kernel from choosing the port again, also while the node is down.
+    connect(port, "127.0.0.1").unref();
+    await once(server, "connection");
     server.close();
     const node = new Node(`127.0.0.1:${port}`);
     await node.restart();

@@ -80,7 +80,9 @@ mod tests {
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
         );
-        let refusing = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+        not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let refusing = not_listening.local_addr().unwrap().to_string();
         let nodes = [
             node(1, closing.local_addr().unwrap().to_string()),
             node(2, silent.local_addr().unwrap().to_string()),
