@@ -43,6 +43,8 @@ pub struct Options {
     pub seed: Seed,
     /// The binary that the nodes run.
     pub binary: PathBuf,
+    /// The directory in which the cluster creates its temporary folder.
+    pub parent_dir: PathBuf,
     /// Heartbeat interval, minimum and maximum election timeout.
     pub raft: [&'static str; 3],
     /// Configuration values that are merged over the defaults of the tests.
@@ -63,6 +65,7 @@ impl Options {
             nodes: 3,
             seed,
             binary: binary::path().to_owned(),
+            parent_dir: std::env::temp_dir(),
             raft: ["50ms", "150ms", "300ms"],
             extra: toml::Table::new(),
             movable_clocks: false,
@@ -113,8 +116,10 @@ impl Cluster {
     /// If a file cannot be written.
     pub async fn prepare(options: Options) -> Self {
         let permit = RUNNING.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let folder =
-            tempfile::Builder::new().prefix("campanile-").tempdir().expect("a folder for the cluster");
+        let folder = tempfile::Builder::new()
+            .prefix("campanile-")
+            .tempdir_in(&options.parent_dir)
+            .expect("a folder for the cluster");
         let token = format!("token-of-the-cluster-{}", options.seed.0);
         let places = config_files::write(folder.path(), &options, &token);
         let nodes =

@@ -26,7 +26,11 @@ pub(crate) struct Window {
 impl ClusterFixture {
     /// Starts three nodes with the default settings and `extra`.
     pub(crate) async fn set(plan: &Plan, extra: toml::Table) -> Result<Self> {
-        let cluster = Cluster::start(Options { extra, ..Options::new(plan.seed) }).await;
+        Self::start(Options { extra, ..Options::new(plan.seed) }).await
+    }
+
+    pub(crate) async fn start(options: Options) -> Result<Self> {
+        let cluster = Cluster::start(options).await;
         let mut fixture = Self { cluster, changes_before: 0.0 };
         // The first election does not count as a change.
         fixture.cluster.leader().await;

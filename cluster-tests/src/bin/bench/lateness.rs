@@ -2,10 +2,13 @@
 //!
 //! Two cases: spread evenly over the second, and all at the full second. The quantiles come from the leader's
 //! histograms. Each is the upper bound of a bucket, and buckets are 30 % apart.
+//!
+//! The first case runs again with the data directories in memory. The difference is the delay that the disk adds.
 
 use std::time::Duration;
 
 use anyhow::Result;
+use campanile_cluster_tests::cluster::Options;
 use campanile_cluster_tests::receiver::Receiver;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
 
@@ -17,6 +20,10 @@ use crate::report::Report;
 
 const SCHEDULES: usize = 1_000;
 const WINDOW: Duration = Duration::from_secs(15);
+/// A file system in memory, on which a sync returns at once.
+const MEMORY_DIR: &str = "/dev/shm";
+/// Covers the data and the free space that a node requires.
+const MEMORY_NEEDED: u64 = 4 << 30;
 
 /// The names of the results of one case: committed p50, p99, p99.9; sent p50, p99, p99.9.
 type Names = [&'static str; 6];
@@ -28,6 +35,14 @@ const SPREAD: Names = [
     "sent_lateness_p99_ms",
     "sent_lateness_p999_ms",
 ];
+const IN_MEMORY: Names = [
+    "lateness_in_memory_p50_ms",
+    "lateness_in_memory_p99_ms",
+    "lateness_in_memory_p999_ms",
+    "sent_lateness_in_memory_p50_ms",
+    "sent_lateness_in_memory_p99_ms",
+    "sent_lateness_in_memory_p999_ms",
+];
 const BURST: Names = [
     "lateness_burst_p50_ms",
     "lateness_burst_p99_ms",
@@ -38,19 +53,30 @@ const BURST: Names = [
 ];
 
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
-    under(plan, report, SPREAD, |n| n, "spread over the second").await?;
-    under(plan, report, BURST, |_| 0, "all on the whole second").await
+    let on_disk = Options::new(plan.seed);
+    let in_memory = Options { parent_dir: MEMORY_DIR.into(), ..on_disk.clone() };
+    under(plan, on_disk.clone(), report, SPREAD, |n| n, "spread over the second").await?;
+    if rustix::fs::statvfs(MEMORY_DIR).is_ok_and(|space| space.f_bavail * space.f_frsize >= MEMORY_NEEDED) {
+        under(plan, in_memory, report, IN_MEMORY, |n| n, "spread over the second, data in memory").await?;
+    } else {
+        println!(
+            "   not measured with the data in memory: {MEMORY_DIR} needs {} GiB free",
+            MEMORY_NEEDED >> 30
+        );
+    }
+    under(plan, on_disk, report, BURST, |_| 0, "all on the whole second").await
 }
 
 async fn under(
     plan: &Plan,
+    options: Options,
     report: &mut Report,
     names: Names,
     offset: fn(u64) -> u64,
     load: &str,
 ) -> Result<()> {
     let receiver = Receiver::start().await;
-    let mut fixture = ClusterFixture::set(plan, toml::Table::new()).await?;
+    let mut fixture = ClusterFixture::start(options).await?;
     let api = fixture.leader_api().await;
     let (count, url) = (plan.share(SCHEDULES), receiver.url("/"));
     let schedules = (0..count).map(move |n| {
