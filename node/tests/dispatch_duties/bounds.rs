@@ -1,5 +1,6 @@
 //! Tests the limits for requests in flight, in total and per host, and that a slow host does not delay others.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use campanile_core::event::Event;
@@ -118,5 +119,25 @@ async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another()
     // Usually some milliseconds; the rest is for a busy machine. Scanning the whole backlog would take longer.
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     assert_eq!((full.requests().len(), cluster.log.view().live_count() >= 10_000), (4, true));
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_request_does_not_keep_an_old_state_in_memory() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
+    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    cluster.trigger("a/b").await;
+    receiver.wait_for(1).await;
+    let old = cluster.log.view_at(u64::MAX);
+    cluster.put("a/c", &on_demand(&receiver.url)).await;
+    // One reference is `old`, and the log of the test keeps the other.
+    in_time(async {
+        while Arc::strong_count(&old) > 2 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    receiver.release(1);
+    cluster.settled(1).await;
     cluster.close().await;
 }

@@ -128,8 +128,7 @@ impl Attempt {
         }
         let Holder::Node(node) = self.lease.holder else { return self.too_late(tools) };
         let order = WebhookRequest { firing, name: &self.place.name, lease: &self.lease, node, within };
-        let view = tools.quorum.state();
-        tools.sender.send(order, &view, tools.clock).await
+        tools.sender.send(order, tools.quorum.state(), tools.clock).await
     }
 }
 

@@ -96,12 +96,14 @@ impl WebhookSender {
     }
 
     /// Sends the request and returns its result. Signs it with the secret of the target, which is read from `machine`.
-    pub async fn send(&self, order: WebhookRequest<'_>, machine: &Machine, clock: Clock) -> SendResult {
+    pub async fn send(&self, order: WebhookRequest<'_>, machine: Arc<Machine>, clock: Clock) -> SendResult {
         let sent_at = clock.now();
-        let built = self.keys(order.firing, machine, sent_at).and_then(|keys| {
+        let built = self.keys(order.firing, &machine, sent_at).and_then(|keys| {
             let invalid = |why| TransportError::new(RequestFailure::InvalidRequest, why);
             build_request(order, &keys, sent_at).map_err(invalid)
         });
+        // Otherwise each slow request would keep its own copy of every schedule that changes meanwhile.
+        drop(machine);
         let outgoing = match built {
             Ok(outgoing) => outgoing,
             Err(unsent) => return failure(unsent, sent_at),
