@@ -75,6 +75,26 @@ fn an_unusable_index_file_changes_no_result_and_is_written_again() {
 }
 
 #[test]
+fn the_index_files_of_another_ledger_with_the_same_segment_sizes_are_written_again() {
+    let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    closed(ours.path());
+    let mut other = ledger(theirs.path(), 0);
+    for index in 1..600 {
+        let mut rows = entry(index);
+        rows[0].replace_range(..1, "4");
+        other.append(index, &rows).unwrap();
+    }
+    drop(other);
+    for (own, foreign) in files(ours.path()).iter().zip(files(theirs.path())) {
+        assert_eq!(own.file_name(), foreign.file_name());
+        fs::copy(foreign, own).unwrap();
+    }
+    let ledger = ledger(ours.path(), 0);
+    assert_whole(&ledger, 1, 600);
+    assert_eq!(scan(&ledger, 4, Window::default(), 9, Order::Ascending), vec![]);
+}
+
+#[test]
 fn a_file_that_is_damaged_while_the_ledger_is_open_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path());
