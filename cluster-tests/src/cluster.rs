@@ -8,6 +8,7 @@ mod clocks;
 mod config_files;
 mod disk_full;
 pub mod members;
+mod signals;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -199,39 +200,6 @@ impl Cluster {
     #[must_use]
     pub fn output(&self, node: usize) -> String {
         std::fs::read_to_string(&self.nodes[node - 1].place.log).unwrap_or_default()
-    }
-
-    /// Kills a node with `SIGKILL`.
-    pub fn kill(&mut self, node: usize) {
-        if let Some(mut process) = self.nodes[node - 1].process.take() {
-            process.kill();
-        }
-    }
-
-    /// Kills all nodes at once with `SIGKILL`.
-    pub fn kill_all(&mut self) {
-        // Stop all nodes first, so that none can react to the death of another.
-        self.nodes.iter().filter_map(|node| node.process.as_ref()).for_each(Process::pause);
-        self.node_numbers().for_each(|node| self.kill(node));
-    }
-
-    /// Stops a node with `SIGSTOP`.
-    pub fn pause(&self, node: usize) {
-        self.nodes[node - 1].process.iter().for_each(Process::pause);
-    }
-
-    /// Continues a stopped node with `SIGCONT`.
-    pub fn resume(&self, node: usize) {
-        self.nodes[node - 1].process.iter().for_each(Process::resume);
-    }
-
-    /// Waits until a node exits by itself and returns its exit code.
-    ///
-    /// # Panics
-    /// If it keeps running.
-    pub async fn exit_code(&mut self, node: usize) -> Option<i32> {
-        let process = self.nodes[node - 1].process.as_mut().expect("a node that was started");
-        process.wait_for_exit(ENDED_WITHIN).await.expect("the node ends by itself").code()
     }
 
     /// Starts a node that is not running, with its old addresses and disk. Does not wait until it is ready.

@@ -52,8 +52,15 @@ impl ClusterFixture {
         Ok(Window { before, after, took })
     }
 
+    /// Ends a phase without faults. Shuts the nodes down, because an instrumented build writes its profile when it exits.
+    pub(crate) async fn end_undisturbed(mut self, report: &mut Report) -> Result<()> {
+        self.report_leader_changes(report).await?;
+        self.cluster.shut_down().await;
+        Ok(())
+    }
+
     /// Reports the leader changes since the start. There were no faults up to here.
-    pub(crate) async fn end_undisturbed(&self, report: &mut Report) -> Result<()> {
+    pub(crate) async fn report_leader_changes(&self, report: &mut Report) -> Result<()> {
         let changes = self.leader_changes().await? - self.changes_before;
         report.add_changes(changes);
         if changes > 0.0 {

@@ -36,7 +36,8 @@ const PHASES: [&str; 8] = ["catch_up", "week", "size", "commit", "deliver", "dra
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) seed: Seed,
-    /// Uses a tenth of all sizes. This tests the benchmark; the results are not meaningful.
+    /// Uses a tenth of all sizes. This tests the benchmark and records the profile of a release. The results are not
+    /// meaningful.
     pub(crate) quick: bool,
     only: Vec<String>,
 }

@@ -45,7 +45,11 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     );
     let rate = count as f64 / took.as_secs_f64();
     report.add("created_per_s", "schedules/s", vec![rate], "PUT over 64 connections to the leader");
-    fixture.end_undisturbed(report).await?;
+    if plan.quick {
+        // The restart below kills the nodes, so an instrumented build would lose its profile.
+        return fixture.end_undisturbed(report).await;
+    }
+    fixture.report_leader_changes(report).await?;
 
     tokio::time::sleep(FORGOTTEN_AFTER).await;
     for node in fixture.cluster.node_numbers() {

@@ -90,7 +90,9 @@ pub(super) async fn measure(
     report.add("served_rss_mb", "MB", vec![most], format!("the most that the node held meanwhile: {what}"));
     over_http(&cluster, report, what, questions).await?;
     pages(&cluster, report, what, questions).await?;
-    by_command(&cluster, report, &questions[..questions.len().min(BY_COMMAND)])
+    by_command(&cluster, report, &questions[..questions.len().min(BY_COMMAND)])?;
+    cluster.shut_down().await;
+    Ok(())
 }
 
 async fn ready(cluster: &mut Cluster) -> f64 {
