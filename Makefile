@@ -115,12 +115,14 @@ test-deploy:
 target/debug/campanile: $(shell find core storage raft node -path '*/src/*.rs')
 	$(CARGO) build --locked -p campanile --bin campanile
 
+# BINARY names an existing binary, such as that of deploy/build-release.sh. Without it, a plain release build is measured.
+bench: export CAMPANILE_BINARY = $(abspath $(or $(BINARY),target/release/campanile))
 bench: ui
 	@echo "Building the release binaries (some minutes the first time) ..."
-	@$(CARGO) build --release --locked -p campanile --bin campanile
+	@$(if $(BINARY),,$(CARGO) build --release --locked -p campanile --bin campanile)
 	@$(CARGO) build --release --locked -p campanile-cluster-tests --no-default-features --bin bench
 	target/release/bench
-	@if $(HAS_BROWSER); then CAMPANILE_BINARY=target/release/campanile node node/ui/test/speed.js; fi
+	@if $(HAS_BROWSER); then node node/ui/test/speed.js; fi
 
 # A release build of the simulation. Its program supports one more format version, to test upgrades from the version before
 # it. `FORMATS=` simulates the released program, as the tests do.

@@ -21,8 +21,8 @@ jobs:
       - uses: actions/checkout@v4
       - name: Compare the tag with the version of the program
         run: test "$GITHUB_REF_NAME" = "v$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)"
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - run: deploy/build-static.sh
+      - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
+      - run: deploy/build-release.sh
       - run: deploy/build-deb.sh target/static/campanile
       - run: deploy/build-image.sh target/static/campanile "campanile:$GITHUB_REF_NAME-$ARCHITECTURE"
         env: {ARCHITECTURE: "${{ matrix.architecture }}"}
