@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use campanile_core::event::Event;
+use campanile_core::time::Span;
 use campanile_server::dispatch::DispatchLimits;
 
 use super::receiver::{Receiver, ok};
-use super::stage::{TestCluster, in_time, on_demand};
+use super::stage::{TestCluster, in_time, on_demand, with_webhook};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limit_for_requests_in_flight_is_reached_but_not_exceeded() {
@@ -125,7 +126,9 @@ async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_request_does_not_keep_an_old_state_in_memory() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
-    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    // Longer than the test waits, because a request that times out releases the state too.
+    let slow = with_webhook(on_demand(&receiver.url), |webhook| webhook.timeout = Span::from_secs(600));
+    cluster.put("a/b", &slow).await;
     cluster.trigger("a/b").await;
     receiver.wait_for(1).await;
     let old = cluster.log.view_at(u64::MAX);
