@@ -73,7 +73,7 @@ fn million(plan: &Plan, report: &mut Report) -> Result<()> {
     let (began, mut busy) = (Instant::now(), 0.0);
     let (mut lateness, mut ticks, mut largest) = (Vec::new(), 0_u64, 0);
     // Time advances by the time that was used; an idle leader sleeps until the next second.
-    let mut slept = Span::ZERO;
+    let (mut slept, mut first_idle) = (Span::ZERO, None);
     let caught_up = loop {
         let now = outage_ends + Span::from_millis(began.elapsed().as_millis() as u64) + slept;
         let Some(tick) = leader.planner.tick(&leader.machine, now) else {
@@ -86,7 +86,11 @@ fn million(plan: &Plan, report: &mut Report) -> Result<()> {
                     .next()
                     .is_some_and(|(at, _)| at > now)
             {
-                break busy;
+                let caught_up = *first_idle.get_or_insert(busy);
+                // A short catch-up ends before the healthy schedules are due for the first time.
+                if now >= outage_ends + Span::from_secs(1) {
+                    break caught_up;
+                }
             }
             slept = Span::from_millis(slept.as_millis() + next.since(now).as_millis());
             continue;
