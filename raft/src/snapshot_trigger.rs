@@ -3,8 +3,14 @@
 //! openraft's own policy counts only entries, so it is disabled.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Notify;
+
+/// The pause after a snapshot is one second for this many schedules.
+const SCHEDULES_PER_SECOND: usize = 1_000;
+/// The longest pause in seconds. It limits the entries that a restart replays.
+const MAX_PAUSE_SECONDS: usize = 30;
 
 /// Counts what was applied since the last snapshot, and signals when the next one is due.
 #[derive(Debug)]
@@ -53,8 +59,17 @@ impl SnapshotTrigger {
         self.is_requested.store(false, Ordering::Relaxed);
     }
 
-    /// Lets the next entry signal again if a snapshot is still due. openraft may have ignored the last request.
-    pub(crate) fn rearm(&self) {
+    /// Waits after a request: longer with more schedules, because each snapshot writes all of them. Ends early when the
+    /// limit of bytes is reached.
+    ///
+    /// The next entry then signals again if a snapshot is still due. openraft may have ignored the last request.
+    pub(crate) async fn pause(&self, schedules: usize) {
+        for _ in 0..(schedules / SCHEDULES_PER_SECOND).clamp(1, MAX_PAUSE_SECONDS) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            if self.bytes.load(Ordering::Relaxed) >= self.every_bytes {
+                break;
+            }
+        }
         self.is_requested.store(false, Ordering::Relaxed);
     }
 }
@@ -84,12 +99,26 @@ mod tests {
         assert!(is_due(&policy));
     }
 
-    #[test]
-    fn a_rearmed_trigger_signals_again() {
+    #[tokio::test(start_paused = true)]
+    async fn the_pause_grows_with_the_schedules_unless_the_log_is_too_large() {
+        let policy = SnapshotTrigger::new(1, 100);
+        let seconds = async |schedules| {
+            let started = tokio::time::Instant::now();
+            policy.pause(schedules).await;
+            started.elapsed().as_secs()
+        };
+        policy.count(99);
+        assert_eq!([seconds(0).await, seconds(20_000).await, seconds(1_000_000).await], [1, 20, 30]);
+        policy.count(1);
+        assert_eq!(seconds(1_000_000).await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_trigger_signals_again_after_a_pause() {
         let policy = SnapshotTrigger::new(1, 100);
         policy.count(0);
         assert!(is_due(&policy));
-        policy.rearm();
+        policy.pause(0).await;
         policy.count(0);
         assert!(is_due(&policy));
     }

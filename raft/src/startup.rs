@@ -21,7 +21,6 @@ mod restore;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use campanile_core::id::NodeId;
 use openraft::Raft;
@@ -305,7 +304,7 @@ async fn run(
     };
     spawn(&tasks, &stop, "the quorum watchdog", quorum.serve());
     spawn(&tasks, &stop, "the task that erases replaced secrets", erase::serve(Arc::downgrade(&inner)));
-    spawn(&tasks, &stop, "the snapshot task", take_snapshots(raft.clone(), policy));
+    spawn(&tasks, &stop, "the snapshot task", take_snapshots(raft.clone(), policy, Arc::clone(&inner.view)));
     let core = watchdog::core::serve(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
     spawn(&tasks, &stop, "the consensus watchdog", core);
     Ok(Consensus::new(inner))
@@ -323,14 +322,14 @@ fn spawn(
 }
 
 /// Requests a snapshot whenever one is due. openraft makes one at a time and ignores requests meanwhile, so the request
-/// is repeated, at most once a second.
-async fn take_snapshots(raft: Node, policy: Arc<SnapshotTrigger>) {
+/// is repeated after a pause.
+async fn take_snapshots(raft: Node, policy: Arc<SnapshotTrigger>, view: Arc<AppliedState>) {
     loop {
         policy.due().await;
         if raft.trigger().snapshot().await.is_err() {
             return;
         }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        policy.rearm();
+        let schedules = view.machine().schedule_count();
+        policy.pause(schedules).await;
     }
 }

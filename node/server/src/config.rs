@@ -152,9 +152,9 @@ pub struct Raft {
     /// Maximum of that time. Each node uses a random value between the two.
     #[serde(with = "duration")]
     pub election_max: Span,
-    /// A snapshot is taken after this number of log entries,
+    /// A snapshot is taken after this number of log entries. The next one waits a second per 1,000 schedules, at most 30 s.
     pub snapshot_entries: u64,
-    /// or after this number of bytes, whichever comes first.
+    /// A snapshot is also taken after this number of bytes, without that wait.
     #[serde(with = "size")]
     pub snapshot_bytes: u64,
 }
