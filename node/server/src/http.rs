@@ -174,7 +174,7 @@ pub fn router(app: App) -> Router {
         .route("/app.css", get(dashboard::styles))
         .method_not_allowed_fallback(not_found::method_not_allowed)
         .with_state(app.clone());
-    open.merge(handlers).layer(from_fn_with_state(app, middleware::run))
+    open.layer(from_fn_with_state(app, middleware::run_public)).merge(handlers)
 }
 
 /// Returns the handler for requests that other nodes forward to this one.

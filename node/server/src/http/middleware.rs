@@ -1,10 +1,10 @@
 //! The steps of a request before and after its handler.
 //!
-//! For each request, axum copies all inner layers once per layer. So a route has at most two layers, each with several
-//! steps.
+//! For each request, axum copies all inner layers once per layer. So a route has only one layer, with several steps.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
 
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderValue, Method};
@@ -16,19 +16,56 @@ use super::response::{APPLIED_INDEX, problem_response};
 use super::{App, RequestInfo, access, authenticate, browser, forward_to_leader, headers, serve};
 use campanile_api::problem::{Code, Problem};
 
-/// Runs a request. Logs and counts it, and adds the headers that all responses have. This is the outermost layer.
-pub(super) async fn run(State(app): State<App>, request: Request, next: Next) -> Response {
+/// Runs a request that needs no user.
+pub(super) async fn run_public(State(app): State<App>, request: Request, next: Next) -> Response {
+    run(&app, request, |request| next.run(request)).await
+}
+
+/// Authenticates and authorizes a request. Then runs a read on this node, and a write on the leader.
+pub(super) async fn run_for_user(State(app): State<App>, request: Request, next: Next) -> Response {
+    let app = &app;
+    let handler = |mut request| async move {
+        let in_progress = match authenticate::authenticate(app, &mut request).await {
+            Err(problem) => return problem_response(&problem),
+            Ok(in_progress) => in_progress,
+        };
+        let response = match access::authorize(request).await {
+            Err(problem) => problem_response(&problem),
+            Ok(request) => forward_to_leader::forward_writes(app, request, next).await,
+        };
+        serve::busy_until_sent(in_progress, response)
+    };
+    run(app, request, handler).await
+}
+
+/// Authorizes and runs a request that another node has authenticated.
+pub(super) async fn run_forwarded(State(app): State<App>, request: Request, next: Next) -> Response {
+    let handler = pin!(async {
+        match access::authorize(request).await {
+            Err(problem) => problem_response(&problem),
+            Ok(request) => next.run(request).await,
+        }
+    });
+    answer(&app, handler).await
+}
+
+/// Runs a request, unless a foreign web page sent it. Logs and counts it, and adds the headers that all responses have.
+async fn run<F: Future<Output = Response>>(
+    app: &App,
+    request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> Response {
     let started = tokio::time::Instant::now();
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     // Use the route, not the path: each path would be a new label value.
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let handler = async {
-        match browser::refuse_foreign_pages(&app, &request) {
+    let handler = pin!(async {
+        match browser::refuse_foreign_pages(app, &request) {
             Err(problem) => problem_response(&problem),
-            Ok(()) => next.run(request).await,
+            Ok(()) => handler(request).await,
         }
-    };
-    let mut response = answer(&app, handler).await;
+    });
+    let mut response = answer(app, handler).await;
     headers::add_to(response.headers_mut());
     let (took, status) = (started.elapsed(), response.status().as_u16());
     let route = route.as_ref().map_or("unknown", MatchedPath::as_str);
@@ -39,33 +76,9 @@ pub(super) async fn run(State(app): State<App>, request: Request, next: Next) ->
     response
 }
 
-/// Authenticates and authorizes a request. Then runs a read on this node, and a write on the leader.
-pub(super) async fn run_for_user(State(app): State<App>, mut request: Request, next: Next) -> Response {
-    let in_progress = match authenticate::authenticate(&app, &mut request).await {
-        Err(problem) => return problem_response(&problem),
-        Ok(in_progress) => in_progress,
-    };
-    let response = match access::authorize(request).await {
-        Err(problem) => problem_response(&problem),
-        Ok(request) => forward_to_leader::forward_writes(&app, request, next).await,
-    };
-    serve::busy_until_sent(in_progress, response)
-}
-
-/// Authorizes and runs a request that another node has authenticated.
-pub(super) async fn run_forwarded(State(app): State<App>, request: Request, next: Next) -> Response {
-    let handler = async {
-        match access::authorize(request).await {
-            Err(problem) => problem_response(&problem),
-            Ok(request) => next.run(request).await,
-        }
-    };
-    answer(&app, handler).await
-}
-
 /// Returns the response of a handler, or an error if it panics. Adds the applied log index of this node, unless the
 /// response comes from the leader and has one.
-async fn answer(app: &App, handler: impl Future<Output = Response>) -> Response {
+async fn answer(app: &App, handler: Pin<&mut impl Future<Output = Response>>) -> Response {
     let mut response = AssertUnwindSafe(handler).catch_unwind().await.unwrap_or_else(panic_response);
     if !response.headers().contains_key(APPLIED_INDEX) {
         let applied = app.service.cluster_handle().state().applied();
