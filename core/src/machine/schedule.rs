@@ -1,7 +1,6 @@
 //! Operations of users on schedules: put, delete, pause and resume.
 //!
-//! Each operation first decides everything that was due before it, with the current definition. So no
-//! scheduled time is lost or fires twice.
+//! Each first decides what was due before it with the current definition, so no time is lost or fires twice.
 
 use std::sync::Arc;
 
@@ -94,7 +93,9 @@ pub struct ResumeSchedule {
 /// Creates or replaces a schedule.
 pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutSchedule) -> Result<Reply, Rejection> {
     check_put(cx, command)?;
-    CycleCheck::default().check(cx, &command.name, &command.definition)?;
+    if command.definition.actions().next().is_some() {
+        CycleCheck::default().check(cx, &command.name, &command.definition)?;
+    }
     write(cx, command, ScheduleUid::of(cx.commit.index, 0)).map(Reply::Schedule)
 }
 
@@ -157,7 +158,7 @@ fn create(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: ScheduleUid) ->
         updated_by: Arc::from(&*command.request.by),
         state: ScheduleState::Active,
         watermark: since,
-        next_at: command.next_at,
+        next_at: None, // `move_watermark` sets it below, so that the due index changes only once.
         fired: 0,
         unfinished: 0,
         held: 0,
@@ -239,8 +240,7 @@ fn emit_defined(
     });
 }
 
-/// Deletes a schedule. Succeeds if it does not exist. Cancels firings that have not started; running ones can
-/// still report their result.
+/// Deletes a schedule if it exists. Cancels firings that have not started; running ones can still report.
 pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteSchedule) -> Result<Reply, Rejection> {
     let Some(schedule) = cx.state.named(&command.name).cloned() else {
         return match command.condition {
