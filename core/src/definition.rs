@@ -78,7 +78,7 @@ pub struct Definition {
 }
 
 /// Texts and labels for people. They have no effect on decisions.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Metadata {
     /// A name to display. Empty means none.
     pub display_name: Box<str>,

@@ -4,9 +4,11 @@
 //! Sharing does not affect any rule or the replicated state.
 
 use std::fmt;
+use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
-use imbl::OrdSet;
+use foldhash::fast::FixedState;
+use imbl::OrdMap;
 use serde::Deserializer;
 use serde::de::{SeqAccess, Visitor};
 
@@ -18,13 +20,16 @@ use crate::spec::Spec;
 /// that exist now.
 const MOST: usize = 16_384;
 
+/// Shared values by their hash. A search by value would follow several pointers for each comparison.
+type ByHash<T> = OrdMap<u64, Arc<T>>;
+
 /// The shared values.
 #[derive(Debug, Clone, Default)]
 pub struct Interner {
-    specs: OrdSet<Arc<[Spec]>>,
-    metadata: OrdSet<Arc<Metadata>>,
-    policies: OrdSet<Arc<Policy>>,
-    principals: OrdSet<Arc<str>>,
+    specs: ByHash<[Spec]>,
+    metadata: ByHash<Metadata>,
+    policies: ByHash<Policy>,
+    principals: ByHash<str>,
 }
 
 /// All interners are equal: sharing is not part of the replicated state.
@@ -81,13 +86,38 @@ pub(crate) fn read_schedules<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<
     input.deserialize_seq(Schedules)
 }
 
-fn once<T: Ord + ?Sized>(kept: &mut OrdSet<Arc<T>>, part: &Arc<T>) -> Arc<T> {
-    if let Some(known) = kept.get(part) {
+/// Returns the shared copy of `part`. A different value with the same hash is replaced.
+fn once<T: Hash + Eq + ?Sized>(kept: &mut ByHash<T>, part: &Arc<T>) -> Arc<T> {
+    let hash = FixedState::default().hash_one(part);
+    if let Some(known) = kept.get(&hash).filter(|known| *known == part) {
         return known.clone();
     }
     if kept.len() >= MOST {
         kept.clear();
     }
-    kept.insert(part.clone());
+    kept.insert(hash, part.clone());
     part.clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hash::Hasher;
+
+    use super::*;
+
+    /// All values have the same hash.
+    #[derive(Debug, PartialEq, Eq)]
+    struct Colliding(u8);
+
+    impl Hash for Colliding {
+        fn hash<H: Hasher>(&self, _: &mut H) {}
+    }
+
+    #[test]
+    fn only_equal_values_are_shared() {
+        let (mut kept, first) = (ByHash::new(), Arc::new(Colliding(1)));
+        once(&mut kept, &first);
+        assert!(Arc::ptr_eq(&once(&mut kept, &Arc::new(Colliding(1))), &first));
+        assert_eq!(*once(&mut kept, &Arc::new(Colliding(2))), Colliding(2));
+    }
 }

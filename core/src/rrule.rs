@@ -50,7 +50,7 @@ pub use parser::{MAX_COUNT, MAX_INTERVAL, MAX_LENGTH, MAX_TIMES};
 use compiled::CompiledRule;
 
 /// A recurrence rule with its start, time zone and daylight saving options.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RRuleSpec {
     /// The rule as the user wrote it, such as `FREQ=MONTHLY;BYDAY=-1FR`.
     pub rule: Box<str>,

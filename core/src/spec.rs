@@ -19,7 +19,7 @@ pub const MAX_EXCLUDED_DATES: usize = 366;
 pub const MIN_EVERY: Span = Span::from_secs(1);
 
 /// One source of scheduled times. A schedule is due at every time that one of its specs produces.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Spec {
     /// A cron pattern in a time zone.
     Cron(Box<CronSpec>),

@@ -1,14 +1,15 @@
 //! Names of schedules. A name consists of a namespace and a name in it.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
+use smol_str::{SmolStr, format_smolstr};
 
 use super::MAX_NAME;
 
 /// The name of a schedule, as `namespace/name`. No two existing schedules have the same one.
+///
+/// Names of up to 23 bytes are stored inline, so that searching and copying the index of names follows no pointers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ScheduleName(Arc<str>);
+pub struct ScheduleName(SmolStr);
 
 impl ScheduleName {
     /// Joins a namespace and a name. Each has 1 to 200 characters from `[A-Za-z0-9._-]`.
@@ -18,7 +19,7 @@ impl ScheduleName {
     pub fn new(namespace: &str, name: &str) -> Result<Self, NameError> {
         check_segment(namespace).map_err(|why| NameError { segment: "namespace", why })?;
         check_segment(name).map_err(|why| NameError { segment: "name", why })?;
-        Ok(Self(format!("{namespace}/{name}").into()))
+        Ok(Self(format_smolstr!("{namespace}/{name}")))
     }
 
     /// Parses `namespace/name`. A text without a slash is a name in the namespace `default`.
@@ -34,7 +35,7 @@ impl ScheduleName {
     #[must_use]
     pub fn namespace_start(namespace: &str) -> Option<Self> {
         check_segment(namespace).ok()?;
-        Some(Self(format!("{namespace}/").into()))
+        Some(Self(format_smolstr!("{namespace}/")))
     }
 
     /// Returns `namespace/name`.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 pub const MAX_ADDRESSES: usize = 20;
 
 /// An event of a schedule that people can be notified about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NoticeKind {
     /// A firing ended as `failed`, `timed_out` or `unknown`.
     Failed,
@@ -40,7 +40,7 @@ impl NoticeKind {
 }
 
 /// The recipients of messages about a schedule. Without any recipient, no messages are sent.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NotifySettings {
     /// The events that are reported.
     pub on: Box<[NoticeKind]>,

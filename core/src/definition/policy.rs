@@ -8,7 +8,7 @@ use super::notify::NotifySettings;
 use crate::time::Span;
 
 /// How scheduled times are decided and firings are delivered.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Policy {
     /// What happens if a scheduled time comes while another firing runs.
     pub overlap: Overlap,
@@ -54,7 +54,7 @@ impl Policy {
 
 /// What happens if a scheduled time comes while another firing is active. A firing is active until it is settled. The
 /// state at the log position of the decision counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum Overlap {
     /// Firings can run at the same time.
     #[default]
@@ -105,7 +105,7 @@ impl Overlap {
 ///
 /// The delay depends only on the uid and the scheduled time. It is the same in each attempt and on each node, and it
 /// ends before the next scheduled time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Jitter {
     /// Up to this duration. Zero means no delay.
     Fixed(Span),
@@ -120,7 +120,7 @@ impl Default for Jitter {
 }
 
 /// What happens to a schedule that has no more scheduled times.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum AfterCompletion {
     /// It is kept, in the state `finished`.
     #[default]
@@ -130,7 +130,7 @@ pub enum AfterCompletion {
 }
 
 /// What happens to undecided scheduled times that are older than the failover grace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CatchUp {
     /// Which scheduled times inside the window run.
     pub mode: CatchUpMode,
@@ -139,7 +139,7 @@ pub struct CatchUp {
 }
 
 /// Which of the missed scheduled times run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum CatchUpMode {
     /// All of them, in order.
     #[default]
@@ -163,7 +163,7 @@ impl Default for CatchUp {
 }
 
 /// How often a firing can reach its receiver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum Delivery {
     /// It is sent again until it is settled.
     #[default]
@@ -173,7 +173,7 @@ pub enum Delivery {
 }
 
 /// When an unfinished firing ends as `timed_out`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum Deadline {
     /// A webhook firing times out if no attempt could begin for [`SEND_WITHIN`]. Attempts, waits between retries and
     /// waits for another firing do not count. With `deliver: every_worker`, a firing times out if its worker does not
@@ -194,7 +194,7 @@ pub const SEND_WITHIN: Span = Span::from_secs(3_600);
 pub const LEASE_WITHIN: Span = Span::from_secs(600);
 
 /// When a failed attempt is tried again. [`crate::retry`] computes the waits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RetryPolicy {
     /// The number of attempts, including the first one. At least 1.
     pub max_attempts: u32,
@@ -209,7 +209,7 @@ pub struct RetryPolicy {
 }
 
 /// Which failed commands are tried again. Webhooks do not use it: there, the response decides.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum RetryOn {
     /// All exit codes except 0, and all signals.
     Any,
