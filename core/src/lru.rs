@@ -2,13 +2,8 @@
 //!
 //! The cache size never changes a result.
 
-use std::hash::Hash;
+use std::collections::BTreeMap;
 use std::mem;
-
-use foldhash::fast::FixedState;
-
-#[expect(clippy::disallowed_types, reason = "the hasher has no random key, and the map is never iterated")]
-type Half<K, T> = std::collections::HashMap<K, T, FixedState>;
 
 /// Caches parsed specs by their source, in two halves. Every use moves an entry to the newer half. When that is full, the
 /// older half is dropped. So a hit is mostly a single search.
@@ -16,14 +11,14 @@ type Half<K, T> = std::collections::HashMap<K, T, FixedState>;
 pub(crate) struct LruCache<K, T> {
     /// The maximum number of entries in each half.
     half: usize,
-    newer: Half<K, T>,
-    older: Half<K, T>,
+    newer: BTreeMap<K, T>,
+    older: BTreeMap<K, T>,
 }
 
-impl<K: Clone + Hash + Eq, T: Clone> LruCache<K, T> {
+impl<K: Clone + Ord, T: Clone> LruCache<K, T> {
     /// Creates a cache for `capacity` specs, at least two.
     pub(crate) fn new(capacity: usize) -> Self {
-        Self { half: (capacity / 2).max(1), newer: Half::default(), older: Half::default() }
+        Self { half: (capacity / 2).max(1), newer: BTreeMap::new(), older: BTreeMap::new() }
     }
 
     /// Returns the cached parsed spec, or calls `parse` and caches the result. Errors are not cached.
