@@ -1,6 +1,6 @@
 //! Operations of users on schedules: put, delete, pause and resume.
 //!
-//! Each first decides what was due before it with the current definition, so no time is lost or fires twice.
+//! Each first decides what was due, with the current definition. So no scheduled time is lost or fires twice.
 
 use std::sync::Arc;
 

@@ -40,6 +40,7 @@ impl EndedFirings {
     /// Adds a namespace when its first schedule is created. So its numbers start at 0, and a rate includes
     /// the first firing.
     pub(super) fn add_namespace(&mut self, namespace: &str) {
+        // Above the limit, `other` exists already.
         if self.0.len() > MAX_NAMESPACES || self.0.contains_key(namespace) {
             return;
         }

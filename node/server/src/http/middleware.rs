@@ -77,7 +77,7 @@ async fn run<F: Future<Output = Response>>(
 }
 
 /// Returns the response of a handler, or an error if it panics. Adds the applied log index of this node, unless the
-/// response comes from the leader and has one.
+/// response comes from the leader and has one. Takes a reference, so that the large future is stored only once.
 async fn answer(app: &App, handler: Pin<&mut impl Future<Output = Response>>) -> Response {
     let mut response = AssertUnwindSafe(handler).catch_unwind().await.unwrap_or_else(panic_response);
     if !response.headers().contains_key(APPLIED_INDEX) {
