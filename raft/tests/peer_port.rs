@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_raft::transport::auth::ANY_NODE;
+use campanile_raft::transport::dialer::{CallError, Target};
+use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
 use campanile_raft::{Consensus, Peer};
 use cluster::proxy::Proxy;
 use cluster::{Cluster, Disk, dialer, hello, poll, within};
@@ -140,6 +142,22 @@ async fn a_connection_is_kept_if_its_first_request_is_dropped_during_the_handsha
     }
     hello(&dialer, &proxy.address, ANY_NODE).await.unwrap();
     assert_eq!(proxy.connections.load(Ordering::Relaxed), 1);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_on_a_cut_link_fails_before_its_timeout() {
+    let (mut cluster, proxy) = behind_proxy(Duration::ZERO).await;
+    let (dialer, target) =
+        (dialer("test", "not told"), Target { address: proxy.address.clone(), node: ANY_NODE });
+    let request = |purpose| dialer.request(&target, purpose, path::HELLO, Bytes::new(), 10 * KEEP_ALIVE);
+    // These two purposes have long timeouts.
+    let both = async || <[_; 2]>::from(tokio::join!(request(Purpose::Snapshot), request(Purpose::Forward)));
+    poll(async || both().await.iter().all(Result::is_ok).then_some(())).await;
+    proxy.cut();
+    for response in both().await {
+        assert!(matches!(response, Err(CallError::Broken { .. })), "{response:?}");
+    }
     cluster.stop_all().await;
 }
 

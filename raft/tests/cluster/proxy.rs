@@ -1,6 +1,6 @@
 //! A proxy that forwards connections to a node, and records the traffic in both directions.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ pub struct Proxy {
     pub connections: Arc<AtomicUsize>,
     pub from_clients: Record,
     pub from_server: Record,
+    is_cut: Arc<AtomicBool>,
     _task: JoinSet<()>,
 }
 
@@ -28,7 +29,8 @@ impl Proxy {
         let address = listener.local_addr().unwrap().to_string();
         let (from_clients, from_server) = (Record::default(), Record::default());
         let connections = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&connections);
+        let is_cut = Arc::new(AtomicBool::new(false));
+        let (count, cut) = (Arc::clone(&connections), Arc::clone(&is_cut));
         let (server, records) = (server.to_owned(), (Arc::clone(&from_clients), Arc::clone(&from_server)));
         let mut task = JoinSet::new();
         task.spawn(async move {
@@ -39,11 +41,28 @@ impl Proxy {
                 let Ok(server) = TcpStream::connect(&server).await else { continue };
                 let (from_client, to_client) = client.into_split();
                 let (from_server, to_server) = server.into_split();
-                halves.spawn(forward(from_client, to_server, delay, Arc::clone(&records.0)));
-                halves.spawn(forward(from_server, to_client, delay, Arc::clone(&records.1)));
+                halves.spawn(forward(
+                    from_client,
+                    to_server,
+                    delay,
+                    Arc::clone(&records.0),
+                    Arc::clone(&cut),
+                ));
+                halves.spawn(forward(
+                    from_server,
+                    to_client,
+                    delay,
+                    Arc::clone(&records.1),
+                    Arc::clone(&cut),
+                ));
             }
         });
-        Self { address, connections, from_clients, from_server, _task: task }
+        Self { address, connections, from_clients, from_server, is_cut, _task: task }
+    }
+
+    /// Drops all further traffic without closing the connections, like a network partition.
+    pub fn cut(&self) {
+        self.is_cut.store(true, Ordering::Relaxed);
     }
 
     /// Returns true if the recorded traffic contains `text`.
@@ -66,12 +85,13 @@ async fn forward(
     mut to: impl AsyncWrite + Unpin,
     delay: Duration,
     record: Record,
+    is_cut: Arc<AtomicBool>,
 ) {
     let mut chunk = vec![0; 64 << 10];
     while let Ok(length @ 1..) = from.read(&mut chunk).await {
         record.lock().unwrap().extend(&chunk[..length]);
         tokio::time::sleep(delay).await;
-        if to.write_all(&chunk[..length]).await.is_err() {
+        if !is_cut.load(Ordering::Relaxed) && to.write_all(&chunk[..length]).await.is_err() {
             return;
         }
     }
