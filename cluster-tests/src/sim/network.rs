@@ -5,7 +5,7 @@
 //!   sender ── request ──> [link] ──> handler, a task of the receiving process ── response ──> [link] ──> sender
 //! ```
 //! A packet is delivered even if its sender dies. If a link is cut, the sender notices only by its own timeout, or when
-//! TCP would notice (2 s). A node without a running process refuses connections at once.
+//! a ping would fail (2 s). A node without a running process refuses connections at once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

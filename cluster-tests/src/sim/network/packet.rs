@@ -6,15 +6,15 @@ use bytes::Bytes;
 use campanile_raft::transport::network::{
     Body, Request, RequestFailed, Response, buffer_response, full_body,
 };
-use campanile_raft::transport::{Purpose, path};
+use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
 use campanile_server::service::forward_frame;
 use tokio::sync::oneshot;
 
 use super::super::trace::digest;
 use super::{Fate, Inner, SimNetwork};
 
-/// A sender closes a connection without any response after this time, as TCP keep-alive does.
-const DEAD_AFTER: Duration = Duration::from_secs(2);
+/// After this time, the real transport closes a silent connection: it waits, sends a ping, and waits again.
+const DEAD_AFTER: Duration = KEEP_ALIVE.saturating_mul(2);
 
 /// A complete request.
 #[derive(Clone)]
@@ -132,12 +132,32 @@ impl Packet {
     }
 }
 
-/// The response is lost; the sender waits until its timeout.
+/// Fails a request after a lost packet, when the sender would close the connection.
 async fn drop_later(sender: ResponseSender) {
-    tokio::time::sleep(Duration::from_secs(120)).await;
+    tokio::time::sleep(DEAD_AFTER).await;
     drop(sender);
 }
 
 fn place(net: &Inner, address: &str) -> u64 {
     net.sim_nodes.get(address).map_or(u64::MAX, |sim_node| sim_node.place)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seed::Seed;
+    use crate::sim::network::LinkConditions;
+    use crate::sim::trace::Trace;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_on_a_cut_link_fails_as_soon_as_with_sockets() {
+        let net = SimNetwork::new(Seed(1).rng("net"), Trace::begin(false));
+        net.set("a", "b", LinkConditions { cut: true, ..LinkConditions::default() });
+        for purpose in [Purpose::Append, Purpose::Snapshot, Purpose::Forward] {
+            let started = tokio::time::Instant::now();
+            let response = net.from("a").send("b", purpose, Request::new(full_body(Bytes::new()))).await;
+            assert!(response.is_err_and(|failed| failed.sent));
+            assert_eq!(started.elapsed(), DEAD_AFTER, "{purpose:?}");
+        }
+    }
 }
