@@ -41,20 +41,11 @@ impl Proxy {
                 let Ok(server) = TcpStream::connect(&server).await else { continue };
                 let (from_client, to_client) = client.into_split();
                 let (from_server, to_server) = server.into_split();
-                halves.spawn(forward(
-                    from_client,
-                    to_server,
-                    delay,
-                    Arc::clone(&records.0),
-                    Arc::clone(&cut),
-                ));
-                halves.spawn(forward(
-                    from_server,
-                    to_client,
-                    delay,
-                    Arc::clone(&records.1),
-                    Arc::clone(&cut),
-                ));
+                for (from, to, record) in
+                    [(from_client, to_server, &records.0), (from_server, to_client, &records.1)]
+                {
+                    halves.spawn(forward(from, to, delay, Arc::clone(record), Arc::clone(&cut)));
+                }
             }
         });
         Self { address, connections, from_clients, from_server, is_cut, _task: task }
