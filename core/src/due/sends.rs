@@ -2,7 +2,6 @@
 //!
 //! If a host or a schedule is at its limit, the dispatcher skips all of its firings in one step.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -11,22 +10,13 @@ use crate::firing::{FiringId, FiringKind};
 use crate::id::{RerunNumber, ScheduleUid};
 use crate::time::Timestamp;
 
-/// The name of a host. Equal names in the index share one allocation, so that they are cheap to compare.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Host(Arc<str>);
-
-/// The firings of one schedule to one host. The schedule comes first, because numbers are compared faster.
-type HostSchedule = (ScheduleUid, Host);
+const EARLIEST: Timestamp = Timestamp::from_millis(i64::MIN);
 
 /// The index of all hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DispatchIndex {
-    /// The number of waiting firings for each host.
-    waiting: OrdMap<Arc<str>, u32>,
-    /// The numbers of firings of each schedule and host, ordered by when the first of them can start.
-    heads: OrdMap<(Host, Timestamp, ScheduleUid), WaitingCounts>,
-    /// All firings.
-    firings: OrdSet<(HostSchedule, Timestamp, FiringId)>,
+    /// The hosts with waiting firings.
+    hosts: OrdMap<Arc<str>, HostIndex>,
 }
 
 /// The numbers of waiting firings of one schedule to one host.
@@ -38,139 +28,142 @@ pub struct WaitingCounts {
     pub scheduled: u32,
 }
 
-impl Ord for Host {
-    fn cmp(&self, other: &Self) -> Ordering {
-        if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
-    }
+/// The firings that wait for one host. The entries hold only numbers, because each change copies a node of a tree.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct HostIndex {
+    /// The numbers of firings of each schedule, ordered by when the first of them can start.
+    heads: OrdMap<(Timestamp, ScheduleUid), WaitingCounts>,
+    firings: OrdSet<Entry>,
 }
 
-impl PartialOrd for Host {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
+/// A waiting firing, ordered by its schedule and then by when it can start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    uid: ScheduleUid,
+    at: Timestamp,
+    scheduled_at: Timestamp,
+    run: RerunNumber,
 }
 
 impl DispatchIndex {
     pub(super) fn enter(&mut self, host: &str, at: Timestamp, id: FiringId, kind: FiringKind) {
-        let host = match self.waiting.get_key_value(host) {
-            Some((known, _)) => known.clone(),
-            None => host.into(),
-        };
-        *self.waiting.entry(host.clone()).or_default() += 1;
-        let pair = (id.uid, Host(host));
-        let before = self.head(&pair);
-        let after = before.map_or(at, |before| before.min(at));
-        self.update(&pair, before, Some(after), |length| {
-            length.all += 1;
-            length.scheduled += u32::from(kind == FiringKind::Scheduled);
-        });
-        self.firings.insert((pair, at, id));
+        match self.hosts.get_mut(host) {
+            Some(index) => index.enter(at, id, kind),
+            None => self.hosts.entry(host.into()).or_default().enter(at, id, kind),
+        }
     }
 
     pub(super) fn leave(&mut self, host: &str, at: Timestamp, id: FiringId, kind: FiringKind) {
-        let Some((host, waiting)) = self.waiting.get_key_value(host) else { return };
-        let (pair, is_last) = ((id.uid, Host(host.clone())), *waiting == 1);
-        let before = self.head(&pair);
-        self.firings.remove(&(pair.clone(), at, id));
-        let after = if before == Some(at) { self.head(&pair) } else { before };
-        self.update(&pair, before, after, |length| {
-            length.all -= 1;
-            length.scheduled -= u32::from(kind == FiringKind::Scheduled);
-        });
-        if is_last {
-            self.waiting.remove(&pair.1.0);
-        } else if let Some(waiting) = self.waiting.get_mut(&pair.1.0) {
-            *waiting -= 1;
+        let Some(index) = self.hosts.get_mut(host) else { return };
+        index.leave(at, id, kind);
+        if index.firings.is_empty() {
+            self.hosts.remove(host);
         }
-    }
-
-    /// Updates the numbers of a schedule and host. The first firing could start at `before`, and can now
-    /// start at `after`.
-    fn update(
-        &mut self,
-        (uid, host): &HostSchedule,
-        before: Option<Timestamp>,
-        after: Option<Timestamp>,
-        change: impl FnOnce(&mut WaitingCounts),
-    ) {
-        let key = |at| (host.clone(), at, *uid);
-        if before == after {
-            if let Some(length) = after.and_then(|at| self.heads.get_mut(&key(at))) {
-                change(length);
-            }
-            return;
-        }
-        let mut length = before.and_then(|at| self.heads.remove(&key(at))).unwrap_or_default();
-        change(&mut length);
-        if let Some(at) = after {
-            self.heads.insert(key(at), length);
-        }
-    }
-
-    /// Returns when the first firing of a schedule and host can start.
-    fn head(&self, pair: &HostSchedule) -> Option<Timestamp> {
-        self.of_schedule(&pair.1.0, pair.0).next().map(|(at, _)| at)
     }
 
     /// Returns the numbers of firings of a schedule that wait for a host.
     #[must_use]
     pub fn length(&self, host: &str, uid: ScheduleUid) -> WaitingCounts {
-        let Some((host, _)) = self.waiting.get_key_value(host) else { return WaitingCounts::default() };
-        let head = self.of_schedule(host, uid).next().map(|(at, _)| (Host(host.clone()), at, uid));
-        head.and_then(|head| self.heads.get(&head)).copied().unwrap_or_default()
+        let counts = self.hosts.get(host).and_then(|index| index.heads.get(&(index.head(uid)?, uid)));
+        counts.copied().unwrap_or_default()
     }
 
     /// Returns the number of firings that wait for a host.
     #[must_use]
     pub fn waiting_for(&self, host: &str) -> u64 {
-        self.waiting.get(host).copied().unwrap_or_default().into()
+        self.hosts.get(host).map_or(0, |index| index.firings.len() as u64)
     }
 
     /// Returns the hosts with waiting firings, each with the time at which the first one can start.
     pub fn hosts(&self) -> impl Iterator<Item = (&Arc<str>, Timestamp)> {
-        self.waiting.keys().filter_map(|host| {
-            let (first, _) = self.heads.range((Host(host.clone()), EARLIEST, ScheduleUid(0))..).next()?;
-            Some((host, first.1))
-        })
+        self.hosts.iter().filter_map(|(host, index)| index.heads.get_min().map(|((at, _), _)| (host, *at)))
     }
 
     /// Returns the schedules with firings for a host, ordered by when the first of them can start.
-    pub fn schedules<'a>(
-        &'a self,
-        host: &'a Arc<str>,
-    ) -> impl Iterator<Item = (Timestamp, ScheduleUid)> + 'a {
-        self.heads
-            .range((Host(host.clone()), EARLIEST, ScheduleUid(0))..)
-            .take_while(move |((other, _, _), _)| other.0 == *host)
-            .map(|((_, at, uid), _)| (*at, *uid))
+    pub fn schedules(&self, host: &str) -> impl Iterator<Item = (Timestamp, ScheduleUid)> {
+        self.hosts.get(host).into_iter().flat_map(|index| index.heads.keys().copied())
     }
 
     /// Returns the firings of a schedule for a host, ordered by when they can start.
-    pub fn of_schedule<'a>(
-        &'a self,
-        host: &'a Arc<str>,
-        uid: ScheduleUid,
-    ) -> impl Iterator<Item = (Timestamp, FiringId)> + 'a {
-        let first = FiringId { uid: ScheduleUid(0), scheduled_at: EARLIEST, run: RerunNumber(0) };
-        self.firings
-            .range(((uid, Host(host.clone())), EARLIEST, first)..)
-            .take_while(move |((schedule, other), _, _)| *schedule == uid && other.0 == *host)
-            .map(|(_, at, id)| (*at, *id))
+    pub fn of_schedule(&self, host: &str, uid: ScheduleUid) -> impl Iterator<Item = (Timestamp, FiringId)> {
+        let from_first = self.hosts.get(host).map(|index| index.firings.range(Entry::first_of(uid)..));
+        from_first.into_iter().flatten().take_while(move |entry| entry.uid == uid).map(Entry::firing)
     }
 
-    /// Returns the number of firings.
+    /// Returns the number of firings. Visits every host.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.firings.len()
+        self.hosts.values().map(|index| index.firings.len()).sum()
     }
 
-    /// Returns all firings, grouped by schedule and host.
-    pub fn iter(&self) -> impl Iterator<Item = (Timestamp, FiringId)> + '_ {
-        self.firings.iter().map(|(_, at, id)| (*at, *id))
+    /// Returns all firings, grouped by host and schedule.
+    pub fn iter(&self) -> impl Iterator<Item = (Timestamp, FiringId)> {
+        self.hosts.values().flat_map(|index| &index.firings).map(Entry::firing)
     }
 }
 
-const EARLIEST: Timestamp = Timestamp::from_millis(i64::MIN);
+impl HostIndex {
+    fn enter(&mut self, at: Timestamp, id: FiringId, kind: FiringKind) {
+        let before = self.head(id.uid);
+        let after = before.map_or(at, |before| before.min(at));
+        self.update(id.uid, before, Some(after), |counts| {
+            counts.all += 1;
+            counts.scheduled += u32::from(kind == FiringKind::Scheduled);
+        });
+        self.firings.insert(Entry::of(at, id));
+    }
+
+    fn leave(&mut self, at: Timestamp, id: FiringId, kind: FiringKind) {
+        let before = self.head(id.uid);
+        self.firings.remove(&Entry::of(at, id));
+        let after = if before == Some(at) { self.head(id.uid) } else { before };
+        self.update(id.uid, before, after, |counts| {
+            counts.all -= 1;
+            counts.scheduled -= u32::from(kind == FiringKind::Scheduled);
+        });
+    }
+
+    /// Updates the numbers of a schedule. Its first firing could start at `before`, and can now start at `after`.
+    fn update(
+        &mut self,
+        uid: ScheduleUid,
+        before: Option<Timestamp>,
+        after: Option<Timestamp>,
+        change: impl FnOnce(&mut WaitingCounts),
+    ) {
+        if before == after {
+            if let Some(counts) = after.and_then(|at| self.heads.get_mut(&(at, uid))) {
+                change(counts);
+            }
+            return;
+        }
+        let mut counts = before.and_then(|at| self.heads.remove(&(at, uid))).unwrap_or_default();
+        change(&mut counts);
+        if let Some(at) = after {
+            self.heads.insert((at, uid), counts);
+        }
+    }
+
+    /// Returns when the first firing of a schedule can start.
+    fn head(&self, uid: ScheduleUid) -> Option<Timestamp> {
+        self.firings.get_next(&Entry::first_of(uid)).filter(|entry| entry.uid == uid).map(|entry| entry.at)
+    }
+}
+
+impl Entry {
+    const fn of(at: Timestamp, FiringId { uid, scheduled_at, run }: FiringId) -> Self {
+        Self { uid, at, scheduled_at, run }
+    }
+
+    /// Returns the lower bound of the entries of a schedule.
+    const fn first_of(uid: ScheduleUid) -> Self {
+        Self { uid, at: EARLIEST, scheduled_at: EARLIEST, run: RerunNumber(0) }
+    }
+
+    const fn firing(&self) -> (Timestamp, FiringId) {
+        (self.at, FiringId { uid: self.uid, scheduled_at: self.scheduled_at, run: self.run })
+    }
+}
 
 #[cfg(test)]
 mod tests {
