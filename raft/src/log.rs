@@ -17,6 +17,7 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{LogState, OptionalSend, RaftLogReader};
 
 use crate::encoding;
+use crate::runtime;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The maximum bytes of entries in one append to a peer; the last entry may exceed it. A peer syncs them all before it
@@ -135,9 +136,8 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             }));
             let _ = wait.await;
         }
-        // tokio runs a woken task next, so openraft would append each proposal by itself. After this yield, the requests
-        // that are ready propose first and share one append. An idle node continues at once.
-        tokio::task::yield_now().await;
+        // The requests that are ready propose first, and share the next append.
+        runtime::yield_while_busy().await;
         Ok(())
     }
 

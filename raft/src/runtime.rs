@@ -27,12 +27,18 @@ use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use essential::{enter_node, in_node};
 pub use essential::{essential, guarded, panic_text};
 pub use process::SimProcess;
 pub use random::{Random, fill};
+
+/// A yield that takes less time has run no request.
+const IDLE_YIELD: Duration = Duration::from_micros(20);
+/// The time after which [`yield_while_busy`] starts no further yield.
+const MAX_YIELD: Duration = Duration::from_millis(3);
 
 /// The runtime type for openraft.
 #[derive(Debug)]
@@ -93,6 +99,20 @@ pub fn run_blocking_if<T>(long: bool, work: impl FnOnce() -> T) -> T {
         tokio::task::block_in_place(work)
     } else {
         work()
+    }
+}
+
+/// Lets other tasks run until none is ready, or until 3 ms have passed. A task that writes batches calls this, because
+/// tokio would run it right after the first item arrives. On an idle node, it returns within microseconds.
+pub async fn yield_while_busy() {
+    let started = Instant::now();
+    loop {
+        let before = Instant::now();
+        tokio::task::yield_now().await;
+        let now = Instant::now();
+        if now - before < IDLE_YIELD || now - started >= MAX_YIELD {
+            return;
+        }
     }
 }
 

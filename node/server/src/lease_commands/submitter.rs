@@ -41,8 +41,7 @@ pub(super) async fn run(
         };
         let Some(first) = first else { break };
         let mut batch = Batch::of(first);
-        // tokio runs this task right after the first sender. Let the other tasks that are ready add their commands.
-        tokio::task::yield_now().await;
+        runtime::yield_while_busy().await;
         while let Ok(command) = commands.try_recv() {
             if let Err(command) = batch.add(command) {
                 left_over = Some(command);
