@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
-use axum::http::{HeaderName, Method, StatusCode, request};
+use axum::http::{HeaderName, StatusCode, request};
 use axum::middleware::Next;
 use axum::response::Response;
 use campanile_core::token::Access;
@@ -49,10 +49,8 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
         return problem_response(&Problem::new(Code::NotReady, REMOVED));
     }
     // The router returns 404 and 405 first, before any other error.
-    if !has_effect(request.method()) || !operations::is_known(&request) {
-        return next.run(request).await;
-    }
-    if let Err(problem) = operations::check_media_type(&request) {
+    let Some(operation) = operations::of_write(&request) else { return next.run(request).await };
+    if let Err(problem) = operations::check_media_type(operation, &request) {
         return problem_response(&problem);
     }
     if NOT_FORWARDED.contains(&request.uri().path()) {
@@ -64,10 +62,6 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
         Ok(write) if is_of_holder => next.run(write.request.map(Body::from)).await,
         Ok(write) => write.execute(&app.service, |request| next.clone().run(request)).await,
     }
-}
-
-fn has_effect(method: &Method) -> bool {
-    [Method::PUT, Method::POST, Method::PATCH, Method::DELETE].contains(method)
 }
 
 /// Returns true for lease requests. Any node can submit them to the log without forwarding the HTTP request.

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use axum::body::HttpBody;
 use axum::extract::{MatchedPath, Request};
-use axum::http::header;
+use axum::http::{Method, header};
 use serde_json::Value;
 
 use super::preconditions::single_header;
@@ -17,12 +17,8 @@ static OPERATIONS: LazyLock<Value> = LazyLock::new(|| super::openapi::document()
 ///
 /// # Errors
 /// `unsupported_media_type`, with the supported types.
-pub(crate) fn check_media_type(request: &Request) -> Result<(), Problem> {
-    let Some(accepted) =
-        operation(request).and_then(|operation| operation["requestBody"]["content"].as_object())
-    else {
-        return Ok(());
-    };
+pub(crate) fn check_media_type(operation: &Value, request: &Request) -> Result<(), Problem> {
+    let Some(accepted) = operation["requestBody"]["content"].as_object() else { return Ok(()) };
     if request.body().is_end_stream() {
         return Ok(());
     }
@@ -42,12 +38,14 @@ pub(crate) fn check_media_type(request: &Request) -> Result<(), Problem> {
     ))
 }
 
-/// Returns true if the path supports the method of the request.
-pub(crate) fn is_known(request: &Request) -> bool {
-    operation(request).is_some()
-}
-
-fn operation(request: &Request) -> Option<&'static Value> {
-    let path = request.extensions().get::<MatchedPath>()?;
-    OPERATIONS.get(path.as_str())?.get(request.method().as_str().to_ascii_lowercase())
+/// Returns the operation of a write. `None` for a read, and if the path does not support the method.
+pub(crate) fn of_write(request: &Request) -> Option<&'static Value> {
+    let method = match *request.method() {
+        Method::PUT => "put",
+        Method::POST => "post",
+        Method::PATCH => "patch",
+        Method::DELETE => "delete",
+        _ => return None,
+    };
+    OPERATIONS.get(request.extensions().get::<MatchedPath>()?.as_str())?.get(method)
 }
