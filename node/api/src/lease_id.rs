@@ -35,11 +35,10 @@ impl FromStr for LeaseId {
     fn from_str(text: &str) -> Result<Self, ParseLeaseIdError> {
         let rest = text.strip_prefix("lse_").ok_or(ParseLeaseIdError)?;
         let (digits, number) = rest.split_once('_').ok_or(ParseLeaseIdError)?;
-        let firing = format!("frg_{digits}").parse().map_err(|_| ParseLeaseIdError)?;
-        let attempt = number.parse().ok().filter(|number| *number > 0).ok_or(ParseLeaseIdError)?;
-        // Reject other spellings of the number, such as `+1` and `01`: each attempt has exactly one id.
-        let read = Self { firing, attempt: AttemptNumber(attempt) };
-        if read.to_string() == text { Ok(read) } else { Err(ParseLeaseIdError) }
+        let firing = ["frg_", digits].concat().parse().map_err(|_| ParseLeaseIdError)?;
+        // Reject 0, and other spellings of a number, such as `+1` and `01`: each attempt has exactly one id.
+        let attempt = number.parse().ok().filter(|_| !number.starts_with(['0', '+']));
+        Ok(Self { firing, attempt: AttemptNumber(attempt.ok_or(ParseLeaseIdError)?) })
     }
 }
 

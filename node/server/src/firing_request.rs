@@ -38,7 +38,10 @@ fn notice(firing: &Firing, cause: &UpstreamResult) -> String {
 /// hashes, so every node and every retry uses the same trace. The last bit is always set, because an id of all zeros is
 /// invalid.
 pub(crate) fn traceparent(firing: FiringId, attempt: AttemptNumber) -> String {
-    let trace = Sha256::digest(firing.to_string());
-    let span = Sha256::digest(format!("{firing}/{attempt}"));
-    format!("00-{}{:02x}-{}{:02x}-01", hex(&trace[..15]), trace[15] | 1, hex(&span[..7]), span[7] | 1)
+    let trace = Sha256::new_with_prefix(firing.to_string());
+    let span = trace.clone().chain_update("/").chain_update(attempt.to_string());
+    let (mut trace, mut span) = (trace.finalize(), span.finalize());
+    trace[15] |= 1;
+    span[7] |= 1;
+    ["00", &hex(&trace[..16]), &hex(&span[..8]), "01"].join("-")
 }
