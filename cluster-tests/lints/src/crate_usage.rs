@@ -53,18 +53,29 @@ const FENCES: &[CrateUsage] = &[
     },
     CrateUsage {
         krate: "hyper",
-        inside: &["raft/src/transport", "raft/src/peer_service", "raft/tests/", "node/server/src/http"],
+        inside: &[
+            "raft/src/transport",
+            "raft/src/peer_service",
+            "raft/tests/",
+            "node/server/src/http",
+            "node/server/src/dispatch",
+        ],
     },
     CrateUsage {
         krate: "hyper_util",
-        inside: &["raft/src/transport", "raft/tests/", "node/server/src/http"],
+        inside: &[
+            "raft/src/transport",
+            "raft/tests/",
+            "node/server/src/http",
+            "node/server/src/dispatch/transport/http.rs",
+            "node/server/src/egress/resolver.rs",
+        ],
     },
+    CrateUsage { krate: "hyper_rustls", inside: &["node/server/src/dispatch/transport/http.rs"] },
     CrateUsage {
         krate: "reqwest",
         inside: &[
             "node/client/src/",
-            "node/server/src/dispatch",
-            "node/server/src/egress",
             "node/server/src/run/oidc.rs",
             "node/api/src/sign/tests.rs",
             "node/tests/",

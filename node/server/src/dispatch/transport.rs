@@ -7,6 +7,7 @@
 //! ```
 
 mod http;
+mod tls;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -15,12 +16,14 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Method, Url};
+use hyper::Method;
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use url::Url;
 
 use super::response_verdict::RequestFailure;
-pub(crate) use http::read_certificates;
-pub use http::{ClientBuildError, HttpTransport};
+pub use http::HttpTransport;
+pub use tls::ClientBuildError;
+pub(crate) use tls::read_certificates;
 
 /// Sends requests from this node. Does not follow redirects and does not retry.
 pub trait WebhookTransport: Debug + Send + Sync {

@@ -14,7 +14,8 @@ use campanile_core::firing::Firing;
 use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
-use reqwest::{Method, Url};
+use hyper::Method;
+use url::Url;
 
 use super::breaker::RequestResult;
 use super::response_verdict::{self, RequestFailure};

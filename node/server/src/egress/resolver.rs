@@ -4,11 +4,13 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use hyper_util::client::legacy::connect::dns::Name;
+use tower::Service;
 
-use super::EgressPolicy;
+use super::{EgressPolicy, ResolveError};
 
 /// Resolves a name to all its current addresses.
 pub type DnsLookup = Arc<dyn Fn(String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> + Send + Sync>;
@@ -33,19 +35,28 @@ pub(crate) enum ClientKind {
 }
 
 /// The resolver of one HTTP client.
+#[derive(Clone)]
 pub(crate) struct FilteringResolver {
     pub(crate) egress: Arc<EgressPolicy>,
     pub(crate) way: ClientKind,
 }
 
-impl Resolve for FilteringResolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        let (egress, way) = (Arc::clone(&self.egress), self.way);
+impl Service<Name> for FilteringResolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = ResolveError;
+    type Future = BoxFuture<'static, Result<Self::Response, ResolveError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ResolveError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        let Self { egress, way } = self.clone();
         Box::pin(async move {
-            let passed = egress.resolve(name.as_str(), way).await?;
+            let allowed = egress.resolve(name.as_str(), way).await?;
             // The client sets the port.
-            let addresses: Addrs = Box::new(passed.into_iter().map(|ip| SocketAddr::new(ip, 0)));
-            Ok(addresses)
+            let addresses: Vec<_> = allowed.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect();
+            Ok(addresses.into_iter())
         })
     }
 }

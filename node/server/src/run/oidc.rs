@@ -42,6 +42,9 @@ fn fetch(config: &Config) -> Result<Fetch, ServeError> {
     let usage = |why: String| ServeError::Usage(format!("cannot create a client for oidc.issuer: {why}"));
     let certificates = config.dispatch.ca_file.as_deref().map(read_certificates).transpose();
     let certificates = certificates.map_err(|error| usage(error.to_string()))?.unwrap_or_default();
+    let certificates = certificates.iter().map(|certificate| reqwest::Certificate::from_der(certificate));
+    let certificates: Vec<_> =
+        certificates.collect::<Result<_, _>>().map_err(|error| usage(error.to_string()))?;
     let client = reqwest::Client::builder()
         .timeout(TIMEOUT)
         .redirect(reqwest::redirect::Policy::none())

@@ -1,38 +1,63 @@
 //! Sends webhooks over HTTP. Keeps connections open for the next run. Connects only to addresses that [`EgressPolicy`]
 //! allows.
+//!
+//! This uses hyper's client. reqwest copies every request for redirects and retries, which webhooks do not use.
 
-use std::error::Error as _;
+use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use reqwest::{Certificate, Client, RequestBuilder, Response};
-use tokio::time::{Instant, timeout};
+use futures_util::stream::try_unfold;
+use futures_util::{FutureExt, StreamExt};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::header::{ACCEPT, AUTHORIZATION, HeaderValue, RETRY_AFTER, USER_AGENT};
+use hyper::{Request, Response, Uri};
+use hyper_rustls::{HttpsConnectorBuilder, MaybeHttpsStream};
+use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use percent_encoding::percent_decode_str;
+use rustls::ClientConfig;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout, timeout_at};
+use tower::util::BoxCloneSyncService;
+use tower::{BoxError, ServiceExt};
+use url::Url;
 
+use super::tls::{self, ClientBuildError};
 use super::{OutgoingRequest, TransportError, WebhookResponse, WebhookTransport};
 use crate::dispatch::response_verdict::RequestFailure;
 use crate::egress::{ClientKind, EgressPolicy, FilteringResolver, ResolveError};
 
-/// Maximum time for a connection. A running receiver accepts at once, and a longer wait would block a permit.
+/// Maximum time for a connection, with its TLS handshake. A running receiver accepts at once, and a longer wait would
+/// block a permit.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// Maximum idle time of a connection. Servers close idle connections after 5 seconds or more. A shorter time here
 /// avoids requests on connections that the receiver is just closing, which would look like a lost response.
 const IDLE_LIMIT: Duration = Duration::from_secs(4);
+/// Time between two TCP probes of a silent connection. They keep it open in firewalls during a long request.
+const PROBE_EVERY: Duration = Duration::from_secs(15);
+/// A connection fails if the receiver does not acknowledge data or probes for this long.
+#[cfg(target_os = "linux")]
+const ACKNOWLEDGE_LIMIT: Duration = Duration::from_secs(30);
+
+const AGENT: HeaderValue = HeaderValue::from_static(concat!("campanile/", env!("CARGO_PKG_VERSION")));
+
+type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
+type Client = legacy::Client<Connector, Full<Bytes>>;
 
 /// The HTTP clients of a node.
 #[derive(Debug)]
 pub struct HttpTransport {
     egress: Arc<EgressPolicy>,
-    out: Client,
+    client: Client,
     cluster_port_client: Client,
 }
-
-/// Cannot create an HTTP client.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot create an HTTP client for webhooks: {0}")]
-pub struct ClientBuildError(String);
 
 impl HttpTransport {
     /// Creates a transport for the targets that `egress` allows. Also returns a warning if this machine has no CA
@@ -52,131 +77,125 @@ impl HttpTransport {
         egress: Arc<EgressPolicy>,
         ca_file: Option<&Path>,
     ) -> Result<(Self, Option<String>), ClientBuildError> {
-        // An error means that a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let extra = ca_file.map(read_certificates).transpose()?.unwrap_or_default();
-        let (out, warning) = client(&egress, ClientKind::Default, &extra)?;
-        let (beside, _) = client(&egress, ClientKind::SharesClusterPort, &extra)?;
-        Ok((Self { egress, out, cluster_port_client: beside }, warning))
+        let (tls, warning) = tls::config(ca_file)?;
+        let cluster_port_client = client(&egress, ClientKind::SharesClusterPort, tls.clone());
+        let client = client(&egress, ClientKind::Default, tls);
+        Ok((Self { egress, client, cluster_port_client }, warning))
     }
 
-    /// Builds the request. Checks the URL each time, because the client does not use its resolver for IP addresses.
-    async fn request(&self, outgoing: OutgoingRequest) -> Result<RequestBuilder, String> {
-        let OutgoingRequest { method, url, headers, body, timeout: _ } = outgoing;
-        let http = match self.egress.check_request(&url).await.map_err(|refused| refused.to_string())? {
-            ClientKind::Default => &self.out,
-            ClientKind::SharesClusterPort => &self.cluster_port_client,
-        };
-        let request = http.request(method, url).headers(headers);
-        Ok(if body.is_empty() { request } else { request.body(body) })
+    /// Returns the client for a URL. Checks the URL each time, because a client does not use its resolver for IP
+    /// addresses. The check may resolve names.
+    async fn client_for(&self, url: &Url, deadline: Instant) -> Result<&Client, TransportError> {
+        match timeout_at(deadline, self.egress.check_request(url)).await {
+            Ok(Ok(ClientKind::Default)) => Ok(&self.client),
+            Ok(Ok(ClientKind::SharesClusterPort)) => Ok(&self.cluster_port_client),
+            Ok(Err(denied)) => Err(TransportError::new(RequestFailure::InvalidRequest, denied.to_string())),
+            Err(_) => Err(TransportError::new(
+                RequestFailure::NotConnected,
+                "the host name was not resolved in time",
+            )),
+        }
     }
 }
 
 impl WebhookTransport for HttpTransport {
     fn send(&self, outgoing: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
         async move {
-            let (within, started) = (outgoing.timeout, Instant::now());
-            // The check may resolve names. Its time counts towards the timeout.
-            let request = match timeout(within, self.request(outgoing)).await {
-                Ok(Ok(request)) => request,
-                Ok(Err(why)) => return Err(TransportError::new(RequestFailure::InvalidRequest, why)),
-                Err(_) => {
-                    return Err(TransportError::new(
-                        RequestFailure::NotConnected,
-                        "the host name was not resolved in time",
-                    ));
-                }
-            };
-            let left = within.saturating_sub(started.elapsed());
-            match request.timeout(left).send().await {
-                Ok(response) => Ok(webhook_response(response)),
-                Err(error) => Err(TransportError::new(kind_of(&error), describe(error))),
+            let deadline = Instant::now() + outgoing.timeout;
+            let client = self.client_for(&outgoing.url, deadline).await?;
+            let invalid = |error| TransportError::new(RequestFailure::InvalidRequest, error_chain(&error));
+            match timeout_at(deadline, client.request(request(outgoing).map_err(invalid)?)).await {
+                Ok(Ok(response)) => Ok(webhook_response(response, deadline)),
+                Ok(Err(error)) => Err(transport_error(&error)),
+                Err(_) => Err(TransportError::new(RequestFailure::TimedOut, "the request timed out")),
             }
         }
         .boxed()
     }
 }
 
-pub(crate) fn read_certificates(file: &Path) -> Result<Vec<Certificate>, ClientBuildError> {
-    let invalid = |why: String| ClientBuildError(format!("dispatch.ca_file {} {why}", file.display()));
-    let pem = std::fs::read(file)
-        .map_err(|error| invalid(format!("cannot be read ({error}); make it readable for this user")))?;
-    let certificates = Certificate::from_pem_bundle(&pem)
-        .map_err(|error| invalid(format!("is not a valid PEM file ({})", error_chain(error))))?;
-    if certificates.is_empty() {
-        return Err(invalid("has no certificate; write CA certificates in PEM format into it".into()));
-    }
-    Ok(certificates)
-}
-
-/// Creates a client that trusts the system's CA certificates and the `extra` ones.
-fn client(
-    egress: &Arc<EgressPolicy>,
-    way: ClientKind,
-    extra: &[Certificate],
-) -> Result<(Client, Option<String>), ClientBuildError> {
-    let with_extra = builder(egress, way).tls_certs_merge(extra.iter().cloned());
-    let error = match with_extra.build() {
-        Ok(http) => return Ok((http, None)),
-        // The system's certificates cannot be the reason: the client ignores invalid ones.
-        Err(error) if !extra.is_empty() => {
-            return Err(ClientBuildError(format!("{}; check dispatch.ca_file", error_chain(error))));
-        }
-        Err(error) => error_chain(error),
-    };
-    let without = builder(egress, way).tls_certs_only(std::iter::empty());
-    let http = without.build().map_err(|error| ClientBuildError(error_chain(error)))?;
-    let warning = format!(
-        "webhooks to https URLs will fail: this machine has no CA certificates ({error}); install ca-certificates"
-    );
-    Ok((http, Some(warning)))
-}
-
-fn builder(egress: &Arc<EgressPolicy>, way: ClientKind) -> reqwest::ClientBuilder {
-    Client::builder()
-        .dns_resolver(FilteringResolver { egress: Arc::clone(egress), way })
-        .user_agent(concat!("campanile/", env!("CARGO_PKG_VERSION")))
-        .connect_timeout(CONNECT_LIMIT)
+fn client(egress: &Arc<EgressPolicy>, way: ClientKind, tls: ClientConfig) -> Client {
+    let mut tcp = HttpConnector::new_with_resolver(FilteringResolver { egress: Arc::clone(egress), way });
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    // The addresses of a host share this time, so that the next one is tried if one does not respond.
+    tcp.set_connect_timeout(Some(CONNECT_LIMIT));
+    tcp.set_keepalive(Some(PROBE_EVERY));
+    tcp.set_keepalive_interval(Some(PROBE_EVERY));
+    #[cfg(target_os = "linux")]
+    tcp.set_tcp_user_timeout(Some(ACKNOWLEDGE_LIMIT));
+    let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_all_versions();
+    let limited = https.wrap_connector(tcp).map_future(|connecting| async {
+        let late = |_| format!("no connection within {} seconds", CONNECT_LIMIT.as_secs());
+        timeout(CONNECT_LIMIT, connecting).await.map_err(late)?
+    });
+    legacy::Client::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_LIMIT)
-        .redirect(reqwest::redirect::Policy::none())
-        .retry(reqwest::retry::never())
-        .no_proxy()
+        .build(Connector::new(limited))
 }
 
-fn webhook_response(response: Response) -> WebhookResponse {
-    let retry_after = response.headers().get("retry-after").and_then(|value| value.to_str().ok());
+fn request(outgoing: OutgoingRequest) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
+    let OutgoingRequest { method, mut url, mut headers, body, timeout: _ } = outgoing;
+    if let Some(credentials) = take_credentials(&mut url) {
+        let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(credentials)))?;
+        value.set_sensitive(true);
+        headers.entry(AUTHORIZATION).or_insert(value);
+    }
+    headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+    headers.entry(USER_AGENT).or_insert(AGENT);
+    let uri = Uri::try_from(String::from(url))?;
+    let mut request = Request::builder().method(method).uri(uri).body(Full::new(body))?;
+    *request.headers_mut() = headers;
+    Ok(request)
+}
+
+/// Removes the user and the password from a URL, and returns them as `user:password`. Only the URLs in the configuration
+/// can have them.
+fn take_credentials(url: &mut Url) -> Option<Vec<u8>> {
+    if url.username().is_empty() && url.password().is_none() {
+        return None;
+    }
+    let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+    url.set_password(None).and_then(|()| url.set_username("")).ok()?;
+    Some(percent_decode_str(&credentials).collect())
+}
+
+/// Converts a response. Its body fails if it is incomplete at `deadline`.
+fn webhook_response(response: Response<Incoming>, deadline: Instant) -> WebhookResponse {
+    let (head, body) = response.into_parts();
+    let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let chunks = try_unfold(body.into_data_stream(), move |mut body| async move {
+        let chunk = timeout_at(deadline, body.next()).await.map_err(|_| "the request timed out")?;
+        Ok(chunk.transpose().map_err(|error| error_chain(&error))?.map(|chunk| (chunk, body)))
+    });
     WebhookResponse {
-        status: response.status().as_u16(),
+        status: head.status.as_u16(),
         retry_after: retry_after.map(str::to_owned),
-        body: response.bytes_stream().map_err(|error| error_chain(error.without_url())).boxed(),
+        body: chunks.boxed(),
     }
 }
 
-/// Returns the kind of an error. A timeout while connecting means that nothing was sent.
-fn kind_of(error: &reqwest::Error) -> RequestFailure {
-    if error.is_builder() {
-        RequestFailure::InvalidRequest
-    } else if error.is_connect() {
-        RequestFailure::NotConnected
-    } else if error.is_timeout() {
-        RequestFailure::TimedOut
+/// Converts an error of the client. For a denied host, the reason is only that of the egress policy.
+fn transport_error(error: &legacy::Error) -> TransportError {
+    if let Some(unresolved) = causes(error).find_map(|cause| cause.downcast_ref::<ResolveError>()) {
+        return TransportError::new(RequestFailure::NotConnected, unresolved.to_string());
+    }
+    // The outermost message only names the step that failed.
+    let why = error_chain(error.source().unwrap_or(error));
+    if error.is_connect() {
+        TransportError::new(RequestFailure::NotConnected, format!("cannot connect: {why}"))
     } else {
-        RequestFailure::Broken
+        TransportError::new(RequestFailure::Broken, why)
     }
 }
 
-/// Returns the reason for people. For a denied host, returns only the reason of the egress policy.
-fn describe(error: reqwest::Error) -> String {
-    let error = error.without_url();
-    let causes = std::iter::successors(error.source(), |error| (*error).source());
-    let resolving = causes.filter_map(|cause| cause.downcast_ref::<ResolveError>()).next();
-    match resolving {
-        Some(unresolved) => unresolved.to_string(),
-        None => error_chain(error),
-    }
+/// Returns an error, and then its causes.
+fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
 }
 
 /// Formats an error with its causes in one line.
-fn error_chain(error: reqwest::Error) -> String {
-    format!("{:#}", anyhow::Error::new(error))
+fn error_chain(error: &(dyn Error + 'static)) -> String {
+    causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

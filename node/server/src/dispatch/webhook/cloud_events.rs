@@ -96,7 +96,7 @@ mod tests {
         #[test]
         fn every_text_can_be_encoded_as_a_header_and_decoded(text in any::<String>()) {
             let header = value(&text);
-            prop_assert!(reqwest::header::HeaderValue::from_str(&header).is_ok());
+            prop_assert!(hyper::header::HeaderValue::from_str(&header).is_ok());
             prop_assert!(header.bytes().all(|byte| byte.is_ascii_graphic()), "{}", header);
             prop_assert_eq!(decoded(&header), text);
         }

@@ -2,11 +2,14 @@
 
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::Webhook;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 
 use super::{WebhookRequest, cloud_events};
 use crate::firing_request::traceparent;
 use campanile_api::sign::{self, SigningKey};
+
+/// Space for the content type, the signature, and the three headers that the transport adds.
+const OTHERS: usize = 5;
 
 /// Returns the headers of the user and those of Campanile. The latter take precedence.
 pub(super) fn of(
@@ -18,8 +21,9 @@ pub(super) fn of(
 ) -> Result<HeaderMap, String> {
     let firing = order.firing;
     let id = firing.id.to_string();
-    let ours = ours(order, &id, unix_secs);
-    let mut headers = HeaderMap::with_capacity(ours.len() + webhook.headers.len() + 1);
+    let scheduled_at = timestamp_text(firing.id.scheduled_at);
+    let ours = ours(order, &id, &scheduled_at, unix_secs);
+    let mut headers = HeaderMap::with_capacity(ours.len() + webhook.headers.len() + OTHERS);
     if !body.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
@@ -31,7 +35,6 @@ pub(super) fn of(
     let signature = sign::signatures(keys, &id, unix_secs, body.as_bytes());
     let signature = (!signature.is_empty()).then_some(("webhook-signature", signature));
     let cause = firing.cause.as_ref().map(|cause| ("campanile-cause", cause.firing.to_string()));
-    let scheduled_at = timestamp_text(firing.id.scheduled_at);
     let event = webhook.cloud_events.then(|| cloud_events::headers(&id, order.name.as_str(), &scheduled_at));
     for (name, value) in ours.into_iter().chain(signature).chain(cause).chain(event.into_iter().flatten()) {
         headers.insert(HeaderName::from_static(name), value_of(&value)?);
@@ -39,13 +42,18 @@ pub(super) fn of(
     Ok(headers)
 }
 
-fn ours(order: WebhookRequest<'_>, id: &str, unix_secs: i64) -> [(&'static str, String); 12] {
+fn ours(
+    order: WebhookRequest<'_>,
+    id: &str,
+    scheduled_at: &str,
+    unix_secs: i64,
+) -> [(&'static str, String); 12] {
     let firing = order.firing;
     [
         ("idempotency-key", id.to_owned()),
         ("campanile-firing", id.to_owned()),
         ("campanile-schedule", order.name.to_string()),
-        ("campanile-scheduled-at", timestamp_text(firing.id.scheduled_at)),
+        ("campanile-scheduled-at", scheduled_at.to_owned()),
         ("campanile-attempt", order.lease.attempt.to_string()),
         ("campanile-kind", firing.kind.as_str().to_owned()),
         ("campanile-run", firing.id.run.to_string()),
