@@ -66,7 +66,7 @@ impl WebhookSender {
     /// certificates for `https`.
     ///
     /// # Errors
-    /// [`ClientBuildError`] if there is no TLS support.
+    /// As [`HttpTransport::new`].
     pub fn new(egress: Arc<EgressPolicy>) -> Result<(Self, Option<String>), ClientBuildError> {
         let (clients, warning) = HttpTransport::new(egress)?;
         Ok((Self::with_transport(Arc::new(clients)), warning))

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Chain;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -64,7 +65,7 @@ impl HttpTransport {
     /// certificates for `https`.
     ///
     /// # Errors
-    /// [`ClientBuildError`] if there is no TLS support.
+    /// As [`Self::with_ca_file`].
     pub fn new(egress: Arc<EgressPolicy>) -> Result<(Self, Option<String>), ClientBuildError> {
         Self::with_ca_file(egress, None)
     }
@@ -72,7 +73,7 @@ impl HttpTransport {
     /// Like [`Self::new`], and trusts the CA certificates in a file, in addition to those of the system.
     ///
     /// # Errors
-    /// [`ClientBuildError`] if the file has no valid CA certificate, or if there is no TLS support.
+    /// [`ClientBuildError`] if the file has no valid CA certificate.
     pub fn with_ca_file(
         egress: Arc<EgressPolicy>,
         ca_file: Option<&Path>,
@@ -178,7 +179,7 @@ fn webhook_response(response: Response<Incoming>, deadline: Instant) -> WebhookR
 
 /// Converts an error of the client. For a denied host, the reason is only that of the egress policy.
 fn transport_error(error: &legacy::Error) -> TransportError {
-    if let Some(unresolved) = causes(error).find_map(|cause| cause.downcast_ref::<ResolveError>()) {
+    if let Some(unresolved) = Chain::new(error).find_map(|cause| cause.downcast_ref::<ResolveError>()) {
         return TransportError::new(RequestFailure::NotConnected, unresolved.to_string());
     }
     // The outermost message only names the step that failed.
@@ -190,12 +191,7 @@ fn transport_error(error: &legacy::Error) -> TransportError {
     }
 }
 
-/// Returns an error, and then its causes.
-fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    std::iter::successors(Some(error), |&error| error.source())
-}
-
 /// Formats an error with its causes in one line.
 fn error_chain(error: &(dyn Error + 'static)) -> String {
-    causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    Chain::new(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

@@ -9,7 +9,7 @@ use crate::firing_request::traceparent;
 use campanile_api::sign::{self, SigningKey};
 
 /// Space for the content type, the signature, and the three headers that the transport adds.
-const OTHERS: usize = 5;
+const SPARE_HEADERS: usize = 5;
 
 /// Returns the headers of the user and those of Campanile. The latter take precedence.
 pub(super) fn of(
@@ -23,7 +23,7 @@ pub(super) fn of(
     let id = firing.id.to_string();
     let scheduled_at = timestamp_text(firing.id.scheduled_at);
     let ours = ours(order, &id, &scheduled_at, unix_secs);
-    let mut headers = HeaderMap::with_capacity(ours.len() + webhook.headers.len() + OTHERS);
+    let mut headers = HeaderMap::with_capacity(ours.len() + webhook.headers.len() + SPARE_HEADERS);
     if !body.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
