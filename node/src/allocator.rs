@@ -1,8 +1,10 @@
-//! The allocator of the binary: mimalloc.
+//! The allocator of the binary: mimalloc, behind a cache of [`recent`] blocks.
 //!
 //! The crate `mimalloc` always asks for aligned memory. mimalloc 3 then reserves a few bytes more, mostly from the next
 //! larger size, and takes longer. But all its memory is aligned to 16 bytes, which is enough for almost every type.
 #![expect(unsafe_code, reason = "an allocator is unsafe, and mimalloc is written in C")]
+
+mod recent;
 
 use std::{
     alloc::{GlobalAlloc, Layout},
@@ -12,6 +14,8 @@ use std::{
 };
 
 use libmimalloc_sys as ffi;
+
+use recent::SizeClass;
 
 /// The alignment of all memory that is at least as large.
 const ALIGNED: usize = 16;
@@ -34,6 +38,12 @@ const fn is_aligned(layout: Layout, size: usize) -> bool {
     layout.align() <= ALIGNED && layout.align() <= size
 }
 
+/// Returns the size of the block for a layout.
+#[inline]
+fn block_size(layout: Layout) -> usize {
+    SizeClass::of(layout).map_or(layout.size(), SizeClass::size)
+}
+
 /// Allocates with the function that suits the layout.
 #[inline]
 unsafe fn allocate(
@@ -41,17 +51,19 @@ unsafe fn allocate(
     plain: unsafe extern "C" fn(usize) -> *mut c_void,
     aligned: unsafe extern "C" fn(usize, usize) -> *mut c_void,
 ) -> *mut u8 {
-    let size = layout.size();
+    let size = block_size(layout);
     // SAFETY: The layout is valid.
     unsafe { if is_aligned(layout, size) { plain(size) } else { aligned(size, layout.align()) } }.cast()
 }
 
 // SAFETY: All memory comes from mimalloc, which keeps the contract of `malloc`. It is aligned as the layout requires: by
-// itself if `is_aligned`, otherwise by the functions for aligned memory.
+// itself if `is_aligned`, otherwise by the functions for aligned memory. A block has at least the `block_size` of its
+// layout, so it suits every other layout of the same size class.
 unsafe impl GlobalAlloc for MiMalloc {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        let recent = SizeClass::of(layout).and_then(SizeClass::take);
         // SAFETY: The layout is valid.
-        unsafe { allocate(layout, ffi::mi_malloc, ffi::mi_malloc_aligned) }
+        recent.unwrap_or_else(|| unsafe { allocate(layout, ffi::mi_malloc, ffi::mi_malloc_aligned) })
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
@@ -59,15 +71,30 @@ unsafe impl GlobalAlloc for MiMalloc {
         unsafe { allocate(layout, ffi::mi_zalloc, ffi::mi_zalloc_aligned) }
     }
 
-    unsafe fn dealloc(&self, memory: *mut u8, _: Layout) {
-        // SAFETY: The memory is from this allocator.
-        unsafe { ffi::mi_free(memory.cast()) }
+    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
+        // SAFETY: The memory is from this allocator, and has the size of its class.
+        unsafe {
+            if !SizeClass::of(layout).is_some_and(|class| class.keep(memory)) {
+                ffi::mi_free(memory.cast());
+            }
+        }
     }
 
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: The memory is from this allocator, and the layout is valid.
+        // SAFETY: The memory is from this allocator, and the old and the new layout are valid.
         unsafe {
-            if is_aligned(layout, size) {
+            let new = Layout::from_size_align_unchecked(size, layout.align());
+            if SizeClass::of(new).is_some() {
+                if block_size(new) == block_size(layout) {
+                    return memory;
+                }
+                let moved = self.alloc(new);
+                if !moved.is_null() {
+                    moved.copy_from_nonoverlapping(memory, size.min(layout.size()));
+                    self.dealloc(memory, layout);
+                }
+                moved
+            } else if is_aligned(layout, size) {
                 ffi::mi_realloc(memory.cast(), size).cast()
             } else {
                 ffi::mi_realloc_aligned(memory.cast(), size, layout.align()).cast()
@@ -126,6 +153,37 @@ mod tests {
                     MiMalloc.dealloc(larger, layout);
                 }
             }
+        }
+    }
+
+    /// Any other layout of the class can get the block later, and would write beyond a smaller one.
+    #[test]
+    fn a_resized_block_keeps_its_content_and_fills_its_size_class() {
+        let sizes = [1, 8, 9, 16, 17, 40, 48, 49, 1_009, 1_024, 1_025, 5_000];
+        for (old, new) in sizes.into_iter().flat_map(|old| sizes.map(|new| (old, new))) {
+            let layouts = [old, new].map(|size| Layout::array::<u8>(size).expect("a valid layout"));
+            // SAFETY: The memory is only used and freed while it is allocated, with its layout.
+            unsafe {
+                let first = MiMalloc.alloc_zeroed(layouts[0]);
+                assert!(ffi::mi_usable_size(first.cast()) >= block_size(layouts[0]), "{old}");
+                first.write_bytes(7, old);
+                let resized = MiMalloc.realloc(first, layouts[0], new);
+                assert!(ffi::mi_usable_size(resized.cast()) >= block_size(layouts[1]), "{old} to {new}");
+                assert_eq!(std::slice::from_raw_parts(resized, old.min(new)), vec![7; old.min(new)]);
+                MiMalloc.dealloc(resized, layouts[1]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_thread_reuses_the_block_that_it_has_freed_last() {
+        let (freed, wanted) = (Layout::new::<[u8; 690]>(), Layout::new::<[u64; 88]>());
+        // SAFETY: The memory is only freed while it is allocated, with its layout.
+        unsafe {
+            let block = MiMalloc.alloc(freed);
+            MiMalloc.dealloc(block, freed);
+            assert_eq!(MiMalloc.alloc(wanted), block);
+            MiMalloc.dealloc(block, wanted);
         }
     }
 }
