@@ -85,7 +85,7 @@ const FENCES: &[CrateUsage] = &[
     CrateUsage { krate: "rusty_s3", inside: &["node/client/src/s3.rs"] },
     CrateUsage { krate: "ipnet", inside: &["node/server/src/egress"] },
     CrateUsage { krate: "lettre", inside: &["node/server/src/notify/email.rs"] },
-    CrateUsage { krate: "libmimalloc_sys", inside: &["node/src/allocator"] },
+    CrateUsage { krate: "libmimalloc_sys", inside: &["node/src/allocator.rs"] },
     CrateUsage {
         krate: "clap",
         inside: &["node/cli/src/", "node/server/src/config/args.rs", "node/src/main.rs"],
