@@ -42,7 +42,8 @@ if [[ $(uname -m) != x86_64 ]]; then
   exit
 fi
 
-# BOLT needs the relocations. It writes its counts from DT_FINI if that exists, but a static program never calls it.
+# BOLT needs the relocations. Its counters start from DT_INIT and are saved from DT_FINI if these exist, but a static
+# program never calls them.
 RUSTFLAGS+=" -C link-arg=-Wl,--emit-relocs,-init=none,-fini=none"
 binary=$(deploy/build-static.sh)
 mv "$binary" "$profiles/linked"
