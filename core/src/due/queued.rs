@@ -289,10 +289,10 @@ impl QueueIndex {
             let (other, of, place) = self.order.range(from..).next()?;
             (other == queue && of == group).then_some(*place)
         };
-        let mut next = first_from(i8::MIN);
+        let mut next_class = Some(i8::MIN);
         std::iter::from_fn(move || {
-            let place = next?;
-            next = place.0.checked_add(1).and_then(&first_from);
+            let place = first_from(next_class?)?;
+            next_class = place.0.checked_add(1);
             Some(place)
         })
     }
