@@ -87,9 +87,15 @@ async fn invalid_fields_return_422_and_malformed_lease_ids_return_404() {
         send(&api, &never, "settle", json!({"outcome": "succeeded"})).await.problem(),
         (409, "lease_lost")
     );
-    let large =
-        send(&api, &never, "settle", json!({"outcome": "succeeded", "output": "x".repeat(300_000)})).await;
-    assert_eq!(large.problem(), (413, "payload_too_large"));
+    // Above the limit for workers, and above the limit for all requests.
+    for bytes in [300_000, 3_000_000] {
+        let body = json!({"outcome": "succeeded", "output": "x".repeat(bytes)});
+        assert_eq!(send(&api, &never, "settle", body).await.problem(), (413, "payload_too_large"), "{bytes}");
+    }
+    assert_eq!(
+        send(&api, &never, "heartbeat?forward=maybe", json!({})).await.problem(),
+        (400, "bad_request")
+    );
     assert_eq!(
         send(&api, &never, "settle", json!({"outcome": "done"})).await.body["errors"][0]["pointer"],
         "/outcome"
