@@ -158,6 +158,7 @@ async fn serve_connection(
     });
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
+        .auto_date_header(false)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(u32::try_from(2 * BODY_LIMIT).unwrap_or(u32::MAX))
         .keep_alive_interval(Some(KEEP_ALIVE))
