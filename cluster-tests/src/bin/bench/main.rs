@@ -20,6 +20,7 @@ mod load;
 mod metrics;
 mod report;
 mod size;
+mod steal;
 mod week;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +29,7 @@ use anyhow::{Context, Result, bail};
 use campanile_cluster_tests::seed::Seed;
 
 use report::Report;
+use steal::CpuTimes;
 
 /// The phases in the order in which they run.
 const PHASES: [&str; 8] = ["catch_up", "week", "size", "commit", "deliver", "drain", "lateness", "failover"];
@@ -80,6 +82,7 @@ async fn main() -> Result<()> {
     let mut report = Report::default();
     for phase in PHASES.into_iter().filter(|phase| plan.wants(phase)) {
         println!("== {phase}");
+        let before = CpuTimes::now();
         match phase {
             "catch_up" => catch_up::measure(&plan, &mut report)?,
             "week" => week::measure(&plan, &mut report).await?,
@@ -89,6 +92,9 @@ async fn main() -> Result<()> {
             "drain" => drain::measure(&plan, &mut report).await?,
             "lateness" => lateness::measure(&plan, &mut report).await?,
             _ => failover::measure(&plan, &mut report).await?,
+        }
+        if let Some(percent) = before.and_then(|before| CpuTimes::now()?.stolen_percent_since(before)) {
+            println!("   the host of this machine took {percent}% of the processor time");
         }
     }
     report.end();
