@@ -53,32 +53,20 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
     if let Err(problem) = operations::check_media_type(operation, &request) {
         return problem_response(&problem);
     }
-    let path = request.uri().path();
-    if NOT_FORWARDED.contains(&path) {
+    if NOT_FORWARDED.contains(&request.uri().path()) {
         return next.run(request).await;
     }
-    // Any node can submit the requests of workers to the log. Those for an existing lease need no idempotency key.
-    if path.starts_with("/v1/leases/") {
-        return match with_complete_body(request).await {
-            Err(problem) => problem_response(&problem),
-            Ok(request) => next.run(request).await,
-        };
-    }
-    let takes_leases = path.starts_with("/v1/queues/") && path.ends_with("/lease");
+    let is_of_holder = is_lease_request(request.uri().path());
     match ForwardableWrite::read(app, request).await {
         Err(problem) => problem_response(&problem),
-        Ok(write) if takes_leases => next.run(write.request.map(Body::from)).await,
+        Ok(write) if is_of_holder => next.run(write.request.map(Body::from)).await,
         Ok(write) => write.execute(&app.service, |request| next.clone().run(request)).await,
     }
 }
 
-/// Reads the body of a request, within the limits for its size and duration.
-async fn with_complete_body(request: Request) -> Result<Request, Problem> {
-    let (parts, body) = request.into_parts();
-    let body = read_body(body).await?;
-    // The parameter has no effect here, but an invalid value is an error, as for other writes.
-    asks_to_be_forwarded(&parts)?;
-    Ok(Request::from_parts(parts, body.into()))
+/// Returns true for lease requests. Any node can submit them to the log without forwarding the HTTP request.
+fn is_lease_request(path: &str) -> bool {
+    path.starts_with("/v1/leases/") || (path.starts_with("/v1/queues/") && path.ends_with("/lease"))
 }
 
 /// A write with its complete body, so that it can be retried.
