@@ -3,7 +3,7 @@
 //! ```text
 //!   a staged backup on disk: make the data of a founder from it ------> start under its id
 //!   identity on disk ------------------------------------------------> start under it
-//!   no identity: ask all peers "hello"
+//!   no identity: send "hello" to all peers, and to a member that still sends requests to this address
 //!     one of them belongs to an initialised cluster --> join: a new id from the leader -> start, learn, vote
 //!     all answer and none does ---------------------> bootstrap: the id is the position in the sorted list of peers
 //!     some do not answer ---------------------------> wait, and log it: they may know of a cluster
@@ -130,7 +130,7 @@ fn start_peer_server(
     listener: Box<dyn Listener>,
     fatal: Fatal,
 ) -> (Startup, CancellationToken, TaskTracker) {
-    let guard = Arc::new(PeerAuth::new(options.cluster.clone()));
+    let guard = Arc::new(PeerAuth::new(options.cluster.clone()).with_address(&options.peer_address));
     let (clock, tz) = (Arc::clone(&options.clock), options.tzdb_version.as_deref());
     let peer_service = Arc::new(
         PeerService::new(Arc::clone(&guard), clock, tz, options.own_peer())

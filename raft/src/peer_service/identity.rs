@@ -1,6 +1,7 @@
 //! Reports the identity of this node to its peers: in the response to `hello`, and in the headers of each response.
 
 use bytes::Bytes;
+use campanile_core::state::FIRST_JOINED_NODE;
 use hyper::StatusCode;
 use hyper::header::HeaderMap;
 use openraft::async_runtime::WatchReceiver;
@@ -71,6 +72,11 @@ impl PeerService {
             return Ok(message::encode(&self.own_hello(&services.raft)));
         }
         self.has_no_identity.get().ok_or_else(RpcError::not_yet)?;
+        // The response below would let empty peers become founders.
+        if let Some(member) = self.guard.misdirected_by() {
+            let why = format!("this node waits to join the cluster of {member}");
+            return Err(RpcError(StatusCode::SERVICE_UNAVAILABLE, why));
+        }
         let peer = (&self.own).into();
         Ok(message::encode(&Hello {
             peer,
@@ -94,7 +100,8 @@ impl PeerService {
         Hello {
             peer: (&self.own).into(),
             node: Some(self.guard.node()),
-            initialised: !voters.is_empty(),
+            // A node that has joined may not have received a membership yet.
+            initialised: !voters.is_empty() || self.guard.node() >= FIRST_JOINED_NODE,
             leader: metrics.current_leader,
             members: members.collect(),
         }

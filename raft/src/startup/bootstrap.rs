@@ -3,6 +3,9 @@
 //! Every peer must have answered, and none may know of a cluster: a silent peer might. The first node of the sorted
 //! list initialises the cluster, after every other founder has stored its id. Otherwise a slow founder would find an
 //! initialised cluster, take itself for a wiped node, and request a second id.
+//!
+//! The list of peers may be outdated: the cluster may run on nodes that were added later. So a node that has received a
+//! request for an earlier node at its address never becomes a founder. It asks the sender as well.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,29 +58,32 @@ pub(super) async fn hello(dialer: &PeerClient, address: &str) -> Result<Hello, S
     hello::request(dialer, &target, RETRY_INTERVAL * 5).await
 }
 
-/// Returns the addresses of the other founders.
-pub(super) fn others(options: &Options) -> Vec<String> {
-    options.peers.iter().filter(|address| **address != options.peer_address).cloned().collect()
+/// Returns the addresses to ask about the cluster: the other configured peers, and a member that has contacted this one.
+pub(super) fn others(dialer: &PeerClient, options: &Options) -> Vec<String> {
+    let unlisted = dialer.misdirected_by().filter(|address| !options.peers.contains(address));
+    options.peers.iter().cloned().chain(unlisted).filter(|address| *address != options.peer_address).collect()
 }
 
 /// Asks all peers until it is certain whether there is a cluster.
 pub(super) async fn discover_cluster(dialer: &PeerClient, options: &Options, place: usize) -> Discovery {
-    let others = others(options);
     let mut last_logged = None;
     loop {
-        let responses = probe(dialer, &others).await;
+        let responses = probe(dialer, options).await;
         if responses.iter().any(|(_, hello)| hello.as_ref().is_ok_and(|hello| hello.initialised)) {
             return Discovery::Cluster;
         }
         let silent: Vec<_> =
             responses.into_iter().filter_map(|(peer, hello)| Some((peer, hello.err()?))).collect();
-        if silent.is_empty() {
+        let contacted_by = dialer.misdirected_by();
+        if silent.is_empty() && contacted_by.is_none() {
             return Discovery::Nothing(founder_id(place));
         }
-        log_at_intervals(
-            &mut last_logged,
-            || tracing::info!(waiting_for = ?silent, "this disk is empty: asking all peers whether there is a cluster"),
-        );
+        log_at_intervals(&mut last_logged, || {
+            tracing::info!(
+                waiting_for = ?silent, contacted_by,
+                "this disk is empty: asking all peers whether there is a cluster"
+            );
+        });
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
@@ -87,9 +93,8 @@ const ROUNDS: usize = 5;
 
 /// Returns a peer that belongs to a cluster. Asks silent peers again for about a second, then continues without them.
 pub(super) async fn find_cluster(dialer: &PeerClient, options: &Options) -> Option<String> {
-    let others = others(options);
     for _ in 0..ROUNDS {
-        let responses = probe(dialer, &others).await;
+        let responses = probe(dialer, options).await;
         let all_responded = responses.iter().all(|(_, hello)| hello.is_ok());
         let found =
             responses.into_iter().find(|(_, hello)| hello.as_ref().is_ok_and(|hello| hello.initialised));
@@ -101,7 +106,8 @@ pub(super) async fn find_cluster(dialer: &PeerClient, options: &Options) -> Opti
     None
 }
 
-async fn probe(dialer: &PeerClient, peers: &[String]) -> Vec<(String, Result<Hello, String>)> {
+async fn probe(dialer: &PeerClient, options: &Options) -> Vec<(String, Result<Hello, String>)> {
+    let peers = others(dialer, options);
     let requests = peers.iter().map(|address| async move { (address.clone(), hello(dialer, address).await) });
     futures_util::future::join_all(requests).await
 }
@@ -150,10 +156,9 @@ impl ClusterInit {
     /// Waits for all founders and returns their addresses. Returns `None` if one of them knows of a cluster by then.
     async fn wait_for_founders(&self) -> Option<BTreeMap<u64, Peer>> {
         let ids: BTreeMap<&str, u64> = founders(&self.options).into_iter().zip(FIRST..).collect();
-        let others = others(&self.options);
         let mut last_logged = None;
         loop {
-            let responses = probe(&self.dialer, &others).await;
+            let responses = probe(&self.dialer, &self.options).await;
             let known: Vec<(&str, &Hello)> = responses
                 .iter()
                 .filter_map(|(address, hello)| Some((address.as_str(), hello.as_ref().ok()?)))

@@ -39,9 +39,8 @@ const CAUGHT_UP: u64 = 1_000;
 pub(super) async fn request_id(dialer: &PeerClient, options: &Options) -> u64 {
     tracing::info!("joining an existing cluster under a new id");
     let call = JoinRequest { peer: (&options.own_peer()).into(), node: None, known: None };
-    let others = bootstrap::others(options);
     loop {
-        match send_request(dialer, &others, &call).await {
+        match send_request(dialer, &bootstrap::others(dialer, options), &call).await {
             Ok(JoinResponse::Admitted(id)) => return id,
             other => tracing::debug!(?other, "no id yet"),
         }

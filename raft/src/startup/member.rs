@@ -117,7 +117,7 @@ async fn request_status(inner: &Inner) -> Result<JoinResponse, String> {
     let call = JoinRequest { peer: (&inner.options.own_peer()).into(), node: Some(node), known };
     // The configuration of the first node may not contain the nodes that joined later.
     let members = committed.membership().nodes().filter(|(member, _)| **member != node);
-    let mut peers = bootstrap::others(&inner.options);
+    let mut peers = bootstrap::others(&inner.dialer, &inner.options);
     peers.extend(members.map(|(_, peer)| peer.peer_address.clone()));
     let response = join::send_request(&inner.dialer, &peers, &call).await;
     tracing::debug!(?response, "asked the leader about the membership of this node");

@@ -2,10 +2,12 @@
 //!
 //! A node whose disk was wiped returns with another id at the same address. Requests for the old id must be
 //! rejected before openraft receives them, because openraft assumes that the log of an id never disappears.
+//! But such a request proves that a cluster exists, so the node remembers the address of its sender.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 
-use hyper::header::{HeaderMap, HeaderName};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{StatusCode, http};
 
 /// The version of the wire protocol. Peers with another version are rejected. Within a version, each message
@@ -18,6 +20,8 @@ pub const WIRE: HeaderName = HeaderName::from_static("campanile-wire");
 pub const CLUSTER: HeaderName = HeaderName::from_static("campanile-cluster");
 /// The id of the sender, or 0 if it has none.
 pub const FROM: HeaderName = HeaderName::from_static("campanile-from");
+/// The peer address of the sender. It may be omitted.
+pub const FROM_ADDRESS: HeaderName = HeaderName::from_static("campanile-from-address");
 /// The id of the receiver, or 0 for any node at this address.
 pub const TO: HeaderName = HeaderName::from_static("campanile-to");
 /// The wall clock of the responding node, in milliseconds.
@@ -71,13 +75,27 @@ impl AuthError {
 pub struct PeerAuth {
     cluster: String,
     node: AtomicU64,
+    address: Option<HeaderValue>,
+    misdirected_by: Mutex<Option<String>>,
 }
 
 impl PeerAuth {
     /// Returns the headers of a node in this cluster that has no id yet.
     #[must_use]
     pub const fn new(cluster: String) -> Self {
-        Self { cluster, node: AtomicU64::new(ANY_NODE) }
+        Self { cluster, node: AtomicU64::new(ANY_NODE), address: None, misdirected_by: Mutex::new(None) }
+    }
+
+    /// Sets the peer address of this node, which each request reports.
+    #[must_use]
+    pub fn with_address(self, address: &str) -> Self {
+        Self { address: HeaderValue::from_str(address).ok(), ..self }
+    }
+
+    /// Returns the address of the last member that sent a request for another id to this node.
+    #[must_use]
+    pub fn misdirected_by(&self) -> Option<String> {
+        self.misdirected_by.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sets the id of this node, which never changes afterwards.
@@ -100,11 +118,15 @@ impl PeerAuth {
     /// Adds the headers to a request for the node `to`.
     #[must_use]
     pub fn add_headers(&self, request: http::request::Builder, to: u64) -> http::request::Builder {
-        request
+        let request = request
             .header(WIRE, u16::from(WIRE_VERSION))
             .header(CLUSTER, &self.cluster)
             .header(FROM, self.node())
-            .header(TO, to)
+            .header(TO, to);
+        match &self.address {
+            Some(address) => request.header(FROM_ADDRESS, address),
+            None => request,
+        }
     }
 
     /// Checks the headers of a request and returns the sender's id.
@@ -121,6 +143,9 @@ impl PeerAuth {
         let from = number::<u64>(headers, &FROM).ok_or(AuthError::Malformed)?;
         let to = number::<u64>(headers, &TO).ok_or(AuthError::Malformed)?;
         if to != ANY_NODE && to != self.node() {
+            if let Some(address) = text(headers, &FROM_ADDRESS) {
+                *self.misdirected_by.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.into());
+            }
             return Err(AuthError::OtherNode);
         }
         Ok(from)
@@ -164,5 +189,16 @@ mod tests {
         let mut older = signed(&here, 7);
         older.insert(WIRE, 0.into());
         assert_eq!(here.authenticate(&older), Err(AuthError::WireVersion));
+    }
+
+    #[test]
+    fn only_the_sender_of_a_request_of_this_cluster_for_another_id_is_remembered() {
+        for (cluster, to, expected) in
+            [("alpha", ANY_NODE, None), ("beta", 1, None), ("alpha", 1, Some("node-4:7701"))]
+        {
+            let empty = PeerAuth::new("alpha".into());
+            let _ = empty.authenticate(&signed(&guard(cluster).with_address("node-4:7701"), to));
+            assert_eq!(empty.misdirected_by().as_deref(), expected, "cluster {cluster}, node {to}");
+        }
     }
 }

@@ -90,6 +90,11 @@ impl PeerClient {
         Self { network, guard, peers }
     }
 
+    /// See [`PeerAuth::misdirected_by`].
+    pub(crate) fn misdirected_by(&self) -> Option<String> {
+        self.guard.misdirected_by()
+    }
+
     /// Sends a request and waits for the whole response, at most for `ttl`.
     ///
     /// # Errors
