@@ -3,13 +3,11 @@
 //! Two runs are equal if their hashes are. The hash covers only the numbers of each event. The text is for people and
 //! recorded only on request.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::time::Instant;
 
-/// Number of lines that are kept.
-const KEPT: usize = 4_000;
 /// Number of lines that are kept before a marked event.
 const MARKED: usize = 80;
 
@@ -23,7 +21,7 @@ struct Inner {
     hash: u64,
     events: u64,
     loud: bool,
-    lines: VecDeque<String>,
+    lines: Vec<String>,
     reached: BTreeMap<&'static str, u64>,
     marked: Option<Vec<String>>,
 }
@@ -33,7 +31,7 @@ impl Trace {
     #[must_use]
     pub fn begin(loud: bool) -> Self {
         let began = Instant::now();
-        let (lines, reached) = (VecDeque::new(), BTreeMap::new());
+        let (lines, reached) = (Vec::new(), BTreeMap::new());
         let inner =
             Inner { began, hash: 0xcbf2_9ce4_8422_2325, events: 0, loud, lines, reached, marked: None };
         Self(Arc::new(Mutex::new(inner)))
@@ -57,10 +55,7 @@ impl Trace {
         }
         if inner.loud {
             let line = format!("{:>9.3} {what} {}", moment as f64 / 1_000.0, line());
-            if inner.lines.len() == KEPT {
-                inner.lines.pop_front();
-            }
-            inner.lines.push_back(line);
+            inner.lines.push(line);
         }
     }
 
@@ -97,10 +92,10 @@ impl Trace {
         (inner.hash, inner.events)
     }
 
-    /// Returns the last lines, if text is recorded.
+    /// Returns all lines, if text is recorded.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
-        self.lock().lines.iter().cloned().collect()
+        self.lock().lines.clone()
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
