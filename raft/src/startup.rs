@@ -167,6 +167,11 @@ async fn load_or_join(startup: &Startup, place: usize) -> Result<(Identity, Node
     if let Some(known) = data_dir::open_existing(&startup.options).await? {
         return Ok(known);
     }
+    if startup.options.peers.len() > 1 {
+        // A running cluster with a member at this address sends a request in this time. If that member was the leader,
+        // the followers first wait for its lease and an election timeout: twice `election_max` at most.
+        tokio::time::sleep(3 * startup.options.election_max).await;
+    }
     startup.peer_service.set_no_identity();
     let (node, origin) = match bootstrap::discover_cluster(&startup.dialer, &startup.options, place).await {
         bootstrap::Discovery::Nothing(node) => (node, Origin::Founder),

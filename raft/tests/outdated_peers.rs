@@ -32,6 +32,19 @@ async fn finish(cluster: &mut Cluster, starts: impl IntoIterator<Item = Starting
     }
 }
 
+async fn start_founders(cluster: &mut Cluster) {
+    let mut starts = Vec::new();
+    for node in FOUNDERS {
+        starts.push(begin_founder(cluster, node).await);
+    }
+    finish(cluster, starts).await;
+}
+
+fn assert_no_founder(cluster: &Cluster) {
+    let ids: Vec<NodeId> = cluster.nodes.values().map(Consensus::node).collect();
+    assert!(ids.iter().all(|id| id.0 >= FIRST_JOINED_NODE), "{ids:?}");
+}
+
 /// Waits until every running node knows exactly the running nodes as voters.
 async fn all_vote(cluster: &Cluster) {
     let mut running: Vec<NodeId> = cluster.nodes.values().map(Consensus::node).collect();
@@ -43,11 +56,7 @@ async fn all_vote(cluster: &Cluster) {
 /// first founder is still a voter, and the others were removed.
 async fn cluster_without_founders() -> Cluster {
     let mut cluster = Cluster::new(ADDED.end, Disk::Memory).await;
-    let mut starts = Vec::new();
-    for node in FOUNDERS {
-        starts.push(begin_founder(&mut cluster, node).await);
-    }
-    finish(&mut cluster, starts).await;
+    start_founders(&mut cluster).await;
     for node in ADDED {
         cluster.start(node).await;
         all_vote(&cluster).await;
@@ -76,6 +85,15 @@ async fn a_node_joins_through_the_member_that_contacts_its_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn founders_that_start_together_join_the_running_cluster() {
+    let mut cluster = cluster_without_founders().await;
+    start_founders(&mut cluster).await;
+    assert_no_founder(&cluster);
+    all_vote(&cluster).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn founders_do_not_create_a_second_cluster_while_the_first_has_no_leader() {
     let mut cluster = cluster_without_founders().await;
     cluster.stop(4).await;
@@ -92,8 +110,7 @@ async fn founders_do_not_create_a_second_cluster_while_the_first_has_no_leader()
     }
     cluster.start(4).await;
     finish(&mut cluster, starts).await;
-    let ids: Vec<NodeId> = cluster.nodes.values().map(Consensus::node).collect();
-    assert!(ids.iter().all(|id| id.0 >= FIRST_JOINED_NODE), "{ids:?}");
+    assert_no_founder(&cluster);
     all_vote(&cluster).await;
     cluster.stop_all().await;
 }
