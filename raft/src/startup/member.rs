@@ -32,8 +32,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Takes part in the cluster until this node is removed or stops.
 pub(super) async fn run(inner: Weak<Inner>, origin: Origin) {
     let (started, mut state) = (Instant::now(), MembershipState::new(origin));
+    let mut reported = Vec::new();
     loop {
         let Some(inner) = inner.upgrade() else { return };
+        let membership = inner.raft.server_metrics().borrow_watched().committed_membership_config.clone();
+        let missing = unlisted_voters(&membership, inner.node.0, &inner.options.peers);
+        if missing.iter().any(|address| !reported.contains(address)) {
+            tracing::warn!(
+                ?missing,
+                "cluster.peers lacks nodes: add them, or this node may not find its cluster after it loses its disk"
+            );
+        }
+        reported = missing;
         let silence = inner.peer_service.time_since_leader().unwrap_or_else(|| started.elapsed());
         // This is longer than an election: 2.4 s with the default settings.
         let is_silent = silence >= 2 * inner.options.quorum_timeout();
@@ -50,6 +60,12 @@ pub(super) async fn run(inner: Weak<Inner>, origin: Origin) {
         tokio::time::sleep(if state.joins { RETRY_INTERVAL } else { runtime::poll_interval(CHECK_INTERVAL) })
             .await;
     }
+}
+
+/// Returns the addresses of the other voters that are not in `peers`.
+fn unlisted_voters(stored: &StoredMembership, own: u64, peers: &[String]) -> Vec<String> {
+    let others = stored.voter_ids().filter(|voter| *voter != own).filter_map(|voter| stored.get_node(&voter));
+    others.map(|peer| &peer.peer_address).filter(|address| !peers.contains(address)).cloned().collect()
 }
 
 /// What a node knows about its own membership.
@@ -167,6 +183,12 @@ mod tests {
         metrics.committed_membership_config = Arc::clone(committed);
         metrics.membership_config = Arc::clone(newest);
         state.next(1_000, &metrics, false)
+    }
+
+    #[test]
+    fn only_other_voters_must_be_in_the_list_of_peers() {
+        let membership = with(&[1, 2, 1_000], &[1_001], 9);
+        assert_eq!(unlisted_voters(&membership, 1, &["peer-2".into(), "peer-3".into()]), ["peer-1000"]);
     }
 
     #[test]
