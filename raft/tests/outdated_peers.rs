@@ -125,3 +125,25 @@ async fn a_node_that_has_joined_reports_its_cluster_before_it_has_a_log() {
     assert_eq!((hello.initialised, hello.members), (true, Vec::new()));
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_founder_stops_if_it_finds_a_cluster_that_it_does_not_belong_to() {
+    let mut cluster = Cluster::new(2, Disk::Memory).await;
+    cluster.tune = |options| options.peers = vec![options.peer_address.clone()];
+    cluster.start(1).await;
+    cluster.leader().await;
+    std::fs::create_dir(cluster.data(0)).unwrap();
+    Identity::new("test", 1, Origin::Founder).write(&cluster.data(0)).unwrap();
+    cluster.tune = |_| ();
+    let reason = match cluster.try_start(0).await {
+        Ok(()) => {
+            let founder = cluster.nodes.remove(&0).unwrap();
+            let reason = within(founder.fatal().wait_for(Option::is_some)).await.unwrap().clone();
+            within(founder.stop()).await;
+            reason.unwrap()
+        }
+        Err(error) => error.to_string(),
+    };
+    assert!(reason.contains(&format!("{} belongs to another one", cluster.address(1))), "{reason}");
+    cluster.stop_all().await;
+}

@@ -22,7 +22,7 @@ use crate::state_machine::Node;
 use crate::transport::auth::ANY_NODE;
 use crate::transport::dialer::{PeerClient, Target};
 use crate::transport::hello;
-use crate::transport::message::Hello;
+use crate::transport::message::{Hello, MemberForm};
 use crate::types::Peer;
 
 /// The interval between two rounds of requests to the peers.
@@ -154,6 +154,7 @@ impl ClusterInit {
     }
 
     /// Waits for all founders and returns their addresses. Returns `None` if one of them knows of a cluster by then.
+    /// Stops this node if it is not a member of that cluster, because it would wait forever.
     async fn wait_for_founders(&self) -> Option<BTreeMap<u64, Peer>> {
         let ids: BTreeMap<&str, u64> = founders(&self.options).into_iter().zip(FIRST..).collect();
         let mut last_logged = None;
@@ -163,7 +164,17 @@ impl ClusterInit {
                 .iter()
                 .filter_map(|(address, hello)| Some((address.as_str(), hello.as_ref().ok()?)))
                 .collect();
-            if known.iter().any(|(_, hello)| hello.initialised) {
+            if let Some((address, _)) = known.iter().find(|(_, hello)| hello.initialised) {
+                let mut members = known.iter().flat_map(|(_, hello)| &hello.members);
+                let address_of = |member: &MemberForm| Peer::from(member.peer.clone()).peer_address;
+                if !members
+                    .any(|member| member.node == FIRST && address_of(member) == self.options.peer_address)
+                {
+                    self.fatal.stop(format!(
+                        "this node has begun to create a cluster, but {address} belongs to another one: write all \
+                         nodes into cluster.peers, and start it with an empty data directory"
+                    ));
+                }
                 return None;
             }
             let ready = known.iter().filter_map(|(address, hello)| {
