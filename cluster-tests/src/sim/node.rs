@@ -327,7 +327,7 @@ impl SimNode {
         let defaults = Options::new("simulated", self.0.disk.folder(), &self.0.address, wall);
         Options {
             api_address: format!("http://{}", self.0.address),
-            peers: environment.add_peer(&self.0.address),
+            peers: environment.peers.to_vec(),
             stamp_bound: services::stamp_bound(guard),
             tzdb_version: campanile_core::cron::tzdb_version(),
             image_every_entries: environment.settings.image_every,

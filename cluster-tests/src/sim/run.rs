@@ -144,13 +144,17 @@ impl SimRun {
         let receivers = Receivers::new(seed.rng("receivers"), Arc::clone(&history), trace.clone());
         let addresses: Vec<String> = (1..=MACHINES).map(|n| format!("machine-{n}:7400")).collect();
         let on_applied = Arc::new(Notify::new());
-        let peers = Arc::new(Mutex::new(addresses[..FOUNDERS].iter().cloned().collect()));
         let sim_nodes = addresses.iter().enumerate().map(|(place, address)| {
+            // Founders know the founders. Other nodes know the founders and themselves.
+            let mut peers = addresses[..FOUNDERS].to_vec();
+            if place >= FOUNDERS {
+                peers.push(address.clone());
+            }
             let environment = Environment {
                 net: net.clone(),
                 exit: receivers.exit(),
                 trace: trace.clone(),
-                peers: Arc::clone(&peers),
+                peers: Arc::new(peers),
                 settings: NodeSettings::default(),
                 on_applied: Arc::clone(&on_applied),
             };

@@ -18,7 +18,7 @@ mod schedules;
 mod settings;
 mod wall_clocks;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Request;
@@ -118,7 +118,7 @@ impl Soak {
         let net = SimNetwork::new(seed.rng("net"), trace.clone());
         let receivers = Receiver::new(time);
         let addresses: Vec<String> = (1..=NODES).map(|n| format!("machine-{n}:7400")).collect();
-        let peers = Arc::new(Mutex::new(addresses.iter().cloned().collect()));
+        let peers = Arc::new(addresses.clone());
         let sim_nodes = addresses.iter().enumerate().map(|(place, address)| {
             let environment = Environment {
                 net: net.clone(),
