@@ -73,7 +73,7 @@ pub struct RunReport {
     pub plan: FaultSchedule,
     /// A hash of all events, and their number.
     pub hash: (u64, u64),
-    /// All events, if they were recorded.
+    /// The last events, if they were recorded.
     pub lines: Vec<String>,
     /// The last events before the first violation, if they were recorded.
     pub before: Vec<String>,

@@ -3,11 +3,13 @@
 //! Two runs are equal if their hashes are. The hash covers only the numbers of each event. The text is for people and
 //! recorded only on request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::time::Instant;
 
+/// Number of lines that are kept.
+const KEPT: usize = 4_000;
 /// Number of lines that are kept before a marked event.
 const MARKED: usize = 80;
 
@@ -21,7 +23,7 @@ struct Inner {
     hash: u64,
     events: u64,
     loud: bool,
-    lines: Vec<String>,
+    lines: VecDeque<String>,
     reached: BTreeMap<&'static str, u64>,
     marked: Option<Vec<String>>,
 }
@@ -31,7 +33,7 @@ impl Trace {
     #[must_use]
     pub fn begin(loud: bool) -> Self {
         let began = Instant::now();
-        let (lines, reached) = (Vec::new(), BTreeMap::new());
+        let (lines, reached) = (VecDeque::new(), BTreeMap::new());
         let inner =
             Inner { began, hash: 0xcbf2_9ce4_8422_2325, events: 0, loud, lines, reached, marked: None };
         Self(Arc::new(Mutex::new(inner)))
@@ -55,7 +57,10 @@ impl Trace {
         }
         if inner.loud {
             let line = format!("{:>9.3} {what} {}", moment as f64 / 1_000.0, line());
-            inner.lines.push(line);
+            if inner.lines.len() == KEPT {
+                inner.lines.pop_front();
+            }
+            inner.lines.push_back(line);
         }
     }
 
@@ -92,10 +97,10 @@ impl Trace {
         (inner.hash, inner.events)
     }
 
-    /// Returns all lines, if text is recorded.
+    /// Returns the last lines, if text is recorded.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
-        self.lock().lines.clone()
+        self.lock().lines.iter().cloned().collect()
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
