@@ -23,7 +23,7 @@ const FENCES: &[CrateUsage] = &[
         krate: "ring",
         inside: &[
             "storage/src/log/sled/keys.rs",
-            "node/server/src/service/secret_cipher.rs",
+            "node/server/src/secret_cipher.rs",
             "node/server/src/auth/oidc/tests.rs",
         ],
     },

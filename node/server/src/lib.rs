@@ -24,6 +24,7 @@ pub mod metrics;
 pub mod notify;
 pub mod output_store;
 pub mod run;
+pub mod secret_cipher;
 pub mod service;
 pub mod signals;
 pub mod telemetry;

@@ -41,7 +41,6 @@ pub mod queues;
 pub mod restore;
 pub mod schedule_view;
 pub mod schedules;
-pub mod secret_cipher;
 pub mod secrets;
 mod stats;
 pub mod timeline;
@@ -70,6 +69,7 @@ use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
+use crate::secret_cipher::SecretCipher;
 use crate::worker_registry::WorkerRegistry;
 use blocking_queue::BlockingQueue;
 use campanile_api::problem::{Code, Problem};
@@ -125,7 +125,7 @@ pub struct Service {
     outputs: output::Outputs,
     notifier: Option<Arc<Notifier>>,
     disk: DiskGuard,
-    secret_cipher: secret_cipher::SecretCipher,
+    secret_cipher: SecretCipher,
 }
 
 impl Service {
@@ -161,7 +161,7 @@ impl Service {
             outputs: output::Outputs::default(),
             notifier: None,
             disk: DiskGuard::default(),
-            secret_cipher: secret_cipher::SecretCipher::default(),
+            secret_cipher: SecretCipher::default(),
         }
     }
 

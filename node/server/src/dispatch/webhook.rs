@@ -25,7 +25,7 @@ use crate::clock::Clock;
 use crate::egress::EgressPolicy;
 use crate::firing_request::body_of;
 use crate::output_store::OutputStore;
-use crate::service::secret_cipher::SecretCipher;
+use crate::secret_cipher::SecretCipher;
 use campanile_api::lease_id::LeaseId;
 use campanile_api::sign::SigningKey;
 

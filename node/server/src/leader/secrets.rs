@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::handle::LeaderHandle;
 use super::task::LeaderTask;
 use crate::clock::Clock;
-use crate::service::secret_cipher::SecretCipher;
+use crate::secret_cipher::SecretCipher;
 
 /// Time between two checks. Keys change once a year.
 const INTERVAL: Duration = Duration::from_secs(10);

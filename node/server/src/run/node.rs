@@ -29,10 +29,10 @@ use crate::http::{self, ApiServer, BackupServices};
 use crate::leader::Retention;
 use crate::notify::{Notifier, PostJson};
 use crate::output_store::{OutputLimits, OutputStore};
+use crate::secret_cipher::SecretCipher;
 use crate::service::backup::BackupService;
 use crate::service::peer_probe;
 use crate::service::restore::RestoreService;
-use crate::service::secret_cipher::SecretCipher;
 use crate::signals::Signals;
 
 /// How long open connections may take to finish during a stop.

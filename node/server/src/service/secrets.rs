@@ -11,8 +11,8 @@ use campanile_core::time::Span;
 
 use super::Service;
 use super::named_resource::WrittenResource;
-use super::secret_cipher::SecretCipher;
 use super::write::{Caller, WriteError};
+use crate::secret_cipher::SecretCipher;
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::Problem;
 use campanile_api::secret::Secret;

@@ -62,7 +62,7 @@ impl SecretCipher {
     }
 
     /// Returns true if this node can decrypt all texts of a secret.
-    pub(super) fn has_keys_of(&self, secret: &Secret) -> bool {
+    pub(crate) fn has_keys_of(&self, secret: &Secret) -> bool {
         texts(secret).all(|text| split(text).is_none_or(|(id, _)| self.key_ids().any(|known| known == id)))
     }
 
@@ -78,7 +78,7 @@ impl SecretCipher {
     }
 
     /// Returns the ids of all keys.
-    pub(super) fn key_ids(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn key_ids(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|key| &*key.id)
     }
 }
