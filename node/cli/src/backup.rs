@@ -16,7 +16,7 @@ use super::error::CliError;
 use super::progress::Progress;
 use super::restore::{print, reading};
 use campanile_client::Client;
-use campanile_server::backup::inspect;
+use campanile_server::archive::backup::inspect;
 
 /// Arguments of `campanile backup`.
 #[derive(Debug, Args)]

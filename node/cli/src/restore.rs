@@ -13,7 +13,7 @@ use super::error::{CliError, ExitStatus};
 use super::format::{self, field};
 use super::progress::Progress;
 use super::table::pairs;
-use campanile_server::backup::{BackupSummary, RestoreError, inspect, put, stage_definitions};
+use campanile_server::archive::backup::{BackupSummary, RestoreError, inspect, put, stage_definitions};
 
 /// Arguments of `campanile restore`.
 #[derive(Debug, Args)]

@@ -22,7 +22,9 @@ use super::table::{Column, TablePrinter, TableSpec};
 use super::{Io, ordered};
 use campanile_api::verify::MAX_WAIT;
 use campanile_client::{ApiRequest, Client, Endpoint, Error, Problem};
-use campanile_server::verify::{ArchiveSource, OpenArchiveError, TrustedHead, VerifyRequest, verify};
+use campanile_server::archive::verify::{
+    ArchiveSource, OpenArchiveError, TrustedHead, VerifyRequest, verify,
+};
 
 /// Arguments of `campanile verify`.
 #[derive(Debug, Args)]

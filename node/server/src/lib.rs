@@ -6,9 +6,8 @@
 //! All changes go through proposals to `campanile_raft`. Only the outputs of jobs are stored by this crate itself, in
 //! [`output_store`].
 
-pub mod archive_check;
+pub mod archive;
 pub mod auth;
-pub mod backup;
 pub mod clock;
 pub mod cluster_handle;
 pub mod config;
@@ -28,5 +27,4 @@ pub mod secret_cipher;
 pub mod service;
 pub mod signals;
 pub mod telemetry;
-pub mod verify;
 mod worker_registry;

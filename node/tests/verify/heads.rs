@@ -2,7 +2,7 @@
 
 use campanile_cli::ExitStatus;
 use campanile_core::verify::Scope;
-use campanile_server::verify::{TrustedHead, VerifyRequest};
+use campanile_server::archive::verify::{TrustedHead, VerifyRequest};
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::{Head, Row};
 use serde_json::Value;

@@ -13,7 +13,7 @@ mod story;
 use std::io::Cursor;
 
 use campanile_api::verify::VerifyReport;
-use campanile_server::verify::{ArchiveSource, TrustedHead, VerifyRequest, VerifyResult, verify};
+use campanile_server::archive::verify::{ArchiveSource, TrustedHead, VerifyRequest, VerifyResult, verify};
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::Row;
 

@@ -6,7 +6,7 @@ use crate::Io;
 use crate::error::CliError;
 use crate::progress::Progress;
 use campanile_client::{ApiRequest, Client};
-use campanile_server::archive_check::ArchiveChecker;
+use campanile_server::archive::download_check::ArchiveChecker;
 
 /// Redraw interval of the progress bar.
 const DRAW_EVERY: Duration = Duration::from_millis(200);

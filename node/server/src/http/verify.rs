@@ -16,8 +16,8 @@ use super::App;
 use super::accept::weight;
 use super::query::QueryParams;
 use super::response::{ApiResult, ok};
+use crate::archive::verify::{ParseHeadError, TrustedHead, VerifyRequest};
 use crate::service::verify::{DEFAULT_WAIT, Verification, VerifyEvent};
-use crate::verify::{ParseHeadError, TrustedHead, VerifyRequest};
 use campanile_api::problem::Problem;
 use campanile_api::verify::{MAX_WAIT, Progress, VerifyReport};
 

@@ -9,7 +9,7 @@ use campanile_raft::{Consensus, LocalSnapshot, runtime};
 use futures_util::stream::{self, Stream};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::backup::{BackupHeader, FORMAT, KIND};
+use crate::archive::backup::{BackupHeader, FORMAT, KIND};
 use crate::clock::Clock;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;

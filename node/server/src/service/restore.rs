@@ -17,7 +17,7 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, mpsc};
 
 use super::{Consistency, Service};
-use crate::backup::{BackupSummary, inspect};
+use crate::archive::backup::{BackupSummary, inspect};
 use crate::cluster_handle::NotCommitted;
 use campanile_api::problem::{Code, Problem};
 

@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{RETRY_PAUSE, Service};
-use crate::verify::{LedgerSource, Progress, VerifyAborted, VerifyRequest, VerifyResult, verify};
+use crate::archive::verify::{LedgerSource, Progress, VerifyAborted, VerifyRequest, VerifyResult, verify};
 use campanile_api::problem::{Code, Problem};
 use campanile_api::verify::VerifyReport;
 

@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes};
 use campanile_storage::archive::ArchiveReader;
 use serde_json::Value;
 
-use crate::verify::TrustedHead;
+use crate::archive::verify::TrustedHead;
 
 /// Maximum number of chunks that wait to be checked.
 const WAITING: usize = 8;
