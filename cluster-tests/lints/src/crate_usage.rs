@@ -44,6 +44,7 @@ const FENCES: &[CrateUsage] = &[
         inside: &[
             "node/server/src/http",
             "node/server/src/auth.rs",
+            "node/server/src/auth/cookie.rs",
             "node/src/demo",
             "node/tests/",
             "raft/src/transport",

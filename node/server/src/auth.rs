@@ -6,6 +6,7 @@
 //! ```
 //! Tokens are compared in constant time and never logged. The cluster stores only their hashes.
 
+pub(crate) mod cookie;
 pub mod oidc;
 mod rate_limit;
 
@@ -15,18 +16,39 @@ use axum::http::{HeaderMap, header};
 use campanile_core::machine::Machine;
 use campanile_core::token::{Access, TokenHash};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::clock::Clock;
 use crate::config::Secret;
-use crate::http::session::token_in_cookie;
-use crate::http::{Authenticator, Principal};
-use crate::service::tokens::token_hash;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
-use campanile_api::token::ADMIN;
+use campanile_api::token::{ADMIN, ANONYMOUS};
+use cookie::token_in_cookie;
 use oidc::Oidc;
 use rate_limit::RateLimiter;
+
+/// The authenticated user of a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Principal {
+    /// The name of the user. It is stored as `updated_by`.
+    pub name: String,
+    /// The scopes and namespaces of the user.
+    pub access: Arc<Access>,
+}
+
+impl Principal {
+    /// Returns the user of all requests to a node without a token.
+    #[must_use]
+    pub fn anonymous() -> Self {
+        Self { name: ANONYMOUS.into(), access: Arc::new(Access::admin()) }
+    }
+}
+
+/// Authenticates a request by its headers.
+pub type Authenticator =
+    Arc<dyn Fn(HeaderMap) -> BoxFuture<'static, Result<Principal, Problem>> + Send + Sync>;
 
 /// What an authenticator needs.
 pub struct AuthOptions {
@@ -117,6 +139,11 @@ async fn authenticate(options: &AuthOptions, headers: &HeaderMap) -> Result<Prin
         Some(oidc) if Oidc::is_jwt(&token) => oidc.authenticate(&token).await,
         _ => Err(AuthError::Wrong.into()),
     }
+}
+
+/// Returns the hash of a token, by which the cluster recognizes it.
+pub(crate) fn token_hash(text: &str) -> TokenHash {
+    Sha256::digest(text).into()
 }
 
 /// Returns the token of a request. The session cookie counts only if there is no `Authorization` header.

@@ -51,7 +51,7 @@ pub(crate) mod response;
 mod schedules;
 mod secrets;
 mod serve;
-pub(crate) mod session;
+mod session;
 mod stats;
 mod timeline;
 mod tokens;
@@ -62,20 +62,18 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use axum::Router;
-use axum::http::HeaderMap;
 use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 use campanile_core::command::Origin;
 use campanile_core::id::NodeId;
-use campanile_core::token::Access;
 use futures_util::future::BoxFuture;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
+use crate::auth::Authenticator;
 use crate::metrics;
 use crate::service::Service;
 use campanile_api::problem::Problem;
-use campanile_api::token::ANONYMOUS;
 use campanile_api::webhook_host::WebhookHost;
 
 pub use backup::BackupServices;
@@ -85,23 +83,6 @@ pub use serve::{ApiServer, ApiTls, serve_on};
 
 /// The maximum size of a request body in bytes. Only sets of schedules can be larger.
 pub const BODY_LIMIT: usize = 1024 * 1024;
-
-/// The authenticated user of a request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Principal {
-    /// The name of the user. It is stored as `updated_by`.
-    pub name: String,
-    /// The scopes and namespaces of the user.
-    pub access: Arc<Access>,
-}
-
-impl Principal {
-    /// Returns the user of all requests to a node without a token.
-    #[must_use]
-    pub fn anonymous() -> Self {
-        Self { name: ANONYMOUS.into(), access: Arc::new(Access::admin()) }
-    }
-}
 
 /// The IP address of the client, an extension of each request. Calls within the process have none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,9 +96,6 @@ impl ClientAddress {
     }
 }
 
-/// Authenticates a request by its headers.
-pub type Authenticator =
-    Arc<dyn Fn(HeaderMap) -> BoxFuture<'static, Result<Principal, Problem>> + Send + Sync>;
 /// Returns the metrics of this node in the given format.
 pub type MetricsText =
     Arc<dyn Fn(metrics::Format) -> BoxFuture<'static, Result<String, Problem>> + Send + Sync>;

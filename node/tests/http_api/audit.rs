@@ -10,7 +10,7 @@ use campanile_core::id::NodeId;
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
 use campanile_core::time::Span;
 use campanile_core::token::{Access, Scope};
-use campanile_server::http::Principal;
+use campanile_server::auth::Principal;
 use futures_util::FutureExt;
 use serde_json::{Value, json};
 

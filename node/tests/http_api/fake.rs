@@ -23,13 +23,12 @@ use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::COMMAND_LIMIT;
+use campanile_server::auth::Authenticator;
 use campanile_server::cluster_handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan,
 };
 use campanile_server::egress::{EgressPolicy, EgressRules};
-use campanile_server::http::{
-    App, AppState, Authenticator, ForwardHandler, forwarded_request_handler, router,
-};
+use campanile_server::http::{App, AppState, ForwardHandler, forwarded_request_handler, router};
 use campanile_server::service::{Service, ServiceOptions};
 use campanile_storage::{Kind, codec};
 use futures_util::FutureExt;

@@ -21,7 +21,7 @@ use serde_json::{Map, Value};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use crate::http::Principal;
+use super::Principal;
 
 /// The prefix of the names of these users. The names of tokens cannot have it.
 pub const USER_PREFIX: &str = "oidc:";

@@ -8,7 +8,7 @@ use axum::http::{Extensions, Method};
 use campanile_core::token::{Access, Scope};
 use serde_json::{Value, json};
 
-use super::Principal;
+use crate::auth::Principal;
 use campanile_api::problem::{Code, Problem};
 
 /// What a user needs for an operation.

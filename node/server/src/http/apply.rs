@@ -4,10 +4,11 @@ use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
 
+use super::App;
 use super::body::SET_LIMIT;
 use super::query::NoParams;
 use super::response::{ApiResult, ok};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::service::write::Caller;
 use campanile_api::apply::{ApplyRequest, ApplyResponse, read_apply};
 use campanile_api::problem::Problem;

@@ -4,7 +4,8 @@ use axum::extract::Request;
 use axum::http::HeaderMap;
 
 use super::serve::{self, InProgress};
-use super::{App, Principal, access};
+use super::{App, access};
+use crate::auth::Principal;
 use campanile_api::problem::Problem;
 
 /// Adds the authenticated user to a request. Returns a guard that keeps the connection busy.

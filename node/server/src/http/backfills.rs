@@ -7,10 +7,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use campanile_core::id::BackfillId;
 
+use super::App;
 use super::body::read_json;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, json, ok, read_state};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::backfills::BackfillFilter;
 use crate::service::write::Caller;

@@ -7,11 +7,12 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use campanile_core::definition::ScheduleName;
 
+use super::App;
 use super::body::read_json;
 use super::firings::id_of;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok, read_state};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::service::dead_letters::DeadLetterSelection;
 use crate::service::write::Caller;
 use campanile_api::dead_letter::{

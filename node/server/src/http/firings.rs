@@ -7,12 +7,13 @@ use axum::http::StatusCode;
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::FiringId;
 
+use super::App;
 use super::body::read_json;
 use super::preconditions::SchedulePath;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, json, ok, read_state};
 use super::schedules::find;
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::history::{FiringFilter, NamespaceFilter};
 use crate::service::Consistency;
 use crate::service::firing_commands::no_such_firing;

@@ -18,8 +18,9 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tower::ServiceExt;
 
+use super::BODY_LIMIT;
 use super::response::problem_response;
-use super::{BODY_LIMIT, Principal};
+use crate::auth::Principal;
 use crate::lease_commands;
 use crate::service::forward_frame::{
     ForwardFailure, ForwardedRequest, ForwardedResponse, RequestHead, ResponseHead,

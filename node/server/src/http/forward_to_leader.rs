@@ -27,7 +27,8 @@ use super::body::{read_body, read_set};
 use super::forward_server::{response_of, texts_of};
 use super::preconditions::{forwarded_headers, single_header};
 use super::response::problem_response;
-use super::{App, ClientAddress, Principal, operations};
+use super::{App, ClientAddress, operations};
+use crate::auth::Principal;
 use crate::service::forward_frame::{
     FailureKind, ForwardFailure, ForwardedRequest, ForwardedResponse, RequestHead, ResponseHead,
 };

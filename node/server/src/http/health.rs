@@ -5,9 +5,10 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 
+use super::App;
 use super::accept::weight;
 use super::response::{ApiResult, problem_response};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::metrics::{Format, visible_to};
 use campanile_api::problem::{Code, Problem};
 

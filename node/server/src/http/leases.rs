@@ -9,10 +9,11 @@ use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 
+use super::App;
 use super::body::read_json;
 use super::query::NoParams;
 use super::response::{ApiResult, ok};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::service::write::Caller;
 use campanile_api::lease::{
     HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, SettleRequest, SettleResponse,

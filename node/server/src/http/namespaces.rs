@@ -10,7 +10,8 @@ use campanile_core::id::BackfillId;
 use campanile_core::machine::Machine;
 use campanile_core::token::Scope;
 
-use super::{App, Principal};
+use super::App;
+use crate::auth::Principal;
 use crate::history::NamespaceFilter;
 use crate::service::{Consistency, Service};
 use campanile_api::backfill::backfill_id;

@@ -4,10 +4,11 @@ use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
 
+use super::App;
 use super::body::read_json;
 use super::query::NoParams;
 use super::response::{ApiResult, ok};
-use super::{App, Principal};
+use crate::auth::Principal;
 use campanile_api::notify::{NotifyTestRequest, NotifyTestResponse};
 use campanile_api::object_reader::read;
 

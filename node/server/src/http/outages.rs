@@ -3,9 +3,10 @@
 use axum::Extension;
 use axum::extract::{Path, State};
 
+use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::outages::OutageFilter;
 use campanile_api::outage::Outage;

@@ -9,11 +9,12 @@ use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::Response;
 use campanile_core::time::Span;
 
+use super::App;
 use super::firings::id_of;
 use super::leases::read_lease_ref;
 use super::query::QueryParams;
 use super::response::{ApiResult, ok};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::service::output::{AttemptOutput, OutputQuery};
 use campanile_api::output::{MAX_UPLOAD, OutputProgress};
 use campanile_api::problem::{Code, Problem};

@@ -9,8 +9,8 @@ use axum::response::Response;
 use campanile_core::definition::ScheduleName;
 use campanile_core::time::{Span, Timestamp};
 
-use super::Principal;
 use super::response::{ApiError, problem_response};
+use crate::auth::Principal;
 use crate::history::NamespaceFilter;
 use crate::service::Consistency;
 use campanile_api::page::{DEFAULT_LIMIT, MAX_LIMIT};

@@ -11,11 +11,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use campanile_core::definition::ScheduleName;
 
+use super::App;
 use super::body::read_json;
 use super::preconditions::{SchedulePath, precondition};
 use super::query::{NoParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, search_ledger, with_etag};
-use super::{App, Principal};
+use crate::auth::Principal;
 use crate::service::as_of::AsOf;
 use crate::service::schedule_view::Detail;
 use crate::service::schedules::{WrittenSchedule, schedule_not_found};

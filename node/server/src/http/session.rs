@@ -11,19 +11,19 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::IntoResponse;
 use url::form_urlencoded;
 
+use super::App;
 use super::authenticate::principal;
 use super::body::read_body;
 use super::query::NoParams;
 use super::response::{ApiResult, json, ok};
-use super::{App, Principal};
+use crate::auth::Principal;
+use crate::auth::cookie::COOKIE;
 use campanile_api::object_reader::read;
 use campanile_api::payload::JsonBody;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
 use campanile_api::token::{CreateSessionRequest, Whoami};
 
-/// The name of the session cookie.
-const COOKIE: &str = "campanile_session";
 /// The maximum length of the cookie with its name. Browsers ignore longer ones.
 const MAX_COOKIE: usize = 4_096;
 
@@ -101,31 +101,4 @@ fn identity(app: &App, Principal { name, access }: &Principal) -> Whoami {
 /// Browsers name the page in the header `Origin` of each `POST`.
 fn is_https(headers: &HeaderMap) -> bool {
     headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
-}
-
-/// Returns the token of the session cookie.
-pub(crate) fn token_in_cookie(headers: &HeaderMap) -> Option<String> {
-    let values = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let mut pairs = values.flat_map(|value| value.split(';')).map(str::trim);
-    let pair = pairs.find(|pair| pair.strip_prefix(COOKIE).is_some_and(|rest| rest.starts_with('=')))?;
-    let (_, token) = form_urlencoded::parse(pair.as_bytes()).next()?;
-    Some(token.into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_token_is_found_among_other_cookies() {
-        for (cookie, token) in [
-            ("campanile_session=cmp_a-b", Some("cmp_a-b")),
-            ("a=b; campanile_session=a%2Bb%2F%3D%3B; c=d", Some("a+b/=;")),
-            ("campanile_session2=a; x=campanile_session=b", None),
-            ("", None),
-        ] {
-            let headers = HeaderMap::from_iter([(header::COOKIE, HeaderValue::from_static(cookie))]);
-            assert_eq!(token_in_cookie(&headers).as_deref(), token, "{cookie}");
-        }
-    }
 }

@@ -12,11 +12,11 @@ use campanile_core::reply::{Rejection, Reply};
 use campanile_core::secret::SecretText;
 use campanile_core::token::{Access, TokenHash};
 use campanile_raft::runtime;
-use sha2::{Digest, Sha256};
 
 use super::Service;
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
+use crate::auth::token_hash;
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::time::{DurationText, Rfc3339};
@@ -165,11 +165,6 @@ fn new_token() -> (SecretText, TokenHash) {
     runtime::fill(&mut bits);
     let text = format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(bits));
     (SecretText::new(&text), token_hash(&text))
-}
-
-/// Returns the hash of a token, by which the cluster recognizes it.
-pub(crate) fn token_hash(text: &str) -> TokenHash {
-    Sha256::digest(text).into()
 }
 
 #[cfg(test)]
