@@ -17,7 +17,7 @@ use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{
     Body, Handler, Listener, Network, Request, RequestFailed, Response, read_body,
 };
-use campanile_server::service::peer_probe::PeerProbe;
+use campanile_server::peer::probe::PeerProbe;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;

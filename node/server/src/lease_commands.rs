@@ -10,7 +10,6 @@
 //! extension once, and recognizes an attempt that has already begun.
 
 mod batch;
-mod frame;
 mod submitter;
 
 use campanile_raft::runtime;
@@ -28,6 +27,7 @@ use tokio::time::Instant;
 
 use crate::clock::Now;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
+use crate::peer::FrameType;
 
 /// Maximum number of waiting commands. Further callers wait until there is space.
 const MAX_WAITING_COMMANDS: usize = 4_096;
@@ -140,7 +140,7 @@ pub async fn handle_frame(
     quorum: &dyn ClusterHandle,
     frame: &Bytes,
 ) -> Option<Bytes> {
-    if frame.first() != Some(&frame::FRAME_TYPE) {
+    if FrameType::of(frame) != Some(FrameType::Lease) {
         return None;
     }
     Some(submitter::handle_request(lease_commands, quorum, frame).await)

@@ -22,6 +22,7 @@ pub mod lease_commands;
 pub mod metrics;
 pub mod notify;
 pub mod output_store;
+pub mod peer;
 pub mod run;
 pub mod secret_cipher;
 pub mod service;

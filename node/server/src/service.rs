@@ -22,7 +22,6 @@ mod disk_watch;
 mod dry_run;
 mod explain;
 pub(crate) mod firing_commands;
-pub mod forward_frame;
 mod large_requests;
 mod leases;
 pub mod ledger_stream;
@@ -30,12 +29,9 @@ mod lint;
 pub mod list;
 pub mod named_resource;
 mod namespace_check;
-pub(crate) mod node_report;
 mod notify;
 pub mod outages;
 pub mod output;
-pub mod peer_probe;
-mod peer_request;
 mod planners;
 pub mod queues;
 pub mod restore;
@@ -69,9 +65,11 @@ use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
+use crate::peer::probe::{self, PeerProbe};
 use crate::secret_cipher::SecretCipher;
 use crate::worker_registry::WorkerRegistry;
 use blocking_queue::BlockingQueue;
+use campanile_api::cluster::Node;
 use campanile_api::problem::{Code, Problem};
 use planners::Planners;
 use tokio_util::sync::CancellationToken;
@@ -119,7 +117,7 @@ pub struct Service {
     exports: ledger_stream::ledger_export::ExportPermits,
     stopping: CancellationToken,
     egress: Option<Arc<EgressPolicy>>,
-    peer_probe: peer_probe::PeerProbe,
+    peer_probe: PeerProbe,
     verify_permit: verify::VerifyPermit,
     pub(crate) large_requests: large_requests::LargeRequests,
     outputs: output::Outputs,
@@ -155,7 +153,7 @@ impl Service {
             exports: ledger_stream::ledger_export::ExportPermits::default(),
             stopping: CancellationToken::new(),
             egress: None,
-            peer_probe: peer_probe::tcp_probe(),
+            peer_probe: probe::tcp_probe(),
             verify_permit: verify::VerifyPermit::default(),
             large_requests: large_requests::LargeRequests::default(),
             outputs: output::Outputs::default(),
@@ -192,7 +190,7 @@ impl Service {
 
     /// Replaces the TCP probe that finds unreachable nodes.
     #[must_use]
-    pub fn with_peer_probe(self, probe: peer_probe::PeerProbe) -> Self {
+    pub fn with_peer_probe(self, probe: PeerProbe) -> Self {
         Self { peer_probe: probe, ..self }
     }
 
@@ -312,6 +310,21 @@ impl Service {
             }
             self.quorum.wait_leader_change(left.min(RETRY_PAUSE)).await;
         }
+    }
+
+    /// Returns the `no_quorum` problem with the missing nodes. Probes each node now.
+    pub async fn no_quorum(&self, why: &str) -> Problem {
+        let status = self.quorum.status();
+        let missing = probe::unreachable_nodes(&status.nodes, status.node.0, &self.peer_probe).await;
+        let named = |node: &&Node| format!("node {} ({})", node.id, node.peer_address);
+        let missing: Vec<String> = missing.iter().map(named).collect();
+        let named = match missing.as_slice() {
+            [] => "all nodes are reachable, so a leader should be elected soon".to_owned(),
+            missing => format!("missing: {}", missing.join(", ")),
+        };
+        let detail =
+            format!("{why}; {named}; try again when a majority is available, or read with consistency=stale");
+        Problem { missing_nodes: missing, ..Problem::new(Code::NoQuorum, detail) }
     }
 
     /// Returns true if this node leads without a majority: it can append entries, but not commit them.

@@ -7,7 +7,7 @@ use campanile_raft::transport::network::{
     Body, Request, RequestFailed, Response, buffer_response, full_body,
 };
 use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
-use campanile_server::service::forward_frame;
+use campanile_server::peer::forward_frame;
 use tokio::sync::oneshot;
 
 use super::super::trace::digest;

@@ -22,11 +22,12 @@ use super::BODY_LIMIT;
 use super::response::problem_response;
 use crate::auth::Principal;
 use crate::lease_commands;
-use crate::service::forward_frame::{
+use crate::peer::forward_frame::{
     ForwardFailure, ForwardedRequest, ForwardedResponse, RequestHead, ResponseHead,
 };
+use crate::peer::{FrameType, node_report};
 use crate::service::write::{Caller, RequestKey, fingerprint, time_limit};
-use crate::service::{Service, audit, node_report, output, workers};
+use crate::service::{Service, audit, output, workers};
 use campanile_api::problem::{Code, Problem};
 
 /// Handles a request that another node forwarded to this one.
@@ -37,26 +38,27 @@ pub(crate) fn forward_handler(handlers: Router, service: Arc<Service>) -> Forwar
     Arc::new(move |frame| {
         let (handlers, service) = (handlers.clone(), service.clone());
         async move {
-            // Lease commands have no HTTP handler and no user. They go directly to the log.
-            if let Some(response) =
-                lease_commands::handle_frame(service.lease_commands(), &**service.cluster_handle(), &frame)
+            let response = match FrameType::of(&frame) {
+                // Lease commands have no HTTP handler and no user. They go directly to the log.
+                Some(FrameType::Lease) => {
+                    lease_commands::handle_frame(
+                        service.lease_commands(),
+                        &**service.cluster_handle(),
+                        &frame,
+                    )
                     .await
-            {
-                return response;
+                }
+                Some(FrameType::Output) => output::handle_frame(&service, &frame).await,
+                Some(FrameType::Workers) => workers::handle_frame(&service, &frame),
+                Some(FrameType::NodeReport) => node_report::handle_frame(&service.node_report(), &frame),
+                Some(FrameType::Action) => audit::handle_frame(&service, &frame).await,
+                Some(FrameType::Forward) | None => None,
+            };
+            match response {
+                Some(response) => response,
+                // This also responds to unknown and damaged frames, with a problem.
+                None => handle_frame(handlers, &service, &frame).await.encode(),
             }
-            if let Some(response) = output::handle_frame(&service, &frame).await {
-                return response;
-            }
-            if let Some(response) = workers::handle_frame(&service, &frame) {
-                return response;
-            }
-            if let Some(response) = node_report::handle_frame(&service, &frame) {
-                return response;
-            }
-            if let Some(response) = audit::handle_frame(&service, &frame).await {
-                return response;
-            }
-            handle_frame(handlers, &service, &frame).await.encode()
         }
         .boxed()
     })

@@ -29,7 +29,7 @@ use super::preconditions::{forwarded_headers, single_header};
 use super::response::problem_response;
 use super::{App, ClientAddress, operations};
 use crate::auth::Principal;
-use crate::service::forward_frame::{
+use crate::peer::forward_frame::{
     FailureKind, ForwardFailure, ForwardedRequest, ForwardedResponse, RequestHead, ResponseHead,
 };
 use crate::service::write::{Caller, RequestKey, fingerprint, time_limit};

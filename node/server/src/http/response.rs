@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::App;
 use crate::cluster_handle::NotCommitted;
-use crate::service::forward_frame::{FailureKind, ForwardFailure};
+use crate::peer::forward_frame::{FailureKind, ForwardFailure};
 use crate::service::named_resource::WrittenResource;
 use crate::service::write::WriteError;
 use crate::service::{Consistency, Service};

@@ -13,10 +13,11 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
+use super::PendingCommand;
 use super::batch::Batch;
-use super::{PendingCommand, frame};
 use crate::clock::Now;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
+use crate::peer::lease_frame;
 
 /// Maximum number of batches in flight.
 const MAX_IN_FLIGHT: usize = 2;
@@ -87,10 +88,10 @@ async fn try_once(
         return of_reply(reply);
     }
     let within = until.saturating_duration_since(Instant::now());
-    let request = frame::encode_request(quorum.state().format_level(), &batch.work(), within);
+    let request = lease_frame::encode_request(quorum.state().format_level(), &batch.work(), within);
     let response =
         tokio::time::timeout_at(until, quorum.forward(request, within)).await.map_err(|_| unknown())??;
-    frame::decode_response(&response)
+    lease_frame::decode_response(&response)
 }
 
 fn of_reply(reply: Option<Reply>) -> Result<LeaseOpsResult, NotCommitted> {
@@ -108,12 +109,12 @@ pub(super) async fn handle_request(
     quorum: &dyn ClusterHandle,
     request: &[u8],
 ) -> bytes::Bytes {
-    let result = match frame::decode_request(request) {
+    let result = match lease_frame::decode_request(request) {
         Ok((work, within)) if quorum.is_leader() => submit_remote(lease_commands, work, within).await,
         Ok(_) => Err(NotCommitted::NotSent("this node does not lead".into())),
         Err(why) => Err(NotCommitted::NotSent(why)),
     };
-    frame::encode_response(quorum.state().format_level(), &result)
+    lease_frame::encode_response(quorum.state().format_level(), &result)
 }
 
 async fn submit_remote(

@@ -29,9 +29,9 @@ use crate::http::{self, ApiServer, BackupServices};
 use crate::leader::Retention;
 use crate::notify::{Notifier, PostJson};
 use crate::output_store::{OutputLimits, OutputStore};
+use crate::peer::probe;
 use crate::secret_cipher::SecretCipher;
 use crate::service::backup::BackupService;
-use crate::service::peer_probe;
 use crate::service::restore::RestoreService;
 use crate::signals::Signals;
 
@@ -208,7 +208,7 @@ fn setting(
         sender,
         egress,
         records: HistoryStore::new(consensus.ledger()),
-        knock: peer_probe::tcp_probe(),
+        knock: probe::tcp_probe(),
         gate: config.api.token.clone().map(|admin| {
             let consensus = consensus.clone();
             auth::authenticator(AuthOptions {

@@ -38,8 +38,8 @@ use crate::leader::{self, LeaderContext, Retention, SecretKeys, Shutdown, Worker
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
+use crate::peer::probe::PeerProbe;
 use crate::secret_cipher::SecretCipher;
-use crate::service::peer_probe::PeerProbe;
 use crate::service::{self, Service};
 
 /// How long requests in flight may take before the leadership is transferred. Most take milliseconds. The next leader

@@ -4,7 +4,7 @@
 //! request:  [0x41] [frame with a JSON head: the operation]
 //! response: [frame with a JSON head: null, or why it was not recorded]
 //! ```
-//! A node that does not lead sends the action to the leader. See `peer_request` for the frames.
+//! A node that does not lead sends the action to the leader. See `peer::request` for the frames.
 
 use bytes::Bytes;
 use campanile_core::command::{Operation, RecordAction};
@@ -14,9 +14,10 @@ use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use tokio::time::{Instant, timeout_at};
 
+use super::Service;
 use super::write::{Caller, WriteError, rejection_error};
-use super::{Service, forward_frame, peer_request};
 use crate::cluster_handle::NotCommitted;
+use crate::peer::{self, FrameType, forward_frame};
 
 /// The names of the actions.
 pub(crate) const ACTIONS: [&str; 5] = [REMOVE_NODE, TRANSFER_LEADERSHIP, ACCEPT_CLOCK, TAKE_BACKUP, RESTORE];
@@ -25,9 +26,6 @@ pub(crate) const TRANSFER_LEADERSHIP: &str = "transfer_leadership";
 pub(crate) const ACCEPT_CLOCK: &str = "accept_clock";
 pub(crate) const TAKE_BACKUP: &str = "take_backup";
 pub(crate) const RESTORE: &str = "restore";
-
-/// The first byte of a request.
-const FRAME_TYPE: u8 = 0x41;
 
 impl Service {
     /// Records an action before it happens. `target` is its object, such as a node; it can be empty.
@@ -47,7 +45,7 @@ impl Service {
             return self.propose_action(command, caller.deadline).await;
         }
         let within = caller.deadline.saturating_duration_since(Instant::now());
-        let response = self.quorum.forward(peer_request::encode(FRAME_TYPE, &command), within);
+        let response = self.quorum.forward(peer::request::encode(FrameType::Action, &command), within);
         let response = timeout_at(caller.deadline, response).await.map_err(|_| no_answer())?;
         match forward_frame::decode::<Option<String>>(&response.map_err(WriteError::NotCommitted)?) {
             Ok((None, _)) => Ok(()),
@@ -78,7 +76,7 @@ impl Service {
 
 /// Handles an action from another node. Returns `None` for other frames.
 pub(crate) async fn handle_frame(service: &Service, frame: &Bytes) -> Option<Bytes> {
-    let command: RecordAction = peer_request::decode(FRAME_TYPE, frame)?;
+    let command: RecordAction = peer::request::decode(FrameType::Action, frame)?;
     let recorded = service.propose_action(command, Instant::now() + service.options.write_timeout).await;
     let why = recorded.err().map(|error| match error {
         WriteError::Problem(problem) => problem.detail,
@@ -106,9 +104,9 @@ mod tests {
         let origin = Origin { address: "192.0.2.1".into(), node: NodeId(2) };
         let request = RequestMeta { by: "ann".into(), origin: Some(origin), key: Some(key) };
         let command = RecordAction { action: TAKE_BACKUP.into(), target: "node 2".into(), request };
-        let frame = peer_request::encode(FRAME_TYPE, &command);
+        let frame = peer::request::encode(FrameType::Action, &command);
         let head = r#"{"action":"take_backup","target":"node 2","request":{"by":"ann","origin":{"address":"192.0.2.1","node":2},"key":{"text":"k","fingerprint":[1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1],"keep":30000}}}"#;
         assert_eq!(std::str::from_utf8(&frame[6..]).unwrap(), head);
-        assert_eq!(peer_request::decode(FRAME_TYPE, &frame), Some(command));
+        assert_eq!(peer::request::decode(FrameType::Action, &frame), Some(command));
     }
 }

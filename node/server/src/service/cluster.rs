@@ -10,8 +10,10 @@ use campanile_core::time::Span;
 
 use super::audit::{ACCEPT_CLOCK, REMOVE_NODE, TRANSFER_LEADERSHIP};
 use super::write::{Caller, WriteError, rejection_error};
-use super::{Service, cluster_warnings, peer_probe};
+use super::{Service, cluster_warnings};
 use crate::cluster_handle::MembershipChangeError;
+use crate::peer::node_report::{self, NodeReport};
+use crate::peer::probe;
 use campanile_api::cluster::{AcceptClockRequest, Cluster, LedgerHead, TransferLeadershipRequest};
 use campanile_api::ledger::hex;
 use campanile_api::problem::{Code, Problem};
@@ -22,6 +24,12 @@ use campanile_api::time::Rfc3339;
 const SEEN_WITHIN: Span = Span::from_secs(10 * 60);
 
 impl Service {
+    /// Returns what this node reports about itself to the others.
+    pub(crate) fn node_report(&self) -> NodeReport {
+        let secret_keys = self.secret_cipher.key_ids().map(str::to_owned).collect();
+        NodeReport { free_disk: self.disk.own_free(), secret_keys }
+    }
+
     /// Returns the members, the leader, and the progress of each node. Only the leader knows whether each node is
     /// reachable, so another node probes them.
     pub async fn cluster(&self, machine: &Machine) -> Cluster {
@@ -32,10 +40,10 @@ impl Service {
             if is_known {
                 return None;
             }
-            let missing = peer_probe::unreachable_nodes(&status.nodes, status.node.0, &self.peer_probe).await;
+            let missing = probe::unreachable_nodes(&status.nodes, status.node.0, &self.peer_probe).await;
             Some(missing.into_iter().map(|node| node.id).collect::<Vec<u64>>())
         };
-        let (missing, reports) = tokio::join!(probe, self.node_reports());
+        let (missing, reports) = tokio::join!(probe, node_report::collect(&**self.cluster_handle()));
         for node in &mut status.nodes {
             if let Some(missing) = &missing {
                 node.reachable = Some(!missing.contains(&node.id));

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Service;
 use crate::disk_guard::DiskGuard;
+use crate::peer::node_report;
 
 /// Time between two measurements.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -77,7 +78,7 @@ impl DiskWatcher {
             status.nodes.iter().filter(|node| node.role != "learner").map(|node| node.id).collect();
         if self.asked_at.is_none_or(|at| at.elapsed() >= runtime::poll_interval(ASK_INTERVAL)) {
             self.asked_at = Some(Instant::now());
-            let reports = service.node_reports().await.into_iter();
+            let reports = node_report::collect(&**service.cluster_handle()).await.into_iter();
             let free = reports.filter_map(|(node, report)| Some((node, report?.free_disk?)));
             self.others = free.filter(|(node, _)| voters.contains(&node.0)).collect();
         }

@@ -12,12 +12,21 @@ use campanile_core::time::Span;
 use super::Service;
 use super::named_resource::WrittenResource;
 use super::write::{Caller, WriteError};
+use crate::peer::node_report::{self, NodeReport};
 use crate::secret_cipher::SecretCipher;
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::Problem;
 use campanile_api::secret::Secret;
 
 impl Service {
+    /// Returns true if all nodes have the key that encrypts secrets on this one.
+    pub(crate) async fn is_secret_key_shared(&self) -> bool {
+        let Some(key) = self.secret_cipher.key_id() else { return false };
+        let reports = node_report::collect(&**self.cluster_handle()).await;
+        let has_key = |report: &NodeReport| report.secret_keys.iter().any(|known| known == key);
+        reports.iter().all(|(_, report)| report.as_ref().is_some_and(has_key))
+    }
+
     /// Returns a page of secrets, without their texts.
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 //! request:  [0x52] [frame with a JSON head: the query]
 //! response: [frame with a JSON head: the workers that the node has seen]
 //! ```
-//! See `peer_request` for the frames. A node that does not respond is left out. Its workers ask another node
+//! See `peer::request` for the frames. A node that does not respond is left out. Its workers ask another node
 //! within seconds.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,8 @@ use campanile_core::machine::Machine;
 use campanile_core::state::{MAX_LIVE_WORKERS, WorkerGroup};
 use campanile_core::time::Span;
 
-use super::{Service, forward_frame, peer_request};
+use super::Service;
+use crate::peer::{self, FrameType, forward_frame};
 use crate::worker_registry::{SeenWorker, WorkerKey, WorkerQuery};
 use campanile_api::lease::LeaseRequest;
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
@@ -26,8 +27,6 @@ use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_api::worker::Worker;
 
-/// The first byte of a request.
-const FRAME_TYPE: u8 = 0x52;
 /// The maximum length of the name of a worker's program, in characters.
 const MAX_CLIENT: usize = 100;
 
@@ -102,7 +101,7 @@ impl Service {
 
     /// Asks all nodes for workers. If several nodes know a worker, the newest request counts.
     async fn find_workers(&self, query: &WorkerQuery) -> Vec<SeenWorker> {
-        let responses = self.ask_others(&encode_request(query)).await;
+        let responses = peer::request::ask_others(&**self.cluster_handle(), &encode_request(query)).await;
         let of_others = responses.iter().filter_map(|(_, response)| decode_response(response.as_ref()?));
         let mut found: BTreeMap<WorkerKey, SeenWorker> = BTreeMap::new();
         for worker in self.workers.find(query).into_iter().chain(of_others.flatten()) {
@@ -139,11 +138,11 @@ pub(crate) fn handle_frame(service: &Service, frame: &Bytes) -> Option<Bytes> {
 }
 
 fn encode_request(query: &WorkerQuery) -> Bytes {
-    peer_request::encode(FRAME_TYPE, query)
+    peer::request::encode(FrameType::Workers, query)
 }
 
 fn decode_request(frame: &Bytes) -> Option<WorkerQuery> {
-    peer_request::decode(FRAME_TYPE, frame)
+    peer::request::decode(FrameType::Workers, frame)
 }
 
 fn decode_response(frame: &Bytes) -> Option<Vec<SeenWorker>> {

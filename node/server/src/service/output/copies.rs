@@ -4,18 +4,16 @@
 //! request:  [0x4f] [frame with a JSON head: lease, offset]
 //! response: [frame with a JSON head: length, offsets and lengths of the parts] [their bytes]
 //! ```
-//! See `peer_request` for the frames.
+//! See `peer::request` for the frames.
 
 use bytes::Bytes;
 use campanile_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::super::{Service, forward_frame, peer_request};
+use super::super::Service;
+use crate::peer::{self, FrameType, forward_frame};
 use campanile_api::lease_id::LeaseId;
 use campanile_api::output::{Output, OutputPart};
-
-/// The first byte of a request.
-const FRAME_TYPE: u8 = 0x4f;
 
 /// Requests the kept output of an attempt.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +35,9 @@ impl Service {
     /// copy is empty if no node has one.
     pub(super) async fn best_copy(&self, lease: LeaseId, from: u64) -> (Output, Vec<NodeId>) {
         let (mut best, mut missing) = (self.own_copy(lease, from).await, Vec::new());
-        for (node, response) in self.ask_others(&encode_request(lease, from)).await {
+        for (node, response) in
+            peer::request::ask_others(&**self.cluster_handle(), &encode_request(lease, from)).await
+        {
             match response.as_ref().and_then(decode_response) {
                 Some(copy) if rank(&copy) > rank(&best) => best = copy,
                 Some(_) => {}
@@ -72,11 +72,11 @@ fn rank(output: &Output) -> (u64, usize) {
 }
 
 fn encode_request(lease: LeaseId, from: u64) -> Bytes {
-    peer_request::encode(FRAME_TYPE, &CopyRequest { lease: lease.to_string(), from })
+    peer::request::encode(FrameType::Output, &CopyRequest { lease: lease.to_string(), from })
 }
 
 fn decode_request(frame: &Bytes) -> Option<(LeaseId, u64)> {
-    let request: CopyRequest = peer_request::decode(FRAME_TYPE, frame)?;
+    let request: CopyRequest = peer::request::decode(FrameType::Output, frame)?;
     Some((request.lease.parse().ok()?, request.from))
 }
 

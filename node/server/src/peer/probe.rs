@@ -11,9 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::Service;
 use campanile_api::cluster::Node;
-use campanile_api::problem::{Code, Problem};
 
 /// Maximum time for a probe: 100 times the duration on a healthy network.
 const WITHIN: Duration = Duration::from_millis(500);
@@ -27,25 +25,8 @@ pub fn tcp_probe() -> PeerProbe {
     Arc::new(|address| async move { responds(&address).await.is_ok() }.boxed())
 }
 
-impl Service {
-    /// Returns the `no_quorum` problem with the missing nodes. Probes each node now.
-    pub async fn no_quorum(&self, why: &str) -> Problem {
-        let status = self.quorum.status();
-        let missing = unreachable_nodes(&status.nodes, status.node.0, &self.peer_probe).await;
-        let named = |node: &&Node| format!("node {} ({})", node.id, node.peer_address);
-        let missing: Vec<String> = missing.iter().map(named).collect();
-        let named = match missing.as_slice() {
-            [] => "all nodes are reachable, so a leader should be elected soon".to_owned(),
-            missing => format!("missing: {}", missing.join(", ")),
-        };
-        let detail =
-            format!("{why}; {named}; try again when a majority is available, or read with consistency=stale");
-        Problem { missing_nodes: missing, ..Problem::new(Code::NoQuorum, detail) }
-    }
-}
-
 /// Returns the other nodes that do not respond within 500 ms.
-pub(super) async fn unreachable_nodes<'a>(nodes: &'a [Node], own: u64, probe: &PeerProbe) -> Vec<&'a Node> {
+pub(crate) async fn unreachable_nodes<'a>(nodes: &'a [Node], own: u64, probe: &PeerProbe) -> Vec<&'a Node> {
     let check = |node| async move { (node, is_reachable(node, probe).await) };
     let results = join_all(nodes.iter().filter(|node| node.id != own).map(check)).await;
     results.into_iter().filter(|(_, responds)| !responds).map(|(node, _)| node).collect()

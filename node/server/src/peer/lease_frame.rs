@@ -4,8 +4,7 @@
 //! request:  [0x57] [timeout in milliseconds, u32, big-endian] [frame of kind Work]
 //! response: [0x57] [0: committed, 1: not committed, 2: unknown] [frame of kind Worked, or a text]
 //! ```
-//! Frames with forwarded API requests (`service::forward_frame`) start with their version instead of 0x57. The bodies
-//! use the format version of the cluster, so that nodes of different releases understand each other.
+//! The bodies use the format version of the cluster, so that nodes of different releases understand each other.
 
 use std::time::Duration;
 
@@ -16,13 +15,14 @@ use campanile_core::reply::LeaseOpsResult;
 use campanile_raft::versioned;
 use campanile_storage::Kind;
 
+use super::FrameType;
 use crate::cluster_handle::NotCommitted;
 
 /// The first byte of a frame.
-pub(super) const FRAME_TYPE: u8 = 0x57;
+const FRAME_TYPE: u8 = FrameType::Lease as u8;
 
 /// Encodes commands, with the time that the caller waits for the response.
-pub(super) fn encode_request(level: FormatVersion, work: &LeaseOps, within: Duration) -> Bytes {
+pub(crate) fn encode_request(level: FormatVersion, work: &LeaseOps, within: Duration) -> Bytes {
     let body = versioned::encode(Kind::Work, level, work).expect("a batch fits a frame");
     let mut frame = BytesMut::with_capacity(body.len() + 5);
     frame.put_u8(FRAME_TYPE);
@@ -32,7 +32,7 @@ pub(super) fn encode_request(level: FormatVersion, work: &LeaseOps, within: Dura
 }
 
 /// Decodes a request.
-pub(super) fn decode_request(frame: &[u8]) -> Result<(LeaseOps, Duration), String> {
+pub(crate) fn decode_request(frame: &[u8]) -> Result<(LeaseOps, Duration), String> {
     let Some((&[FRAME_TYPE, a, b, c, d], body)) = frame.split_first_chunk::<5>() else {
         return Err("the frame is incomplete or damaged".into());
     };
@@ -42,7 +42,7 @@ pub(super) fn decode_request(frame: &[u8]) -> Result<(LeaseOps, Duration), Strin
 }
 
 /// Encodes a response.
-pub(super) fn encode_response(
+pub(crate) fn encode_response(
     level: FormatVersion,
     response: &Result<LeaseOpsResult, NotCommitted>,
 ) -> Bytes {
@@ -67,7 +67,7 @@ pub(super) fn encode_response(
 }
 
 /// Decodes a response. If that fails, the commands may have been committed.
-pub(super) fn decode_response(frame: &[u8]) -> Result<LeaseOpsResult, NotCommitted> {
+pub(crate) fn decode_response(frame: &[u8]) -> Result<LeaseOpsResult, NotCommitted> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match frame.split_first_chunk::<2>() {
         Some((&[FRAME_TYPE, 0], body)) => {

@@ -14,10 +14,11 @@ use campanile_core::token::Access;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::FrameType;
 use crate::cluster_handle::NotCommitted;
 
 /// Version of the request and the response frame.
-pub const VERSION: u8 = 1;
+pub const VERSION: u8 = FrameType::Forward as u8;
 /// Number of bytes before the head.
 const PREFIX: usize = 5;
 
@@ -165,7 +166,7 @@ impl ForwardedResponse {
 }
 
 /// Encodes a head and the bytes that follow it.
-pub(super) fn encode(head: &impl Serialize, body: &Bytes) -> Bytes {
+pub(crate) fn encode(head: &impl Serialize, body: &Bytes) -> Bytes {
     let head = serde_json::to_vec(head).expect("a head has only strings and numbers");
     let length = u32::try_from(head.len()).expect("a head is not larger than the head of an HTTP request");
     let mut frame = BytesMut::with_capacity(PREFIX + head.len() + body.len());
@@ -177,7 +178,7 @@ pub(super) fn encode(head: &impl Serialize, body: &Bytes) -> Bytes {
 }
 
 /// Decodes a head, and returns it with the bytes that follow it.
-pub(super) fn decode<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, Bytes), FrameError> {
+pub(crate) fn decode<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, Bytes), FrameError> {
     let (prefix, _) = frame.split_first_chunk::<PREFIX>().ok_or(FrameError::Damaged)?;
     if prefix[0] != VERSION {
         return Err(FrameError::Version(prefix[0]));

@@ -1,0 +1,61 @@
+//! Asks the other nodes for what the leader must know about them: their free disk space, and their keys for secrets.
+//!
+//! ```text
+//! request:  [0x4e] [frame with a JSON head: null]
+//! response: [frame with a JSON head: the report]
+//! ```
+//! See `peer::request` for the frames.
+
+use bytes::Bytes;
+use campanile_core::id::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::{FrameType, forward_frame, request};
+use crate::cluster_handle::ClusterHandle;
+
+/// What a node reports about itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct NodeReport {
+    /// The free bytes on its disk. `None` if the node does not watch them.
+    pub(crate) free_disk: Option<u64>,
+    /// The ids of its keys for secrets.
+    pub(crate) secret_keys: Vec<String>,
+}
+
+/// Returns the reports of all other nodes. `None` for those that do not respond within a second.
+pub(crate) async fn collect(cluster: &dyn ClusterHandle) -> Vec<(NodeId, Option<NodeReport>)> {
+    let responses =
+        request::ask_others(cluster, &request::encode(FrameType::NodeReport, &())).await.into_iter();
+    responses.map(|(node, response)| (node, response.as_ref().and_then(decode_response))).collect()
+}
+
+/// Responds to a request with the report of this node. Returns `None` for other frames.
+pub(crate) fn handle_frame(report: &NodeReport, frame: &Bytes) -> Option<Bytes> {
+    request::decode::<()>(FrameType::NodeReport, frame)?;
+    Some(forward_frame::encode(report, &Bytes::new()))
+}
+
+fn decode_response(frame: &Bytes) -> Option<NodeReport> {
+    forward_frame::decode(frame).ok().map(|(report, _)| report)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_of_requests_and_responses_is_stable() {
+        let request = request::encode(FrameType::NodeReport, &());
+        assert_eq!(request, [&[0x4e_u8, 1, 0, 0, 0, 4][..], &b"null"[..]].concat());
+        assert_eq!(request::decode::<()>(FrameType::NodeReport, &request), Some(()));
+
+        let report = NodeReport { free_disk: Some(7), secret_keys: vec!["0a0b0c0d".into()] };
+        let response = forward_frame::encode(&report, &Bytes::new());
+        let head = br#"{"free_disk":7,"secret_keys":["0a0b0c0d"]}"#;
+        assert_eq!(response, [&[1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());
+        assert_eq!(decode_response(&response), Some(report));
+        let later = forward_frame::encode(&serde_json::json!({"other": 1}), &Bytes::new());
+        assert_eq!(decode_response(&later), Some(NodeReport::default()));
+    }
+}
