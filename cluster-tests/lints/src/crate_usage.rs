@@ -95,7 +95,7 @@ const FENCES: &[CrateUsage] = &[
         krate: "prometheus_client",
         inside: &["node/server/src/metrics", "node/server/src/run/metrics_snapshot.rs"],
     },
-    CrateUsage { krate: "regex", inside: &["node/server/src/service/list.rs"] },
+    CrateUsage { krate: "regex", inside: &["node/server/src/schedule_lookup.rs"] },
     CrateUsage { krate: "sd_notify", inside: &["node/server/src/run"] },
     CrateUsage { krate: "campanile_cluster_tests", inside: &["cluster-tests/"] },
 ];

@@ -4,7 +4,7 @@
 use crate::tree::Tree;
 
 /// The checked code, by path prefix.
-const FOLDERS: [&str; 12] = [
+const FOLDERS: &[&str] = &[
     "core/src/",
     "raft/src/",
     "node/server/src/clock",
@@ -13,6 +13,13 @@ const FOLDERS: [&str; 12] = [
     "node/server/src/lease_commands",
     "node/server/src/service",
     "node/server/src/history",
+    "node/server/src/auth.rs",
+    "node/server/src/auth/cookie.rs",
+    "node/server/src/peer",
+    "node/server/src/reports",
+    "node/server/src/planners.rs",
+    "node/server/src/schedule_lookup.rs",
+    "node/server/src/secret_cipher.rs",
     "node/server/src/cluster_handle.rs",
     "node/server/src/http",
     "node/server/src/run/",

@@ -8,7 +8,6 @@
 //! write whose outcome is not known is reported as unknown, never as failed or done.
 
 mod apply;
-pub mod as_of;
 pub(crate) mod audit;
 pub mod backfills;
 pub mod backup;
@@ -20,7 +19,6 @@ pub mod dead_letters;
 mod diff;
 mod disk_watch;
 mod dry_run;
-mod explain;
 pub(crate) mod firing_commands;
 mod large_requests;
 mod leases;
@@ -30,16 +28,12 @@ pub mod list;
 pub mod named_resource;
 mod namespace_check;
 mod notify;
-pub mod outages;
 pub mod output;
-mod planners;
 pub mod queues;
 pub mod restore;
 pub mod schedule_view;
 pub mod schedules;
 pub mod secrets;
-mod stats;
-pub mod timeline;
 pub mod tokens;
 mod validate;
 pub mod verify;
@@ -66,12 +60,13 @@ use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
 use crate::peer::probe::{self, PeerProbe};
+use crate::planners::Planners;
+use crate::reports::Reports;
 use crate::secret_cipher::SecretCipher;
 use crate::worker_registry::WorkerRegistry;
 use blocking_queue::BlockingQueue;
 use campanile_api::cluster::Node;
 use campanile_api::problem::{Code, Problem};
-use planners::Planners;
 use tokio_util::sync::CancellationToken;
 
 /// Timeouts of the service, and the options for planning.
@@ -222,6 +217,12 @@ impl Service {
     #[must_use]
     pub fn history_store(&self) -> &HistoryStore {
         &self.records
+    }
+
+    /// The reports on the history of this node.
+    #[must_use]
+    pub fn reports(&self) -> Reports<'_> {
+        Reports { history: &self.records, planners: &self.planners, clock: &self.clock }
     }
 
     /// The options.

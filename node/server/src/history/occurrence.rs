@@ -2,7 +2,7 @@
 //! the decision.
 //!
 //! Each query is an index lookup or a binary search, so its cost does not grow with the ledger. This module only
-//! collects facts; `service::explain` interprets them.
+//! collects facts; `reports::explain` interprets them.
 
 mod decided;
 mod named;

@@ -30,7 +30,8 @@ pub(crate) async fn explain(
     let hosts = (app.hosts)();
     let lacks_worker = app.service.lacks_worker(&name).await;
     search_ledger(&app, consistency, move |service, machine| {
-        service.explain(machine, &name, at, &hosts, lacks_worker)
+        let is_led = service.cluster_handle().leader().is_some();
+        service.reports().explain(machine, &name, at, &hosts, lacks_worker, is_led)
     })
     .await
 }

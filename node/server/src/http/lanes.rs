@@ -6,7 +6,7 @@ use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
 use crate::history::NamespaceFilter;
-use crate::service::timeline::TimeRangeQuery;
+use crate::reports::timeline::TimeRangeQuery;
 use campanile_api::lane::{Lanes, MAX_LANES};
 use campanile_api::timeline::{DEFAULT_BUCKETS, MAX_BUCKETS};
 
@@ -39,7 +39,7 @@ pub(crate) async fn lanes(State(app): State<App>, mut params: QueryParams) -> Ap
     };
     let consistency = params.finish_read()?;
     search_ledger(&app, consistency, move |service, machine| {
-        service.lanes(machine, &query, &schedules, buckets)
+        service.reports().lanes(machine, &query, &schedules, buckets)
     })
     .await
 }

@@ -7,8 +7,8 @@ use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
 use crate::auth::Principal;
+use crate::reports::outages::OutageFilter;
 use crate::service::Consistency;
-use crate::service::outages::OutageFilter;
 use campanile_api::outage::Outage;
 use campanile_api::page::Page;
 
@@ -35,7 +35,8 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         page_token: params.one("page_token")?,
     };
     let consistency = params.finish_read()?;
-    search_ledger(&app, consistency, move |service, machine| service.outages(machine, &filter)).await
+    search_ledger(&app, consistency, move |service, machine| service.reports().outages(machine, &filter))
+        .await
 }
 
 /// Get an outage and the affected schedules.
@@ -54,5 +55,8 @@ pub(crate) async fn get(
     consistency: Consistency,
 ) -> ApiResult {
     let namespaces = principal.namespaces();
-    search_ledger(&app, consistency, move |service, machine| service.outage(machine, &namespaces, &id)).await
+    search_ledger(&app, consistency, move |service, machine| {
+        service.reports().outage(machine, &namespaces, &id)
+    })
+    .await
 }

@@ -17,9 +17,10 @@ use super::preconditions::{SchedulePath, precondition};
 use super::query::{NoParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, search_ledger, with_etag};
 use crate::auth::Principal;
-use crate::service::as_of::AsOf;
+use crate::reports::as_of::AsOf;
+use crate::schedule_lookup::schedule_not_found;
 use crate::service::schedule_view::Detail;
-use crate::service::schedules::{WrittenSchedule, schedule_not_found};
+use crate::service::schedules::WrittenSchedule;
 use crate::service::write::Caller;
 use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::definition::ScheduleDefinition;
@@ -61,7 +62,7 @@ pub(crate) async fn get(
     params.reject_unknown()?;
     if let Some(as_of) = as_of {
         return search_ledger(&app, consistency, move |service, machine| {
-            service.schedule_as_of(machine, &name, as_of)
+            service.reports().schedule_as_of(machine, &name, as_of)
         })
         .await;
     }

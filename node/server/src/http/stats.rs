@@ -27,5 +27,5 @@ use campanile_api::stats::Stats;
 pub(crate) async fn stats(State(app): State<App>, mut params: QueryParams) -> ApiResult {
     let query = time_range_query(&mut params, None)?;
     let consistency = params.finish_read()?;
-    search_ledger(&app, consistency, move |service, machine| service.stats(machine, &query)).await
+    search_ledger(&app, consistency, move |service, machine| service.reports().stats(machine, &query)).await
 }

@@ -6,7 +6,7 @@ use campanile_core::definition::ScheduleName;
 use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
-use crate::service::timeline::TimeRangeQuery;
+use crate::reports::timeline::TimeRangeQuery;
 use campanile_api::problem::Problem;
 use campanile_api::timeline::{DEFAULT_BUCKETS, MAX_BUCKETS, Timeline};
 
@@ -35,7 +35,10 @@ pub(crate) async fn timeline(State(app): State<App>, mut params: QueryParams) ->
     let schedule = params.schedule()?;
     let query = time_range_query(&mut params, schedule)?;
     let consistency = params.finish_read()?;
-    search_ledger(&app, consistency, move |service, machine| service.timeline(machine, &query, buckets)).await
+    search_ledger(&app, consistency, move |service, machine| {
+        service.reports().timeline(machine, &query, buckets)
+    })
+    .await
 }
 
 /// Reads the parameters that timelines and statistics share.

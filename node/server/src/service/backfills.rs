@@ -14,12 +14,13 @@ use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 
 use super::Service;
-use super::schedules::{schedule_not_found, unexpected};
+use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError};
 use super::write_with_history::{
     FieldPointers, PlanWithHistory, find_backfill, plan_problem, require_no_running_backfill,
 };
 use crate::history::NamespaceFilter;
+use crate::schedule_lookup::schedule_not_found;
 use campanile_api::backfill::{
     Backfill as Shown, BackfillDryRun, BackfillRequest, backfill_state_name, parse_backfill_id,
 };

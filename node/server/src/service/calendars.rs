@@ -16,9 +16,9 @@ use super::diff::{self, DiffLimits, DiffSide};
 use super::dry_run::change_name;
 use super::lint::all_excluded;
 use super::named_resource::{WrittenResource, referencing_schedules, refused_named};
-use super::schedule_view::MAX_SEARCH_UNITS;
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
+use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::calendar::{
     Calendar as Shown, CalendarDryRun, CalendarSummary, CalendarWarning, ScheduleTimeChange,
 };

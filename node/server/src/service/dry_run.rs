@@ -14,12 +14,13 @@ use campanile_core::schedule::Schedule;
 use super::diff::{self, DiffLimits, DiffSide};
 use super::lint;
 use super::namespace_check::NamespaceCheck;
-use super::schedule_view::{MAX_SEARCH_UNITS, upcoming};
+use super::schedule_view::upcoming;
 use super::schedules::if_match_missing;
 use super::validate::{cannot_evaluate, without_exclusions};
 use super::write::{WriteError, rejection_error};
 use super::{Consistency, Service};
 use crate::history::NamespaceFilter;
+use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::diff::{FieldChange, ScheduleDryRun, fields};
 use campanile_api::preview::DEFAULT_COUNT;
 use campanile_api::problem::Problem;
@@ -106,7 +107,7 @@ impl Service {
             change: change_name(change(current, definition)).into(),
             fields: changed_fields(current, definition),
             times: diff::diff_occurrences(old.as_ref(), new.as_ref(), bounds),
-            text: self.english(definition),
+            text: self.planners.english(definition),
             next: if definition.paused { Vec::new() } else { next },
             warnings,
         })

@@ -8,7 +8,7 @@ use campanile_core::spec::Spec;
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
-use super::schedule_view::MAX_SEARCH_UNITS;
+use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::schedule::Warning;
 
 /// How far ahead exclusions are checked: 365 days.

@@ -6,82 +6,22 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use campanile_core::definition::{Definition, ScheduleName};
+use campanile_core::definition::ScheduleName;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::schedule::{Schedule, ScheduleState};
-use campanile_core::spec::Spec;
+use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
-use regex::{Regex, RegexBuilder};
 
 use super::Service;
 use super::schedule_view::Detail;
-use crate::history::NamespaceFilter;
-use campanile_api::overview::Condition;
+use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder};
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
-use campanile_api::schedule::{Schedule as Shown, state_name};
+use campanile_api::schedule::Schedule as Shown;
 use overview::has_condition;
 
 /// Maximum number of schedules that are checked for one page.
 const LOOKED_AT: usize = 20_000;
-
-/// Maximum length of a search text, in characters.
-const MAX_SEARCH: usize = 256;
-
-/// Filter, order and page of a list of schedules.
-#[derive(Debug, Clone)]
-pub struct ScheduleFilter {
-    /// Only these namespaces.
-    pub namespaces: NamespaceFilter,
-    /// Only schedules with all of these labels. Without a value, any value matches.
-    pub labels: Vec<(String, Option<String>)>,
-    /// Only this state, by its API name.
-    pub state: Option<String>,
-    /// Only schedules with this condition. Ignored for an earlier time.
-    pub status: Option<Condition>,
-    /// Only schedules with this text in the name, display name, description, labels or time zone.
-    pub q: Option<TextSearch>,
-    /// The order.
-    pub sort: ScheduleOrder,
-    /// Maximum number of items.
-    pub limit: usize,
-    /// The token of the previous page.
-    pub page_token: Option<String>,
-}
-
-/// A case-insensitive text search. Copies nothing, because a page may search 80 MB of descriptions.
-#[derive(Debug, Clone)]
-pub struct TextSearch(Regex);
-
-impl TextSearch {
-    /// Creates a search for a text.
-    ///
-    /// # Errors
-    /// `bad_request` if the text has more than 256 characters.
-    pub fn of(text: &str) -> Result<Self, Problem> {
-        let too_long = || Problem::bad_request(format!("\"q\" has at most {MAX_SEARCH} characters"));
-        if text.chars().count() > MAX_SEARCH {
-            return Err(too_long());
-        }
-        let regex = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
-        regex.map(Self).map_err(|_| too_long())
-    }
-
-    fn is_in(&self, text: &str) -> bool {
-        self.0.is_match(text)
-    }
-}
-
-/// The order of a list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ScheduleOrder {
-    /// By namespace and name.
-    #[default]
-    Name,
-    /// By next scheduled time. Schedules without one are left out.
-    Next,
-}
 
 impl Service {
     /// Returns a page of schedules. Slow.
@@ -161,7 +101,7 @@ fn take_where<'a>(
     let mut found = Vec::new();
     for scanned in 1.. {
         let Some(schedule) = schedules.next() else { break };
-        if in_scope(&schedule) && filter.matches(machine, schedule) {
+        if in_scope(&schedule) && matches(filter, machine, schedule) {
             found.push(schedule.clone());
         }
         if (found.len() == filter.limit || scanned == LOOKED_AT) && schedules.peek().is_some() {
@@ -174,44 +114,9 @@ fn take_where<'a>(
     (found, None)
 }
 
-impl ScheduleFilter {
-    fn matches(&self, machine: &Machine, schedule: &Schedule) -> bool {
-        self.status.is_none_or(|wanted| has_condition(machine, schedule, wanted))
-            && self.matches_in_namespace(&schedule.name, &schedule.definition, &schedule.state)
-    }
-
-    /// Returns true if a schedule with this name, definition and state is selected.
-    pub(super) fn selects(
-        &self,
-        name: &ScheduleName,
-        definition: &Definition,
-        state: &ScheduleState,
-    ) -> bool {
-        self.namespaces.includes(name) && self.matches_in_namespace(name, definition, state)
-    }
-
-    fn matches_in_namespace(
-        &self,
-        name: &ScheduleName,
-        definition: &Definition,
-        state: &ScheduleState,
-    ) -> bool {
-        let about = &definition.about;
-        let has = |(key, value): &(String, Option<String>)| {
-            about
-                .labels
-                .get(key.as_str())
-                .is_some_and(|found| value.as_deref().is_none_or(|wanted| **found == *wanted))
-        };
-        self.state.as_deref().is_none_or(|wanted| state_name(state) == wanted)
-            && self.labels.iter().all(has)
-            && self.q.as_ref().is_none_or(|wanted| {
-                let labels = about.labels.iter().flat_map(|(key, value)| [&**key, &**value]);
-                let zones = definition.specs.iter().map(Spec::time_zone);
-                let texts = [name.as_str(), &about.display_name, &about.description];
-                texts.into_iter().chain(labels).chain(zones).any(|text| wanted.is_in(text))
-            })
-    }
+fn matches(filter: &ScheduleFilter, machine: &Machine, schedule: &Schedule) -> bool {
+    filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted))
+        && filter.matches_in_namespace(&schedule.name, &schedule.definition, &schedule.state)
 }
 
 fn name_of(given: &str) -> Result<ScheduleName, Problem> {
@@ -225,26 +130,5 @@ fn parse_position(given: &str) -> Result<(Timestamp, ScheduleUid), Problem> {
     match (at.parse(), uid.parse()) {
         (Ok(at), Ok(uid)) => Ok((Timestamp::from_millis(at), ScheduleUid(uid))),
         _ => Err(Problem::bad_request("page_token does not belong to this list; start without it")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn a_search_ignores_case_and_matches_text_literally() {
-        for (wanted, text, found) in [
-            ("ÄRGER", "kein ärger hier", true),
-            ("στιγμή", "ΜΙΑ ΣΤΙΓΜΉ", true),
-            ("a.c", "abc", false),
-            ("A.C", "x a.c", true),
-            ("", "", true),
-        ] {
-            assert_eq!(TextSearch::of(wanted).unwrap().is_in(text), found, "{wanted} in {text}");
-        }
-        assert!(TextSearch::of(&"ä".repeat(MAX_SEARCH)).is_ok());
-        assert!(TextSearch::of(&"ä".repeat(MAX_SEARCH + 1)).is_err());
     }
 }

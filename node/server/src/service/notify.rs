@@ -9,8 +9,8 @@ use url::Url;
 
 use super::Service;
 use super::lint::warning;
-use super::schedules::schedule_not_found;
 use crate::egress::EgressDenied;
+use crate::schedule_lookup::schedule_not_found;
 
 impl Service {
     /// Sends a test message to the recipients of a schedule, a namespace or the cluster.

@@ -19,6 +19,7 @@ use campanile_core::time::Timestamp;
 use super::diff::local;
 use super::validate::cannot_evaluate;
 use super::{Service, lint};
+use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::preview::{Preview, PreviewParams, UpcomingRun, UpcomingRuns};
 use campanile_api::problem::Problem;
 use campanile_api::schedule::{LastFiring, Schedule as Shown, ScheduleStatus, state_name};
@@ -29,8 +30,6 @@ const NEXT_SHOWN: usize = 5;
 /// Maximum number of active runs that are counted as running or waiting. Further ones count as waiting.
 const LIVE_SHOWN: usize = 1000;
 
-/// Search budget of one request: up to half a second if almost everything is excluded.
-pub(super) const MAX_SEARCH_UNITS: u64 = 500_000;
 /// Maximum time for building the view of a schedule after a write.
 const WITHIN: Duration = Duration::from_secs(2);
 
@@ -47,7 +46,7 @@ impl Service {
     /// Returns a schedule with its status.
     #[must_use]
     pub fn view(&self, machine: &Machine, schedule: &Schedule, depth: Detail) -> Shown {
-        let text = self.english(&schedule.definition);
+        let text = self.planners.english(&schedule.definition);
         // A definition that cannot be evaluated has the state `errored`, with a note that gives the reason.
         let series = match depth {
             Detail::Full => self.series(machine, &schedule.definition).ok(),
@@ -88,12 +87,6 @@ impl Service {
         Shown::of(schedule, status)
     }
 
-    /// Describes in English when a definition runs.
-    pub(super) fn english(&self, definition: &Definition) -> String {
-        let Definition { specs, exclude, .. } = definition;
-        self.planners.with(|planner| describe::describe(specs, exclude, planner.parse_cache()))
-    }
-
     /// Returns the occurrences of a definition with the current calendars.
     ///
     /// # Errors
@@ -128,7 +121,7 @@ impl Service {
         let series = self.series(machine, definition)?;
         let (items, cut) = upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
         let warnings = cut.then(|| lint::cut_short(items.len())).into_iter().collect();
-        let text = self.english(definition);
+        let text = self.planners.english(definition);
         Ok(UpcomingRuns { items, text, warnings })
     }
 

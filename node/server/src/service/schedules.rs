@@ -16,6 +16,7 @@ use super::namespace_check::NamespaceCheck;
 use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
 use crate::history::{self, NamespaceFilter};
+use crate::schedule_lookup::schedule_not_found;
 use campanile_api;
 use campanile_api::firing::Firing;
 use campanile_api::payload::{JsonBody, Payload};
@@ -257,12 +258,6 @@ fn past_end() -> Problem {
         column: None,
     };
     Problem::validation(Code::InvalidSchedule, vec![error])
-}
-
-/// Returns the problem that a schedule does not exist.
-#[must_use]
-pub fn schedule_not_found(name: &ScheduleName) -> Problem {
-    Problem::not_found(format!("there is no schedule {name}"))
 }
 
 /// Returns the run that a trigger has started.

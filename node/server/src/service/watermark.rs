@@ -9,9 +9,10 @@ use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 
 use super::Service;
-use super::schedules::{schedule_not_found, unexpected};
+use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, WriteError};
 use super::write_with_history::{FieldPointers, PlanWithHistory, plan_problem, require_no_running_backfill};
+use crate::schedule_lookup::schedule_not_found;
 use campanile_api::backfill::Backfill;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;

@@ -12,8 +12,8 @@ use campanile_core::time::Timestamp;
 use campanile_core::{definition::ScheduleName, query};
 
 use super::Service;
-use super::schedules::schedule_not_found;
 use super::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error as rejected};
+use crate::schedule_lookup::schedule_not_found;
 use campanile_api::backfill::backfill_id;
 use campanile_api::problem::{Code, FieldError, Problem};
 

@@ -6,7 +6,7 @@ use super::as_of;
 use crate::http::App;
 use crate::http::query::QueryParams;
 use crate::http::response::{ApiResult, read_state, search_ledger};
-use crate::service::list::{ScheduleFilter, ScheduleOrder, TextSearch};
+use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder, TextSearch};
 use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::overview::CONDITIONS;
 use campanile_api::page::Page;
@@ -62,8 +62,10 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
     if status.is_some() {
         return Err(Problem::bad_request("a list with as_of has no status: leave status out").into());
     }
-    search_ledger(&app, consistency, move |service, machine| service.list_as_of(machine, &filter, as_of))
-        .await
+    search_ledger(&app, consistency, move |service, machine| {
+        service.reports().list_as_of(machine, &filter, as_of)
+    })
+    .await
 }
 
 /// The response to a list of schedules.

@@ -10,9 +10,10 @@ use campanile_core::schedule::Schedule;
 
 use super::ValidSet;
 use crate::history::NamespaceFilter;
+use crate::planners::MAX_SEARCH_UNITS;
 use crate::service::diff::{self, DiffLimits, DiffSide};
 use crate::service::dry_run::{change, change_name, changed_fields};
-use crate::service::schedule_view::{MAX_SEARCH_UNITS, upcoming};
+use crate::service::schedule_view::upcoming;
 use crate::service::write::WriteError;
 use crate::service::{Consistency, Service};
 use campanile_api::apply::{ApplyParams, ApplyResponse, ScheduleDiff};
@@ -93,7 +94,7 @@ impl Service {
                 upcoming(series, &definition.specs, bounds.now, NEXT_SHOWN, bounds.work).0
             });
         let shown = definition.or(current.map(|current| &current.definition));
-        let text = shown.map_or_else(String::new, |shown| self.english(shown));
+        let text = shown.map_or_else(String::new, |shown| self.planners.english(shown));
         ScheduleDiff {
             schedule: name.to_string(),
             change: change.to_owned(),

@@ -14,8 +14,8 @@ use crate::history::changes::ControlFlow;
 use crate::history::index_keys::ChangeKind;
 use crate::history::phase_of;
 use crate::history::results::{PastFiring, PastResult};
-use crate::service::Service;
-use crate::service::schedule_view::MAX_SEARCH_UNITS;
+use crate::planners::MAX_SEARCH_UNITS;
+use crate::reports::Reports;
 use campanile_api::lane::{Lane, LaneMark, Lanes, PausedRange};
 use campanile_api::problem::Problem;
 use campanile_api::schedule::end_state_name;
@@ -36,7 +36,7 @@ struct Mark {
     newest: FiringId,
 }
 
-impl Service {
+impl Reports<'_> {
     /// Returns the past and planned firings of these schedules in at most `buckets` buckets. Slow if they were not
     /// requested before.
     ///
@@ -55,7 +55,7 @@ impl Service {
         let schedules: Vec<&Schedule> =
             names.iter().filter_map(|name| machine.named(name)).map(|schedule| &**schedule).collect();
         let mut marks: Vec<Vec<Mark>> = schedules.iter().map(|_| Vec::new()).collect();
-        let complete = self.history_store().results(machine, &schedules, &(from..to), |place, past| {
+        let complete = self.history.results(machine, &schedules, &(from..to), |place, past| {
             add(&mut marks[place], grid.place(past.id.scheduled_at), past, machine);
         })?;
         let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
@@ -87,7 +87,7 @@ impl Service {
         from: Timestamp,
         to: Timestamp,
     ) -> Result<Vec<PausedRange>, Problem> {
-        let records = self.history_store();
+        let records = self.history;
         // The changes are read backwards, so the end of a pause is known before its start.
         let mut end = match &schedule.state {
             ScheduleState::Paused { until, .. } => Some(until.unwrap_or(Timestamp::NEVER)),

@@ -9,8 +9,8 @@ use campanile_core::time::{Span, Timestamp};
 
 use super::BucketGrid;
 use crate::history::NamespaceFilter;
-use crate::service::Service;
-use crate::service::schedule_view::MAX_SEARCH_UNITS;
+use crate::planners::MAX_SEARCH_UNITS;
+use crate::reports::Reports;
 
 /// Maximum number of schedules that are counted. Those that are due first count.
 const SCHEDULES: usize = 10_000;
@@ -66,7 +66,7 @@ impl UpcomingCounts {
     }
 }
 
-impl Service {
+impl Reports<'_> {
     /// Counts the scheduled times after `now`.
     pub(super) fn planned(
         &self,
@@ -112,7 +112,7 @@ impl Service {
             return;
         }
         // A definition that this node cannot evaluate has no scheduled times to show.
-        if let Ok(series) = self.series(machine, &schedule.definition) {
+        if let Ok(series) = self.planners.with(|planner| planner.series(machine, &schedule.definition)) {
             let after = schedule.watermark.max(now).max(grid.from - Span::from_millis(1));
             planned.add(grid, &series, after, left(schedule), work);
         }

@@ -8,10 +8,10 @@ use campanile_core::definition::ScheduleName;
 use campanile_core::machine::Machine;
 use campanile_core::time::{Span, Timestamp};
 
-use super::Service;
-use super::schedules::schedule_not_found;
+use super::Reports;
 use crate::history::NamespaceFilter;
 use crate::history::outcomes::OutcomeQuery;
+use crate::schedule_lookup::schedule_not_found;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_api::timeline::{Bucket, Timeline};
@@ -57,7 +57,7 @@ impl TimeRangeQuery {
     }
 }
 
-impl Service {
+impl Reports<'_> {
     /// Counts the runs of a time range in at most `buckets` buckets. Slow.
     ///
     /// # Errors
@@ -78,7 +78,7 @@ impl Service {
         let stretch =
             OutcomeQuery { from, to, namespaces: &query.namespaces, uid, next: query.next.as_deref() };
         let mut tallies: Vec<OutcomeCounter> = (0..grid.count).map(|_| OutcomeCounter::default()).collect();
-        let counted = self.history_store().count(machine, &stretch, &mut |event| {
+        let counted = self.history.count(machine, &stretch, &mut |event| {
             if let Some(tally) = tallies.get_mut(grid.place(event.scheduled_at())) {
                 tally.add(event, machine);
             }

@@ -2,28 +2,39 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use campanile_core::definition::Definition;
+use campanile_core::describe;
 use campanile_core::plan::{self, Planner};
+
+/// Search budget of one request: up to half a second if almost everything is excluded.
+pub(crate) const MAX_SEARCH_UNITS: u64 = 500_000;
 
 /// The idle planners. They cache parsed patterns. The pool never has more planners than tasks that run at once, which
 /// the permits of the service limit.
 #[derive(Debug)]
-pub(super) struct Planners {
+pub(crate) struct Planners {
     options: plan::PlannerOptions,
     idle: Mutex<Vec<Planner>>,
 }
 
 impl Planners {
-    pub(super) fn new(options: plan::PlannerOptions) -> Self {
+    pub(crate) fn new(options: plan::PlannerOptions) -> Self {
         Self { options, idle: Mutex::default() }
     }
 
     /// Runs `work` with a planner from the pool. Holds no lock meanwhile, so a long search delays nothing else.
-    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Planner) -> T) -> T {
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Planner) -> T) -> T {
         let idle = self.idle().pop();
         let mut planner = idle.unwrap_or_else(|| Planner::new(self.options));
         let done = work(&mut planner);
         self.idle().push(planner);
         done
+    }
+
+    /// Describes in English when a definition runs.
+    pub(crate) fn english(&self, definition: &Definition) -> String {
+        let Definition { specs, exclude, .. } = definition;
+        self.with(|planner| describe::describe(specs, exclude, planner.parse_cache()))
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Planner>> {

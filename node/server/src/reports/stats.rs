@@ -8,7 +8,7 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::time::Span;
 
-use super::Service;
+use super::Reports;
 use super::timeline::TimeRangeQuery;
 use super::timeline::counter::OutcomeCounter;
 use crate::history::outcomes::{OutcomeEvent, OutcomeQuery};
@@ -50,7 +50,7 @@ impl ScheduleStats {
     }
 }
 
-impl Service {
+impl Reports<'_> {
     /// Returns the statistics for a time range. Slow.
     ///
     /// # Errors
@@ -61,7 +61,7 @@ impl Service {
             OutcomeQuery { from, to, namespaces: &query.namespaces, uid: None, next: query.next.as_deref() };
         let (mut totals, mut shares) =
             (OutcomeCounter::default(), BTreeMap::<ScheduleUid, ScheduleStats>::new());
-        let counted = self.history_store().count(machine, &stretch, &mut |event| {
+        let counted = self.history.count(machine, &stretch, &mut |event| {
             totals.add(event, machine);
             shares.entry(event.uid()).or_default().add(event, machine);
         })?;
@@ -86,7 +86,7 @@ impl Service {
             shares.iter().filter(|(_, share)| share.worst.is_some()).collect();
         all.sort_by_key(|(uid, share)| (Reverse(share.worst.map(|(lateness, _)| lateness)), **uid));
         all.truncate(NAMED);
-        let names = self.history_store().names_of(machine, all.iter().map(|(uid, _)| **uid))?;
+        let names = self.history.names_of(machine, all.iter().map(|(uid, _)| **uid))?;
         let items = all.into_iter().zip(names).filter_map(|((uid, share), schedule)| {
             Some(LateSchedule {
                 schedule: schedule.map(|name| name.to_string()),
@@ -108,7 +108,7 @@ impl Service {
             shares.iter().filter(|(_, share)| share.failed > 0).collect();
         all.sort_by_key(|(uid, share)| (Reverse(share.failed), **uid));
         all.truncate(NAMED);
-        let names = self.history_store().names_of(machine, all.iter().map(|(uid, _)| **uid))?;
+        let names = self.history.names_of(machine, all.iter().map(|(uid, _)| **uid))?;
         let items = all.into_iter().zip(names).filter_map(|((uid, share), schedule)| {
             Some(FailingSchedule {
                 schedule: schedule.map(|name| name.to_string()),

@@ -8,9 +8,8 @@ use campanile_storage::history::{Order, Window};
 
 use super::{AsOf, PastState};
 use crate::history::index_keys::SCHEDULES;
-use crate::service::Service;
-use crate::service::list::ScheduleFilter;
-use crate::service::schedule_view::Detail;
+use crate::reports::Reports;
+use crate::schedule_lookup::ScheduleFilter;
 use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
@@ -18,11 +17,11 @@ use campanile_api::problem::Problem;
 /// Maximum number of schedules that are checked for one page, including those that did not exist at that time.
 const LOOKED_AT: usize = 2_000;
 
-impl Service {
+impl Reports<'_> {
     /// Returns a page of the schedules that existed at an earlier time. Slow.
     ///
     /// # Errors
-    /// As [`Service::schedule_as_of`]; `bad_request` if the page token does not belong to this list.
+    /// As [`Reports::schedule_as_of`]; `bad_request` if the page token does not belong to this list.
     pub fn list_as_of(
         &self,
         machine: &Machine,
@@ -54,7 +53,7 @@ impl PastState<'_> {
             }
             let Some((defined, standing)) = self.state_of(uid)? else { continue };
             if filter.selects(&defined.name, &defined.definition, &standing.state) {
-                items.push(self.show(uid, &defined, &standing, Detail::Summary)?);
+                items.push(self.show(uid, &defined, &standing, 1)?);
             }
         }
         Ok(Page { items, next_page_token: last.map(token_of) })

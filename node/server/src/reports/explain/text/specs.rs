@@ -4,8 +4,8 @@ use campanile_core::cron::DstEffect;
 use campanile_core::schedule::ScheduleState;
 
 use super::{ExplainContext, did_not_run, dst, zone_clock};
-use crate::service::explain::format::{by_user, format_time, since};
-use crate::service::explain::occurrence::OutsideWindow;
+use crate::reports::explain::format::{by_user, format_time, since};
+use crate::reports::explain::occurrence::OutsideWindow;
 
 pub(super) fn render(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
     sentences.push(format!("{}: {}.", did_not_run(case), why_not(case)));

@@ -19,12 +19,11 @@ use campanile_core::occurrences::{Occurrences, ParseCache};
 use campanile_core::schedule::ScheduleState;
 use campanile_storage::history::Order;
 
-use super::Service;
-use super::schedule_view::Detail;
-use super::schedules::schedule_not_found;
+use super::Reports;
 use crate::history::HistoryStore;
 use crate::history::changes::until_index;
 use crate::history::schedule_state::{Defined, ScheduleAt};
+use crate::schedule_lookup::schedule_not_found;
 use campanile_api::as_of::{ScheduleAsOf, ScheduleStatusAsOf};
 use campanile_api::problem::Problem;
 use campanile_api::schedule::{definition_of, state_name};
@@ -37,7 +36,7 @@ use position::LogPosition;
 /// Number of next scheduled times of one schedule. In lists, only the first is shown.
 const NEXT_SHOWN: usize = 5;
 
-impl Service {
+impl Reports<'_> {
     /// Returns a schedule as it was at an earlier time, by its name at that time. Slow.
     ///
     /// # Errors
@@ -52,7 +51,7 @@ impl Service {
         let mut then = PastState::at(self, machine, as_of)?;
         match then.uid_of(name)? {
             Some(uid) => match then.state_of(uid)? {
-                Some((defined, standing)) => then.show(uid, &defined, &standing, Detail::Full),
+                Some((defined, standing)) => then.show(uid, &defined, &standing, NEXT_SHOWN),
                 None => Err(no_such_then(name, then.moment)),
             },
             None => {
@@ -74,9 +73,9 @@ struct PastState<'a> {
 }
 
 impl<'a> PastState<'a> {
-    fn at(service: &'a Service, machine: &'a Machine, as_of: AsOf) -> Result<Self, Problem> {
-        let records = service.history_store();
-        let moment = position::find(records, machine, service.now(), as_of)?;
+    fn at(reports: &Reports<'a>, machine: &'a Machine, as_of: AsOf) -> Result<Self, Problem> {
+        let records = reports.history;
+        let moment = position::find(records, machine, reports.now(), as_of)?;
         let known_from = position::complete_since(records)?;
         Ok(Self { records, machine, moment, known_from, texts: ParseCache::default() })
     }
@@ -104,17 +103,16 @@ impl<'a> PastState<'a> {
         uid: ScheduleUid,
         Defined { name, revision, definition }: &Defined,
         standing: &ScheduleAt,
-        depth: Detail,
+        next_count: usize,
     ) -> Result<ScheduleAsOf, Problem> {
         let calendars = PastCalendars::new(self.records, self.moment);
         let series = Occurrences::of(definition, &calendars, &mut self.texts).ok();
         calendars.close()?;
         let mark = watermark::find(self.records, uid, standing, series.as_ref(), self.moment)?;
-        let wanted = if depth == Detail::Full { NEXT_SHOWN } else { 1 };
         let next = match (&series, &standing.state) {
             (Some(series), ScheduleState::Active) => {
                 let all = std::iter::successors(series.next(mark), |before| series.next(before.at));
-                all.take(wanted).map(|instant| Rfc3339(instant.at)).collect()
+                all.take(next_count).map(|instant| Rfc3339(instant.at)).collect()
             }
             _ => Vec::new(),
         };

@@ -8,14 +8,14 @@ use campanile_api::timeline::{Lateness, OutcomeCounts};
 
 /// A running count.
 #[derive(Debug, Default)]
-pub(in crate::service) struct OutcomeCounter {
+pub(in crate::reports) struct OutcomeCounter {
     counts: OutcomeCounts,
     lateness: Vec<u64>,
 }
 
 impl OutcomeCounter {
     /// Counts an event.
-    pub(in crate::service) fn add(&mut self, event: OutcomeEvent, machine: &Machine) {
+    pub(in crate::reports) fn add(&mut self, event: OutcomeEvent, machine: &Machine) {
         let counts = &mut self.counts;
         match event {
             OutcomeEvent::Fired { kind, lateness, .. } => {
@@ -48,12 +48,12 @@ impl OutcomeCounter {
     }
 
     /// Returns the lateness of the counted runs.
-    pub(in crate::service) fn lateness(&self) -> Option<Lateness> {
+    pub(in crate::reports) fn lateness(&self) -> Option<Lateness> {
         Lateness::of(self.lateness.clone())
     }
 
     /// Returns the counts.
-    pub(in crate::service) fn counts(self) -> OutcomeCounts {
+    pub(in crate::reports) fn counts(self) -> OutcomeCounts {
         OutcomeCounts { lateness: Lateness::of(self.lateness), ..self.counts }
     }
 }

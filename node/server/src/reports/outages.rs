@@ -4,7 +4,7 @@ use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use campanile_storage::history::Window;
 
-use super::Service;
+use super::Reports;
 use crate::history::{NamespaceFilter, parse_position};
 use campanile_api::outage::Outage;
 use campanile_api::page::Page;
@@ -25,7 +25,7 @@ pub struct OutageFilter {
     pub page_token: Option<String>,
 }
 
-impl Service {
+impl Reports<'_> {
     /// Returns a page of outages, newest first. Slow.
     ///
     /// # Errors
@@ -35,13 +35,7 @@ impl Service {
             after: filter.after.map(Timestamp::as_millis),
             before: filter.before.map(Timestamp::as_millis),
         };
-        self.history_store().outages(
-            machine,
-            &filter.namespaces,
-            window,
-            filter.limit,
-            filter.page_token.as_deref(),
-        )
+        self.history.outages(machine, &filter.namespaces, window, filter.limit, filter.page_token.as_deref())
     }
 
     /// Returns an outage with the affected schedules in these namespaces. Slow.
@@ -56,7 +50,7 @@ impl Service {
     ) -> Result<Outage, Problem> {
         let position = parse_position(id).filter(|_| id.contains('.'));
         let found = match position {
-            Some(position) => self.history_store().outage(machine, namespaces, position)?,
+            Some(position) => self.history.outage(machine, namespaces, position)?,
             None => None,
         };
         found.ok_or_else(|| {

@@ -6,7 +6,7 @@ use campanile_core::time::Span;
 
 use super::{ExplainContext, did_not_run, note, state_at};
 use crate::history::occurrence::SkipRecord;
-use crate::service::explain::format::{by_user, format_duration, format_time, plural};
+use crate::reports::explain::format::{by_user, format_duration, format_time, plural};
 
 /// Minimum delay between a scheduled time and its decision that the text mentions.
 const LATE: Span = Span::from_secs(1);

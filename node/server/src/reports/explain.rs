@@ -18,7 +18,7 @@ use campanile_core::definition::ScheduleName;
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 
-use super::Service;
+use super::Reports;
 use crate::history::occurrence::{ActiveDefinition, OccurrenceRecord, SkipRecord};
 use crate::history::pending::waiting_reason;
 use crate::history::schedule_state::ScheduleAt;
@@ -49,9 +49,10 @@ struct ExplainContext<'a> {
     verdict: Verdict,
 }
 
-impl Service {
+impl Reports<'_> {
     /// Explains why a schedule ran, or did not run, at a time. `hosts` are the webhook hosts as this node sees them.
-    /// `lacks_worker` means that no worker with the required labels has asked for work. Slow.
+    /// `lacks_worker` means that no worker with the required labels has asked for work. `is_led` means that
+    /// the cluster has a leader. Slow.
     ///
     /// # Errors
     /// `not_found` if the ledger has no schedule of that name.
@@ -62,13 +63,12 @@ impl Service {
         at: Option<Timestamp>,
         hosts: &[WebhookHost],
         lacks_worker: bool,
+        is_led: bool,
     ) -> Result<Explanation, Problem> {
         let now = self.now().max(machine.clock());
         let at = at.unwrap_or(now);
-        let mut account = self
-            .history_store()
-            .occurrence_record(machine, name, at)?
-            .ok_or_else(|| unknown_schedule(name))?;
+        let mut account =
+            self.history.occurrence_record(machine, name, at)?.ok_or_else(|| unknown_schedule(name))?;
         let scheduled_at = match &account.definition {
             Some(in_force) => {
                 self.planners.with(|planner| OccurrenceCheck::of(&in_force.definition, machine, at, planner))
@@ -82,7 +82,7 @@ impl Service {
         let english = account
             .definition
             .as_ref()
-            .map_or_else(String::new, |in_force| self.english(&in_force.definition));
+            .map_or_else(String::new, |in_force| self.planners.english(&in_force.definition));
         let mark_now = machine.schedule(account.uid).map(|live| live.watermark);
         let first = account.firings.first().and_then(|first| first.id.parse().ok());
         let live = first.and_then(|id| machine.firing(id));
@@ -95,7 +95,7 @@ impl Service {
             english: &english,
             mark_now,
             pending: live.map(|live| waiting_reason(machine, live, now, hosts, lacks_worker)),
-            is_led: self.cluster_handle().leader().is_some(),
+            is_led,
             verdict: Verdict::Unknown,
         };
         case.verdict = verdict::classify(&case);

@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 
 use super::{ExplainContext, specs};
-use crate::service::explain::format::{format_duration, format_time, plural};
+use crate::reports::explain::format::{format_duration, format_time, plural};
 use campanile_api::explain::LatencyStep;
 use campanile_api::firing::{Attempt, Firing, LeaseHolder};
 

@@ -1,0 +1,28 @@
+//! Answers questions about the past and the planned future: explanations, earlier states, timelines, statistics and
+//! outages. It only reads, and does not depend on the cluster.
+
+pub mod as_of;
+mod explain;
+pub mod outages;
+mod stats;
+pub mod timeline;
+
+use campanile_core::time::Timestamp;
+
+use crate::clock::Now;
+use crate::history::HistoryStore;
+use crate::planners::Planners;
+
+/// The sources of the reports, besides the state that each of them gets.
+#[derive(Clone, Copy)]
+pub struct Reports<'a> {
+    pub(crate) history: &'a HistoryStore,
+    pub(crate) planners: &'a Planners,
+    pub(crate) clock: &'a Now,
+}
+
+impl Reports<'_> {
+    fn now(&self) -> Timestamp {
+        (self.clock)()
+    }
+}
