@@ -4,7 +4,7 @@
 mod fired;
 mod skipped;
 mod specs;
-mod stood;
+mod undecided;
 
 use campanile_core::attempt::AttemptResult;
 use campanile_core::command::{LeaderEpoch, Operation};

@@ -2,8 +2,8 @@
 //!
 //! The ledger and its index are the real ones, in a temporary directory.
 
+mod leader_tasks;
 mod log;
-mod office;
 mod request;
 
 use std::collections::BTreeSet;

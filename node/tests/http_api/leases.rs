@@ -1,6 +1,6 @@
 //! Tests leases over HTTP: acquire, wait, extend and settle, and the responses for a lost lease.
 
-mod trouble;
+mod errors;
 
 use campanile_core::time::Span;
 use serde_json::{Value, json};

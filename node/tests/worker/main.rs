@@ -6,14 +6,14 @@
 mod archive;
 mod commands;
 mod dev;
-mod ends;
 mod fake;
+mod lease_expiry;
 mod library;
 mod node;
+mod node_failures;
 mod output;
 #[path = "../ports/mod.rs"]
 mod ports;
 mod process;
 mod scheduled;
-mod terms;
-mod ways;
+mod termination;

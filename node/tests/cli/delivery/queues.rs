@@ -1,0 +1,102 @@
+//! Tests the commands for queues: depth, limits and pauses.
+
+use campanile_cli::ExitStatus;
+use serde_json::{Value, json};
+
+use super::{AT, output, run};
+use crate::cli_support::{Node, ReceivedRequest, json_response, problem};
+
+fn queue(paused: bool) -> Value {
+    let note = paused.then(|| json!({"note": "the database moves", "at": AT, "by": "alice"}));
+    json!({
+        "name": "batch", "max_in_flight": 10, "max_in_flight_per_key": 1, "rate": {"count": 600, "per": "1h"},
+        "paused": note, "depth": 7, "leased": 3, "oldest_waiting_since": AT, "next_available_at": null, "updated_at": AT, "updated_by": "bob",
+    })
+}
+
+/// A node with one queue.
+fn queues(paused: bool) -> Node {
+    Node::start(move |request: &ReceivedRequest| match (request.method.as_str(), request.path.as_str()) {
+        ("GET", "/v1/queues") => json_response(200, json!({"items": [queue(paused)]})),
+        ("GET", "/v1/queues/batch") | ("POST", _) => {
+            let mut shown = json_response(200, queue(paused));
+            shown.headers.push(("etag", "\"44\"".to_owned()));
+            shown
+        }
+        ("PUT", _) if request.header("if-match").is_some() => {
+            problem(412, "version_conflict", "it is \"45\" by now")
+        }
+        ("PUT", _) => json_response(201, queue(paused)),
+        ("DELETE", _) => json_response(204, Value::Null),
+        _ => problem(404, "not_found", "no such thing"),
+    })
+}
+
+#[test]
+fn queues_are_listed_and_shown_with_their_depth_and_limits() {
+    let node = queues(true);
+    let listed = output(&node, &["queue", "ls"]);
+    for text in ["batch", "paused", "7", "3", "8 h ago", "10", "600/1h", "the database moves"] {
+        assert!(listed.contains(text), "{text}: {listed}");
+    }
+    assert_eq!(output(&node, &["queue", "ls", "-o", "name"]), "batch\n");
+    let shown = output(&node, &["queue", "get", "batch"]);
+    for text in
+        [format!("since {AT} by alice: the database moves"), format!("{AT} by bob"), "\"44\"".to_owned()]
+    {
+        assert!(shown.contains(&text), "{text}: {shown}");
+    }
+    let json: Value = serde_json::from_str(&output(&node, &["queue", "get", "batch", "-o", "json"])).unwrap();
+    assert_eq!(json, queue(true));
+    assert!(output(&queues(false), &["queue", "ls"]).contains("open"));
+    assert_eq!(run(&node, &["queue", "get", "other"]).exit, ExitStatus::NotFound);
+    assert_eq!(node.lines()[0], "GET /v1/queues?limit=1000");
+}
+
+#[test]
+fn put_sends_only_the_given_limits_and_prints_all_of_them() {
+    let node = queues(false);
+    let created = output(
+        &node,
+        &["queue", "put", "batch", "--max-in-flight", "10", "--per-key", "2", "--rate", "600/60m"],
+    );
+    assert_eq!(created, "created batch: at most 10 leased, 1 per key, at most 600/1h\n");
+    let expected =
+        json!({"max_in_flight": 10, "max_in_flight_per_key": 2, "rate": {"count": 600, "per": "1h"}});
+    assert_eq!(node.requests()[0].body, expected);
+    output(&node, &["queue", "put", "batch", "--per-key", "3"]);
+    assert_eq!(node.requests()[1].body, json!({"max_in_flight_per_key": 3}));
+    let stale = run(&node, &["queue", "put", "batch", "--per-key", "3", "--if-match", "\"44\""]);
+    assert_eq!(stale.exit, ExitStatus::Conflict, "{}", stale.err);
+    for bad in [["batch", "--rate", "10"], ["batch", "--max-in-flight", "-1"], ["a/b", "--per-key", "1"]] {
+        assert_eq!(
+            run(&node, &[["queue", "put"].as_slice(), &bad].concat()).exit,
+            ExitStatus::Usage,
+            "{bad:?}"
+        );
+    }
+    let nothing = run(&node, &["queue", "put", "batch"]);
+    assert_eq!(nothing.exit, ExitStatus::Usage, "at least one limit is required: {}", nothing.err);
+    assert_eq!(node.requests().len(), 3);
+}
+
+#[test]
+fn a_queue_can_be_paused_with_a_note_resumed_and_deleted() {
+    let node = queues(false);
+    let paused = output(&node, &["queue", "pause", "batch", "--note", "the database moves"]);
+    assert_eq!(paused, "paused batch, 3 leased firings continue\n");
+    assert_eq!(output(&node, &["queue", "resume", "batch"]), "resumed batch, 7 firings wait\n");
+    assert!(output(&node, &["queue", "rm", "batch", "other"]).contains("its firings stay"));
+    assert_eq!(
+        node.lines(),
+        [
+            "POST /v1/queues/batch/pause",
+            "POST /v1/queues/batch/resume",
+            "DELETE /v1/queues/batch",
+            "DELETE /v1/queues/other"
+        ]
+    );
+    assert_eq!(node.requests()[0].body, json!({"note": "the database moves"}));
+    assert!(node.requests().iter().all(|request| request.header("idempotency-key").is_some()));
+    assert_eq!(run(&node, &["queue", "pause", "batch"]).exit, ExitStatus::Usage, "a pause requires a note");
+}

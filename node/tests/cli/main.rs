@@ -1,0 +1,16 @@
+//! Tests the command line: in this process against a scripted node, and as the real binary.
+
+mod access;
+mod agenda;
+#[path = "../cli_support/mod.rs"]
+mod cli_support;
+mod client;
+mod commands;
+mod delivery;
+mod edit;
+mod import;
+mod past_firings;
+mod process;
+mod schedule;
+mod tls;
+mod verify;

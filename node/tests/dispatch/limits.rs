@@ -1,0 +1,146 @@
+//! Tests the limits for requests in flight, in total and per host, and that a slow host does not delay others.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use campanile_core::event::Event;
+use campanile_core::time::Span;
+use campanile_server::dispatch::DispatchLimits;
+
+use super::receiver::{Receiver, ok};
+use super::test_cluster::{TestCluster, in_time, on_demand, with_webhook};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limit_for_requests_in_flight_is_reached_but_not_exceeded() {
+    let (cluster, receiver) =
+        (TestCluster::with_limits(DispatchLimits { in_flight: 5, per_host: 64 }), Receiver::held(ok).await);
+    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    for _ in 0..20 {
+        cluster.trigger("a/b").await;
+    }
+    receiver.wait_for(5).await;
+    receiver.release(1_000);
+    cluster.settled(20).await;
+    let requests = receiver.requests();
+    assert_eq!(requests.len(), 20);
+    let most = requests.iter().map(|request| request.in_flight).max().unwrap();
+    assert_eq!(most, 5, "the limit is reached, but not exceeded");
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_at_its_limit_does_not_delay_other_hosts() {
+    let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
+    let (slow, quick) = (Receiver::held(ok).await, Receiver::start(ok).await);
+    cluster.put("slow/s", &on_demand(&slow.url)).await;
+    cluster.put("quick/q", &on_demand(&quick.url)).await;
+    for _ in 0..50 {
+        cluster.trigger("slow/s").await;
+    }
+    slow.wait_for(2).await;
+    for _ in 0..10 {
+        cluster.trigger("quick/q").await;
+    }
+    quick.wait_for(10).await;
+    assert_eq!(slow.requests().len(), 2, "a schedule gets half of the limit of its host");
+    slow.release(1_000);
+    cluster.settled(60).await;
+    assert_eq!(slow.requests().len(), 50);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_starts_in_batches_and_each_firing_once() {
+    let (cluster, receiver) = (
+        TestCluster::with_limits(DispatchLimits { in_flight: 1_024, per_host: 1_024 }),
+        Receiver::start(ok).await,
+    );
+    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    let mut fired = Vec::new();
+    for _ in 0..200 {
+        fired.push(cluster.trigger("a/b").await);
+    }
+    let events = cluster.settled(200).await;
+    in_time(cluster.limiter().wait_idle()).await;
+    let mut started: Vec<_> = events
+        .iter()
+        .filter_map(|event| match event {
+            Event::AttemptStarted { firing, .. } => Some(*firing),
+            _ => None,
+        })
+        .collect();
+    started.sort_unstable();
+    fired.sort_unstable();
+    assert_eq!(started, fired);
+    assert_eq!(receiver.requests().len(), 200);
+    assert_eq!(cluster.limiter().in_flight(), 0);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_schedule_does_not_block_another_one_on_the_same_host() {
+    let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
+    let receiver = Receiver::holding("/slow", ok).await;
+    cluster.put("a/slow", &on_demand(&format!("{}/slow", receiver.url))).await;
+    cluster.put("a/quick", &on_demand(&format!("{}/quick", receiver.url))).await;
+    for _ in 0..10 {
+        cluster.trigger("a/slow").await;
+    }
+    receiver.wait_for(2).await;
+    for _ in 0..10 {
+        cluster.trigger("a/quick").await;
+    }
+    let requests = receiver.wait_for(12).await;
+    let count = |path| requests.iter().filter(|request| request.path == path).count();
+    assert_eq!((count("/slow"), count("/quick")), (2, 10));
+    receiver.release(1_000);
+    cluster.settled(20).await;
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another() {
+    let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
+    let (full, other) = (Receiver::held(ok).await, Receiver::start(ok).await);
+    for n in 0..100 {
+        cluster.put(&format!("full/f{n}"), &on_demand(&full.url)).await;
+    }
+    for n in 0..10_000 {
+        cluster.trigger(&format!("full/f{}", n % 100)).await;
+    }
+    full.wait_for(4).await;
+    cluster.put("other/o", &on_demand(&other.url)).await;
+    let mut slowest = Duration::ZERO;
+    for n in 1..=20 {
+        let start = Instant::now();
+        cluster.trigger("other/o").await;
+        other.wait_for(n).await;
+        slowest = slowest.max(start.elapsed());
+    }
+    // Usually some milliseconds; the rest is for a busy machine. Scanning the whole backlog would take longer.
+    assert!(slowest < Duration::from_secs(1), "{slowest:?}");
+    assert_eq!((full.requests().len(), cluster.log.view().live_count() >= 10_000), (4, true));
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_request_does_not_keep_an_old_state_in_memory() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
+    // Longer than the test waits, because a request that times out releases the state too.
+    let slow = with_webhook(on_demand(&receiver.url), |webhook| webhook.timeout = Span::from_secs(600));
+    cluster.put("a/b", &slow).await;
+    cluster.trigger("a/b").await;
+    receiver.wait_for(1).await;
+    let old = cluster.log.view_at(u64::MAX);
+    cluster.put("a/c", &on_demand(&receiver.url)).await;
+    // One reference is `old`, and the log of the test keeps the other.
+    in_time(async {
+        while Arc::strong_count(&old) > 2 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    receiver.release(1);
+    cluster.settled(1).await;
+    cluster.close().await;
+}

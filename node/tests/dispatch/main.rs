@@ -1,0 +1,24 @@
+//! Tests the leader's tasks and the dispatcher with an in-process state machine and a receiver on loopback: the order
+//! and the limits of what begins, is sent and settles, and the effects of a lost leadership.
+
+#![allow(clippy::unwrap_used)]
+
+mod cancellation;
+mod custom_transport;
+mod delivery;
+mod egress;
+mod hosts;
+mod http_transport;
+mod leader_change;
+mod limits;
+mod local_log;
+mod node;
+mod nodes;
+#[path = "../ports/mod.rs"]
+mod ports;
+mod receiver;
+mod request_content;
+#[path = "../serve_support/mod.rs"]
+mod serve_support;
+mod test_cluster;
+mod ticks;

@@ -1,0 +1,153 @@
+//! Tests several nodes with one log: which node sends, and that a node with an old state sends nothing twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use campanile_core::definition::Delivery;
+use campanile_core::event::Event;
+use campanile_server::lease_commands;
+
+use super::receiver::{ReceivedRequest, Receiver, ok};
+use super::test_cluster::{HIGH_LIMITS, TestCluster, in_time, on_demand, with_policy};
+
+/// Returns how often each firing arrived.
+fn times(requests: &[ReceivedRequest]) -> BTreeMap<String, usize> {
+    let mut times = BTreeMap::new();
+    for request in requests {
+        *times.entry(request.header("campanile-firing").to_owned()).or_default() += 1;
+    }
+    times
+}
+
+fn senders(requests: &[ReceivedRequest]) -> BTreeSet<String> {
+    requests.iter().map(|request| request.header("campanile-node").to_owned()).collect()
+}
+
+/// Returns the index of the last entry.
+fn last_index(cluster: &TestCluster) -> u64 {
+    cluster.log.view().applied().0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_nodes_share_the_schedules_and_send_each_firing_once() {
+    let (cluster, receiver) = (TestCluster::with_nodes(3, HIGH_LIMITS), Receiver::start(ok).await);
+    for n in 0..30 {
+        cluster.put(&format!("a/s{n}"), &on_demand(&receiver.url)).await;
+        cluster.trigger(&format!("a/s{n}")).await;
+    }
+    cluster.settled(30).await;
+    let requests = receiver.requests();
+    assert_eq!(times(&requests).into_values().collect::<Vec<_>>(), [1; 30]);
+    assert_eq!(senders(&requests), ["1", "2", "3"].map(str::to_owned).into());
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn firings_of_a_disconnected_node_are_sent_by_others() {
+    let (mut cluster, receiver) = (TestCluster::with_nodes(3, HIGH_LIMITS), Receiver::start(ok).await);
+    let third = cluster.members.pop().unwrap();
+    third.node.disconnected.store(true, Ordering::Relaxed);
+    third.stop.stop.cancel();
+    for n in 0..30 {
+        cluster.put(&format!("a/s{n}"), &on_demand(&receiver.url)).await;
+        cluster.trigger(&format!("a/s{n}")).await;
+    }
+    cluster.settled(30).await;
+    let requests = receiver.requests();
+    assert_eq!(times(&requests).into_values().collect::<Vec<_>>(), [1; 30]);
+    assert!(!senders(&requests).contains("3"));
+    third.kill().await;
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_attempt_is_sent_once_if_the_reply_to_its_start_was_lost() {
+    // The second try succeeds, after the node has stopped waiting, and through the leader.
+    for (nodes, lost) in [(1, 1), (1, usize::MAX), (2, 1), (2, usize::MAX)] {
+        let (cluster, receiver) = (TestCluster::with_nodes(nodes, HIGH_LIMITS), Receiver::start(ok).await);
+        if nodes == 2 {
+            cluster.members[0].stop.drain.cancel();
+        }
+        cluster.put("a/b", &on_demand(&receiver.url)).await;
+        let sender = cluster.members.last().unwrap();
+        sender.node.lose_replies.store(lost, Ordering::Relaxed);
+        cluster.trigger("a/b").await;
+        cluster.settled(1).await;
+        sender.node.lose_replies.store(0, Ordering::Relaxed);
+        in_time(sender.context.limiter.wait_idle()).await;
+        let attempts: Vec<u32> = receiver.requests().iter().map(ReceivedRequest::attempt).collect();
+        assert_eq!(attempts, [1], "{nodes} nodes, {lost} replies lost");
+        let is_start = |event: &&Event| matches!(event, Event::AttemptStarted { .. });
+        assert_eq!(cluster.log.events().iter().filter(is_start).count(), 1);
+        cluster.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_applies_late_sends_no_attempt_twice() {
+    fn second_time(attempt: u32) -> axum::response::Response {
+        if attempt == 1 { StatusCode::INTERNAL_SERVER_ERROR.into_response() } else { ok(attempt) }
+    }
+    let (cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::start(second_time).await);
+    cluster.members[0].stop.drain.cancel();
+    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    let late = &cluster.members[1].node;
+    // The late node knows that the firing waits, but not that it has begun or settled.
+    let fired = last_index(&cluster) + 1;
+    late.apply_up_to(fired);
+    cluster.trigger("a/b").await;
+    cluster.settled(1).await;
+    late.wait_for_state_reads(20).await;
+    late.apply_up_to(fired + 1);
+    late.wait_for_state_reads(20).await;
+    assert_eq!(receiver.requests().len(), 1, "the first attempt is not repeated by a node with an old state");
+    late.apply_all();
+    cluster.settled(2).await;
+    assert_eq!(receiver.requests().iter().map(ReceivedRequest::attempt).collect::<Vec<_>>(), [1, 2]);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_node_does_not_repeat_the_requests_of_its_last_process() {
+    let (mut cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::held(ok).await);
+    cluster.members[0].stop.drain.cancel();
+    let once = with_policy(on_demand(&receiver.url), |policy| policy.delivery = Delivery::AtMostOnce);
+    cluster.put("a/b", &once).await;
+    let fired = last_index(&cluster) + 1;
+    cluster.trigger("a/b").await;
+    receiver.wait_for(1).await;
+    // This node was killed and restarted: the log on its disk ends before its `Begin`.
+    let killed = cluster.members.pop().unwrap();
+    killed.node.apply_up_to(fired);
+    let state_reads = killed.node.state_reads.load(Ordering::Relaxed);
+    let started = killed.restart().await;
+    started.node.wait_for_total_state_reads(state_reads + 2).await;
+    started.node.apply_all();
+    cluster.put("a/c", &on_demand(&receiver.url)).await;
+    let other = cluster.trigger("a/c").await;
+    let requests = receiver.wait_for(2).await;
+    assert_eq!(requests[1].header("campanile-firing"), other.to_string());
+    receiver.release(100);
+    cluster.settled(2).await;
+    assert_eq!(receiver.requests().len(), 2);
+    started.kill().await;
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frames_of_another_kind_are_ignored_and_invalid_ones_are_rejected() {
+    let cluster = TestCluster::one_node();
+    let member = &cluster.members[0];
+    let response_to = |frame: &'static [u8]| {
+        let (intake, node) = (member.context.lease_commands.clone(), member.node.clone());
+        async move { lease_commands::handle_frame(&intake, &*node, &Bytes::from_static(frame)).await }
+    };
+    assert_eq!(response_to(&[1, 2, 3]).await, None);
+    assert_eq!(response_to(&[]).await, None);
+    let response = response_to(b"W\0\0").await.unwrap();
+    assert_eq!(response[..2], [b'W', 1], "the request was certainly not executed");
+    cluster.close().await;
+}

@@ -1,0 +1,241 @@
+//! Tests the content of a request besides its payload: signatures, CloudEvents headers, notifications, the cause of a
+//! firing, and the timeout with a deadline.
+
+use std::time::{Duration, Instant};
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use campanile_api::sign::{SignatureHeaders, SigningKey, TOLERANCE, VerifyError, verify};
+use campanile_core::attempt::AttemptResult;
+use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret, RequestMeta};
+use campanile_core::cron::timestamp_text;
+use campanile_core::definition::{Action, Deadline, Definition, ScheduleName, Target, Webhook};
+use campanile_core::event::{AfterAttempt, Event};
+use campanile_core::firing::FiringResult;
+use campanile_core::reply::{Change, Reply};
+use campanile_core::secret::SecretText;
+use campanile_core::time::Span;
+use campanile_server::clock::Clock;
+use campanile_server::dispatch::DispatchLimits;
+use serde_json::{Value, json};
+use standardwebhooks::Webhook as Oracle;
+
+use super::receiver::{ReceivedRequest, Receiver, ok};
+use super::test_cluster::{TestCluster, on_demand, with_policy, with_webhook};
+
+const OLD: &str = "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+const NEW: &str = "whsec_HxAeHRwbGhkYFxYVFBMSERAPDg0MCwoJCAcGBQQDAgE=";
+
+fn request() -> RequestMeta {
+    RequestMeta { origin: None, by: "test".into(), key: None }
+}
+
+/// Stores a secret. The previous one remains valid for an hour.
+async fn put_secret(cluster: &TestCluster, name: &str, text: &str) {
+    let put = PutSecret {
+        name: name.into(),
+        text: SecretText::new(text),
+        keep_previous: Span::from_secs(3_600),
+        condition: Precondition::None,
+        request: request(),
+    };
+    let reply = cluster.propose(|_, _| Some(Operation::PutSecret(put))).await;
+    assert!(matches!(reply, Some(Reply::Secret(Change::Created | Change::Changed, _))), "{reply:?}");
+}
+
+fn signed_by(definition: Definition, name: &str) -> Definition {
+    with_webhook(definition, |webhook| webhook.secret = Some(name.into()))
+}
+
+/// Returns true if a receiver with this key accepts a request, by the crate `standardwebhooks` and by our own check.
+fn accepts(key: &str, request: &ReceivedRequest, body: &str) -> bool {
+    let mut headers = HeaderMap::new();
+    for name in ["webhook-id", "webhook-timestamp", "webhook-signature"] {
+        headers.insert(name, request.header(name).parse().unwrap());
+    }
+    let by_oracle = Oracle::new(key).unwrap().verify(body.as_bytes(), &headers).is_ok();
+    let signed = SignatureHeaders {
+        id: request.header("webhook-id"),
+        timestamp: request.header("webhook-timestamp"),
+        signature: request.header("webhook-signature"),
+    };
+    let now = Clock::system().now().as_millis() / 1_000;
+    let verified = verify([&SigningKey::parse(key).unwrap()], signed, body.as_bytes(), now, TOLERANCE);
+    assert_eq!(verified, if by_oracle { Ok(()) } else { Err(VerifyError::NoMatch) });
+    by_oracle
+}
+
+/// Returns the report of the last attempt.
+fn last_report(events: &[Event]) -> (AttemptResult, String) {
+    let report = events.iter().rev().find_map(|event| match event {
+        Event::AttemptEnded { report: Some(report), .. } => Some(report),
+        _ => None,
+    });
+    report.map(|report| (report.result, report.error.to_string())).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_is_signed_with_its_secret_and_during_a_rotation_also_with_the_old_one() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
+    put_secret(&cluster, "hook", OLD).await;
+    cluster.put("a/b", &signed_by(on_demand(&receiver.url), "hook")).await;
+    cluster.trigger("a/b").await;
+    let first = receiver.wait_for(1).await.remove(0);
+    assert_eq!(first.header("webhook-id"), first.header("campanile-firing"));
+    assert_eq!(first.header("webhook-signature").split(' ').count(), 1);
+    assert_eq!([OLD, NEW].map(|key| accepts(key, &first, &first.body)), [true, false]);
+    assert!(!accepts(OLD, &first, "{\"kind\":\"none\"}"), "the signature does not match another body");
+    put_secret(&cluster, "hook", NEW).await;
+    cluster.trigger("a/b").await;
+    let second = receiver.wait_for(2).await.remove(1);
+    assert_eq!(second.header("webhook-signature").split(' ').count(), 2);
+    assert_eq!([OLD, NEW].map(|key| accepts(key, &second, &second.body)), [true, true]);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_secret_there_is_no_signature() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
+    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    cluster.trigger("a/b").await;
+    assert!(!receiver.wait_for(1).await[0].headers.contains_key("webhook-signature"));
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_or_invalid_secret_fails_the_firing_without_a_request() {
+    let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 1, per_host: 2 });
+    let receiver = Receiver::held(ok).await;
+    put_secret(&cluster, "hook", OLD).await;
+    put_secret(&cluster, "word", "sesame").await;
+    cluster.put("a/blocks", &on_demand(&receiver.url)).await;
+    cluster.trigger("a/blocks").await;
+    receiver.wait_for(1).await;
+    // The waiting firing keeps its definition with the secret; the next one has none.
+    cluster.put("a/b", &signed_by(on_demand(&receiver.url), "hook")).await;
+    cluster.trigger("a/b").await;
+    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    let delete = DeleteSecret { name: "hook".into(), condition: Precondition::None, request: request() };
+    let deleted = cluster.propose(|_, _| Some(Operation::DeleteSecret(delete))).await;
+    assert_eq!(deleted, Some(Reply::Deleted(true)));
+    receiver.release(1);
+    assert_eq!(
+        last_report(&cluster.settled(2).await),
+        (AttemptResult::Refused, "there is no secret hook".into())
+    );
+    cluster.put("a/c", &signed_by(on_demand(&receiver.url), "word")).await;
+    cluster.trigger("a/c").await;
+    let (result, error) = last_report(&cluster.settled(3).await);
+    assert_eq!(result, AttemptResult::Refused);
+    assert!(error.starts_with("the secret word does not begin with whsec_"), "{error}");
+    assert!(!error.contains("sesame"), "{error}");
+    assert_eq!(receiver.requests().len(), 1);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cloud_events_option_adds_headers_and_keeps_the_body() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
+    let definition = with_webhook(on_demand(&receiver.url), |webhook| webhook.cloud_events = true);
+    cluster.put("billing/run", &definition).await;
+    let id = cluster.trigger("billing/run").await;
+    let request = receiver.wait_for(1).await.remove(0);
+    let event_headers = request.headers.iter().filter(|(name, _)| name.starts_with("ce-"));
+    let headers: Vec<_> = event_headers.map(|(name, value)| (name.as_str(), value.clone())).collect();
+    let expected = [
+        ("ce-id", id.to_string()),
+        ("ce-source", "/schedules/billing/run".into()),
+        ("ce-specversion", "1.0".into()),
+        ("ce-time", timestamp_text(id.scheduled_at)),
+        ("ce-type", "dev.campanile.firing".into()),
+    ];
+    assert_eq!(headers, expected);
+    assert_eq!(
+        (request.header("content-type"), request.body.as_str()),
+        ("application/json", "{\"kind\":\"full\"}")
+    );
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notification_sends_the_result_of_a_firing_to_another_target() {
+    fn refuses(_: u32) -> axum::response::Response {
+        (StatusCode::BAD_REQUEST, "no").into_response()
+    }
+    let (cluster, receiver, notified) =
+        (TestCluster::one_node(), Receiver::start(refuses).await, Receiver::start(ok).await);
+    let notify = Action::Notify(Target::Webhook(Box::new(Webhook::new(&format!("{}/notify", notified.url)))));
+    let definition = Definition { on_failure: Some(Box::new(notify)), ..on_demand(&receiver.url) };
+    cluster.put("a/b", &definition).await;
+    let id = cluster.trigger("a/b").await;
+    let request = notified.wait_for(1).await.remove(0);
+    let mut body: Value = serde_json::from_str(&request.body).unwrap();
+    let decided_at = body.as_object_mut().unwrap().remove("decided_at").unwrap();
+    assert!(campanile_core::cron::parse_timestamp(decided_at.as_str().unwrap()).is_some(), "{decided_at}");
+    let expected = json!({
+        "firing": id.to_string(), "schedule": "a/b", "uid": id.uid.to_string(), "scheduled_at": timestamp_text(id.scheduled_at),
+        "run": 0, "state": "failed", "attempts": 1, "status": 400, "error": null,
+    });
+    assert_eq!(body, expected);
+    assert_eq!(request.path, "/notify");
+    for (name, value) in [
+        ("campanile-cause", id.to_string().as_str()),
+        ("campanile-kind", "notification"),
+        ("campanile-schedule", "a/b"),
+        ("campanile-attempt", "1"),
+        ("content-type", "application/json"),
+    ] {
+        assert_eq!(request.header(name), value, "{name}");
+    }
+    assert_ne!(request.header("campanile-firing"), id.to_string(), "a notification has its own firing id");
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follow_up_firing_names_its_cause() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
+    cluster.put("a/next", &on_demand(&format!("{}/next", receiver.url))).await;
+    let next = Action::Trigger(ScheduleName::parse("a/next").unwrap());
+    let first =
+        Definition { on_success: Some(Box::new(next)), ..on_demand(&format!("{}/first", receiver.url)) };
+    cluster.put("a/first", &first).await;
+    let id = cluster.trigger("a/first").await;
+    let requests = receiver.wait_for(2).await;
+    let headers = |request: &ReceivedRequest| {
+        ["campanile-schedule", "campanile-kind", "campanile-cause"]
+            .map(|name| request.header(name).to_owned())
+    };
+    assert_eq!(headers(&requests[0]), ["a/first", "manual", ""]);
+    assert_eq!(headers(&requests[1]), ["a/next", "follow_up", id.to_string().as_str()]);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadline_aborts_a_request_before_its_timeout() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
+    let definition = with_policy(on_demand(&receiver.url), |policy| {
+        policy.deadline = Deadline::After(Span::from_secs(1));
+        policy.retry.max_attempts = 1;
+    });
+    cluster.put("a/b", &definition).await;
+    let start = Instant::now();
+    cluster.trigger("a/b").await;
+    receiver.wait_for_aborted(1).await;
+    let events = cluster.settled(1).await;
+    assert!(
+        start.elapsed() < Duration::from_secs(10),
+        "the deadline of 1 s did not abort the request: {:?}",
+        start.elapsed()
+    );
+    let lease = events.iter().find_map(|event| match event {
+        Event::AttemptStarted { lease, .. } => Some(lease.until.since(lease.started_at)),
+        _ => None,
+    });
+    assert!(lease.unwrap() <= Span::from_secs(1), "{lease:?}");
+    let end = events.iter().find_map(|event| match event {
+        Event::AttemptEnded { outcome: AfterAttempt::End { state, .. }, .. } => Some(*state),
+        _ => None,
+    });
+    assert_eq!(end, Some(FiringResult::TimedOut));
+    cluster.close().await;
+}

@@ -1,0 +1,83 @@
+//! Tests a node with `secrets.key_file`: its backup does not contain a secret, but the secret signs webhooks. Uses the real
+//! binary.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use campanile_api::sign::{SignatureHeaders, SigningKey, verify};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::ports::free_port;
+use crate::serve_support::{Running, config, send};
+
+const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+const SECRET: &str = "whsec_HxAeHRwbGhkYFxYVFBMSERAPDg0MCwoJCAcGBQQDAgE=";
+
+/// Returns the headers and the body of one request.
+fn receive(listener: &TcpListener) -> (Vec<(String, String)>, Vec<u8>) {
+    let (mut stream, _) = listener.accept().unwrap();
+    let mut reader = BufReader::new(stream.try_clone().unwrap());
+    let mut headers = Vec::new();
+    reader.read_line(&mut String::new()).unwrap();
+    loop {
+        let mut line = String::new();
+        reader.read_line(&mut line).unwrap();
+        let Some((name, value)) = line.trim_end().split_once(": ") else { break };
+        headers.push((name.to_ascii_lowercase(), value.to_owned()));
+    }
+    let length = headers.iter().find(|(name, _)| name == "content-length");
+    let mut body = vec![0; length.map_or(0, |(_, length)| length.parse().unwrap())];
+    reader.read_exact(&mut body).unwrap();
+    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").unwrap();
+    (headers, body)
+}
+
+#[test]
+fn a_backup_has_the_secret_only_in_encrypted_form_and_webhooks_are_signed_with_it() {
+    let dir = TempDir::new().unwrap();
+    let api = free_port();
+    let path = config(dir.path(), &dir.path().join("data"), api, free_port());
+    let keys = dir.path().join("secrets.key");
+    fs::write(&keys, KEY).unwrap();
+    let sections = format!("[secrets]\nkey_file = {keys:?}\n[egress]\nallow = [\"127.0.0.0/8\"]\n");
+    fs::write(&path, fs::read_to_string(&path).unwrap() + &sections).unwrap();
+    let _node = Running::start(&path, api);
+
+    let put = send(api, "PUT", "/v1/secrets/hook", &json!({"secret": SECRET}).to_string());
+    assert!(put.contains("\"created_at\""), "{put}");
+    let again = send(api, "PUT", "/v1/secrets/hook", &json!({"secret": SECRET}).to_string());
+    assert_eq!(put, again, "the same text changes nothing");
+
+    let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/run", receiver.local_addr().unwrap());
+    let schedule = json!({
+        "specs": [{"cron": "0 0 1 1 *"}],
+        "target": {"webhook": {"url": url, "secret_ref": "hook"}},
+    });
+    let created = send(api, "PUT", "/v1/schedules/a/b", &schedule.to_string());
+    assert!(created.contains("\"revision\""), "{created}");
+    send(api, "POST", "/v1/schedules/a/b/trigger", "{}");
+    let (headers, body) = receive(&receiver);
+    let header =
+        |name: &str| headers.iter().find(|(own, _)| own == name).map_or("", |(_, value)| value.as_str());
+    let signed = SignatureHeaders {
+        id: header("webhook-id"),
+        timestamp: header("webhook-timestamp"),
+        signature: header("webhook-signature"),
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
+    let key = SigningKey::parse(SECRET).unwrap();
+    assert_eq!(verify([&key], signed, &body, now, Duration::from_secs(300)), Ok(()));
+
+    let mut stream = TcpStream::connect(("127.0.0.1", api)).unwrap();
+    stream.write_all(b"GET /v1/backup HTTP/1.0\r\nhost: localhost\r\n\r\n").unwrap();
+    let mut backup = Vec::new();
+    stream.read_to_end(&mut backup).unwrap();
+    let contains = |text: &str| backup.windows(text.len()).any(|window| window == text.as_bytes());
+    assert!(contains("enc1:") && !contains(SECRET.trim_start_matches("whsec_")));
+}
