@@ -1,7 +1,7 @@
 //! The encoding of votes, log ids, memberships and entries, for disks and for peers.
 //!
 //! The structs are frozen. Each belongs to one schema number, and a change is a new struct with a new number. The
-//! golden bytes in `tests/golden.rs` check that.
+//! golden bytes in `tests/formats/` check that.
 //!
 //! An entry is not a single frame: its header is a frame of fixed length, and its body follows unchanged. So a command
 //! is copied as bytes and never decoded on its way from the proposer to the log and to peers.

@@ -1,4 +1,4 @@
-//! The messages between peers: frozen structs with one schema. `tests/golden.rs` has golden bytes for each.
+//! The messages between peers: frozen structs with one schema. `tests/formats/` has golden bytes for each.
 //!
 //! An append has a header, followed by its entries as they are in the log. So entries are copied without
 //! being decoded: `[length of header u32][frame(Wire, header)][entry][entry]…`.

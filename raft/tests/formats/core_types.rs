@@ -3,12 +3,10 @@
 //! bytes change under an old version, the replicas of a mixed cluster diverge silently.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
-mod golden_core {
-    pub(crate) mod commands;
-    pub(crate) mod facts;
-    pub(crate) mod machine;
-    mod values;
-}
+mod commands;
+mod events;
+mod machine;
+mod values;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -22,8 +20,6 @@ use campanile_storage::codec::Kind;
 
 /// The format version of the file.
 const VERSION: FormatVersion = FormatVersion(4);
-
-use golden_core::{commands, facts, machine};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -46,7 +42,7 @@ fn every_command_event_and_snapshot_keeps_its_bytes() {
         assert_eq!(bytes.command().unwrap(), command, "read back");
         writeln!(text, "command {VERSION} {} {}", name(&command.body), hex(bytes.bytes())).unwrap();
     }
-    for row in facts::rows() {
+    for row in events::rows() {
         let bytes = versioned::encode(Kind::Event, VERSION, &row).unwrap();
         let back: EventRow = versioned::decode(Kind::Event, &bytes).unwrap();
         assert_eq!(back, row, "read back");
@@ -74,9 +70,9 @@ fn assert_same(text: &str) {
 
 #[test]
 fn the_golden_bytes_decode_to_the_same_values() {
-    let golden = include_str!("data/golden_core.txt");
+    let golden = include_str!("../data/golden_core.txt");
     let mut commands = commands::commands().into_iter();
-    let mut rows = facts::rows().into_iter();
+    let mut rows = events::rows().into_iter();
     for line in golden.lines() {
         let words: Vec<&str> = line.split(' ').collect();
         let bytes = unhex(words[3]);
@@ -107,7 +103,7 @@ fn commands_with_an_unknown_schema_are_rejected() {
 #[test]
 fn damaged_lengths_in_events_cause_no_large_allocation() {
     let largest = [&[0xff; 8][..], &[0x7f]].concat();
-    for row in facts::rows() {
+    for row in events::rows() {
         let bytes = versioned::encode(Kind::Event, VERSION, &row).unwrap();
         for at in 3..bytes.len() {
             let damaged = [&bytes[..at], &largest, &bytes[at + 1..]].concat();

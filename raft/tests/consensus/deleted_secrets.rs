@@ -1,17 +1,15 @@
 //! After a secret is deleted, its text is in no file of any node, even if a node was down in the meantime.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::cluster::{Cluster, Disk, poll, within};
 use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret, RequestMeta};
 use campanile_core::reply::Reply;
 use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
-use cluster::{Cluster, Disk, poll, within};
 
 async fn commit(cluster: &Cluster, body: Operation) {
     let (_, proposer) = cluster.leader().await;

@@ -1,18 +1,16 @@
 //! Three nodes in one process: elections, proposals, reads, forwarding and failover.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::{Cluster, Disk, poll, tick, within};
 use bytes::Bytes;
 use campanile_core::command::{OnTime, Operation, Tick};
 use campanile_core::id::{LogIndex, NodeId, Revision, ScheduleUid};
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::{Consensus, ForwardError, MembershipError, ProposeError};
-use cluster::{Cluster, Disk, poll, tick, within};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_bootstrap_a_cluster_and_elect_a_leader() {

@@ -1,16 +1,14 @@
 //! Nodes with empty disks whose list of peers is outdated: it names no node that has the data of the cluster.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::ops::Range;
 
+use crate::cluster::{Cluster, Disk, dialer, hello, poll, within};
 use campanile_core::id::NodeId;
 use campanile_core::state::FIRST_JOINED_NODE;
 use campanile_raft::identity::{Identity, Origin};
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::{Consensus, StartError};
-use cluster::{Cluster, Disk, dialer, hello, poll, within};
 use tokio::task::JoinHandle;
 
 /// The nodes that create the cluster. Each lists only the founders.

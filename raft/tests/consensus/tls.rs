@@ -1,12 +1,13 @@
 //! TLS between nodes: which peers are refused, which certificate files, and how a running cluster changes both.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::proxy::Proxy;
+use crate::cluster::tls::{Authority, HOSTS};
+use crate::cluster::{Cluster, dialer, hello, poll, within};
 use bytes::Bytes;
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_raft::tls::{CertificateFiles, CertificateStore, PeerTls};
@@ -16,9 +17,6 @@ use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::lanes::HttpPool;
 use campanile_raft::transport::network::{Handler, Listener, Network, Request, Response, full_body};
 use campanile_raft::transport::{Purpose, path};
-use cluster::proxy::Proxy;
-use cluster::tls::{Authority, HOSTS};
-use cluster::{Cluster, dialer, hello, poll, within};
 use http_body_util::Full;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;

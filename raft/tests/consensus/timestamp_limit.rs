@@ -2,19 +2,17 @@
 //! becomes leader. Also tests the tzdb version and the clock that peers exchange.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::cluster::{Cluster, Disk, poll, tick, within};
 use campanile_core::command::{Operation, Tick};
 use campanile_core::id::NodeId;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::{Options, PeerClock};
-use cluster::{Cluster, Disk, poll, tick, within};
 
 /// One clock is eight hours ahead. The other two are right.
 const AHEAD: i64 = 8 * 3_600_000;

@@ -2,16 +2,14 @@
 //! nothing.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
+use crate::cluster::store::{Hook, Hooked};
+use crate::cluster::{Cluster, Disk, poll, tick, within};
 use campanile_core::id::NodeId;
 use campanile_raft::{Consensus, WatchdogLimits};
-use cluster::store::{Hook, Hooked};
-use cluster::{Cluster, Disk, poll, tick, within};
 
 /// Blocks the syncs of a node while it is closed.
 #[derive(Clone, Default)]

@@ -1,19 +1,17 @@
 //! A node stops if its consensus task panics, as a follower, as the leader, and alone.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use crate::cluster::store::Hooked;
+use crate::cluster::{Cluster, Disk, poll, tick, within};
 use campanile_raft::Consensus;
 use campanile_storage::StorageError;
 use campanile_storage::log::{Limits, Log, LogStore};
-use cluster::store::Hooked;
-use cluster::{Cluster, Disk, poll, tick, within};
 
 /// Opens a log without a cache of durable entries, so that consensus must read them from the store.
 fn without_memory(store: Box<dyn LogStore>) -> Result<Log, StorageError> {

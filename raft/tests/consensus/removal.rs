@@ -1,10 +1,9 @@
 //! Removed nodes: each detects its removal and stops for good, and the other nodes continue.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::time::Duration;
 
+use crate::cluster::{Cluster, Disk, dialer, poll, within};
 use campanile_core::id::NodeId;
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::dialer::Target;
@@ -13,7 +12,6 @@ use campanile_raft::transport::message::{self, JoinRequest, JoinResponse, KnownM
 use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{Options, Peer, REMOVED, StartError};
 use campanile_storage::ledger::Digest;
-use cluster::{Cluster, Disk, dialer, poll, within};
 
 /// Short logs, so that a node that was down cannot learn of its removal from the log alone.
 fn short_logs(options: &mut Options) {

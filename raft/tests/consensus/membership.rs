@@ -1,8 +1,7 @@
 //! Bootstrap, joining and leaving; wiped and damaged disks; and snapshots for nodes that were down.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
+use crate::cluster::{Cluster, Disk, dialer, hello, poll, within};
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::reply::Reply;
@@ -10,7 +9,6 @@ use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::dialer::{CallError, PeerClient};
 use campanile_raft::{Consensus, MembershipError, Options, StartError};
 use campanile_storage::ledger::{Ledger, Options as LedgerOptions};
-use cluster::{Cluster, Disk, dialer, hello, poll, within};
 use futures_util::FutureExt;
 
 /// Commits `count` commands. Each writes one ledger row.

@@ -2,14 +2,12 @@
 //! without data.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
+use crate::cluster::tamper::tamper;
+use crate::cluster::{Cluster, Disk, poll, within};
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_core::id::LogIndex;
 use campanile_core::reply::Reply;
 use campanile_raft::quarantine;
-use cluster::tamper::tamper;
-use cluster::{Cluster, Disk, poll, within};
 
 /// Commits `count` commands that each write a row. Returns the index of the first one.
 async fn rows(cluster: &Cluster, count: usize) -> LogIndex {

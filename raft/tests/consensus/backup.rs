@@ -1,20 +1,18 @@
 //! Backs up a cluster, and starts another cluster from the backup.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::cluster::{Cluster, Disk, poll, within};
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::restore::{self, BackupReader, RestoreError, StagedBackup};
 use campanile_raft::{Consensus, Options, StartError};
-use cluster::{Cluster, Disk, poll, within};
 
 /// Commits `count` commands. Each writes one ledger row.
 async fn rows(cluster: &Cluster, count: usize) {

@@ -1,8 +1,7 @@
 //! Ledger rows about the cluster itself: membership changes and outages. Also tests retention on all nodes.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
+use crate::cluster::{Cluster, Disk, poll, within};
 use campanile_core::command::{AdmitNode, Operation, RequestMeta, TruncateLedger, WriteCheckpoint};
 use campanile_core::event::{Event, EventRow};
 use campanile_core::format::FormatVersion;
@@ -12,7 +11,6 @@ use campanile_core::time::Timestamp;
 use campanile_raft::Options;
 use campanile_storage::codec::{self, Kind};
 use campanile_storage::ledger::Position;
-use cluster::{Cluster, Disk, poll, within};
 
 /// Returns every row in the ledger of a node.
 fn events(cluster: &Cluster, node: usize) -> Vec<EventRow> {

@@ -1,0 +1,17 @@
+//! Tests consensus with several nodes in one process, and the storage that openraft uses.
+
+mod backup;
+#[path = "../cluster/mod.rs"]
+mod cluster;
+mod deleted_secrets;
+mod ledger_comparison;
+mod ledger_rows;
+mod membership;
+mod openraft_suite;
+mod outdated_peers;
+mod removal;
+mod replication;
+mod task_panic;
+mod timestamp_limit;
+mod tls;
+mod watchdogs;
