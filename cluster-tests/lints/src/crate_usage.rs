@@ -18,7 +18,7 @@ const FENCES: &[CrateUsage] = &[
     CrateUsage { krate: "rrule", inside: &["core/src/rrule/engine.rs"] },
     CrateUsage { krate: "bincode", inside: &["storage/src/codec.rs"] },
     CrateUsage { krate: "postcard", inside: &["storage/src/codec.rs"] },
-    CrateUsage { krate: "sled", inside: &["storage/src/log/sled", "storage/tests/log_"] },
+    CrateUsage { krate: "sled", inside: &["storage/src/log/sled", "storage/tests/log"] },
     CrateUsage {
         krate: "ring",
         inside: &[

@@ -1,16 +1,20 @@
-//! The public behaviour of the ledger: append, read, truncate, drop, replace, and recovery.
+//! The public behaviour of the ledger: append, read, truncate, drop, replace, and recovery. Also its index, its
+//! archives, and the snapshot files.
 #![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
 
 mod append;
+mod archive;
 mod bytes;
 mod cut;
 mod damage;
 mod ends;
 mod full;
 mod golden;
+mod history;
 mod install;
 mod kill;
 mod retention;
+mod snapshot_files;
 
 use std::path::Path;
 

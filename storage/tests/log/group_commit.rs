@@ -4,7 +4,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "log_faults/history.rs"]
+#[path = "../log_faults/history.rs"]
 mod history;
 
 use std::sync::{Arc, Mutex, mpsc};

@@ -35,12 +35,12 @@ macro_rules! suite {
                 mod $case {
                     #[test]
                     fn sled() {
-                        crate::on_sled(crate::$case);
+                        crate::conformance::on_sled(crate::conformance::$case);
                     }
 
                     #[test]
                     fn memory() {
-                        crate::on_memory(crate::$case);
+                        crate::conformance::on_memory(crate::conformance::$case);
                     }
                 }
             )*

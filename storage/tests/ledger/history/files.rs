@@ -180,5 +180,5 @@ fn the_index_file_format_is_unchanged() {
     ledger.append(2, &["2 7 0"]).unwrap();
     let bytes = fs::read(&files(dir.path())[0]).unwrap();
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, include_str!("../data/index.hex").trim_end());
+    assert_eq!(hex, include_str!("../../data/index.hex").trim_end());
 }
