@@ -1,6 +1,6 @@
 //! Describes specs and exclusions in English.
 //!
-//! Two lists with the same description have the same scheduled times (`core/tests/english.rs` checks it). The reverse
+//! Two lists with the same description have the same scheduled times (`core/tests/scheduled_times/descriptions.rs` checks it). The reverse
 //! does not always hold. [`crate::cron`] and [`crate::rrule`] describe their own texts.
 
 use crate::calendar::date_text;

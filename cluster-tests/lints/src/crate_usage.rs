@@ -13,8 +13,11 @@ struct CrateUsage {
 }
 
 const FENCES: &[CrateUsage] = &[
-    CrateUsage { krate: "croner", inside: &["core/src/cron", "core/tests/cron_"] },
-    CrateUsage { krate: "jiff", inside: &["core/src/cron", "core/tests/cron_", "core/tests/rrule_"] },
+    CrateUsage { krate: "croner", inside: &["core/src/cron", "core/tests/scheduled_times/cron_"] },
+    CrateUsage {
+        krate: "jiff",
+        inside: &["core/src/cron", "core/tests/scheduled_times/cron_", "core/tests/scheduled_times/rrule_"],
+    },
     CrateUsage { krate: "rrule", inside: &["core/src/rrule/engine.rs"] },
     CrateUsage { krate: "bincode", inside: &["storage/src/codec.rs"] },
     CrateUsage { krate: "postcard", inside: &["storage/src/codec.rs"] },

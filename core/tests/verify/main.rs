@@ -10,9 +10,9 @@
 mod ledger;
 mod plant;
 mod planted;
+mod sample_ledger;
 mod sound;
 mod speed;
-mod story;
 mod wide;
 #[path = "../world/mod.rs"]
 mod world;

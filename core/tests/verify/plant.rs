@@ -6,7 +6,7 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::ViolationKind;
 
 use crate::ledger::Ledger;
-use crate::story::s;
+use crate::sample_ledger::s;
 
 const SECOND: Span = Span::from_secs(1);
 

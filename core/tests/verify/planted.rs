@@ -15,7 +15,7 @@ use campanile_core::verify::{MAX_VIOLATIONS, Scope, Verifier, Violation, Violati
 
 use crate::ledger::{push_all, verify, verify_in};
 use crate::plant::{PLANTED, find, fire_in_pause, fired, started};
-use crate::story::{Story, every, of_specs, s, write_target};
+use crate::sample_ledger::{Story, every, of_specs, s, write_target};
 
 #[test]
 fn every_injected_violation_is_named() {

@@ -15,7 +15,7 @@ use campanile_core::id::{AttemptNumber, FencingToken, LogIndex, NodeId, RerunNum
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{RowPosition, Scope, Verifier};
 
-use crate::story::{every, s};
+use crate::sample_ledger::{every, s};
 
 /// Number of schedules. Each fires every second.
 const SCHEDULES: usize = 2_000;

@@ -13,7 +13,7 @@ use campanile_core::spec::{CronSpec, Spec};
 use campanile_core::time::{Span, Timestamp};
 
 use super::Dice;
-use super::again::PastOperation;
+use super::past_times::PastOperation;
 
 /// The queues of the world.
 pub const QUEUES: [&str; 2] = ["q", "p"];

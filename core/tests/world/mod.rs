@@ -1,10 +1,10 @@
 //! A simulated cluster that executes a history of user operations, with random leaders, ticks, restarts and clock
 //! steps.
 
-mod again;
 mod decided;
 mod dice;
 mod history;
+mod past_times;
 mod work;
 
 use std::collections::BTreeMap;
@@ -20,12 +20,12 @@ use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom, Wr
 use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::{Span, Timestamp};
 
-use again::Fired;
 pub use decided::Decided;
 use decided::decided;
 pub use dice::Dice;
 pub use history::OperationKind;
 pub use history::{UserOperation, history};
+use past_times::Fired;
 use work::Leases;
 
 /// A machine, its log and ledger, and whether faults occur (`rough`).

@@ -5,14 +5,10 @@
 //! machine and compares it with one restored from its snapshot. `docs/development/test-coverage.md` lists the script for
 //! each rule.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
-
-mod transcript;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use transcript::script;
+use crate::transcript::script;
 
 #[test]
 fn every_transcript_gives_its_expected_output() {

@@ -1,8 +1,8 @@
 //! The environment of a transcript: a machine, a wall clock that the script sets, and the planner of a leader.
 
-mod again;
 mod notices;
 mod orders;
+mod past_times;
 mod queues;
 pub mod script;
 mod show;
@@ -39,7 +39,7 @@ pub struct Runner {
     /// Proposals that are not yet in the log, by the name that the script gave them.
     pub held: BTreeMap<String, Command>,
     /// The firing history from the rows so far.
-    pub past: again::Ledger,
+    pub past: past_times::Ledger,
     /// The ledger.
     pub rows: Vec<(RowPosition, EventRow)>,
     /// Why the planner rejected the last request.
@@ -56,7 +56,7 @@ impl Default for Runner {
             clock: Timestamp::EPOCH,
             leader: Leader { node: NodeId(0), epoch: Epoch(0) },
             held: BTreeMap::new(),
-            past: again::Ledger::default(),
+            past: past_times::Ledger::default(),
             rows: Vec::new(),
             refusal: None,
             options: PlannerOptions::default(),
@@ -94,11 +94,11 @@ impl Runner {
             "chains" => queues::chains(&self.machine),
             "notices" => notices::all(&self.machine),
             "cause" => queues::cause(self, &words),
-            "count-backfill" => again::count_backfill(self, &words),
-            "count-mark" => again::count_mark(self, &words),
-            "steps" => again::steps(self),
-            "forget" => again::forget(self, &words),
-            "backfills" => again::backfills(self, &words),
+            "count-backfill" => past_times::count_backfill(self, &words),
+            "count-mark" => past_times::count_mark(self, &words),
+            "steps" => past_times::steps(self),
+            "forget" => past_times::forget(self, &words),
+            "backfills" => past_times::backfills(self, &words),
             "next" => self.upcoming(&words),
             "settings" => self.change_settings(&words),
             _ => match verbs::plan(self, &words) {
@@ -191,7 +191,7 @@ impl Runner {
         let placed = rows.into_iter().flat_map(|(index, rows)| {
             (0..).zip(rows).map(move |(n, row)| (RowPosition { index, n }, row)).collect::<Vec<_>>()
         });
-        (self.machine, self.rows, self.past) = (machine, placed.collect(), again::Ledger::default());
+        (self.machine, self.rows, self.past) = (machine, placed.collect(), past_times::Ledger::default());
         let events = self.rows.iter().map(|(place, row)| show::event(place.index, row));
         events.chain(refused.iter().map(|(name, why)| format!("{name}: {why:?}"))).collect()
     }

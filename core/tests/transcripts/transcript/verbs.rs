@@ -20,7 +20,7 @@ use campanile_core::query;
 use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
 
-use super::{Runner, Words, again, instant, notices, orders, queues, tokens};
+use super::{Runner, Words, instant, notices, orders, past_times, queues, tokens};
 
 /// Plans the operation of a line, at the current time of the script.
 pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
@@ -67,8 +67,8 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             request: request(words),
         })),
         "backfill" | "step" | "cancel-backfill" | "mark" | "rerun" | "trigger-at" => {
-            let planned = again::plan(runner, words)?;
-            planned.map_err(|refusal| runner.refusal = Some(again::refused(&refusal))).ok()
+            let planned = past_times::plan(runner, words)?;
+            planned.map_err(|refusal| runner.refusal = Some(past_times::refused(&refusal))).ok()
         }
         "restate" => Some(Operation::WriteCheckpoint(WriteCheckpoint {
             after: runner.machine.keeping().restating.map(|in_flight| in_flight.after),

@@ -7,9 +7,9 @@ use campanile_core::ical::{IcalError, IcalWarning, read};
 use campanile_core::time::Timestamp;
 use proptest::prelude::*;
 
-const GOOGLE: &str = include_str!("data/ical/google_holidays.ics");
-const OUTLOOK: &str = include_str!("data/ical/outlook.ics");
-const APPLE: &str = include_str!("data/ical/apple.ics");
+const GOOGLE: &str = include_str!("../data/ical/google_holidays.ics");
+const OUTLOOK: &str = include_str!("../data/ical/outlook.ics");
+const APPLE: &str = include_str!("../data/ical/apple.ics");
 
 fn now() -> Timestamp {
     parse_timestamp("2026-12-02T00:00:00Z").expect("a timestamp")

@@ -89,17 +89,17 @@ fn assert_table(table: &str, expected_rows: usize) {
 
 #[test]
 fn every_reported_text_is_due_when_it_should_be() {
-    assert_table(include_str!("data/next.tsv"), NEXT_ROWS);
+    assert_table(include_str!("../data/next.tsv"), NEXT_ROWS);
 }
 
 #[test]
 fn every_random_text_is_due_when_it_should_be() {
-    assert_table(include_str!("data/random.tsv"), RANDOM_ROWS);
+    assert_table(include_str!("../data/random.tsv"), RANDOM_ROWS);
 }
 
 #[test]
 fn every_other_report_and_edge_of_ours_is_due_when_it_should_be() {
-    assert_table(include_str!("data/reports.tsv"), REPORT_ROWS);
+    assert_table(include_str!("../data/reports.tsv"), REPORT_ROWS);
 }
 
 const REPORT_ROWS: usize = 56;
@@ -108,7 +108,7 @@ const RANDOM_ROWS: usize = 2441;
 
 /// Returns the error of every row of the reject table, with its cron text.
 fn refused() -> Vec<(String, CronError)> {
-    let lines = include_str!("data/reject.tsv").lines().filter(|line| !line.starts_with('#'));
+    let lines = include_str!("../data/reject.tsv").lines().filter(|line| !line.starts_with('#'));
     lines
         .map(|line| {
             let cells: Vec<&str> = line.split('\t').collect();

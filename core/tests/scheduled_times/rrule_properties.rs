@@ -1,14 +1,12 @@
 //! Compares recurrence rules with a reference that checks every day, and `next`, `prev` and `count` with each other.
 #![allow(clippy::expect_used, clippy::cast_possible_truncation)]
 
-mod rrule_reference;
-
+use crate::rrule_reference::{Every, Plain, instants};
 use campanile_core::cron::{DstGap, DstOverlap};
 use campanile_core::rrule::{RRuleSpec, Rule};
 use campanile_core::time::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
-use rrule_reference::{Every, Plain, instants};
 
 /// Zones with half-hour offsets, changes at midnight, changes on different days, and no changes. None has a change of
 /// calendar.

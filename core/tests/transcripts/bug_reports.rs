@@ -4,16 +4,12 @@
 //! Only reports that the machine alone can reproduce are here. `docs/development/known-bugs.md` lists the expected
 //! behaviour and the test for every id; this file also checks that table.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
-
-mod transcript;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::transcript::script;
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap};
-use transcript::script;
 
 /// Creates a test for each name. The name begins with the id of its report, which is also the name of the transcript.
 macro_rules! reports {
@@ -129,7 +125,7 @@ fn table() -> BTreeMap<String, String> {
 
 /// Returns the ids of all reports.
 fn ids() -> Vec<&'static str> {
-    include_str!("data/report_ids.txt").lines().filter(|line| line.starts_with('B')).collect()
+    include_str!("../data/report_ids.txt").lines().filter(|line| line.starts_with('B')).collect()
 }
 
 #[test]

@@ -1,16 +1,14 @@
 //! Compares queues with a plain list under random operations: order, limits, keys and rates. Each lease has one holder
 //! at a time, and fencing tokens only grow.
 //!
-//! `CASES=500 cargo test -p campanile-core --test queues` runs more cases, `SEED=n` repeats a run. Each failure prints
+//! `CASES=500 cargo test -p campanile-core --test machine queues` runs more cases, `SEED=n` repeats a run. Each failure prints
 //! its seed.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
 
-#[path = "world/dice.rs"]
+#[path = "../world/dice.rs"]
 mod dice;
-#[path = "queues/naive.rs"]
 mod naive;
-mod seed;
 
 use std::sync::Arc;
 
@@ -43,7 +41,7 @@ const KEYS: [Option<&str>; 4] = [None, None, Some("x"), Some("y")];
 
 #[test]
 fn queue_leases_match_a_plain_list_model() {
-    let (seed, cases) = seed::seed_and_cases("queues", 60);
+    let (seed, cases) = crate::seed::seed_and_cases("queues", 60);
     let mut leased = 0;
     for case in 0..u64::from(cases) {
         let mut simulation = Simulation::new(seed + case);

@@ -3,17 +3,14 @@
 //! The seed is printed. `SEED=` repeats a run, `CASES=` sets the number of cases. A failing case is shrunk and printed.
 #![allow(clippy::expect_used, clippy::unwrap_used)]
 
-mod cron_reference;
-mod seed;
-
 use std::iter::successors;
 
+use crate::cron_reference::{Reference, ZONES, changes, spec};
+use crate::seed::seed_and_cases;
 use campanile_core::cron::{Cron, CronSpec, DstEffect, Occurrence, known_zone};
 use campanile_core::time::Timestamp;
-use cron_reference::{Reference, ZONES, changes, spec};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
-use seed::seed_and_cases;
 
 const HOUR: i64 = 3600;
 

@@ -3,13 +3,11 @@
 //! The seed is printed. `SEED=` repeats a run, `CASES=` sets the number of spec families.
 #![allow(clippy::expect_used, clippy::print_stderr, reason = "the test prints its seed")]
 
-mod seed;
-
 use std::collections::BTreeMap;
 
+use crate::seed::seed_and_cases;
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
 use campanile_core::time::{Span, Timestamp};
-use seed::seed_and_cases;
 
 /// Zones with every kind of time change, with none, and some whose names end in the same part.
 const ZONES: [&str; 20] = [

@@ -4,11 +4,9 @@
 //! proptest prints the seed and the smallest failing case. PROPTEST_CASES=20000 runs more cases.
 #![allow(clippy::expect_used, clippy::unwrap_used)]
 
-mod cron_reference;
-
+use crate::cron_reference::{Reference, ZONES, changes, spec};
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, Occurrence};
 use campanile_core::time::Timestamp;
-use cron_reference::{Reference, ZONES, changes, spec};
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
 

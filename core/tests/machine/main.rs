@@ -1,0 +1,7 @@
+//! Tests the machine and the planner in cases that do not suit a transcript.
+
+mod backfills;
+mod plan;
+mod queues;
+#[path = "../seed/mod.rs"]
+mod seed;
