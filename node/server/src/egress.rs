@@ -17,6 +17,8 @@ mod address_class;
 mod cluster_endpoints;
 mod resolver;
 mod rule;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

@@ -1,5 +1,8 @@
-//! Tests which addresses webhooks can reach: all notations of private addresses, names that resolve to them, names
-//! whose address changes, and the ports of the cluster. A listener behind each address counts connections.
+//! Tests that the dispatcher follows the egress policy: what it refuses, what it retries, and where it connects. A listener
+//! counts connections.
+//!
+//! Every address here is on loopback, and every name is in a table, so a broken policy cannot reach another machine. The
+//! tests of the policy itself, in the server crate, have the other addresses.
 
 mod trap;
 
@@ -52,51 +55,19 @@ async fn reported(egress: EgressPolicy, urls: &[String]) -> Vec<Vec<(AttemptResu
 const ADD_LOOPBACK: &str = "add \"127.0.0.0/8\" or the host to egress.allow of every node";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_notation_of_a_private_address_is_called_or_retried() {
-    let trap = Trap::set().await;
-    let never = |ip: &str| {
-        format!("is never called: to allow it, add exactly \"{ip}\" to egress.allow of every node")
-    };
-    let link =
-        format!("169.254.169.254 is a link-local address (cloud metadata) and {}", never("169.254.169.254"));
+async fn a_denied_address_is_neither_called_nor_retried() {
+    let trap = Trap::at("127.0.0.1").await;
     let loopback = format!("127.0.0.1 is a loopback address: {ADD_LOOPBACK}");
-    let carried =
-        |outer: &str| format!("{outer} contains 127.0.0.1, which is a loopback address: {ADD_LOOPBACK}");
     let table = [
         ("127.0.0.1", loopback.clone()),
         ("2130706433", loopback.clone()),
-        ("0x7f000001", loopback.clone()),
-        ("0x7f.1", loopback.clone()),
-        ("017700000001", loopback.clone()),
-        ("127.1", loopback.clone()),
-        ("127.0.0.1.", loopback.clone()),
-        ("%31%32%37.0.0.1", loopback.clone()),
-        ("１２７.0.0.1", loopback),
-        ("0.0.0.0", format!("0.0.0.0 is an unspecified address and {}", never("0.0.0.0"))),
-        ("0", format!("0.0.0.0 is an unspecified address and {}", never("0.0.0.0"))),
-        ("[::]", format!(":: is an unspecified address and {}", never("::"))),
-        ("[::1]", "::1 is a loopback address: add \"::1/128\" or the host to egress.allow of every node".into()),
-        ("[::ffff:127.0.0.1]", carried("::ffff:127.0.0.1")),
-        ("[::ffff:7f00:1]", carried("::ffff:127.0.0.1")),
-        ("[::127.0.0.1]", carried("::127.0.0.1").replace("::127.0.0.1", "::7f00:1")),
-        ("[64:ff9b::127.0.0.1]", carried("64:ff9b::7f00:1")),
-        ("[2002:7f00:1::]", carried("2002:7f00:1::")),
+        ("0x7f.1", loopback),
+        ("[::ffff:127.0.0.1]", format!("::ffff:127.0.0.1 contains 127.0.0.1, which is a loopback address: {ADD_LOOPBACK}")),
         ("localhost", "localhost is a loopback name: add \"127.0.0.0/8\" or \"localhost\" to egress.allow of every node".into()),
-        ("LOCALHOST.", "localhost is a loopback name: add \"127.0.0.0/8\" or \"localhost\" to egress.allow of every node".into()),
-        ("a.localhost", "a.localhost is a loopback name: add \"127.0.0.0/8\" or \"a.localhost\" to egress.allow of every node".into()),
-        ("10.1.2.3", "10.1.2.3 is a private address: add \"10.0.0.0/8\" or the host to egress.allow of every node".into()),
-        ("169.254.169.254", link.clone()),
-        ("2852039166", link),
-        ("100.100.100.200", format!("100.100.100.200 is a cloud metadata address and {}", never("100.100.100.200"))),
-        ("[fd00:ec2::254]", format!("fd00:ec2::254 is a cloud metadata address and {}", never("fd00:ec2::254"))),
-        (
-            "metadata.google.internal",
-            format!("metadata.google.internal is the name of a cloud metadata service and {}", never("metadata.google.internal")),
-        ),
     ];
     let urls: Vec<String> = table.iter().map(|(host, _)| format!("http://{host}:{}/", trap.port)).collect();
-    let system = EgressPolicy::new(EgressRules::default(), no_members());
-    for ((host, why), reports) in table.into_iter().zip(reported(system, &urls).await) {
+    let egress = EgressPolicy::with_lookup(EgressRules::default(), no_members(), names(&[]));
+    for ((host, why), reports) in table.into_iter().zip(reported(egress, &urls).await) {
         assert_eq!(reports, [(AttemptResult::Refused, why)], "{host}");
     }
     assert_eq!(trap.connections().await, 0);
@@ -104,27 +75,18 @@ async fn no_notation_of_a_private_address_is_called_or_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_with_a_private_address_is_retried_but_never_called() {
-    let trap = Trap::set().await;
-    let add = |net: &str| format!("add \"{net}\" or the host to egress.allow of every node");
-    let table: [(&str, &[&str], String); 6] = [
-        ("loop.example", &["127.0.0.1"], format!("loop.example resolves to 127.0.0.1, which is a loopback address: {ADD_LOOPBACK}")),
-        ("two.example", &["10.0.0.7", "127.0.0.1"], format!("two.example resolves to 10.0.0.7, which is a private address: {}", add("10.0.0.0/8"))),
-        (
-            "mapped.example",
-            &["::ffff:127.0.0.1"],
-            format!("mapped.example resolves to ::ffff:127.0.0.1, which contains 127.0.0.1, which is a loopback address: {ADD_LOOPBACK}"),
-        ),
-        (
-            "meta.example",
-            &["169.254.169.254"],
-            "meta.example resolves to 169.254.169.254, which is a link-local address (cloud metadata) and is never called: to allow it, add exactly \"169.254.169.254\" to egress.allow of every node".into(),
-        ),
+    let trap = Trap::at("127.0.0.1").await;
+    let loopback =
+        |name: &str| format!("{name} resolves to 127.0.0.1, which is a loopback address: {ADD_LOOPBACK}");
+    let table: [(&str, &[&str], String); 4] = [
+        ("loop.example", &["127.0.0.1"], loopback("loop.example")),
+        ("two.example", &["127.0.0.1", "127.0.0.2"], loopback("two.example")),
         ("empty.example", &[], "the host empty.example has no address".into()),
         ("unknown.example", &["127.0.0.1"], "the host unknown.example was not found: no such name".into()),
     ];
     let lookups: Vec<[&[&str]; 1]> = table.iter().map(|(_, found, _)| [*found]).collect();
     let known: Vec<(&str, &[&[&str]])> =
-        table.iter().zip(&lookups).map(|((name, ..), lookup)| (*name, &lookup[..])).take(5).collect();
+        table.iter().zip(&lookups).map(|((name, ..), lookup)| (*name, &lookup[..])).take(3).collect();
     let urls: Vec<String> = table.iter().map(|(name, ..)| format!("http://{name}:{}/", trap.port)).collect();
     let egress = EgressPolicy::with_lookup(EgressRules::default(), no_members(), names(&known));
     for ((name, _, why), reports) in table.into_iter().zip(reported(egress, &urls).await) {
@@ -170,7 +132,6 @@ async fn allowed_hosts_are_called_unless_they_are_denied_too() {
         ("jobs.internal", &[&["127.0.0.1"]]),
         ("a.corp.example", &[&["127.0.0.1"]]),
         ("evil.corp.example", &[&["127.0.0.1"]]),
-        ("meta.corp.example", &[&["169.254.169.254"]]),
         ("other.example", &[&["127.0.0.1"]]),
     ]);
     let allow = ["jobs.internal", "*.corp.example"];
@@ -181,7 +142,6 @@ async fn allowed_hosts_are_called_unless_they_are_denied_too() {
         "JOBS.internal.",
         "a.corp.example",
         "evil.corp.example",
-        "meta.corp.example",
         "other.example",
         "127.0.0.9",
     ];
@@ -189,7 +149,7 @@ async fn allowed_hosts_are_called_unless_they_are_denied_too() {
     let results: Vec<AttemptResult> =
         reported(egress, &urls).await.iter().map(|reports| reports[0].0).collect();
     let [done, later, refused] = [AttemptResult::Succeeded, AttemptResult::NotSent, AttemptResult::Refused];
-    assert_eq!(results, [done, done, done, refused, later, later, refused]);
+    assert_eq!(results, [done, done, done, refused, later, refused]);
     let nets = EgressPolicy::new(rules(&["127.0.0.0/8"], &["127.0.0.1"]), no_members());
     let reports = reported(nets, &[format!("http://127.0.0.1:{port}/")]).await;
     let denied = "127.0.0.1 is denied by \"127.0.0.1\" in egress.deny: use another host, or remove the entry on every node";
@@ -198,46 +158,15 @@ async fn allowed_hosts_are_called_unless_they_are_denied_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn allowing_all_networks_does_not_allow_metadata_services() {
-    let receiver = Receiver::start(ok).await;
-    let wide = || rules(&["0.0.0.0/0", "::/0"], &[]);
-    let port = receiver.port();
-    let hosts = [
-        "127.0.0.1",
-        "[::ffff:127.0.0.1]",
-        "169.254.169.254",
-        "169.254.1.1",
-        "0.0.0.0",
-        "[fe80::1]",
-        "[2002:a9fe:a9fe::]",
-    ];
-    let urls: Vec<String> = hosts.iter().map(|host| format!("http://{host}:{port}/")).collect();
-    let results: Vec<AttemptResult> = reported(EgressPolicy::new(wide(), no_members()), &urls)
-        .await
-        .iter()
-        .map(|reports| reports[0].0)
-        .collect();
-    let [done, refused] = [AttemptResult::Succeeded, AttemptResult::Refused];
-    assert_eq!(results, [done, done, refused, refused, refused, refused, refused]);
-    let exact = EgressPolicy::new(rules(&["169.254.169.254"], &[]), no_members());
-    let listed = "http://169.254.169.254/".parse().unwrap();
-    assert_eq!(exact.check_url(&listed), Ok(()), "an exact entry allows it");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_ports_of_the_cluster_are_never_called_even_if_they_are_allowed() {
-    let (api, peer) = (Trap::set().await, Trap::set().await);
+    let (api, peer) = (Trap::at("127.0.0.1").await, Trap::at("127.0.0.7").await);
     let addresses = [format!("http://127.0.0.1:{}", api.port), format!("node1.example:{}", peer.port)];
     let (members, lookup) = (
         Arc::new(move || addresses.to_vec()),
-        names(&[
-            ("node1.example", &[&["127.0.0.7"]]),
-            ("alias.example", &[&["127.0.0.7"]]),
-            ("far.example", &[&["10.9.9.9"]]),
-        ]),
+        names(&[("node1.example", &[&["127.0.0.7"]]), ("alias.example", &[&["127.0.0.7"]])]),
     );
     let egress = EgressPolicy::with_lookup(
-        rules(&["0.0.0.0/0", "::/0", "alias.example", "node1.example"], &[]),
+        rules(&["127.0.0.0/8", "::1", "alias.example", "node1.example"], &[]),
         members,
         lookup,
     );
@@ -250,7 +179,6 @@ async fn the_ports_of_the_cluster_are_never_called_even_if_they_are_allowed() {
     let alias = "alias.example resolves to 127.0.0.7, where a node of this cluster uses that port; it is never called: use the address and port of the receiver";
     let table = [
         (format!("http://127.0.0.1:{a}/"), AttemptResult::Refused, own(a, "127.0.0.1")),
-        (format!("http://0.0.0.0:{a}/"), AttemptResult::Refused, own(a, "0.0.0.0")),
         (format!("http://localhost:{a}/"), AttemptResult::Refused, own(a, "localhost")),
         (format!("http://[::ffff:127.0.0.1]:{a}/"), AttemptResult::Refused, own(a, "[::ffff:7f00:1]")),
         (format!("http://127.0.0.7:{p}/"), AttemptResult::Refused, own(p, "127.0.0.7")),
@@ -262,14 +190,6 @@ async fn the_ports_of_the_cluster_are_never_called_even_if_they_are_allowed() {
         assert_eq!(reports[0], (result, why), "{url}");
     }
     assert_eq!((api.connections().await, peer.connections().await), (0, 0));
-}
-
-#[test]
-fn the_port_number_of_a_node_can_be_called_at_another_address() {
-    let members = Arc::new(|| vec!["10.255.255.1:8080".to_owned()]);
-    let policy = EgressPolicy::new(rules(&["0.0.0.0/0"], &[]), members);
-    let is_allowed = |url: &str| policy.check_url(&url.parse().unwrap()).is_ok();
-    assert!(is_allowed("http://10.255.255.2:8080/") && !is_allowed("http://10.255.255.1:8080/"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

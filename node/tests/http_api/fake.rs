@@ -250,10 +250,12 @@ impl Api {
             keepalive_interval: KEEPALIVE_INTERVAL,
             ..ServiceOptions::default()
         };
+        let no_dns = Arc::new(|host| panic!("the API must not resolve {host}"));
+        let egress = EgressPolicy::with_lookup(EgressRules::default(), Arc::new(Vec::new), no_dns);
         let app = Arc::new(AppState {
             service: Arc::new(
                 Service::new(node.clone(), log.records(), Arc::new(move || clock.now()), options)
-                    .with_egress(Arc::new(EgressPolicy::new(EgressRules::default(), Arc::new(Vec::new))))
+                    .with_egress(Arc::new(egress))
                     .with_outputs(Some(log.outputs(id))),
             ),
             authenticator,

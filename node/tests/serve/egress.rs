@@ -1,5 +1,5 @@
 //! Tests a real node with a token and a cluster secret: which addresses it does not call, and that receivers get
-//! neither secret.
+//! neither secret. Every address is on loopback, so a broken policy cannot reach another machine.
 
 #![allow(clippy::unwrap_used)]
 
@@ -78,7 +78,7 @@ fn configuration(dir: &Path, api: u16, peer: u16) -> PathBuf {
     fs::write(file("secret"), SECRET).unwrap();
     let text = format!(
         "data_dir = {:?}\n[api]\nlisten = \"127.0.0.1:{api}\"\ntoken_file = {:?}\n\
-         [peer]\nlisten = \"127.0.0.1:{peer}\"\nsecret_file = {:?}\n[egress]\nallow = [\"127.0.0.0/8\"]\n",
+         [peer]\nlisten = \"127.0.0.1:{peer}\"\nsecret_file = {:?}\n[egress]\nallow = [\"127.0.0.1\"]\n",
         file("data"),
         file("token"),
         file("secret"),
@@ -105,11 +105,7 @@ fn receive(listener: &TcpListener) -> String {
 fn b161_webhooks_get_no_credentials_and_private_addresses_are_not_called() {
     let node = Node::start();
     for (url, why) in [
-        ("http://10.1.2.3/".to_owned(), "10.1.2.3 is a private address"),
-        (
-            "http://169.254.169.254/latest/".to_owned(),
-            "169.254.169.254 is a link-local address (cloud metadata)",
-        ),
+        (format!("http://127.0.0.2:{}/", free_port()), "127.0.0.2 is a loopback address"),
         (format!("http://127.0.0.1:{}/v1/whoami", node.api), "is a port of this cluster and is never called"),
         (format!("http://127.0.0.1:{}/", node.peer), "is a port of this cluster and is never called"),
         (format!("http://localhost:{}/", node.peer), "is a port of this cluster and is never called"),

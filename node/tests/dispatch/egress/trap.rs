@@ -11,19 +11,16 @@ use tokio::sync::watch;
 
 use crate::test_cluster::in_time;
 
-/// Listens on one port of every address of this machine. Records the source port of each connection, and closes it.
+/// Listens on a port of a loopback address. Records the source port of each connection, and closes it.
 pub(super) struct Trap {
+    host: &'static str,
     pub(super) port: u16,
     connections: watch::Sender<Vec<u16>>,
 }
 
 impl Trap {
-    pub(super) async fn set() -> Self {
-        // IPv4 and IPv6, if both are available.
-        let listener = match TcpListener::bind("[::]:0").await {
-            Ok(listener) => listener,
-            Err(_) => TcpListener::bind("0.0.0.0:0").await.unwrap(),
-        };
+    pub(super) async fn at(host: &'static str) -> Self {
+        let listener = TcpListener::bind((host, 0)).await.unwrap();
         let (port, connections) = (listener.local_addr().unwrap().port(), watch::Sender::new(Vec::new()));
         let recorded = connections.clone();
         tokio::spawn(async move {
@@ -31,12 +28,12 @@ impl Trap {
                 recorded.send_modify(|all| all.push(from.port()));
             }
         });
-        Self { port, connections }
+        Self { host, port, connections }
     }
 
     /// Returns the number of connections. Connections are accepted in order, so the one that this opens is the last.
     pub(super) async fn connections(&self) -> usize {
-        let own = tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
+        let own = tokio::net::TcpStream::connect((self.host, self.port)).await.unwrap();
         let own = own.local_addr().unwrap().port();
         let mut connections = self.connections.subscribe();
         in_time(connections.wait_for(|all| all.contains(&own))).await.unwrap().len() - 1
