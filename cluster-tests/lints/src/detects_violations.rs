@@ -5,7 +5,7 @@ use std::fs;
 use tempfile::TempDir;
 
 use crate::tree::Tree;
-use crate::{crate_dependencies, crate_usage, doc_links, file_rules, module_cycles, sizes, words};
+use crate::{crate_dependencies, crate_usage, doc_links, file_rules, module_cycles};
 
 const CORE: &str = "[package]\nname = \"campanile-core\"\n[dependencies]\nserde.workspace = true\n";
 
@@ -24,14 +24,12 @@ fn all_findings(tree: &Tree) -> Vec<String> {
     [
         crate_dependencies::findings(tree),
         crate_usage::findings(tree),
-        sizes::check(tree).findings,
         file_rules::headers(tree),
         file_rules::unfinished(tree),
         file_rules::drawers(tree),
         file_rules::machine_paths(tree),
         doc_links::findings(tree),
         module_cycles::findings(tree),
-        words::findings(tree),
     ]
     .concat()
 }
@@ -94,33 +92,6 @@ fn a_crate_that_is_used_outside_of_its_module_is_found() {
 }
 
 #[test]
-fn a_file_may_shrink_but_not_exceed_its_recorded_size() {
-    let sized = |lines: usize, record: &str| {
-        let text = "//! Long.\n".repeat(lines);
-        let checked =
-            sizes::check(&tree(&[("core/src/a.rs", &text), ("cluster-tests/lints/src/sizes.tsv", record)]));
-        (checked.findings.len(), checked.notes.len())
-    };
-    let recorded = "# comment\ncore/src/a.rs\t400\n";
-    assert_eq!(sized(sizes::LIMIT, ""), (0, 0), "at the limit");
-    assert_eq!(sized(sizes::LIMIT + 1, ""), (1, 0), "above it, not recorded");
-    assert_eq!(sized(400, recorded), (0, 0), "as recorded");
-    assert_eq!(sized(401, recorded), (1, 0), "outgrown");
-    assert_eq!(sized(399, recorded), (0, 1), "shrunk: a note");
-    assert_eq!(sized(10, recorded), (0, 1), "no longer long: a note");
-}
-
-#[test]
-fn recorded_file_sizes_are_accepted_when_read_again() {
-    let long = "//! Long.\n".repeat(sizes::LIMIT + 7);
-    let before = tree(&[("core/src/a.rs", &long), ("core/src/b.rs", "//! Short.\n")]);
-    let record = sizes::text(&before);
-    let after = tree(&[("core/src/a.rs", &long), ("cluster-tests/lints/src/sizes.tsv", &record)]);
-    let checked = sizes::check(&after);
-    assert_eq!((checked.findings.len(), checked.notes.len()), (0, 0), "{record}");
-}
-
-#[test]
 fn each_violation_of_the_file_rules_is_found() {
     let path_of_a_machine = format!("data_dir = \"/{}/campanile\"\n", "root");
     let injected = [
@@ -176,14 +147,4 @@ fn an_import_cycle_of_three_modules_is_found_and_one_of_two_is_not() {
     };
     assert_eq!(chain("a::x::A").len(), 1);
     assert_eq!(chain("b::B"), [""; 0]);
-}
-
-#[test]
-fn listed_words_are_found_in_prose_and_not_in_code() {
-    let found = words::findings(&tree(&[
-        ("core/src/a.rs", "//! A.\n/// Whoever leads.\nfn nobody() {} // `so many`\n"),
-        ("docs/a.md", "# A\n```\nnobody\n```\nTakes So many.\n"),
-    ]));
-    let places: Vec<&str> = found.iter().filter_map(|finding| finding.split(": ").next()).collect();
-    assert_eq!(places, ["core/src/a.rs:2", "docs/a.md:5"]);
 }

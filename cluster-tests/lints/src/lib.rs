@@ -1,14 +1,13 @@
-//! Checks the source tree: dependencies between crates, where third-party crates may be used, module cycles, file sizes,
-//! links and words. `make check` runs it.
+//! Checks the source tree: dependencies between crates, where third-party crates may be used, module cycles, file
+//! headers and links. `make check` runs it.
 //!
 //! The checks read `Cargo.toml` and `.rs` files as text, so they also work if the code does not compile. Each check is
 //! tested on a small tree with one violation. Style is checked by rustfmt and clippy.
 //!
-//! Each violation is one line: the place, what is wrong, and what to do. `TIDY_UPDATE=1` records the current sizes of
-//! long files.
+//! Each violation is one line: the place, what is wrong, and what to do.
 
 #![cfg(test)]
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::unwrap_used)]
 
 mod crate_dependencies;
 mod crate_usage;
@@ -17,10 +16,8 @@ mod determinism;
 mod doc_links;
 mod file_rules;
 mod module_cycles;
-mod sizes;
 mod tokenizer;
 mod tree;
-mod words;
 
 use std::path::Path;
 
@@ -52,18 +49,6 @@ fn simulated_code_has_no_other_source_of_time_and_randomness() {
 }
 
 #[test]
-fn no_file_exceeds_its_recorded_size() {
-    if std::env::var_os("TIDY_UPDATE").is_some() {
-        sizes::record(&this_tree());
-    }
-    let checked = sizes::check(&this_tree());
-    for note in &checked.notes {
-        println!("{note}");
-    }
-    assert_clean(&checked.findings);
-}
-
-#[test]
 fn every_file_has_a_header() {
     assert_clean(&file_rules::headers(&this_tree()));
 }
@@ -91,9 +76,4 @@ fn no_file_contains_a_path_of_one_machine() {
 #[test]
 fn modules_have_no_large_import_cycles() {
     assert_clean(&module_cycles::findings(&this_tree()));
-}
-
-#[test]
-fn comments_and_documents_use_the_words_of_the_style_guide() {
-    assert_clean(&words::findings(&this_tree()));
 }

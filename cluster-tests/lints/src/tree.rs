@@ -34,10 +34,6 @@ impl File {
     pub(crate) fn source(&self) -> Source {
         Source::read(&self.text)
     }
-
-    pub(crate) fn lines(&self) -> usize {
-        self.text.lines().count()
-    }
 }
 
 impl Tree {
