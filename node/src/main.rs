@@ -9,9 +9,6 @@ use std::process::ExitCode;
 use campanile_cli::{self as cli, ServerCommand};
 use campanile_server::{config, run};
 
-#[global_allocator]
-static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;
-
 fn main() -> ExitCode {
     cli::main(|local| match local {
         ServerCommand::Serve(args) => {
