@@ -111,11 +111,11 @@ pub fn authenticator(options: AuthOptions) -> Authenticator {
             let (limiter, options) = &*checks;
             let principal = authenticate(options, &headers).await?;
             if principal.name != ADMIN && !limiter.admits(&principal.name) {
-                let (name, most) = (&principal.name, options.rate_limit);
+                let (name, max) = (&principal.name, options.rate_limit);
                 return Err(Problem::new(
                     Code::RateLimited,
                     format!(
-                        "{name} sends more than {most} requests per second to this node: send fewer, or raise \
+                        "{name} sends more than {max} requests per second to this node: send fewer, or raise \
                          api.rate_limit"
                     ),
                 ));

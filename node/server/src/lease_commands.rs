@@ -53,11 +53,11 @@ struct PendingCommand {
 impl LeaseCommands {
     /// Starts the submitter in the current async runtime.
     #[must_use]
-    pub fn start(quorum: Arc<dyn ClusterHandle>, clock: Now) -> Self {
+    pub fn start(cluster: Arc<dyn ClusterHandle>, clock: Now) -> Self {
         let (commands, incoming) = mpsc::channel(MAX_WAITING_COMMANDS);
         runtime::spawn(runtime::guarded(
             "the lease command submitter",
-            submitter::run(quorum, clock, incoming),
+            submitter::run(cluster, clock, incoming),
         ));
         Self { commands }
     }
@@ -137,13 +137,13 @@ impl LeaseCommands {
 /// Handles a frame with lease commands from another node. Returns `None` for frames with forwarded API requests.
 pub async fn handle_frame(
     lease_commands: &LeaseCommands,
-    quorum: &dyn ClusterHandle,
+    cluster: &dyn ClusterHandle,
     frame: &Bytes,
 ) -> Option<Bytes> {
     if FrameType::of(frame) != Some(FrameType::Lease) {
         return None;
     }
-    Some(submitter::handle_request(lease_commands, quorum, frame).await)
+    Some(submitter::handle_request(lease_commands, cluster, frame).await)
 }
 
 /// Returns the single result of a single command.

@@ -96,8 +96,8 @@ impl Default for ServiceOptions {
 
 /// The operations that the HTTP handlers call.
 pub struct Service {
-    quorum: Arc<dyn ClusterHandle>,
-    records: HistoryStore,
+    cluster: Arc<dyn ClusterHandle>,
+    history: HistoryStore,
     clock: Now,
     planners: Planners,
     long_reads: Arc<BlockingQueue>,
@@ -125,16 +125,16 @@ impl Service {
     /// Creates a service for a cluster, with its history and a clock. Starts tasks in the current runtime.
     #[must_use]
     pub fn new(
-        quorum: Arc<dyn ClusterHandle>,
-        records: HistoryStore,
+        cluster: Arc<dyn ClusterHandle>,
+        history: HistoryStore,
         clock: Now,
         options: ServiceOptions,
     ) -> Self {
-        let lease_commands = LeaseCommands::start(Arc::clone(&quorum), Arc::clone(&clock));
+        let lease_commands = LeaseCommands::start(Arc::clone(&cluster), Arc::clone(&clock));
         Self {
             lease_commands,
-            quorum,
-            records,
+            cluster,
+            history,
             clock,
             planners: Planners::new(options.plan),
             long_reads: BlockingQueue::new(MAX_LONG_READS),
@@ -198,7 +198,7 @@ impl Service {
     /// The cluster.
     #[must_use]
     pub fn cluster_handle(&self) -> &Arc<dyn ClusterHandle> {
-        &self.quorum
+        &self.cluster
     }
 
     /// The queue through which lease holders send their commands to the log.
@@ -216,13 +216,13 @@ impl Service {
     /// The ledger and its index.
     #[must_use]
     pub fn history_store(&self) -> &HistoryStore {
-        &self.records
+        &self.history
     }
 
     /// The reports on the history of this node.
     #[must_use]
     pub fn reports(&self) -> Reports<'_> {
-        Reports { history: &self.records, planners: &self.planners, clock: &self.clock }
+        Reports { history: &self.history, planners: &self.planners, clock: &self.clock }
     }
 
     /// The options.
@@ -241,12 +241,12 @@ impl Service {
     /// they leave processors for other work.
     ///
     /// # Errors
-    /// Those of `think`; `internal` if it panics.
+    /// Those of `work`; `internal` if it panics.
     pub async fn run_blocking<T: Send + 'static>(
         self: &Arc<Self>,
-        think: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
+        work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.run_in(&self.long_reads, think).await
+        self.run_in(&self.long_reads, work).await
     }
 
     /// Like [`Service::run_blocking`], for reads that take milliseconds, such as a page of schedules. Does not queue
@@ -256,9 +256,9 @@ impl Service {
     /// As [`Service::run_blocking`].
     pub async fn run_short_read<T: Send + 'static>(
         self: &Arc<Self>,
-        think: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
+        work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.run_in(&self.short_reads, think).await
+        self.run_in(&self.short_reads, work).await
     }
 
     /// Like [`Service::run_blocking`], for work that a write waits for, such as its plan. Does not queue behind reads.
@@ -267,19 +267,19 @@ impl Service {
     /// As [`Service::run_blocking`].
     pub async fn run_blocking_for_write<T: Send + 'static>(
         self: &Arc<Self>,
-        think: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
+        work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.run_in(&self.writes, think).await
+        self.run_in(&self.writes, work).await
     }
 
     async fn run_in<T: Send + 'static>(
         self: &Arc<Self>,
         queue: &Arc<BlockingQueue>,
-        think: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
+        work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         let service = self.clone();
-        let thought = queue.run(move || think(&service)).await;
-        thought.unwrap_or_else(|| Err(Problem::new(Code::Internal, "internal error: the request panicked")))
+        let result = queue.run(move || work(&service)).await;
+        result.unwrap_or_else(|| Err(Problem::new(Code::Internal, "internal error: the request panicked")))
     }
 
     /// Returns the state for a read.
@@ -290,32 +290,32 @@ impl Service {
         if consistency == Consistency::Linearizable {
             self.wait_linearizable().await?;
         }
-        Ok(self.quorum.state())
+        Ok(self.cluster.state())
     }
 
     /// Retries the read barrier until it succeeds or the read timeout ends, so that an election does not fail the read.
     async fn wait_linearizable(&self) -> Result<(), Problem> {
         let deadline = tokio::time::Instant::now() + self.options.read_timeout;
         loop {
-            let why = match tokio::time::timeout_at(deadline, self.quorum.read_barrier()).await {
+            let why = match tokio::time::timeout_at(deadline, self.cluster.read_barrier()).await {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(NotCommitted::Stopped(why))) => {
                     return Err(Problem::new(Code::NotReady, format!("stopping: {why}")));
                 }
-                Ok(Err(undone)) => undone.to_string(),
+                Ok(Err(error)) => error.to_string(),
                 Err(_) => "no majority answered in time".to_owned(),
             };
             let left = deadline.saturating_duration_since(tokio::time::Instant::now());
             if left.is_zero() {
                 return Err(self.no_quorum(&why).await);
             }
-            self.quorum.wait_leader_change(left.min(RETRY_PAUSE)).await;
+            self.cluster.wait_leader_change(left.min(RETRY_PAUSE)).await;
         }
     }
 
     /// Returns the `no_quorum` problem with the missing nodes. Probes each node now.
     pub async fn no_quorum(&self, why: &str) -> Problem {
-        let status = self.quorum.status();
+        let status = self.cluster.status();
         let missing = probe::unreachable_nodes(&status.nodes, status.node.0, &self.peer_probe).await;
         let named = |node: &&Node| format!("node {} ({})", node.id, node.peer_address);
         let missing: Vec<String> = missing.iter().map(named).collect();
@@ -331,7 +331,7 @@ impl Service {
     /// Returns true if this node leads without a majority: it can append entries, but not commit them.
     #[must_use]
     pub fn has_no_quorum(&self) -> bool {
-        !self.quorum.has_majority()
+        !self.cluster.has_majority()
     }
 }
 

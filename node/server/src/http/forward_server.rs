@@ -65,19 +65,19 @@ pub(crate) fn forward_handler(handlers: Router, service: Arc<Service>) -> Forwar
 }
 
 async fn handle_frame(handlers: Router, service: &Arc<Service>, frame: &Bytes) -> ForwardedResponse {
-    let order = match ForwardedRequest::decode(frame) {
-        Ok(order) => order,
+    let forwarded = match ForwardedRequest::decode(frame) {
+        Ok(forwarded) => forwarded,
         Err(bad) => return frame_of(problem_response(&Problem::new(Code::Internal, bad.to_string()))).await,
     };
     if !service.cluster_handle().is_leader() {
-        return undone(ForwardFailure::not_sent("this node is no longer the leader"));
+        return not_committed(ForwardFailure::not_sent("this node is no longer the leader"));
     }
     if service.has_no_quorum() {
-        return undone(ForwardFailure::not_sent("the leader cannot reach a majority"));
+        return not_committed(ForwardFailure::not_sent("the leader cannot reach a majority"));
     }
     let RequestHead { by, origin, key, is_client_key: key_of_client, timeout_ms: within_ms, .. } =
-        &order.head;
-    let path = order.head.uri.split('?').next().unwrap_or_default();
+        &forwarded.head;
+    let path = forwarded.head.uri.split('?').next().unwrap_or_default();
     let caller = Caller {
         principal: by.as_str().into(),
         origin: origin.clone(),
@@ -86,47 +86,48 @@ async fn handle_frame(handlers: Router, service: &Arc<Service>, frame: &Bytes) -
         } else {
             RequestKey::Generated(key.as_str().into())
         },
-        fingerprint: fingerprint(&order.head.method, path, &order.body),
+        fingerprint: fingerprint(&forwarded.head.method, path, &forwarded.body),
         deadline: Instant::now()
-            + Duration::from_millis(*within_ms).min(time_limit(service.options().write_timeout, &order.body)),
+            + Duration::from_millis(*within_ms)
+                .min(time_limit(service.options().write_timeout, &forwarded.body)),
     };
-    let _permit = match order.body.len() > BODY_LIMIT {
+    let _permit = match forwarded.body.len() > BODY_LIMIT {
         true => match service.large_requests.permit().await {
             Ok(permit) => Some(permit),
             Err(problem) => return frame_of(problem_response(&problem)).await,
         },
         false => None,
     };
-    match handlers.oneshot(request_of(order, caller)).await {
+    match handlers.oneshot(request_of(forwarded, caller)).await {
         Ok(response) => frame_of(response).await,
         Err(never) => match never {},
     }
 }
 
 async fn frame_of(response: Response) -> ForwardedResponse {
-    let undone_here = response.extensions().get::<ForwardFailure>().cloned();
+    let failure = response.extensions().get::<ForwardFailure>().cloned();
     let (parts, body) = response.into_parts();
     let headers = texts_of(&parts.headers);
-    let head = ResponseHead { status: parts.status.as_u16(), headers, undone: undone_here };
+    let head = ResponseHead { status: parts.status.as_u16(), headers, undone: failure };
     match axum::body::to_bytes(body, usize::MAX).await {
         Ok(body) => ForwardedResponse { head, body },
-        Err(_) => undone(ForwardFailure::unknown("the response of the leader could not be read")),
+        Err(_) => not_committed(ForwardFailure::unknown("the response of the leader could not be read")),
     }
 }
 
-fn undone(why: ForwardFailure) -> ForwardedResponse {
+fn not_committed(why: ForwardFailure) -> ForwardedResponse {
     let head = ResponseHead { status: 503, headers: BTreeMap::new(), undone: Some(why) };
     ForwardedResponse { head, body: Bytes::new() }
 }
 
 /// Converts a forwarded request to a request for the handlers.
-fn request_of(order: ForwardedRequest, caller: Caller) -> Request {
-    let mut request = Request::new(Body::from(order.body));
+fn request_of(forwarded: ForwardedRequest, caller: Caller) -> Request {
+    let mut request = Request::new(Body::from(forwarded.body));
     // These values were valid on the node that sent them, so parsing does not fail.
-    *request.method_mut() = order.head.method.parse().unwrap_or_default();
-    *request.uri_mut() = order.head.uri.parse().unwrap_or_default();
-    *request.headers_mut() = headers_of(&order.head.headers);
-    let principal = Principal { name: order.head.by, access: Arc::new(order.head.access) };
+    *request.method_mut() = forwarded.head.method.parse().unwrap_or_default();
+    *request.uri_mut() = forwarded.head.uri.parse().unwrap_or_default();
+    *request.headers_mut() = headers_of(&forwarded.head.headers);
+    let principal = Principal { name: forwarded.head.by, access: Arc::new(forwarded.head.access) };
     request.extensions_mut().insert(principal);
     request.extensions_mut().insert(caller);
     request

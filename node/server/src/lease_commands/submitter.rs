@@ -28,14 +28,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Submits commands until all senders are dropped.
 pub(super) async fn run(
-    quorum: Arc<dyn ClusterHandle>,
+    cluster: Arc<dyn ClusterHandle>,
     clock: Now,
     mut commands: mpsc::Receiver<PendingCommand>,
 ) {
     let (room, carried) = (Arc::new(Semaphore::new(MAX_IN_FLIGHT)), TaskTracker::new());
     let mut left_over = None;
     // The semaphore is never closed.
-    while let Ok(place) = room.clone().acquire_owned().await {
+    while let Ok(permit) = room.clone().acquire_owned().await {
         let first = match left_over.take() {
             Some(command) => Some(command),
             None => commands.recv().await,
@@ -49,10 +49,10 @@ pub(super) async fn run(
                 break;
             }
         }
-        let (quorum, clock) = (Arc::clone(&quorum), Arc::clone(&clock));
+        let (cluster, clock) = (Arc::clone(&cluster), Arc::clone(&clock));
         runtime::spawn_on(&carried, async move {
-            submit_batch(&*quorum, &clock, batch).await;
-            drop(place);
+            submit_batch(&*cluster, &clock, batch).await;
+            drop(permit);
         });
     }
     carried.close();
@@ -60,37 +60,37 @@ pub(super) async fn run(
 }
 
 /// Submits a batch, and retries until it succeeds or all deadlines have passed.
-async fn submit_batch(quorum: &dyn ClusterHandle, clock: &Now, mut batch: Batch) {
-    let mut undone = NotCommitted::Busy;
-    while batch.expire(Instant::now(), &undone) {
-        match try_once(quorum, clock, &batch).await {
+async fn submit_batch(cluster: &dyn ClusterHandle, clock: &Now, mut batch: Batch) {
+    let mut error = NotCommitted::Busy;
+    while batch.expire(Instant::now(), &error) {
+        match try_once(cluster, clock, &batch).await {
             Ok(worked) => return batch.send_replies(worked),
             // If one try may have been committed, the outcome stays unknown, whatever the next error is.
-            Err(why) if !matches!(undone, NotCommitted::Unknown(_)) => undone = why,
+            Err(why) if !matches!(error, NotCommitted::Unknown(_)) => error = why,
             Err(_) => {}
         }
-        tracing::debug!(why = %undone, "retrying lease commands");
-        quorum.wait_leader_change(PAUSE).await;
+        tracing::debug!(why = %error, "retrying lease commands");
+        cluster.wait_leader_change(PAUSE).await;
     }
 }
 
 async fn try_once(
-    quorum: &dyn ClusterHandle,
+    cluster: &dyn ClusterHandle,
     clock: &Now,
     batch: &Batch,
 ) -> Result<LeaseOpsResult, NotCommitted> {
     let until = batch.deadline().unwrap_or_else(Instant::now).min(Instant::now() + TRY_TIMEOUT);
     let unknown = || NotCommitted::Unknown("no answer in time".into());
-    if quorum.is_leader() {
+    if cluster.is_leader() {
         let work = batch.work();
-        let proposed = quorum.propose(clock(), Box::new(move |_, _| Some(Operation::LeaseOps(work))));
+        let proposed = cluster.propose(clock(), Box::new(move |_, _| Some(Operation::LeaseOps(work))));
         let reply = tokio::time::timeout_at(until, proposed).await.map_err(|_| unknown())??;
         return of_reply(reply);
     }
     let within = until.saturating_duration_since(Instant::now());
-    let request = lease_frame::encode_request(quorum.state().format_level(), &batch.work(), within);
+    let request = lease_frame::encode_request(cluster.state().format_level(), &batch.work(), within);
     let response =
-        tokio::time::timeout_at(until, quorum.forward(request, within)).await.map_err(|_| unknown())??;
+        tokio::time::timeout_at(until, cluster.forward(request, within)).await.map_err(|_| unknown())??;
     lease_frame::decode_response(&response)
 }
 
@@ -106,15 +106,15 @@ fn of_reply(reply: Option<Reply>) -> Result<LeaseOpsResult, NotCommitted> {
 /// Submits the commands of another node's frame, as the leader, and returns the response.
 pub(super) async fn handle_request(
     lease_commands: &super::LeaseCommands,
-    quorum: &dyn ClusterHandle,
+    cluster: &dyn ClusterHandle,
     request: &[u8],
 ) -> bytes::Bytes {
     let result = match lease_frame::decode_request(request) {
-        Ok((work, within)) if quorum.is_leader() => submit_remote(lease_commands, work, within).await,
+        Ok((work, within)) if cluster.is_leader() => submit_remote(lease_commands, work, within).await,
         Ok(_) => Err(NotCommitted::NotSent("this node does not lead".into())),
         Err(why) => Err(NotCommitted::NotSent(why)),
     };
-    lease_frame::encode_response(quorum.state().format_level(), &result)
+    lease_frame::encode_response(cluster.state().format_level(), &result)
 }
 
 async fn submit_remote(

@@ -122,13 +122,13 @@ impl ForwardFailure {
 }
 
 impl From<&NotCommitted> for ForwardFailure {
-    fn from(undone: &NotCommitted) -> Self {
-        match undone {
+    fn from(error: &NotCommitted) -> Self {
+        match error {
             NotCommitted::Unknown(why) => Self::unknown(why),
             NotCommitted::NotSent(why) | NotCommitted::Stopped(why) | NotCommitted::Closed(why) => {
                 Self::not_sent(why)
             }
-            NotCommitted::Busy | NotCommitted::TooLarge { .. } => Self::not_sent(&undone.to_string()),
+            NotCommitted::Busy | NotCommitted::TooLarge { .. } => Self::not_sent(&error.to_string()),
         }
     }
 }

@@ -22,8 +22,8 @@ use crate::cluster_handle::NotCommitted;
 const FRAME_TYPE: u8 = FrameType::Lease as u8;
 
 /// Encodes commands, with the time that the caller waits for the response.
-pub(crate) fn encode_request(level: FormatVersion, work: &LeaseOps, within: Duration) -> Bytes {
-    let body = versioned::encode(Kind::Work, level, work).expect("a batch fits a frame");
+pub(crate) fn encode_request(format_version: FormatVersion, work: &LeaseOps, within: Duration) -> Bytes {
+    let body = versioned::encode(Kind::Work, format_version, work).expect("a batch fits a frame");
     let mut frame = BytesMut::with_capacity(body.len() + 5);
     frame.put_u8(FRAME_TYPE);
     frame.put_u32(u32::try_from(within.as_millis()).unwrap_or(u32::MAX));
@@ -43,14 +43,15 @@ pub(crate) fn decode_request(frame: &[u8]) -> Result<(LeaseOps, Duration), Strin
 
 /// Encodes a response.
 pub(crate) fn encode_response(
-    level: FormatVersion,
+    format_version: FormatVersion,
     response: &Result<LeaseOpsResult, NotCommitted>,
 ) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_u8(FRAME_TYPE);
     match response {
         Ok(worked) => {
-            let body = versioned::encode(Kind::Worked, level, worked).expect("a response fits a frame");
+            let body =
+                versioned::encode(Kind::Worked, format_version, worked).expect("a response fits a frame");
             frame.put_u8(0);
             frame.put_slice(&body);
         }
@@ -58,9 +59,9 @@ pub(crate) fn encode_response(
             frame.put_u8(2);
             frame.put_slice(why.as_bytes());
         }
-        Err(undone) => {
+        Err(error) => {
             frame.put_u8(1);
-            frame.put_slice(undone.to_string().as_bytes());
+            frame.put_slice(error.to_string().as_bytes());
         }
     }
     frame.freeze()
@@ -129,10 +130,10 @@ mod tests {
         for cut in 0..response.len() {
             assert!(matches!(decode_response(&response[..cut]), Err(NotCommitted::Unknown(_))), "{cut}");
         }
-        for undone in [NotCommitted::NotSent("a".into()), NotCommitted::Unknown("b".into())] {
+        for error in [NotCommitted::NotSent("a".into()), NotCommitted::Unknown("b".into())] {
             let read =
-                decode_response(&encode_response(FormatVersion::OLDEST, &Err(undone.clone()))).unwrap_err();
-            assert_eq!(matches!(read, NotCommitted::Unknown(_)), matches!(undone, NotCommitted::Unknown(_)));
+                decode_response(&encode_response(FormatVersion::OLDEST, &Err(error.clone()))).unwrap_err();
+            assert_eq!(matches!(read, NotCommitted::Unknown(_)), matches!(error, NotCommitted::Unknown(_)));
         }
     }
 }

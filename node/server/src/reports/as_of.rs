@@ -64,7 +64,7 @@ impl Reports<'_> {
 
 /// The state of the cluster at an earlier time.
 struct PastState<'a> {
-    records: &'a HistoryStore,
+    history: &'a HistoryStore,
     machine: &'a Machine,
     moment: LogPosition,
     /// The ledger has the complete state from this entry on.
@@ -74,10 +74,10 @@ struct PastState<'a> {
 
 impl<'a> PastState<'a> {
     fn at(reports: &Reports<'a>, machine: &'a Machine, as_of: AsOf) -> Result<Self, Problem> {
-        let records = reports.history;
-        let moment = position::find(records, machine, reports.now(), as_of)?;
-        let known_from = position::complete_since(records)?;
-        Ok(Self { records, machine, moment, known_from, texts: ParseCache::default() })
+        let history = reports.history;
+        let moment = position::find(history, machine, reports.now(), as_of)?;
+        let known_from = position::complete_since(history)?;
+        Ok(Self { history, machine, moment, known_from, texts: ParseCache::default() })
     }
 
     /// Fails if the ledger may lack schedules that existed at that time.
@@ -87,13 +87,13 @@ impl<'a> PastState<'a> {
 
     /// Returns the newest schedule that had this name by then. It may already have been deleted.
     fn uid_of(&self, name: &ScheduleName) -> Result<Option<ScheduleUid>, Problem> {
-        let newest = self.records.first_named(name, until_index(self.moment.index), Order::Descending)?;
+        let newest = self.history.first_named(name, until_index(self.moment.index), Order::Descending)?;
         Ok(newest.map(|(uid, ..)| uid))
     }
 
     /// Returns a schedule if it existed at that time.
     fn state_of(&self, uid: ScheduleUid) -> Result<Option<(Defined, ScheduleAt)>, Problem> {
-        let mut standing = self.records.schedule_at(uid, self.moment.index)?;
+        let mut standing = self.history.schedule_at(uid, self.moment.index)?;
         let defined = standing.defined.take().filter(|_| !standing.is_deleted);
         Ok(defined.map(|defined| (defined, standing)))
     }
@@ -105,13 +105,13 @@ impl<'a> PastState<'a> {
         standing: &ScheduleAt,
         next_count: usize,
     ) -> Result<ScheduleAsOf, Problem> {
-        let calendars = PastCalendars::new(self.records, self.moment);
+        let calendars = PastCalendars::new(self.history, self.moment);
         let series = Occurrences::of(definition, &calendars, &mut self.texts).ok();
         calendars.close()?;
-        let mark = watermark::find(self.records, uid, standing, series.as_ref(), self.moment)?;
+        let watermark = watermark::find(self.history, uid, standing, series.as_ref(), self.moment)?;
         let next = match (&series, &standing.state) {
             (Some(series), ScheduleState::Active) => {
-                let all = std::iter::successors(series.next(mark), |before| series.next(before.at));
+                let all = std::iter::successors(series.next(watermark), |before| series.next(before.at));
                 all.take(next_count).map(|instant| Rfc3339(instant.at)).collect()
             }
             _ => Vec::new(),
@@ -121,7 +121,7 @@ impl<'a> PastState<'a> {
             note: standing.note().map(str::to_owned),
             until: standing.until().map(Rfc3339),
             next,
-            watermark: Rfc3339(mark),
+            watermark: Rfc3339(watermark),
             text: describe::describe(&definition.specs, &definition.exclude, &mut self.texts),
         };
         Ok(ScheduleAsOf {

@@ -41,7 +41,7 @@ struct ExplainContext<'a> {
     /// The specs in English.
     english: &'a str,
     /// The current watermark. `None` if the schedule was deleted.
-    mark_now: Option<Timestamp>,
+    watermark_now: Option<Timestamp>,
     /// What the first run waits for, if it has not ended.
     pending: Option<String>,
     /// True if there is a leader.
@@ -83,7 +83,7 @@ impl Reports<'_> {
             .definition
             .as_ref()
             .map_or_else(String::new, |in_force| self.planners.english(&in_force.definition));
-        let mark_now = machine.schedule(account.uid).map(|live| live.watermark);
+        let watermark_now = machine.schedule(account.uid).map(|live| live.watermark);
         let first = account.firings.first().and_then(|first| first.id.parse().ok());
         let live = first.and_then(|id| machine.firing(id));
         let mut case = ExplainContext {
@@ -93,7 +93,7 @@ impl Reports<'_> {
             account: &account,
             scheduled_at: &scheduled_at,
             english: &english,
-            mark_now,
+            watermark_now,
             pending: live.map(|live| waiting_reason(machine, live, now, hosts, lacks_worker)),
             is_led,
             verdict: Verdict::Unknown,
@@ -128,7 +128,7 @@ impl ExplainContext<'_> {
             excluded_by: scheduled_at
                 .excluded
                 .as_ref()
-                .map(|(place, text)| ExcludedBy { pointer: format!("/exclude/{place}"), text: text.clone() }),
+                .map(|(index, text)| ExcludedBy { pointer: format!("/exclude/{index}"), text: text.clone() }),
             skipped: account.skip.as_ref().map(|skip| shown_skip(skip, self.at)),
             firings: account.firings.clone(),
             latency: hops,

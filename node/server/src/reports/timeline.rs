@@ -79,7 +79,7 @@ impl Reports<'_> {
             OutcomeQuery { from, to, namespaces: &query.namespaces, uid, next: query.next.as_deref() };
         let mut tallies: Vec<OutcomeCounter> = (0..grid.count).map(|_| OutcomeCounter::default()).collect();
         let counted = self.history.count(machine, &stretch, &mut |event| {
-            if let Some(tally) = tallies.get_mut(grid.place(event.scheduled_at())) {
+            if let Some(tally) = tallies.get_mut(grid.index_of(event.scheduled_at())) {
                 tally.add(event, machine);
             }
         })?;
@@ -88,8 +88,8 @@ impl Reports<'_> {
             Some(_) => upcoming::UpcomingCounts::empty(grid.count),
             None => self.planned(machine, &grid, now, uid, &query.namespaces),
         };
-        let buckets = tallies.into_iter().zip(planned.counts).enumerate().map(|(place, (tally, planned))| {
-            Bucket { from: Rfc3339(grid.start(place)), counts: tally.counts(), planned }
+        let buckets = tallies.into_iter().zip(planned.counts).enumerate().map(|(index, (tally, planned))| {
+            Bucket { from: Rfc3339(grid.start(index)), counts: tally.counts(), planned }
         });
         Ok(Timeline {
             after: Rfc3339(from),
@@ -113,27 +113,27 @@ pub(super) struct BucketGrid {
 }
 
 impl BucketGrid {
-    /// Divides a range into at most `most` buckets.
-    fn of(from: Timestamp, to: Timestamp, most: usize) -> Self {
+    /// Divides a range into at most `max` buckets.
+    fn of(from: Timestamp, to: Timestamp, max: usize) -> Self {
         let length = to.since(from).as_millis();
-        let width = length.div_ceil(most.max(1) as u64).max(1);
-        let count = usize::try_from(length.div_ceil(width)).unwrap_or(most);
+        let width = length.div_ceil(max.max(1) as u64).max(1);
+        let count = usize::try_from(length.div_ceil(width)).unwrap_or(max);
         Self { from, to, width: Span::from_millis(width), count }
     }
 
     /// Returns the bucket of a time in the range.
-    fn place(&self, at: Timestamp) -> usize {
+    fn index_of(&self, at: Timestamp) -> usize {
         usize::try_from(at.since(self.from).as_millis() / self.width.as_millis()).unwrap_or(usize::MAX)
     }
 
     /// Returns the start of a bucket.
-    fn start(&self, place: usize) -> Timestamp {
-        self.from + Span::from_millis(self.width.as_millis().saturating_mul(place as u64))
+    fn start(&self, index: usize) -> Timestamp {
+        self.from + Span::from_millis(self.width.as_millis().saturating_mul(index as u64))
     }
 
     /// Returns the end of a bucket (exclusive).
-    fn end(&self, place: usize) -> Timestamp {
-        self.start(place + 1).min(self.to)
+    fn end(&self, index: usize) -> Timestamp {
+        self.start(index + 1).min(self.to)
     }
 }
 
@@ -143,15 +143,15 @@ mod tests {
 
     #[test]
     fn buckets_cover_the_whole_range_and_are_never_empty() {
-        for (length, most) in [(1, 1), (1, 500), (7, 3), (60_000, 60), (86_400_001, 500), (499, 500)] {
+        for (length, max) in [(1, 1), (1, 500), (7, 3), (60_000, 60), (86_400_001, 500), (499, 500)] {
             let from = Timestamp::from_millis(-5);
-            let grid = BucketGrid::of(from, from + Span::from_millis(length), most);
-            assert!(grid.count <= most && grid.count >= 1, "{length} in {most}: {grid:?}");
-            for place in 0..grid.count {
-                let (start, end) = (grid.start(place), grid.end(place));
-                assert!(start < end, "{length} in {most}: {place}");
+            let grid = BucketGrid::of(from, from + Span::from_millis(length), max);
+            assert!(grid.count <= max && grid.count >= 1, "{length} in {max}: {grid:?}");
+            for index in 0..grid.count {
+                let (start, end) = (grid.start(index), grid.end(index));
+                assert!(start < end, "{length} in {max}: {index}");
                 let last = end - Span::from_millis(1);
-                assert_eq!((grid.place(start), grid.place(last)), (place, place), "{length} in {most}");
+                assert_eq!((grid.index_of(start), grid.index_of(last)), (index, index), "{length} in {max}");
             }
             assert_eq!(grid.end(grid.count - 1), grid.to);
         }

@@ -41,11 +41,11 @@ impl Service {
         // The action itself has the key of the request.
         let request = caller.for_step(action).request();
         let command = RecordAction { action: action.into(), target: target.into(), request };
-        if self.quorum.is_leader() {
+        if self.cluster.is_leader() {
             return self.propose_action(command, caller.deadline).await;
         }
         let within = caller.deadline.saturating_duration_since(Instant::now());
-        let response = self.quorum.forward(peer::request::encode(FrameType::Action, &command), within);
+        let response = self.cluster.forward(peer::request::encode(FrameType::Action, &command), within);
         let response = timeout_at(caller.deadline, response).await.map_err(|_| no_answer())?;
         match forward_frame::decode::<Option<String>>(&response.map_err(WriteError::NotCommitted)?) {
             Ok((None, _)) => Ok(()),
@@ -56,7 +56,7 @@ impl Service {
 
     /// Returns the log entry in which an earlier try of this request recorded the action.
     pub(super) fn recorded_entry(&self, caller: &Caller, action: &str) -> Option<LogIndex> {
-        match self.quorum.state().requests().lookup(&caller.for_step(action).request()) {
+        match self.cluster.state().requests().lookup(&caller.for_step(action).request()) {
             Ok(Some(Reply::Recorded(entry))) => Some(entry),
             _ => None,
         }
@@ -66,7 +66,7 @@ impl Service {
     /// the command that accepts the clock must be recorded.
     async fn propose_action(&self, command: RecordAction, deadline: Instant) -> Result<(), WriteError> {
         let propose = Box::new(move |_: Timestamp, _: &Machine| Some(Operation::RecordAction(command)));
-        let reply = timeout_at(deadline, self.quorum.propose(self.now(), propose)).await;
+        let reply = timeout_at(deadline, self.cluster.propose(self.now(), propose)).await;
         match reply.map_err(|_| no_answer())?.map_err(WriteError::NotCommitted)? {
             Some(Reply::Rejected(why)) => Err(rejection_error(why)),
             _ => Ok(()),
@@ -80,7 +80,7 @@ pub(crate) async fn handle_frame(service: &Service, frame: &Bytes) -> Option<Byt
     let recorded = service.propose_action(command, Instant::now() + service.options.write_timeout).await;
     let why = recorded.err().map(|error| match error {
         WriteError::Problem(problem) => problem.detail,
-        WriteError::NotCommitted(undone) => undone.to_string(),
+        WriteError::NotCommitted(error) => error.to_string(),
     });
     Some(forward_frame::encode(&why, &Bytes::new()))
 }

@@ -95,38 +95,42 @@ impl Service {
     pub async fn transfer(
         &self,
         caller: &Caller,
-        order: &TransferLeadershipRequest,
+        request: &TransferLeadershipRequest,
     ) -> Result<(), WriteError> {
-        let is_leader = order.to.is_none_or(|to| NodeId(to) == self.cluster_handle().node());
+        let is_leader = request.to.is_none_or(|to| NodeId(to) == self.cluster_handle().node());
         let recorded = self.recorded_entry(caller, TRANSFER_LEADERSHIP);
         if is_leader && recorded.is_some_and(|entry| entry.0 < self.cluster_handle().state().epoch().0) {
             // An earlier try of this request made this node the leader, but its response was lost.
             return Ok(());
         }
-        let target = order.to.map(|node| format!("node {node}")).unwrap_or_default();
+        let target = request.to.map(|node| format!("node {node}")).unwrap_or_default();
         self.record_action(caller, TRANSFER_LEADERSHIP, &target).await?;
-        self.cluster_handle().transfer_leadership(order.to.map(NodeId)).await.map_err(failure)
+        self.cluster_handle().transfer_leadership(request.to.map(NodeId)).await.map_err(failure)
     }
 
     /// Accepts the clock of this node, the leader, although it moves the log's time far ahead.
     ///
     /// # Errors
     /// `conflict` if the clock differs from the time that the operator saw.
-    pub async fn accept_clock(&self, caller: &Caller, order: &AcceptClockRequest) -> Result<(), WriteError> {
-        let (now, accepted) = (self.now(), order.clock.0);
+    pub async fn accept_clock(
+        &self,
+        caller: &Caller,
+        request: &AcceptClockRequest,
+    ) -> Result<(), WriteError> {
+        let (now, accepted) = (self.now(), request.clock.0);
         if now.since(accepted).max(accepted.since(now)) > SEEN_WITHIN {
             let detail = format!(
                 "the clock of the leader shows {}, not {}: correct the clock that is wrong, or check again and repeat the \
                  command",
                 Rfc3339(now),
-                order.clock
+                request.clock
             );
             return Err(Problem::new(Code::Conflict, detail).into());
         }
         if self.cluster_handle().jump().is_none() {
             return Ok(());
         }
-        self.record_action(caller, ACCEPT_CLOCK, &order.clock.to_string()).await?;
+        self.record_action(caller, ACCEPT_CLOCK, &request.clock.to_string()).await?;
         match self.cluster_handle().accept_clock(now).await.map_err(WriteError::NotCommitted)? {
             Some(Reply::Rejected(why)) => Err(rejection_error(why)),
             _ => Ok(()),
@@ -158,7 +162,7 @@ impl Service {
 
 fn failure(failure: MembershipChangeError) -> WriteError {
     match failure {
-        MembershipChangeError::Undone(undone) => WriteError::NotCommitted(undone),
+        MembershipChangeError::Undone(error) => WriteError::NotCommitted(error),
         MembershipChangeError::NoSuchNode(node) => {
             Problem::not_found(format!("there is no node {node}")).into()
         }

@@ -69,11 +69,11 @@ impl DiskWatcher {
     async fn check(&mut self) {
         let service = Arc::clone(&self.service);
         let (Some(own), Some(limit)) = (service.disk.measure().await, service.disk.limit()) else { return };
-        if !service.quorum.is_leader() {
+        if !service.cluster.is_leader() {
             self.asked_at = None;
             return service.disk.update(own);
         }
-        let status = service.quorum.status();
+        let status = service.cluster.status();
         let voters: Vec<u64> =
             status.nodes.iter().filter(|node| node.role != "learner").map(|node| node.id).collect();
         if self.asked_at.is_none_or(|at| at.elapsed() >= runtime::poll_interval(ASK_INTERVAL)) {
@@ -98,7 +98,7 @@ impl DiskWatcher {
             return;
         }
         self.transferred_at = Some(Instant::now());
-        match self.service.quorum.transfer_leadership(Some(to)).await {
+        match self.service.cluster.transfer_leadership(Some(to)).await {
             Ok(()) => {
                 tracing::warn!(to = to.0, free, "leadership transferred to a node with more disk space")
             }

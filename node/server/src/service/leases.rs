@@ -81,7 +81,7 @@ impl Service {
     /// Returns the line in which a request waits. Requests share it if they can lease the same firings. With
     /// `deliver: every_worker`, each worker has firings of its own.
     fn line_of(&self, queue: &Arc<str>, order: &LeaseRequest) -> Arc<str> {
-        let state = self.quorum.state();
+        let state = self.cluster.state();
         let has_own_firings = state.every_worker_groups().any(|(name, _)| name == queue);
         if order.labels.is_empty() && !has_own_firings {
             return queue.clone();
@@ -132,7 +132,7 @@ impl Service {
     /// Returns the time until a run can be leased, according to this node's state. `None` if that needs another log
     /// entry.
     fn available_in(&self, take: &LeaseFromQueue) -> Option<Duration> {
-        let view = self.quorum.state();
+        let view = self.cluster.state();
         let now = self.now().max(view.clock());
         let worker = WorkerRef { name: &take.worker, labels: &take.labels };
         let opens = query::queue_opens_at(&view, &take.queue, Some(worker), now)?;
@@ -141,9 +141,9 @@ impl Service {
 
     /// Waits for the next log entry, at most for `within`. Then adds the polling delay for all waiting requests.
     async fn wait_for_change(&self, within: Duration) {
-        let applied = self.quorum.state().applied();
+        let applied = self.cluster.state().applied();
         // Either result is fine: the caller checks both the log and the time again.
-        let _ = tokio::time::timeout(within, self.quorum.wait_applied(applied)).await;
+        let _ = tokio::time::timeout(within, self.cluster.wait_applied(applied)).await;
         sleep(POLL_DELAY_PER_WAITER * u32::try_from(self.lease_waiters.length()).unwrap_or(u32::MAX)).await;
     }
 

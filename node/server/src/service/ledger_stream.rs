@@ -107,10 +107,10 @@ impl Service {
         })?;
         let bookmark = match start {
             StreamStart::Oldest => LedgerCursor::OLDEST,
-            StreamStart::Now => self.records.end(),
+            StreamStart::Now => self.history.end(),
             StreamStart::After(position) => LedgerCursor::after(position),
         };
-        self.records.check_retained(bookmark).await?;
+        self.history.check_retained(bookmark).await?;
         Ok(LedgerStream {
             service: Arc::clone(self),
             cursor: bookmark,
@@ -149,10 +149,10 @@ impl LedgerStream {
     async fn wait_for_more(&mut self) -> Option<StreamEvent> {
         let quiet = Instant::now() + self.service.options.keepalive_interval;
         loop {
-            let machine = self.service.quorum.state();
+            let machine = self.service.cluster.state();
             let applied = machine.applied();
             let event_filter = std::mem::take(&mut self.filter);
-            let shown = match self.service.records.follow(machine, self.cursor, event_filter).await {
+            let shown = match self.service.history.follow(machine, self.cursor, event_filter).await {
                 Ok((event_filter, shown)) => {
                     self.filter = event_filter;
                     shown
@@ -173,7 +173,7 @@ impl LedgerStream {
                 tokio::select! {
                     biased;
                     () = sleep_until(quiet) => return Some(self.position_event().unwrap_or(StreamEvent::KeepAlive)),
-                    () = service.quorum.wait_applied(applied) => self.coalesce().await,
+                    () = service.cluster.wait_applied(applied) => self.coalesce().await,
                 }
             }
         }

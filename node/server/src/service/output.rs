@@ -92,7 +92,7 @@ impl Service {
         let store = store.ok_or_else(|| Problem::new(Code::NotReady, "this node has no disk"))?;
         let firing = self.leased(lease).await?;
         let held = firing.as_ref().and_then(|firing| firing.lease()).map(|held| held.attempt);
-        if held != Some(lease.attempt) && !self.quorum.state().awaits_report(lease.firing, lease.attempt) {
+        if held != Some(lease.attempt) && !self.cluster.state().awaits_report(lease.firing, lease.attempt) {
             let detail = "the attempt has ended and was reported; its output is not accepted any more";
             return Err(Problem::new(Code::LeaseLost, detail));
         }

@@ -160,8 +160,8 @@ fn next_of(schedule: &Schedule, series: Option<&Occurrences>) -> Vec<ShownInstan
     };
     let mut next = vec![ShownInstant(first)];
     if let Some(series) = series {
-        let left = schedule.definition.max_firings.map_or(NEXT_SHOWN, |most| {
-            usize::try_from(most.saturating_sub(schedule.fired)).unwrap_or(NEXT_SHOWN).min(NEXT_SHOWN)
+        let left = schedule.definition.max_firings.map_or(NEXT_SHOWN, |max| {
+            usize::try_from(max.saturating_sub(schedule.fired)).unwrap_or(NEXT_SHOWN).min(NEXT_SHOWN)
         });
         let later = std::iter::successors(series.next(first), |occurrence| series.next(occurrence.at));
         next.extend(later.take(left.saturating_sub(1)).map(|occurrence| ShownInstant(occurrence.at)));
@@ -184,9 +184,9 @@ pub(super) fn upcoming(
         if work.is_over() {
             return (next, true);
         }
-        let Some((place, tick)) = series.next_of(after, work) else { break };
+        let Some((index, tick)) = series.next_of(after, work) else { break };
         after = tick.at;
-        next.push(local(tick, specs, place));
+        next.push(local(tick, specs, index));
     }
     (next, false)
 }

@@ -54,14 +54,14 @@ impl Service {
             let why = "this node is already verifying its ledger; try again when that has ended";
             return Err(Problem::new(Code::RateLimited, why));
         };
-        let ledger = self.records.ledger().clone();
+        let ledger = self.history.ledger().clone();
         let stop = self.stopping.child_token();
         let (progress_sender, progress) = watch::channel(Progress::default());
         let stopped = stop.clone();
         let pass = runtime::blocking(move || {
             run(&place, || LedgerSource::now(ledger.clone()), &request, &progress_sender, &stopped)
         });
-        let node = self.quorum.node().0;
+        let node = self.cluster.node().0;
         Ok(Verification { node, is_up_to_date, progress, pass, _stop: stop.drop_guard() })
     }
 
@@ -73,21 +73,21 @@ impl Service {
     /// nodes may have later rows.
     async fn wait_for_decisions(&self, until: Option<Timestamp>, wait: Duration) -> (Timestamp, bool) {
         // Correct for the clock skew: a fast clock would report future times as missing.
-        let offset = self.quorum.status().clock_skew.offset_millis;
+        let offset = self.cluster.status().clock_skew.offset_millis;
         let now = Timestamp::from_millis(self.now().as_millis().saturating_sub(offset));
-        let end = until.unwrap_or(Timestamp::NEVER).min(now.max(self.quorum.state().clock()));
+        let end = until.unwrap_or(Timestamp::NEVER).min(now.max(self.cluster.state().clock()));
         let mut is_up_to_date = false;
         let decided = async {
-            while self.quorum.read_barrier().await.is_err() {
-                self.quorum.wait_leader_change(RETRY_PAUSE).await;
+            while self.cluster.read_barrier().await.is_err() {
+                self.cluster.wait_leader_change(RETRY_PAUSE).await;
             }
             is_up_to_date = true;
             loop {
-                let view = self.quorum.state();
+                let view = self.cluster.state();
                 if view.due().schedules().next().is_none_or(|(at, _)| at > end) {
                     return;
                 }
-                self.quorum.wait_applied(view.applied()).await;
+                self.cluster.wait_applied(view.applied()).await;
             }
         };
         tokio::select! {
@@ -95,7 +95,7 @@ impl Service {
             () = self.stopping.cancelled() => {}
             _ = tokio::time::timeout(wait, decided) => {}
         }
-        (if is_up_to_date { end } else { end.min(self.quorum.state().clock()) }, is_up_to_date)
+        (if is_up_to_date { end } else { end.min(self.cluster.state().clock()) }, is_up_to_date)
     }
 }
 

@@ -32,10 +32,10 @@ const MAX_CLIENT: usize = 100;
 
 impl Service {
     /// Records a lease request. `client` is the program that sent it.
-    pub(crate) fn record_worker(&self, queue: &Arc<str>, order: &LeaseRequest, client: Option<&str>) {
-        let key = (queue.clone(), Arc::from(order.worker.as_str()));
+    pub(crate) fn record_worker(&self, queue: &Arc<str>, request: &LeaseRequest, client: Option<&str>) {
+        let key = (queue.clone(), Arc::from(request.worker.as_str()));
         let client = client.map(|client| client.chars().take(MAX_CLIENT).collect());
-        self.workers.record(key, labels_of(order), client);
+        self.workers.record(key, labels_of(request), client);
     }
 
     /// Returns a page of the workers that asked any node for work in the last 10 minutes.
@@ -57,7 +57,7 @@ impl Service {
         found.truncate(limit);
         let last = found.last().filter(|_| has_more);
         let next_page_token = last.map(|last| encode_page_token(&[&*last.queue, &*last.name]));
-        let machine = self.quorum.state();
+        let machine = self.cluster.state();
         self.run_short_read(move |service| {
             let (now, running) = (service.now(), count_leases(&machine));
             let view = |worker: SeenWorker| Worker {
@@ -79,7 +79,7 @@ impl Service {
 
     /// Returns true if a schedule needs a worker with certain labels, and none has asked for work.
     pub(crate) async fn lacks_worker(&self, name: &ScheduleName) -> bool {
-        let state = self.quorum.state();
+        let state = self.cluster.state();
         let target =
             state.named(name).and_then(|schedule| schedule.definition.target.queue_target().cloned());
         let Some((queue, selection)) = target.and_then(|target| Some((target.queue, target.workers?))) else {
@@ -115,8 +115,8 @@ impl Service {
 }
 
 /// Returns the labels of the worker that sent a lease request.
-pub(super) fn labels_of(order: &LeaseRequest) -> WorkerLabels {
-    order.labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
+pub(super) fn labels_of(request: &LeaseRequest) -> WorkerLabels {
+    request.labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
 }
 
 /// Returns the number of leased firings by queue and worker.

@@ -186,7 +186,7 @@ impl Service {
             came.get_or_init(|| at);
             prepared.at(at, machine)
         });
-        let proposed = tokio::time::timeout_at(caller.deadline, self.quorum.propose(now, propose)).await;
+        let proposed = tokio::time::timeout_at(caller.deadline, self.cluster.propose(now, propose)).await;
         match proposed {
             Err(_) => {
                 Err(WriteError::NotCommitted(NotCommitted::Unknown("no majority answered in time".into())))

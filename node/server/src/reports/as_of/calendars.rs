@@ -19,7 +19,7 @@ use campanile_api::problem::Problem;
 
 /// The calendars at an earlier time.
 pub(super) struct PastCalendars<'a> {
-    records: &'a HistoryStore,
+    history: &'a HistoryStore,
     moment: LogPosition,
     /// The first error of a lookup.
     failed: RefCell<Option<Problem>>,
@@ -29,8 +29,8 @@ pub(super) struct PastCalendars<'a> {
 type Versions = (Arc<Calendar>, Vec<(Arc<Calendar>, Timestamp)>);
 
 impl<'a> PastCalendars<'a> {
-    pub(super) fn new(records: &'a HistoryStore, moment: LogPosition) -> Self {
-        Self { records, moment, failed: RefCell::default() }
+    pub(super) fn new(history: &'a HistoryStore, moment: LogPosition) -> Self {
+        Self { history, moment, failed: RefCell::default() }
     }
 
     /// Returns the first error, if a lookup has failed.
@@ -48,7 +48,7 @@ impl<'a> PastCalendars<'a> {
     fn read(&self, name: &str) -> Result<Option<Versions>, Problem> {
         let mut known = CalendarHistory::default();
         let window = until_index(self.moment.index);
-        for row in self.records.rows(calendar_named(name), window, Order::Descending) {
+        for row in self.history.rows(calendar_named(name), window, Order::Descending) {
             let row = row?;
             if known.apply_event(name, row.at, row.event) {
                 break;

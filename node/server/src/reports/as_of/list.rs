@@ -62,7 +62,7 @@ impl PastState<'_> {
     /// Returns the next schedule in the ledger, whether it existed at that time or not.
     fn next_uid(&self, after: Option<ScheduleUid>) -> Result<Option<ScheduleUid>, Problem> {
         let behind = Window { after: after.map(|uid| uid.0.cast_signed()), before: None };
-        let found = self.records.first_entry(SCHEDULES, behind, Order::Ascending)?;
+        let found = self.history.first_entry(SCHEDULES, behind, Order::Ascending)?;
         Ok(found.map(|entry| ScheduleUid(entry.key.scheduled_at.cast_unsigned())))
     }
 }

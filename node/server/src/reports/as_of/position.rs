@@ -57,7 +57,7 @@ impl From<LogPosition> for Shown {
 
 /// Finds the log position for a request.
 pub(super) fn find(
-    records: &HistoryStore,
+    history: &HistoryStore,
     machine: &Machine,
     now: Timestamp,
     as_of: AsOf,
@@ -78,7 +78,7 @@ pub(super) fn find(
         }
         AsOf::Index(_) | AsOf::Time(_) => {}
     }
-    let last = last_within(records, machine.applied().0, is_within)?;
+    let last = last_within(history, machine.applied().0, is_within)?;
     Ok(match (last, as_of) {
         (Some((_, at)), AsOf::Index(index)) => LogPosition { index, at },
         (Some((index, at)), AsOf::Time(_)) => LogPosition { index, at },
@@ -90,14 +90,14 @@ pub(super) fn find(
 /// Returns the last entry with a row for which `is_within` is true. Uses binary search, because rows are ordered by
 /// index and by time.
 fn last_within(
-    records: &HistoryStore,
+    history: &HistoryStore,
     end: u64,
     is_within: impl Fn(u64, &EventRow) -> bool,
 ) -> Result<Option<(u64, Timestamp)>, Problem> {
     let (mut low, mut high, mut last) = (0, end, None);
     while low <= high {
         let middle = low + (high - low) / 2;
-        match first_from(records, middle)?.filter(|(index, row)| is_within(*index, row)) {
+        match first_from(history, middle)?.filter(|(index, row)| is_within(*index, row)) {
             Some((index, row)) => {
                 last = Some((index, row.at));
                 low = index + 1;
@@ -110,21 +110,21 @@ fn last_within(
 }
 
 /// Returns the first row at or after this entry.
-fn first_from(records: &HistoryStore, index: u64) -> Result<Option<(u64, EventRow)>, Problem> {
+fn first_from(history: &HistoryStore, index: u64) -> Result<Option<(u64, EventRow)>, Problem> {
     let after = index.checked_sub(1).map(Position::end_of);
-    let found = records.rows_after(after, 1)?;
+    let found = history.rows_after(after, 1)?;
     found.first().map(|row| Ok((row.position.index, read_row(row)?))).transpose()
 }
 
 /// Returns the first entry from which the ledger has the complete state. This is 0 if retention has deleted nothing.
 /// Otherwise it is the first checkpoint after the deleted rows, or [`u64::MAX`] if there is none yet.
-pub(super) fn complete_since(records: &HistoryStore) -> Result<u64, Problem> {
-    if records.is_complete()? {
+pub(super) fn complete_since(history: &HistoryStore) -> Result<u64, Problem> {
+    if history.is_complete()? {
         return Ok(0);
     }
-    let Some((first, _)) = first_from(records, 0)? else { return Ok(u64::MAX) };
+    let Some((first, _)) = first_from(history, 0)? else { return Ok(u64::MAX) };
     let behind = Window { after: i64::try_from(first).ok().map(|first| first - 1), before: None };
-    let found = records.first_entry(CHECKPOINTS, behind, Order::Ascending)?;
+    let found = history.first_entry(CHECKPOINTS, behind, Order::Ascending)?;
     Ok(found.map_or(u64::MAX, |entry| entry.key.position.index))
 }
 

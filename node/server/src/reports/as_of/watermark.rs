@@ -18,7 +18,7 @@ const LOOKED_AT: usize = 100_000;
 
 /// Returns the time up to which everything was decided: the newest decided time, or a later watermark that was set.
 pub(super) fn find(
-    records: &HistoryStore,
+    history: &HistoryStore,
     uid: ScheduleUid,
     standing: &ScheduleAt,
     series: Option<&Occurrences>,
@@ -27,13 +27,13 @@ pub(super) fn find(
     // Nothing is decided before its time, except when a user moves the watermark forward. `standing` contains that.
     let before = Some(moment.at.next_millis().as_millis());
     let window = Window { after: Some(standing.watermark_at_least.as_millis()), before };
-    for (scanned, entry) in records.entries(uid, None, window, Order::Descending).enumerate() {
+    for (scanned, entry) in history.entries(uid, None, window, Order::Descending).enumerate() {
         if scanned == LOOKED_AT {
             let why = "the watermark was not found, because there are too many manual runs after it; use another \"as_of\"";
             return Err(Problem::new(Code::NotReady, why));
         }
         let entry = entry?;
-        if is_decided(records, entry, series, moment)? {
+        if is_decided(history, entry, series, moment)? {
             return Ok(Timestamp::from_millis(entry.key.scheduled_at));
         }
     }
@@ -42,7 +42,7 @@ pub(super) fn find(
 
 /// Returns true if the row is the decision of a scheduled time and existed at that moment.
 fn is_decided(
-    records: &HistoryStore,
+    history: &HistoryStore,
     entry: Entry,
     series: Option<&Occurrences>,
     moment: LogPosition,
@@ -53,7 +53,7 @@ fn is_decided(
     match entry.key.run {
         SKIPS => Ok(true),
         // The first row is the decision. Rows of attempts have the same key.
-        0 => Ok(match records.row_of(&entry)?.map(|row| row.event) {
+        0 => Ok(match history.row_of(&entry)?.map(|row| row.event) {
             Some(Event::Fired { kind: FiringKind::Scheduled | FiringKind::CatchUp, .. }) => true,
             // A manual run for a scheduled time decides that time.
             Some(Event::Fired { .. }) => {

@@ -15,8 +15,8 @@ pub(super) fn of(account: &OccurrenceRecord) -> Vec<LatencyStep> {
     let Some(firing) = account.firings.first() else { return Vec::new() };
     let mut way = StepBuilder { last: firing.scheduled_at.0, hops: Vec::new() };
     way.add_step("decided", None, firing.decided.at.0, |_| why_decided_late(account, firing));
-    for (place, attempt) in firing.attempts.iter().enumerate() {
-        let before = place.checked_sub(1).and_then(|before| firing.attempts.get(before));
+    for (index, attempt) in firing.attempts.iter().enumerate() {
+        let before = index.checked_sub(1).and_then(|before| firing.attempts.get(before));
         let number = Some(attempt.number);
         way.add_step("attempt_started", number, attempt.started_at.0, |_| match before {
             None => late_start_reason(account, attempt),
@@ -92,11 +92,11 @@ fn late_start_reason(account: &OccurrenceRecord, attempt: &Attempt) -> Option<St
         return Some(format!("it waited for {other}, which settled at {} (overlap {rule})", format_time(at)));
     }
     if definition.policy.jitter != Jitter::default() {
-        let most = match definition.policy.jitter {
+        let max = match definition.policy.jitter {
             Jitter::Auto => "auto".to_owned(),
-            Jitter::Fixed(most) => most.to_string(),
+            Jitter::Fixed(max) => max.to_string(),
         };
-        return Some(format!("its dispatch is spread (jitter {most})"));
+        return Some(format!("its dispatch is spread (jitter {max})"));
     }
     Some(match (definition.target.queue(), &attempt.holder) {
         (Some(queue), LeaseHolder::Worker(worker)) => {

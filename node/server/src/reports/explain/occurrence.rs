@@ -113,9 +113,9 @@ impl OccurrenceCheck {
                 (_, Some(end)) if at > end => Some(OutsideWindow::After(end)),
                 _ => None,
             };
-            let place = exclude.iter().position(|it| has(specs, std::slice::from_ref(it), texts).is_none());
+            let index = exclude.iter().position(|it| has(specs, std::slice::from_ref(it), texts).is_none());
             self.outside = outside;
-            self.excluded = place.map(|place| (place, describe::describe_exclusion(&exclude[place], texts)));
+            self.excluded = index.map(|index| (index, describe::describe_exclusion(&exclude[index], texts)));
             return;
         }
         let lenient: Vec<Spec> = specs.iter().map(ignoring_dst_rules).collect();

@@ -121,10 +121,10 @@ fn errored(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
 
 fn finished(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
     let at = case.account.finished_at.or(case.account.standing.since);
-    let most = case.definition().and_then(|definition| definition.max_firings);
-    let why = match most {
+    let max = case.definition().and_then(|definition| definition.max_firings);
+    let why = match max {
         Some(1) => "it had run once (max_firings 1)".to_owned(),
-        Some(most) => format!("it had run {most} times (max_firings)"),
+        Some(max) => format!("it had run {max} times (max_firings)"),
         None => "it had no more scheduled times".to_owned(),
     };
     sentences.push(format!("{}: it was finished{}, because {why}.", did_not_run(case), since(at)));
@@ -142,7 +142,7 @@ fn planned(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
 
 fn pending(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
     sentences.push(format!("{} was due at {}, but is not decided yet.", case.name, format_time(case.at)));
-    sentences.push(match case.mark_now {
+    sentences.push(match case.watermark_now {
         _ if !case.is_led => {
             "There is no leader now. The next leader will decide it late, with the same scheduled time."
                 .to_owned()

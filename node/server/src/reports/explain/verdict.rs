@@ -106,7 +106,7 @@ fn of_time(case: &ExplainContext<'_>) -> Verdict {
     if account.definition.as_ref().is_some_and(begins_later) {
         return Verdict::NotCreated;
     }
-    match case.mark_now {
+    match case.watermark_now {
         _ if at > case.now => Verdict::Planned,
         Some(mark) if mark < at => Verdict::Undecided,
         _ if !account.search_complete => Verdict::Unknown,

@@ -55,8 +55,8 @@ impl Reports<'_> {
         let schedules: Vec<&Schedule> =
             names.iter().filter_map(|name| machine.named(name)).map(|schedule| &**schedule).collect();
         let mut marks: Vec<Vec<Mark>> = schedules.iter().map(|_| Vec::new()).collect();
-        let complete = self.history.results(machine, &schedules, &(from..to), |place, past| {
-            add(&mut marks[place], grid.place(past.id.scheduled_at), past, machine);
+        let complete = self.history.results(machine, &schedules, &(from..to), |index, past| {
+            add(&mut marks[index], grid.index_of(past.id.scheduled_at), past, machine);
         })?;
         let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
         let mut lanes = Vec::with_capacity(schedules.len());
@@ -87,14 +87,14 @@ impl Reports<'_> {
         from: Timestamp,
         to: Timestamp,
     ) -> Result<Vec<PausedRange>, Problem> {
-        let records = self.history;
+        let history = self.history;
         // The changes are read backwards, so the end of a pause is known before its start.
         let mut end = match &schedule.state {
             ScheduleState::Paused { until, .. } => Some(until.unwrap_or(Timestamp::NEVER)),
             _ => None,
         };
         let (mut pauses, mut scanned) = (Vec::<(Timestamp, Timestamp)>::new(), 0);
-        records.scan_changes_desc(schedule.uid, u64::MAX, |changed| {
+        history.scan_changes_desc(schedule.uid, u64::MAX, |changed| {
             scanned += 1;
             let is_pause = match changed.change {
                 ChangeKind::Paused => true,
@@ -102,7 +102,7 @@ impl Reports<'_> {
                 _ if scanned < CHANGES => return Ok(ControlFlow::On),
                 _ => return Ok(ControlFlow::Enough),
             };
-            let Some(EventRow { at, .. }) = records.row_of(&changed.entry)? else {
+            let Some(EventRow { at, .. }) = history.row_of(&changed.entry)? else {
                 return Ok(ControlFlow::Enough);
             };
             if !is_pause {

@@ -47,19 +47,19 @@ impl UpcomingCounts {
             for _ in 0..all {
                 let Some((_, next)) = series.next_of(last, work) else { break };
                 last = next.at;
-                if let Some(count) = self.counts.get_mut(grid.place(last)) {
+                if let Some(count) = self.counts.get_mut(grid.index_of(last)) {
                     *count += 1;
                 }
             }
             return;
         }
         let mut left = all;
-        for place in 0..grid.count {
-            let end = grid.end(place) - Span::from_millis(1);
-            let start = (grid.start(place) - Span::from_millis(1)).max(after);
+        for index in 0..grid.count {
+            let end = grid.end(index) - Span::from_millis(1);
+            let start = (grid.start(index) - Span::from_millis(1)).max(after);
             if end > start && left > 0 {
                 let some = series.count_with(start, end, work).min(left);
-                self.counts[place] += some;
+                self.counts[index] += some;
                 left -= some;
             }
         }
@@ -121,5 +121,5 @@ impl Reports<'_> {
 
 /// Returns how many times a schedule may still run.
 fn left(schedule: &Schedule) -> u64 {
-    schedule.definition.max_firings.map_or(u64::MAX, |most| most.saturating_sub(schedule.fired))
+    schedule.definition.max_firings.map_or(u64::MAX, |max| max.saturating_sub(schedule.fired))
 }

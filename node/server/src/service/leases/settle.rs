@@ -70,9 +70,9 @@ impl Service {
         order: SettleRequest,
     ) -> Result<SettleResponse, WriteError> {
         let firing = self.leased(lease).await?;
-        let log_time = self.quorum.state().clock();
+        let log_time = self.cluster.state().clock();
         let verdict = verdict_of(&order, self.now().max(log_time));
-        if firing.is_none() && !self.quorum.state().awaits_report(lease.firing, lease.attempt) {
+        if firing.is_none() && !self.cluster.state().awaits_report(lease.firing, lease.attempt) {
             return Ok(self.recorded_settlement(lease, verdict, LeaseError::NotLive).await?);
         }
         let started_at = firing.as_ref().and_then(|firing| firing.lease()).map(|lease| lease.started_at);
@@ -101,7 +101,7 @@ impl Service {
         lease: LeaseId,
     ) -> Result<Option<Arc<Firing>>, Problem> {
         let runs = |firing: &Arc<Firing>| firing.lease().is_some_and(|held| held.attempt == lease.attempt);
-        let mut firing = self.quorum.state().firing(lease.firing).cloned();
+        let mut firing = self.cluster.state().firing(lease.firing).cloned();
         if !firing.as_ref().is_some_and(runs) {
             firing = self.read(Consistency::Linearizable).await?.firing(lease.firing).cloned();
         }
@@ -152,7 +152,7 @@ impl Service {
     }
 
     async fn attempt(self: &Arc<Self>, lease: LeaseId) -> Result<AttemptHistory, Problem> {
-        self.run_blocking_for_write(move |service| service.records.attempt(lease.firing, lease.attempt)).await
+        self.run_blocking_for_write(move |service| service.history.attempt(lease.firing, lease.attempt)).await
     }
 }
 

@@ -37,11 +37,11 @@ impl Service {
     async fn view_at(&self, index: LogIndex) -> Result<Arc<Machine>, Problem> {
         let deadline = Instant::now() + self.options.read_timeout;
         loop {
-            let view = self.quorum.state();
+            let view = self.cluster.state();
             if view.applied() >= index {
                 return Ok(view);
             }
-            if timeout_at(deadline, self.quorum.wait_applied(view.applied())).await.is_err() {
+            if timeout_at(deadline, self.cluster.wait_applied(view.applied())).await.is_err() {
                 return Err(Problem::new(
                     Code::UnknownOutcome,
                     "leases were granted, but this node cannot return them yet; repeat the request on another node with the same \

@@ -55,7 +55,7 @@ impl Service {
                 "this node is already running 2 ledger exports; use another node, or try again later",
             )
         })?;
-        let scan = self.records.scan();
+        let scan = self.history.scan();
         let note = self.note(scan.end());
         let (sender, chunks) = mpsc::channel(WAITING);
         // The thread ends after the last chunk, or when the receiver is dropped.
@@ -73,7 +73,7 @@ impl Service {
 
     /// Returns the header of the file, for people and progress bars.
     fn note(&self, end: Head) -> Value {
-        let status = self.quorum.status();
+        let status = self.cluster.status();
         json!({
             "content": "ledger",
             "cluster": status.name,

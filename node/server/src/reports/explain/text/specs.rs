@@ -17,9 +17,9 @@ pub(super) fn render(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
 }
 
 fn why_not(case: &ExplainContext<'_>) -> String {
-    if let Some((place, text)) = &case.scheduled_at.excluded {
+    if let Some((index, text)) = &case.scheduled_at.excluded {
         return format!(
-            "its specs include that time, but the exclusion at /exclude/{place} removes it ({text})"
+            "its specs include that time, but the exclusion at /exclude/{index} removes it ({text})"
         );
     }
     match case.scheduled_at.outside {
