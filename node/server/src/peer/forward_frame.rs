@@ -42,8 +42,7 @@ pub struct RequestHead {
     pub headers: BTreeMap<String, String>,
     /// The name of the user.
     pub by: String,
-    /// The scopes and namespaces of the user. Older nodes know only the admin token, and leave them out.
-    #[serde(default = "Access::admin")]
+    /// The scopes and namespaces of the user.
     pub access: Access,
     /// From where the request came. `None` for calls within the process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -226,10 +225,14 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_an_older_node_has_the_access_of_the_admin_token() {
-        let head = r#"{"method":"PUT","uri":"/","headers":{},"by":"admin","key":"k","is_client_key":true,"timeout_ms":9}"#;
-        let head: RequestHead = serde_json::from_str(head).expect("a valid head");
-        assert_eq!((head.access, head.origin), (Access::admin(), None));
+    fn a_request_without_the_access_of_its_user_is_rejected() {
+        let decode_without = |field: &str| {
+            let mut head = serde_json::to_value(request().head).expect("a valid head");
+            head.as_object_mut().and_then(|fields| fields.remove(field)).expect("the head has the field");
+            ForwardedRequest::decode(&encode(&head, &Bytes::new())).map(|request| request.head.origin)
+        };
+        assert_eq!(decode_without("access"), Err(FrameError::Damaged));
+        assert_eq!(decode_without("origin"), Ok(None), "calls within the process have no origin");
     }
 
     #[test]
