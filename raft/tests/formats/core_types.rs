@@ -1,6 +1,5 @@
 //! Golden bytes of the core types in the log, the ledger and the snapshots: every command, every event, and a machine.
-//! A changed format needs a new format version (`campanile_core::format`); then `GOLDEN_UPDATE=1` rewrites the file. If
-//! bytes change under an old version, the replicas of a mixed cluster diverge silently.
+//! If bytes change under a released version, the replicas of a mixed cluster diverge.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 mod commands;
@@ -9,7 +8,6 @@ mod machine;
 mod values;
 
 use std::fmt::Write as _;
-use std::path::Path;
 
 use campanile_core::command::Command;
 use campanile_core::event::EventRow;
@@ -18,16 +16,11 @@ use campanile_raft::types::Proposal;
 use campanile_raft::versioned;
 use campanile_storage::codec::Kind;
 
+use crate::{hex, unhex};
+
 /// The format version of the file.
 const VERSION: FormatVersion = FormatVersion(4);
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
-}
+const GOLDEN: &str = include_str!("../data/v4/golden.txt");
 
 /// Returns the first word of a value, which is the name of its variant.
 fn name(value: &impl std::fmt::Debug) -> String {
@@ -52,28 +45,22 @@ fn every_command_event_and_snapshot_keeps_its_bytes() {
     let bytes = campanile_raft::snapshot::encode_machine(&machine).unwrap();
     assert!(campanile_raft::snapshot::decode_machine(&bytes).unwrap() == machine, "read back");
     writeln!(text, "image {VERSION} Machine {}", hex(&bytes)).unwrap();
-    assert_same(&text);
+    assert_same(&text, GOLDEN);
 }
 
-fn assert_same(text: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden_core.txt");
-    if std::env::var_os("GOLDEN_UPDATE").is_some() {
-        std::fs::write(&file, text).unwrap();
-    }
-    let golden = std::fs::read_to_string(&file).unwrap();
+fn assert_same(text: &str, golden: &str) {
     for (line, expected) in text.lines().zip(golden.lines()) {
         let what = line.rsplit_once(' ').map_or(line, |(what, _)| what);
-        assert!(line == expected, "{what} is encoded differently from {}", file.display());
+        assert!(line == expected, "{what} is encoded differently from its golden bytes");
     }
     assert_eq!(text.lines().count(), golden.lines().count(), "the number of values differs");
 }
 
 #[test]
 fn the_golden_bytes_decode_to_the_same_values() {
-    let golden = include_str!("../data/golden_core.txt");
     let mut commands = commands::commands().into_iter();
     let mut rows = events::rows().into_iter();
-    for line in golden.lines() {
+    for line in GOLDEN.lines() {
         let words: Vec<&str> = line.split(' ').collect();
         let bytes = unhex(words[3]);
         match words[0] {
