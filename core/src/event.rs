@@ -1,7 +1,7 @@
 //! Ledger events: immutable records of what the state machine decided. They are the same on every replica.
 //!
-//! A change to any type in an event needs a new version in [`crate::format`]. New variants go at the end. The
-//! compiler then requires them in [`Event::subject`], in the verifier and in the JSON conversion.
+//! New variants go at the end, marked with their version as [`crate::format`] says. The compiler then requires them in
+//! [`Event::subject`], in the verifier and in the JSON conversion.
 
 mod digest;
 mod reason;

@@ -1,30 +1,39 @@
-//! The format version: the layout of commands, events and snapshots that the cluster writes.
+//! The format version: the layout of commands, events and snapshots, and what `apply` does with them.
 //!
 //! ```text
-//!   every node reports the versions it reads  ->  SetFormatLevel(highest common version)  ->  written from that entry on
+//!   every node reports the versions it reads  ->  SetFormatVersion(highest common one)  ->  written from that entry on
 //! ```
-//! A program reads all versions from [`FormatVersion::OLDEST`] to [`FormatVersion::NEWEST`]. It writes the
-//! version in its replicated state, never a constant. So nodes of two releases can run side by side, and no
-//! node receives data that it cannot read.
+//! A program reads and writes all versions from [`FormatVersion::OLDEST`] to [`FormatVersion::NEWEST`]. It writes the
+//! version in its replicated state, never a constant. So nodes of two releases can run side by side: they write the same
+//! ledger, and no node receives data that it cannot read.
 //!
-//! To change the layout of a command, an event or a snapshot: add a new version, keep the struct of the
-//! previous version with its golden bytes, and raise [`FormatVersion::NEWEST`]. Raise
-//! [`FormatVersion::OLDEST`] when no supported upgrade starts there any more.
+//! One set of types serves all versions. What a version adds is marked with it:
+//!
+//! | new | mark |
+//! |---|---|
+//! | field | the type [`Since<5, T>`](Since) |
+//! | command, event, or other variant | a field of the type [`Needs<5>`](Needs), at the end of the enum |
+//! | behaviour of `apply` | `if cx.since(5)` |
+//!
+//! A marked value cannot be encoded at an older version, so a request that uses one gets [`NeedsUpgrade`].
+
+mod marks;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+pub use marks::{Needs, NeedsUpgrade, Since};
 
 /// The version number of the data layout, written in the header of each frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FormatVersion(pub u16);
 
 impl FormatVersion {
-    /// The oldest version that this program reads and writes. Every new cluster starts with it.
+    /// The first released version. It never changes, and every new cluster starts with it.
     pub const OLDEST: Self = Self(4);
-    /// The newest version that this program reads and writes. Test builds can add one with the same layout,
-    /// to test upgrades.
-    pub const NEWEST: Self = Self(if cfg!(feature = "plant-next-format") { 5 } else { 4 });
+    /// The newest version that this program reads and writes.
+    pub const NEWEST: Self = Self(5);
 
     /// Returns true if this program reads and writes this version.
     #[must_use]

@@ -40,6 +40,7 @@ use std::ops::Deref;
 
 use crate::event::{Event, EventRow};
 use crate::firing::CommitPoint;
+use crate::format::FormatVersion;
 use crate::id::LogIndex;
 use crate::idempotency::RequestMeta;
 use crate::mutant::{self, Mutant};
@@ -64,6 +65,12 @@ impl Deref for Machine {
 }
 
 impl Machine {
+    /// Returns an empty machine that writes this format version. The default writes the oldest one.
+    #[must_use]
+    pub fn at_version(format_level: FormatVersion) -> Self {
+        Self::of(MachineState { format_level, ..MachineState::default() })
+    }
+
     pub(crate) fn of(state: MachineState) -> Self {
         Self { state }
     }

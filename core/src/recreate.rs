@@ -44,6 +44,8 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
     let machine = Machine::of(MachineState {
         applied: after,
         next_node,
+        // An older version may not have all fields of the definitions.
+        format_level: old.format_level,
         tokens: tokens.collect(),
         ..MachineState::default()
     });

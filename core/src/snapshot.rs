@@ -1,7 +1,7 @@
 //! Snapshots of the state machine. Indexes are not included; they are rebuilt on load.
 //!
 //! Taking a snapshot is a shallow copy: call [`MachineSnapshot::of`] on a clone of the machine, outside of
-//! `apply`. A change to any type in a snapshot needs a new version in [`crate::format`].
+//! `apply`. A new field of any type in a snapshot is marked with its version: see [`crate::format`].
 
 use std::sync::Arc;
 

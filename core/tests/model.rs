@@ -10,6 +10,7 @@ mod world;
 
 use std::collections::BTreeMap;
 
+use campanile_core::format::FormatVersion;
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
 use campanile_core::snapshot::MachineSnapshot;
@@ -59,7 +60,7 @@ fn replicas_of_one_log_have_the_same_state() {
         let mut world = World::rough(seed);
         world.run(&history(&mut Dice::of(seed)));
         let mut dice = Dice::of(seed ^ 0xcafe);
-        let mut replica = Machine::default();
+        let mut replica = Machine::at_version(FormatVersion::NEWEST);
         let mut rows = Vec::new();
         for (index, command) in &world.log {
             rows.extend(replica.apply(*index, command).1);

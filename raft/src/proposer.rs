@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use campanile_core::command::{Command, Operation};
 use campanile_core::event::LedgerDigest;
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, NeedsUpgrade};
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
 use campanile_core::mutant::{self, Mutant};
@@ -55,6 +55,9 @@ pub enum ProposeError {
         /// Its size in bytes.
         bytes: usize,
     },
+    /// Not all nodes can read the command. It was never appended.
+    #[error(transparent)]
+    NeedsUpgrade(NeedsUpgrade),
     /// The command may have been committed, or may still be. Check the state of the next leader.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
@@ -82,7 +85,7 @@ impl ProposerContext {
     /// Submits a proposal to openraft, for this term only, without waiting.
     pub(crate) fn submit(&self, term: Term, command: &Command) -> Result<PendingProposal, ProposeError> {
         let place = Arc::clone(&self.in_flight).try_acquire_owned().map_err(|_| ProposeError::Busy)?;
-        let proposal = Proposal::encode(self.view.machine().format_level(), command).map_err(too_large)?;
+        let proposal = Proposal::encode(self.view.machine().format_level(), command).map_err(not_encoded)?;
         if proposal.bytes().len() > COMMAND_LIMIT {
             return Err(ProposeError::TooLarge { bytes: proposal.bytes().len() });
         }
@@ -111,10 +114,14 @@ impl ProposerContext {
     }
 }
 
-fn too_large(error: CodecError) -> ProposeError {
+fn not_encoded(error: CodecError) -> ProposeError {
     match error {
         CodecError::TooLarge { bytes, .. } => ProposeError::TooLarge { bytes },
-        // A command that cannot be encoded is a bug of the caller. Nothing was sent.
+        CodecError::NeedsSchema { schema, needed, .. } => ProposeError::NeedsUpgrade(NeedsUpgrade {
+            needed: FormatVersion(needed),
+            current: FormatVersion(schema),
+        }),
+        // Any other command that cannot be encoded is a bug of the caller. Nothing was sent.
         other => ProposeError::Stopped(other.to_string()),
     }
 }

@@ -101,7 +101,7 @@ impl Proposal {
     /// Encodes a command at the format version of the machine that it is proposed to.
     ///
     /// # Errors
-    /// Fails if the command is larger than a reader accepts.
+    /// As [`versioned::encode`].
     pub fn encode(level: FormatVersion, command: &Command) -> Result<Self, CodecError> {
         versioned::encode(Kind::Command, level, command).map(|bytes| Self(bytes.into()))
     }

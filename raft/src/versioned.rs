@@ -1,12 +1,11 @@
 //! Encodes values of `campanile-core` (commands, events and snapshots) together with their format version.
 //!
 //! The format version is the schema number of the frame. Values are written at the version of the machine, never at a
-//! constant: [`campanile_core::format`] explains why. All versions that this program reads have one layout. The first
-//! one that differs gets its own struct and an arm here.
+//! constant: [`campanile_core::format`] explains why, and how one type has the layouts of all versions.
 //!
 //! The structs of [`crate::encoding`] and of the transport have schema numbers of their own.
 
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, NeedsUpgrade};
 use campanile_storage::codec::{self, CodecError, Kind};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -69,13 +68,26 @@ pub fn check_allowed(level: FormatVersion, allowed: FormatVersion) -> Result<(),
 /// Encodes a value of core at a format version.
 ///
 /// # Errors
-/// Fails if the value is larger than a reader accepts.
+/// Fails if the value is larger than a reader accepts, or has something that only a newer version has.
 pub fn encode<T: Serialize + ?Sized>(
     kind: Kind,
-    level: FormatVersion,
+    version: FormatVersion,
     value: &T,
 ) -> Result<Vec<u8>, CodecError> {
-    codec::encode(kind, level.0, value)
+    let too_new =
+        |NeedsUpgrade { needed, .. }| CodecError::NeedsSchema { kind, schema: version.0, needed: needed.0 };
+    version.scope(|| codec::encode(kind, version.0, value)).map_err(too_new)?
+}
+
+/// Checks that a format version has everything in a value. This costs nothing at the newest version.
+///
+/// # Errors
+/// Fails if only a newer version can hold the value.
+pub fn check_writable<T: Serialize>(version: FormatVersion, value: &T) -> Result<(), NeedsUpgrade> {
+    if version >= FormatVersion::NEWEST {
+        return Ok(());
+    }
+    version.scope(|| drop(codec::encode(Kind::Command, version.0, value)))
 }
 
 /// Returns the format version of encoded bytes, even if it is unknown.
@@ -103,16 +115,73 @@ pub fn decode_with_version<T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<(FormatVersion, T), CodecError> {
     let frame = codec::open(kind, bytes)?;
-    let level = FormatVersion(frame.schema());
-    match level.is_known() {
-        true => frame.decode().map(|value| (level, value)),
-        false => Err(frame.unknown_schema()),
+    let version = FormatVersion(frame.schema());
+    if !version.is_known() {
+        return Err(frame.unknown_schema());
     }
+    let decoded = version.scope(|| frame.decode()).expect("only encoding can need a newer version");
+    decoded.map(|value| (version, value))
 }
 
 #[cfg(test)]
 mod tests {
+    use campanile_core::format::{Needs, Since};
+    use serde::Deserialize;
+
     use super::*;
+
+    const V4: FormatVersion = FormatVersion(4);
+    const V5: FormatVersion = FormatVersion(5);
+    /// One kind for postcard, and one for bincode.
+    const KINDS: [Kind; 2] = [Kind::Event, Kind::Command];
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Grown {
+        Old(u8, Since<5, Option<u8>>, u8),
+        New(Needs<5>, u8),
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Released {
+        Old(u8, u8),
+    }
+
+    #[test]
+    fn a_new_field_has_no_bytes_at_an_older_version() {
+        for kind in KINDS {
+            let released = encode(kind, V4, &Released::Old(1, 2));
+            assert_eq!(encode(kind, V4, &Grown::Old(1, Since(None), 2)), released);
+            assert_eq!(released.and_then(|bytes| decode(kind, &bytes)), Ok(Grown::Old(1, Since(None), 2)));
+        }
+    }
+
+    #[test]
+    fn new_fields_and_variants_are_written_from_their_version_on() {
+        for kind in KINDS {
+            for value in [Grown::Old(1, Since(Some(7)), 2), Grown::New(Needs, 7)] {
+                assert_eq!(
+                    encode(kind, V4, &value),
+                    Err(CodecError::NeedsSchema { kind, schema: 4, needed: 5 })
+                );
+                assert_eq!(check_writable(V4, &value), Err(NeedsUpgrade { needed: V5, current: V4 }));
+                assert_eq!(check_writable(V5, &value), Ok(()));
+                assert_eq!(encode(kind, V5, &value).and_then(|bytes| decode(kind, &bytes)), Ok(value));
+            }
+        }
+    }
+
+    #[test]
+    fn a_new_variant_under_an_older_version_is_malformed() {
+        let mut bytes = encode(Kind::Event, V5, &Grown::New(Needs, 7)).expect("version 5 has it");
+        bytes[1] = 4;
+        assert!(matches!(decode::<Grown>(Kind::Event, &bytes), Err(CodecError::Malformed { .. })));
+    }
+
+    #[test]
+    fn a_marked_value_is_not_encoded_without_a_version() {
+        let encoded = codec::encode(Kind::Command, 4, &Grown::Old(1, Since(None), 2));
+        assert!(matches!(encoded, Err(CodecError::Unencodable { .. })), "{encoded:?}");
+    }
 
     const NEXT: FormatVersion = FormatVersion(FormatVersion::NEWEST.0 + 1);
 

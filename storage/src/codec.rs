@@ -9,8 +9,8 @@
 //! - **Everything else** is encoded with bincode's `legacy` configuration (fixed-width little-endian
 //!   integers). `wincode` writes the same bytes and can replace bincode, which is no longer maintained.
 //!
-//! A struct is frozen once it was used to write data: a new field needs a new struct with a new schema
-//! number. Each format has a test with golden bytes.
+//! The bytes of a released schema never change: a new field needs a new schema number. Each format has a test with
+//! golden bytes.
 
 mod kind;
 
@@ -67,6 +67,16 @@ pub enum CodecError {
         kind: Kind,
         /// The schema in the header.
         schema: u16,
+    },
+    /// The value has something that the schema does not have.
+    #[error("a {kind} needs schema {needed}, and cannot be written with schema {schema}")]
+    NeedsSchema {
+        /// The kind of the value.
+        kind: Kind,
+        /// The schema that was to be written.
+        schema: u16,
+        /// The first schema that can hold the value.
+        needed: u16,
     },
     /// The value ended before the bytes did.
     #[error("{left} bytes are left after a {kind}")]

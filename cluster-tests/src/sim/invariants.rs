@@ -201,11 +201,9 @@ fn is_admitted(step: &CommittedEntry<'_>) -> bool {
 /// firing for each worker, returns only the first one.
 fn by_plan(row: &EventRow) -> Option<(FiringId, Revision, FiringKind)> {
     match row.event {
-        Event::Fired { firing, revision, kind: kind @ (FiringKind::Scheduled | FiringKind::CatchUp) }
-            if firing.run.0 == 0 =>
-        {
-            Some((firing, revision, kind))
-        }
+        Event::Fired {
+            firing, revision, kind: kind @ (FiringKind::Scheduled | FiringKind::CatchUp), ..
+        } if firing.run.0 == 0 => Some((firing, revision, kind)),
         _ => None,
     }
 }

@@ -4,8 +4,7 @@
 //! and random numbers. The list at the end of this file defines [`Operation`] and names the function that
 //! applies each command. The data and the function are in one file next to this one.
 //!
-//! A change to any type in a command needs a new version in [`crate::format`]. New lines go at the end.
-//! Golden bytes in the `raft` crate check the format.
+//! New lines go at the end. [`crate::format`] says how to mark a new command or field with its version.
 
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};

@@ -20,6 +20,12 @@ pub(super) struct ApplyContext<'a> {
 }
 
 impl ApplyContext<'_> {
+    /// Returns true if the log has reached this format version. Every change of what a command does asks this first,
+    /// because old nodes and old logs must get the old result.
+    pub(super) fn since(&self, version: u16) -> bool {
+        self.state.format_level.0 >= version
+    }
+
     pub(super) fn emit(&mut self, event: Event) {
         self.events.push(event);
     }

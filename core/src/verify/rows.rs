@@ -16,7 +16,9 @@ use super::schedule::{ScheduleTracker, TrackedState, Version};
 impl Verifier {
     pub(super) fn handle_row(&mut self, place: RowPosition, row: &EventRow) {
         match &row.event {
-            Event::Fired { firing, revision, kind } => self.fired(place, row.at, *firing, *revision, *kind),
+            Event::Fired { firing, revision, kind, .. } => {
+                self.fired(place, row.at, *firing, *revision, *kind)
+            }
             Event::Skipped { uid, revision, reason, from, to, count } => {
                 let skipped = Some(*reason);
                 let (from, to) = (*from, *to);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use campanile_core::event::EventRow;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
 use campanile_core::machine::Machine;
 use campanile_core::plan::FiringHistory;
@@ -16,7 +17,7 @@ pub type Ledger = Vec<(LogIndex, EventRow)>;
 
 /// Applies the log of a world again and returns its ledger.
 pub fn ledger_of(world: &World) -> Ledger {
-    let mut replica = Machine::default();
+    let mut replica = Machine::at_version(FormatVersion::NEWEST);
     let rows = world.log.iter().flat_map(|(index, command)| {
         let rows = replica.apply(*index, command).1;
         rows.into_iter().map(|row| (*index, row)).collect::<Ledger>()

@@ -13,6 +13,7 @@ use campanile_core::attempt::Holder;
 use campanile_core::command::{Command, LeaderEpoch, Operation, Precondition, RequestMeta};
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::FiringResult;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
@@ -65,7 +66,7 @@ impl World {
     fn new(dice: Dice, rough: bool) -> Self {
         Self {
             options: PlannerOptions::default(),
-            machine: Machine::default(),
+            machine: Machine::at_version(FormatVersion::NEWEST),
             log: Vec::new(),
             rows: Vec::new(),
             dice,

@@ -53,9 +53,9 @@ impl LedgerEvent {
 }
 
 /// Defines [`LedgerEvent`] and its conversion from [`Event`]: `Name { fields of the event } => { field: type = value,
-/// }`.
+/// }`. Fields of the event that are not named are not shown.
 macro_rules! facts {
-    ($($(#[$doc:meta])* $name:ident $event:tt => { $($(#[$meta:meta])* $field:ident: $type:ty = $value:expr,)* })*) => {
+    ($($(#[$doc:meta])* $name:ident { $($bound:ident),* } => { $($(#[$meta:meta])* $field:ident: $type:ty = $value:expr,)* })*) => {
         /// An event of the ledger.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema, IntoStaticStr, VariantNames)]
         #[serde(tag = "type", rename_all = "snake_case")]
@@ -67,7 +67,7 @@ macro_rules! facts {
         impl From<&Event> for LedgerEvent {
             fn from(event: &Event) -> Self {
                 match event {
-                    $(Event::$name $event => Self::$name { $($field: $value,)* },)*
+                    $(Event::$name { $($bound,)* .. } => Self::$name { $($field: $value,)* },)*
                 }
             }
         }
@@ -414,7 +414,7 @@ facts! {
         by: String = by.to_string(),
     }
     /// A calendar, as part of a checkpoint.
-    CalendarCheckpoint { name, before, .. } => {
+    CalendarCheckpoint { name, before } => {
         /// The name of the calendar.
         calendar: String = name.to_string(),
         /// The number of older versions that still apply to undecided scheduled times.

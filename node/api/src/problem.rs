@@ -61,6 +61,8 @@ pub enum Code {
     UnknownOutcome,
     /// The disks of the cluster are almost full. Requests that delete, pause or cancel still work.
     InsufficientStorage,
+    /// The request uses something that not all nodes support. Upgrade all nodes first.
+    UpgradeRequired,
 }
 
 impl Code {
@@ -73,7 +75,12 @@ impl Code {
             Self::Forbidden => 403,
             Self::NotFound => 404,
             Self::MethodNotAllowed => 405,
-            Self::AlreadyExists | Self::Overlap | Self::InUse | Self::Conflict | Self::LeaseLost => 409,
+            Self::AlreadyExists
+            | Self::Overlap
+            | Self::InUse
+            | Self::Conflict
+            | Self::LeaseLost
+            | Self::UpgradeRequired => 409,
             Self::WatchExpired => 410,
             Self::VersionConflict => 412,
             Self::PayloadTooLarge => 413,
@@ -122,6 +129,7 @@ impl Code {
             Self::NotReady => "the node is not ready",
             Self::UnknownOutcome => "the request may have succeeded",
             Self::InsufficientStorage => "the disks are almost full",
+            Self::UpgradeRequired => "not all nodes support the request",
         }
     }
 }

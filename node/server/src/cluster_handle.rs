@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_core::command::{Operation, Tick};
+use campanile_core::format::NeedsUpgrade;
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
@@ -124,6 +125,9 @@ pub enum NotCommitted {
         /// The maximum size.
         most: usize,
     },
+    /// Not committed: the format version of the cluster does not have the operation. A retry does not help.
+    #[error(transparent)]
+    NeedsUpgrade(NeedsUpgrade),
     /// The operation may have been committed. The caller can retry with the same idempotency key.
     #[error("unknown: {0}")]
     Unknown(String),
@@ -141,6 +145,7 @@ impl From<ProposeError> for NotCommitted {
             ProposeError::NotLeader => Self::NotSent(error.to_string()),
             ProposeError::Busy => Self::Busy,
             ProposeError::TooLarge { bytes } => Self::TooLarge { bytes, most: COMMAND_LIMIT },
+            ProposeError::NeedsUpgrade(upgrade) => Self::NeedsUpgrade(upgrade),
             ProposeError::Unknown(why) => Self::Unknown(why),
             ProposeError::Stopped(why) => Self::Stopped(why),
         }

@@ -17,12 +17,12 @@ use campanile_api::cluster::Node;
 use campanile_api::time::Rfc3339;
 use campanile_api::webhook_host::WebhookHost;
 use campanile_core::command::Command;
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, NeedsUpgrade};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
-use campanile_raft::COMMAND_LIMIT;
+use campanile_raft::{COMMAND_LIMIT, versioned};
 use campanile_server::auth::Authenticator;
 use campanile_server::cluster_handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan,
@@ -30,7 +30,7 @@ use campanile_server::cluster_handle::{
 use campanile_server::egress::{EgressPolicy, EgressRules};
 use campanile_server::http::{App, AppState, ForwardHandler, forwarded_request_handler, router};
 use campanile_server::service::{Service, ServiceOptions};
-use campanile_storage::{Kind, codec};
+use campanile_storage::{CodecError, Kind};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -92,19 +92,30 @@ impl ClusterHandle for Fake {
         let fault = self.log.faults.lock().unwrap().pop_front();
         let lost = Err(NotCommitted::Unknown("the reply was lost".into()));
         let commit = || {
-            let mut too_large = None;
+            let mut refused = None;
             let reply = self.log.commit(|at, machine| {
                 let body = plan(at, machine)?;
                 let command = Command { at, epoch: machine.epoch(), body };
-                let bytes = codec::encode(Kind::Command, FormatVersion::OLDEST.0, &command).unwrap().len();
-                if bytes > COMMAND_LIMIT {
-                    too_large = Some(NotCommitted::TooLarge { bytes, most: COMMAND_LIMIT });
+                let current = machine.format_level();
+                refused = match versioned::encode(Kind::Command, current, &command).map(|bytes| bytes.len()) {
+                    Err(CodecError::NeedsSchema { needed, .. }) => {
+                        Some(NotCommitted::NeedsUpgrade(NeedsUpgrade {
+                            needed: FormatVersion(needed),
+                            current,
+                        }))
+                    }
+                    Ok(bytes) if bytes > COMMAND_LIMIT => {
+                        Some(NotCommitted::TooLarge { bytes, most: COMMAND_LIMIT })
+                    }
+                    other => other.map(|_| None).unwrap(),
+                };
+                if refused.is_some() {
                     return None;
                 }
                 self.log.proposals.lock().unwrap().push(command.body.clone());
                 Some(command.body)
             });
-            too_large.map_or(Ok(reply), Err)
+            refused.map_or(Ok(reply), Err)
         };
         let result = match fault {
             _ if !self.is_leader() => Err(NotCommitted::NotSent("not the leader".into())),

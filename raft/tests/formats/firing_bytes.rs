@@ -7,7 +7,8 @@ use campanile_core::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::format::FormatVersion;
 use campanile_core::id::{AttemptNumber, FencingToken, NodeId, RerunNumber, Revision, ScheduleUid};
 use campanile_core::time::{Span, Timestamp};
-use campanile_storage::codec;
+use campanile_raft::versioned;
+use campanile_storage::Kind;
 use campanile_storage::ledger::{Ledger, Options};
 
 /// First log index, as in a cluster that has run for a while.
@@ -37,8 +38,7 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
     let fired = Event::Fired { firing, revision: Revision(3), kind: FiringKind::Scheduled };
     let settled = Event::AttemptEnded { firing, attempt: AttemptNumber(1), report: Some(report), outcome };
     [(5, fired), (9, Event::AttemptStarted { firing, lease }), (40, settled)].map(|(millis, event)| {
-        codec::encode(codec::Kind::Event, FormatVersion::NEWEST.0, &EventRow { at: later(millis), event })
-            .unwrap()
+        versioned::encode(Kind::Event, FormatVersion::NEWEST, &EventRow { at: later(millis), event }).unwrap()
     })
 }
 

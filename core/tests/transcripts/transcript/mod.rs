@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use campanile_core::command::{Command, LeaderEpoch, Operation};
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::event::EventRow;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
@@ -51,7 +52,7 @@ pub struct Runner {
 impl Default for Runner {
     fn default() -> Self {
         Self {
-            machine: Machine::default(),
+            machine: Machine::at_version(FormatVersion::NEWEST),
             planner: Planner::new(PlannerOptions::default()),
             clock: Timestamp::EPOCH,
             leader: Leader { node: NodeId(0), epoch: Epoch(0) },
@@ -72,6 +73,11 @@ impl Runner {
         let output = match words.verb() {
             "clock" => {
                 self.clock = instant(words.word(1));
+                vec![]
+            }
+            // Only as the first line. Without it, a script has the newest format version.
+            "start-at-version" => {
+                self.machine = Machine::at_version(FormatVersion(words.word(1).parse().expect("a version")));
                 vec![]
             }
             "leader" => self.become_leader(&words),

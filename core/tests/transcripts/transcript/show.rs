@@ -24,7 +24,7 @@ fn event_text(event: &Event) -> String {
         Event::LeaderEpoch { epoch, node, term, .. } => {
             format!("leader node={node} term={term} epoch={epoch}")
         }
-        Event::Fired { firing, revision, kind } => {
+        Event::Fired { firing, revision, kind, .. } => {
             format!("fired {} r{revision} {}", id(*firing), kind_text(*kind))
         }
         Event::Skipped { uid, revision, reason, from, to, count } => {

@@ -18,6 +18,7 @@ use axum::extract::Request;
 use axum::http::{HeaderName, StatusCode, request};
 use axum::middleware::Next;
 use axum::response::Response;
+use campanile_core::format::FormatVersion;
 use campanile_core::token::Access;
 use campanile_raft::REMOVED;
 use tokio::sync::OwnedSemaphorePermit;
@@ -25,6 +26,7 @@ use tokio::time::Instant;
 
 use super::body::{read_body, read_set};
 use super::forward_server::{response_of, texts_of};
+use super::not_found::is_unknown_route;
 use super::preconditions::{forwarded_headers, single_header};
 use super::response::problem_response;
 use super::{App, ClientAddress, operations};
@@ -143,7 +145,7 @@ impl ForwardableWrite {
             let tried = if service.cluster_handle().is_leader() {
                 self.run_locally(service, &local).await
             } else if self.forward {
-                self.send_to_leader(service).await
+                self.send_to_leader(service, &local).await
             } else {
                 Ok(problem_response(&not_leader(service).await))
             };
@@ -186,7 +188,11 @@ impl ForwardableWrite {
 
     /// Sends the write to the leader. Stops waiting if another leader is elected, since the old one may be dead. A
     /// retry with the same key finds out whether the write was executed.
-    async fn send_to_leader(&self, service: &Arc<Service>) -> Result<Response, ForwardFailure> {
+    async fn send_to_leader<F: Future<Output = Response>>(
+        &self,
+        service: &Arc<Service>,
+        local: &impl Fn(Request) -> F,
+    ) -> Result<Response, ForwardFailure> {
         let within = self.time_left().saturating_sub(RESPONSE_MARGIN);
         let forwarded = service.cluster_handle().forward(self.frame(within), within);
         let result = tokio::select! {
@@ -202,6 +208,9 @@ impl ForwardableWrite {
             Ok(Ok(frame)) => match ForwardedResponse::decode(&frame) {
                 Err(bad) => Err(ForwardFailure::unknown(&bad.to_string())),
                 Ok(ForwardedResponse { head: ResponseHead { undone: Some(undone), .. }, .. }) => Err(undone),
+                Ok(response) if may_be_too_old(service, &response) => {
+                    explain_unknown(local(self.request()).await)
+                }
                 Ok(response) => Ok(response_of(response)),
             },
         }
@@ -209,6 +218,27 @@ impl ForwardableWrite {
 
     fn time_left(&self) -> Duration {
         self.caller.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+/// Returns true if the leader does not know a field or the route of a request, and may run an older release.
+fn may_be_too_old(service: &Service, response: &ForwardedResponse) -> bool {
+    let is_unknown = |problem: Problem| problem.code == Code::UnknownField || is_unknown_route(&problem);
+    response.head.status >= StatusCode::BAD_REQUEST.as_u16()
+        && service.cluster_handle().state().format_level() < FormatVersion::NEWEST
+        && serde_json::from_slice(&response.body).is_ok_and(is_unknown)
+}
+
+/// Returns the response to a request that the leader does not understand, from the response of this node's handlers. If
+/// they got as far as a proposal, which only a leader can make, the request is valid and the leader is too old.
+fn explain_unknown(own: Response) -> Result<Response, ForwardFailure> {
+    match own.extensions().get::<ForwardFailure>() {
+        None => Ok(own),
+        Some(failure) if failure.kind == FailureKind::Unknown => Err(failure.clone()),
+        Some(_) => Ok(problem_response(&Problem::new(
+            Code::UpgradeRequired,
+            "the leader runs an older release, which does not support this request: upgrade all nodes first",
+        ))),
     }
 }
 

@@ -19,6 +19,13 @@ pub(crate) async fn method_not_allowed(method: Method, uri: Uri) -> Response {
     ))
 }
 
+/// Returns true if a problem is one of this module. Problems of older releases count, so their texts must still match.
+pub(super) fn is_unknown_route(problem: &Problem) -> bool {
+    let is_path = ["there is no path ", "a schedule is namespace/name, and "]
+        .map(|text| problem.detail.starts_with(text));
+    problem.code == Code::MethodNotAllowed || (problem.code == Code::NotFound && is_path.contains(&true))
+}
+
 fn explain_path(path: &str) -> String {
     let Some(rest) = path.strip_prefix("/v1/schedules/") else {
         return format!("there is no path {path}: /v1/openapi.json lists all paths");
@@ -39,7 +46,15 @@ fn explain_path(path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::explain_path;
+    use super::*;
+
+    #[test]
+    fn an_unknown_path_is_told_from_an_unknown_resource() {
+        for path in ["/v2", "/v1/schedules/a/b/timers"] {
+            assert!(is_unknown_route(&Problem::not_found(explain_path(path))), "{path}");
+        }
+        assert!(!is_unknown_route(&Problem::not_found("there is no such schedule")));
+    }
 
     #[test]
     fn the_error_for_an_unknown_path_explains_extra_and_missing_slashes() {

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use campanile_core::command::Operation;
+use campanile_core::format::FormatVersion;
 use campanile_core::machine::Machine;
 use campanile_raft::runtime;
 
@@ -14,8 +15,8 @@ use super::handle::LeaderHandle;
 use super::task::LeaderTask;
 use crate::clock::Clock;
 
-/// Time between two checks. An upgrade takes minutes, so this is frequent enough.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Time between two checks. It is short because a new cluster starts with the oldest version too.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Raises the format version while this node leads.
 #[derive(Debug)]
@@ -49,6 +50,9 @@ impl<O: LeaderHandle> FormatUpgrader<O> {
 impl<O: LeaderHandle> LeaderTask for FormatUpgrader<O> {
     async fn step(&mut self) {
         self.check().await;
+        if self.leader_handle.state().format_level() >= FormatVersion::NEWEST {
+            return std::future::pending().await;
+        }
         tokio::time::sleep(runtime::poll_interval(LOOK_EVERY)).await;
     }
 }

@@ -3,7 +3,7 @@
 //! At most [`MAX_IN_FLIGHT`] batches are in flight. Meanwhile, new commands are collected for the next batch. So a busy
 //! node writes few large log entries, and on an idle node no command waits.
 
-use campanile_raft::runtime;
+use campanile_raft::{runtime, versioned};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,13 +38,15 @@ pub(super) async fn run(
     while let Ok(permit) = room.clone().acquire_owned().await {
         let first = match left_over.take() {
             Some(command) => Some(command),
-            None => commands.recv().await,
+            None => receive(&mut commands, &*cluster).await,
         };
         let Some(first) = first else { break };
         let mut batch = Batch::of(first);
         runtime::yield_while_busy().await;
         while let Ok(command) = commands.try_recv() {
-            if let Err(command) = batch.add(command) {
+            if let Some(command) = refuse_if_too_new(command, &*cluster)
+                && let Err(command) = batch.add(command)
+            {
                 left_over = Some(command);
                 break;
             }
@@ -57,6 +59,29 @@ pub(super) async fn run(
     }
     carried.close();
     carried.wait().await;
+}
+
+/// Returns the next command that can be submitted.
+async fn receive(
+    commands: &mut mpsc::Receiver<PendingCommand>,
+    cluster: &dyn ClusterHandle,
+) -> Option<PendingCommand> {
+    loop {
+        if let Some(command) = refuse_if_too_new(commands.recv().await?, cluster) {
+            return Some(command);
+        }
+    }
+}
+
+/// Answers a command that the format version of the cluster does not have, so that it cannot fail a whole batch. Returns
+/// any other command.
+fn refuse_if_too_new(command: PendingCommand, cluster: &dyn ClusterHandle) -> Option<PendingCommand> {
+    let Err(upgrade) = versioned::check_writable(cluster.state().format_level(), &command.work) else {
+        return Some(command);
+    };
+    // The caller may have stopped waiting.
+    let _ = command.reply.send(Err(NotCommitted::NeedsUpgrade(upgrade)));
+    None
 }
 
 /// Submits a batch, and retries until it succeeds or all deadlines have passed.

@@ -127,7 +127,9 @@ impl From<&NotCommitted> for ForwardFailure {
             NotCommitted::NotSent(why) | NotCommitted::Stopped(why) | NotCommitted::Closed(why) => {
                 Self::not_sent(why)
             }
-            NotCommitted::Busy | NotCommitted::TooLarge { .. } => Self::not_sent(&error.to_string()),
+            NotCommitted::Busy | NotCommitted::TooLarge { .. } | NotCommitted::NeedsUpgrade(_) => {
+                Self::not_sent(&error.to_string())
+            }
         }
     }
 }

@@ -200,6 +200,7 @@ impl Service {
             ),
             NotCommitted::Stopped(why) => Problem::new(Code::NotReady, format!("{why}; use another node")),
             NotCommitted::Closed(why) => Problem::new(Code::NotReady, why),
+            NotCommitted::NeedsUpgrade(upgrade) => Problem::new(Code::UpgradeRequired, upgrade.to_string()),
             NotCommitted::NotSent(_) | NotCommitted::TooLarge { .. } => {
                 self.no_quorum(&undone.to_string()).await
             }

@@ -196,6 +196,9 @@ impl Service {
                     .into())
             }
             Ok(Err(NotCommitted::Closed(why))) => Err(Problem::new(Code::NotReady, why).into()),
+            Ok(Err(NotCommitted::NeedsUpgrade(upgrade))) => {
+                Err(Problem::new(Code::UpgradeRequired, upgrade.to_string()).into())
+            }
             Ok(Err(undone)) => Err(WriteError::NotCommitted(undone)),
             Ok(Ok(Some(Reply::Rejected(rejection)))) => match rejection {
                 Rejection::StalePlan | Rejection::ClockBehind(_) => Ok(Proposed::Overtaken(None)),

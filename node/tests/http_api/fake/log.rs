@@ -59,7 +59,12 @@ pub(crate) struct Log {
 impl Api {
     /// Returns the leader of a new cluster in which one request scans at most `rows` rows.
     pub(crate) fn with_scan_limit(rows: usize) -> Self {
-        Self::on(Log::with_scan_limit(rows), 1, None)
+        Self::on(Log::new(FormatVersion::NEWEST, rows), 1, None)
+    }
+
+    /// Returns the leader of a new cluster that writes this format version.
+    pub(crate) fn at_version(version: u16) -> Self {
+        Self::on(Log::new(FormatVersion(version), usize::MAX), 1, None)
     }
 
     /// Deletes the outputs that the leader has stored.
@@ -70,14 +75,14 @@ impl Api {
 
 impl Log {
     pub(super) fn start() -> Arc<Self> {
-        Self::with_scan_limit(usize::MAX)
+        Self::new(FormatVersion::NEWEST, usize::MAX)
     }
 
-    fn with_scan_limit(scan_limit: usize) -> Arc<Self> {
+    fn new(version: FormatVersion, scan_limit: usize) -> Arc<Self> {
         let dir = tempfile::tempdir().unwrap();
         let ledger = Ledger::open(&dir.path().join("ledger"), options()).unwrap();
         let log = Arc::new(Self {
-            machine: Mutex::default(),
+            machine: Mutex::new(Arc::new(Machine::at_version(version))),
             ledger: Mutex::new(ledger),
             clock: AtomicI64::new(START),
             max_jump: Mutex::new(Span::from_millis(u64::MAX)),
@@ -165,7 +170,7 @@ impl Log {
         let (reply, rows) = next.apply(index, &command);
         let rows: Vec<Vec<u8>> = rows
             .iter()
-            .map(|row| versioned::encode(Kind::Event, FormatVersion::OLDEST, row).unwrap())
+            .map(|row| versioned::encode(Kind::Event, machine.format_level(), row).unwrap())
             .collect();
         self.ledger.lock().unwrap().append(index.0, &rows).unwrap();
         *machine = Arc::new(next);
@@ -203,7 +208,7 @@ impl Log {
         );
         let bytes: Vec<Vec<u8>> = events
             .iter()
-            .map(|row| versioned::encode(Kind::Event, FormatVersion::OLDEST, row).unwrap())
+            .map(|row| versioned::encode(Kind::Event, machine.format_level(), row).unwrap())
             .collect();
         self.ledger.lock().unwrap().append(index.0, &bytes).unwrap();
         *machine = Arc::new(next);

@@ -5,6 +5,7 @@
 
 use campanile_core::command::Command;
 use campanile_core::event::EventRow;
+use campanile_core::format::FormatVersion;
 use campanile_core::reply::Reply;
 use campanile_core::snapshot::MachineSnapshot;
 
@@ -21,7 +22,8 @@ fn layout() -> String {
 
 #[test]
 fn every_stored_type_keeps_the_layout_of_version_4() {
-    let (released, current) = (include_str!("../../data/v4/layout.txt"), layout());
+    let (released, current) =
+        (include_str!("../../data/v4/layout.txt"), FormatVersion(4).scope(layout).unwrap());
     let without_name = |line: &str| line.split(" //").next().map(str::to_owned);
     for (released, current) in released.lines().chain(["(the end)"]).zip(current.lines().chain(["(the end)"]))
     {
