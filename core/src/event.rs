@@ -16,7 +16,7 @@ use crate::backfill::{BackfillPlan, BackfillState};
 use crate::calendar::Calendar;
 use crate::definition::{Definition, ScheduleName};
 use crate::firing::{FiringId, FiringKind};
-use crate::format::FormatVersion;
+use crate::format::{FormatVersion, Since};
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, NodeId, Revision, ScheduleUid, Term};
 use crate::idempotency::Origin;
 use crate::queue::QueueSettings;
@@ -61,6 +61,8 @@ pub enum Event {
         revision: Revision,
         /// The reason for which it exists.
         kind: FiringKind,
+        /// The payload that its trigger gave, in place of the definition's.
+        payload: Since<5, Option<Box<str>>>,
     },
     /// Consecutive scheduled times were skipped.
     Skipped {

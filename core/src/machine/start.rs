@@ -8,6 +8,7 @@ use super::workers;
 use crate::definition::{Definition, Overlap};
 use crate::event::{Event, SkipReason};
 use crate::firing::{Firing, FiringId, FiringKind, Phase, UpstreamResult};
+use crate::format::Since;
 use crate::id::{AttemptNumber, Revision};
 use crate::time::{Span, Timestamp};
 
@@ -91,6 +92,7 @@ pub(super) fn start_as(
         schedule.held += u32::from(phase == Phase::Blocked);
         schedule.live_notifications += u32::from(matches!(kind, FiringKind::Notification(_)));
     });
+    let recorded = Since(payload.clone().filter(|_| cx.since(5)));
     let mut firing = Firing {
         id,
         kind,
@@ -112,7 +114,7 @@ pub(super) fn start_as(
         _ => firing.begin_by_from(now.max(id.scheduled_at + delay)),
     };
     cx.state.insert_firing(firing);
-    cx.emit(Event::Fired { firing: id, revision, kind });
+    cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded });
     if let Some(worker) = worker {
         cx.emit(Event::WorkerAssigned { firing: id, worker });
     }

@@ -11,6 +11,7 @@ use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, FencingToken, LogIndex, NodeId, RerunNumber, Revision, ScheduleUid};
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{RowPosition, Scope, Verifier};
@@ -46,6 +47,7 @@ fn verify_millis(seconds: u64) -> u128 {
         let scheduled_at = s(second);
         let id = |uid| FiringId { uid, scheduled_at, run: RerunNumber(0) };
         push(scheduled_at, &|uid, _, _| Event::Fired {
+            payload: Since(None),
             firing: id(uid),
             revision: Revision(1),
             kind: FiringKind::Scheduled,

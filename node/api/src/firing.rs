@@ -7,6 +7,7 @@ use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::payload::Payload;
 use super::time::Rfc3339;
 
 /// A firing: one run of a schedule for one scheduled time. A range of skipped times is one item.
@@ -37,6 +38,9 @@ pub struct Firing {
     /// The only worker that can run the firing (`deliver: every_worker`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<String>,
+    /// The payload that the trigger or re-run gave. Left out if the firing has the payload of its schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payload: Option<Payload>,
     /// `queued`, `waiting`, `running`, `succeeded`, `failed`, `timed_out`, `cancelled`, `unknown` or `skipped`.
     pub state: String,
     /// The reason for a skip or a cancellation, what the firing waits for, or the error of its last attempt.

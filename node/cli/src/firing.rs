@@ -21,7 +21,7 @@ pub(super) struct RerunArgs {
     /// Id of the firing, frg_…
     #[arg(value_name = "ID")]
     pub(super) id: String,
-    /// Payload to send instead of the schedule's own: JSON, or @FILE
+    /// Payload to send: JSON, or @FILE [default: that of the firing's trigger, or else of the schedule]
     #[arg(long, value_name = "JSON")]
     pub(super) payload: Option<String>,
     /// Overlap mode, instead of that of the schedule
@@ -246,6 +246,13 @@ fn overview(firing: &Value) -> Vec<(&'static str, String)> {
         ("Reason", field(firing, "/reason")),
         ("Kind", field(firing, "/kind")),
         ("Worker", field(firing, "/worker")),
+        (
+            "Payload",
+            firing
+                .get("payload")
+                .map(|payload| format::escape_control(&payload.to_string()))
+                .unwrap_or_default(),
+        ),
         ("Backfill", field(firing, "/backfill")),
         ("Cause", field(firing, "/cause")),
         ("Decided", decided.unwrap_or_default()),

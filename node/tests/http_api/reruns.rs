@@ -48,6 +48,59 @@ async fn a_rerun_is_another_run_of_the_same_scheduled_time() {
     assert_eq!(api.get(&path(&first, "")).await.body["state"], "failed");
 }
 
+/// Returns the payload that the receiver of an unfinished firing gets.
+fn sent_payload(api: &Api, firing: &Value) -> String {
+    api.log.view().firing(firing["id"].as_str().unwrap().parse().unwrap()).unwrap().payload().to_owned()
+}
+
+#[tokio::test]
+async fn a_rerun_keeps_the_payload_of_its_trigger_unless_it_gives_another() {
+    let (api, scheduled) = one_fired("allow").await;
+    let exact = r#"{"customer":12345678901234567890123,"a":1.10}"#;
+    api.log.pass(Span::from_millis(1));
+    let first =
+        api.send("POST", "/v1/schedules/a/b/trigger", &[], &format!(r#"{{"payload": {exact}}}"#)).await.body;
+    api.log.work(AttemptResult::Refused);
+    let shown = api.get(&path(&first, "")).await;
+    assert_eq!(shown.body["state"], "failed");
+    assert!(shown.text.contains(&format!(r#""payload":{exact}"#)), "{}", shown.text);
+
+    let second = api.post(&path(&first, "/rerun"), &json!({})).await.body;
+    assert_eq!(sent_payload(&api, &second), exact);
+    let third = api.post(&path(&second, "/rerun"), &json!({"payload": 7})).await.body;
+    api.log.work(AttemptResult::Refused);
+    for (firing, payload) in [(&second, exact), (&third, "7")] {
+        assert_eq!(sent_payload(&api, &api.post(&path(firing, "/rerun"), &json!({})).await.body), payload);
+    }
+    let plain = api.post(&path(&scheduled, "/rerun"), &json!({})).await.body;
+    assert_eq!((scheduled.get("payload"), plain.get("payload")), (None, None));
+}
+
+#[tokio::test]
+async fn a_rerun_of_a_dead_letter_keeps_the_payload_of_its_trigger() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/b", &minutely()).await;
+    trigger(&api, json!({"payload": {"customer": 42}})).await;
+    api.log.work(AttemptResult::Refused);
+    let rerun = api.post("/v1/dead_letters/rerun", &json!({"schedule": "a/b"})).await;
+    assert_eq!(rerun.status, 200, "{}", rerun.text);
+    let again = api.get("/v1/firings").await.body["items"][0].clone();
+    assert_eq!(
+        (&again["kind"], sent_payload(&api, &again).as_str()),
+        (&json!("rerun"), r#"{"customer":42}"#)
+    );
+}
+
+#[tokio::test]
+async fn version_4_sends_the_payload_of_a_trigger_and_does_not_record_it() {
+    let api = Api::at_version(4);
+    api.put("/v1/schedules/a/b", &minutely()).await;
+    let firing = trigger(&api, json!({"payload": 42})).await.body;
+    assert_eq!(sent_payload(&api, &firing), "42");
+    api.log.work(AttemptResult::Refused);
+    assert_eq!(api.get(&path(&firing, "")).await.body.get("payload"), None);
+}
+
 #[tokio::test]
 async fn a_rerun_that_is_sent_twice_under_one_key_fires_once() {
     let (leader, first) = one_fired("allow").await;

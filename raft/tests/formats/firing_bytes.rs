@@ -4,7 +4,7 @@
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, FencingToken, NodeId, RerunNumber, Revision, ScheduleUid};
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::versioned;
@@ -35,7 +35,8 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
         output: "".into(),
     };
     let outcome = AfterAttempt::End { state: FiringResult::Succeeded, lateness: Span::from_millis(5) };
-    let fired = Event::Fired { firing, revision: Revision(3), kind: FiringKind::Scheduled };
+    let fired =
+        Event::Fired { firing, revision: Revision(3), kind: FiringKind::Scheduled, payload: Since(None) };
     let settled = Event::AttemptEnded { firing, attempt: AttemptNumber(1), report: Some(report), outcome };
     [(5, fired), (9, Event::AttemptStarted { firing, lease }), (40, settled)].map(|(millis, event)| {
         versioned::encode(Kind::Event, FormatVersion::NEWEST, &EventRow { at: later(millis), event }).unwrap()

@@ -24,8 +24,9 @@ fn event_text(event: &Event) -> String {
         Event::LeaderEpoch { epoch, node, term, .. } => {
             format!("leader node={node} term={term} epoch={epoch}")
         }
-        Event::Fired { firing, revision, kind, .. } => {
-            format!("fired {} r{revision} {}", id(*firing), kind_text(*kind))
+        Event::Fired { firing, revision, kind, payload } => {
+            let payload = payload.0.as_ref().map_or(String::new(), |payload| format!(" payload={payload}"));
+            format!("fired {} r{revision} {}{payload}", id(*firing), kind_text(*kind))
         }
         Event::Skipped { uid, revision, reason, from, to, count } => {
             format!(

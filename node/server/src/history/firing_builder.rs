@@ -15,6 +15,7 @@ use campanile_storage::ledger::Position;
 use super::pending;
 use campanile_api::backfill::backfill_id;
 use campanile_api::firing::{Attempt, DecisionInfo, Discarded, Firing, FollowUpSkipped, SkippedRange};
+use campanile_api::payload::Payload;
 use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
 
@@ -29,6 +30,7 @@ pub(super) struct FiringBuilder {
     end: Option<&'static str>,
     skipped: Option<(SkipReason, SkippedRange)>,
     worker: Option<Arc<str>>,
+    payload: Option<Box<str>>,
     cancel_requested_at: Option<Timestamp>,
     cancelled_by: Option<Box<str>>,
     /// It ended at its deadline while no attempt was running.
@@ -57,7 +59,10 @@ impl FiringBuilder {
     pub(super) fn apply_event(&mut self, position: Position, row: &EventRow) {
         let decision = |revision, kind| DecisionRow { at: row.at, index: position.index, revision, kind };
         match &row.event {
-            Event::Fired { revision, kind, .. } => self.decided = Some(decision(*revision, *kind)),
+            Event::Fired { revision, kind, payload, .. } => {
+                self.decided = Some(decision(*revision, *kind));
+                self.payload.clone_from(&payload.0);
+            }
             Event::Skipped { revision, reason, from, count, .. } => {
                 self.decided = Some(decision(*revision, FiringKind::Scheduled));
                 self.skipped = Some((*reason, SkippedRange { from: Rfc3339(*from), count: *count }));
@@ -151,6 +156,7 @@ impl FiringBuilder {
                 .as_ref()
                 .or(live.and_then(|live| live.worker.as_deref()))
                 .map(|name| name.to_string()),
+            payload: self.payload.or_else(|| live?.payload.clone()).map(Payload),
             state: state.into(),
             reason,
             skipped: self.skipped.map(|(_, run)| run),

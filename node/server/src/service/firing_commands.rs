@@ -21,7 +21,8 @@ use campanile_api::problem::{Code, Problem};
 const PLACES: FieldPointers = FieldPointers { from: "/scheduled_at", to: "/scheduled_at" };
 
 impl Service {
-    /// Runs the scheduled time of a run again, with the current definition.
+    /// Runs the scheduled time of a firing again, with the current definition. A payload that the firing got from its
+    /// trigger is kept, unless `instead` has another.
     ///
     /// # Errors
     /// As [`Service::write`]; `not_found`; `conflict` if the run cannot be repeated; `overlap` if another run is
@@ -33,8 +34,14 @@ impl Service {
         instead: FiringOverrides,
     ) -> Result<DecidedFiring, WriteError> {
         let request = caller.request();
+        let history = self.history_store().clone();
         let plan: PlanWithHistory = Arc::new(move |planner, _, machine, past| {
-            match planner.rerun(machine, id, instead.clone(), request.clone(), past) {
+            let kept = match history.firing(machine, id) {
+                Ok(firing) => firing.and_then(|firing| firing.payload).map(|payload| payload.0),
+                Err(problem) => return PlanOutcome::Refuse(problem),
+            };
+            let instead = FiringOverrides { payload: instead.payload.clone().or(kept), ..instead };
+            match planner.rerun(machine, id, instead, request.clone(), past) {
                 Ok(body) => PlanOutcome::Propose(Box::new(body)),
                 Err(PlanError::NotFired) => PlanOutcome::Refuse(no_such_firing(id)),
                 Err(refusal) => PlanOutcome::Refuse(cannot_rerun(&refusal, id)),

@@ -4,6 +4,7 @@ use campanile_api::time::Rfc3339;
 use campanile_api::verify::VerifyReport;
 use campanile_core::event::{Event, EventRow as CoreRow, SkipReason};
 use campanile_core::firing::{FiringId, FiringKind};
+use campanile_core::format::Since;
 use campanile_core::id::{RerunNumber, Revision, ScheduleUid};
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::Scope;
@@ -80,7 +81,8 @@ const FAULTS: &[(&str, Plant)] = &[
         let at = read(&rows[later]).at;
         let scheduled_at = Timestamp::from_millis(at.as_millis() / 10_000 * 10_000);
         let firing = FiringId { uid, scheduled_at, run: RerunNumber(0) };
-        let event = Event::Fired { firing, revision: Revision(1), kind: FiringKind::Scheduled };
+        let event =
+            Event::Fired { firing, revision: Revision(1), kind: FiringKind::Scheduled, payload: Since(None) };
         rows.insert(later, with(&rows[later], &CoreRow { at, event }));
         Planted { fault: "phantom", scheduled_at: Some(scheduled_at), from: later }
     }),

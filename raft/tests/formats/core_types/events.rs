@@ -4,7 +4,7 @@ use campanile_core::attempt::{Holder, Lease};
 use campanile_core::backfill::BackfillState;
 use campanile_core::event::{AfterAttempt, DropReason, Event, EventRow, SkipReason};
 use campanile_core::firing::{FiringKind, FiringResult};
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::*;
 use campanile_core::idempotency::Origin;
 use campanile_core::schedule::ScheduleState;
@@ -25,9 +25,24 @@ pub(crate) fn rows() -> Vec<EventRow> {
             term: Term(5),
             ledger: Some(end()),
         },
-        Event::Fired { firing: firing(), revision: Revision(1), kind: FiringKind::Backfill(id) },
-        Event::Fired { firing: firing(), revision: Revision(1), kind: FiringKind::FollowUp(firing()) },
-        Event::Fired { firing: firing(), revision: Revision(1), kind: FiringKind::Notification(firing()) },
+        Event::Fired {
+            firing: firing(),
+            revision: Revision(1),
+            kind: FiringKind::Backfill(id),
+            payload: Since(None),
+        },
+        Event::Fired {
+            firing: firing(),
+            revision: Revision(1),
+            kind: FiringKind::FollowUp(firing()),
+            payload: Since(None),
+        },
+        Event::Fired {
+            firing: firing(),
+            revision: Revision(1),
+            kind: FiringKind::Notification(firing()),
+            payload: Since(None),
+        },
         Event::Skipped {
             uid,
             revision: Revision(1),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use campanile_core::definition::{Definition, ScheduleName, Target, Webhook};
 use campanile_core::event::SkipReason;
+use campanile_core::format::Since;
 use campanile_core::id::{RerunNumber, Revision};
 
 use super::super::schedule_model::Rhythm;
@@ -42,7 +43,15 @@ fn defined() -> EventRow {
 
 fn fired(scheduled_at: Timestamp, at: Timestamp) -> EventRow {
     let firing = FiringId { uid: UID, scheduled_at, run: RerunNumber(0) };
-    EventRow { at, event: Event::Fired { firing, revision: Revision(1), kind: FiringKind::Scheduled } }
+    EventRow {
+        at,
+        event: Event::Fired {
+            firing,
+            revision: Revision(1),
+            kind: FiringKind::Scheduled,
+            payload: Since(None),
+        },
+    }
 }
 
 /// A firing that was decided on time.
