@@ -11,6 +11,7 @@ use crate::command::{
     PutSchedule, PutSecret, RequestMeta,
 };
 use crate::event::EventRow;
+use crate::format::Since;
 use crate::id::LogIndex;
 use crate::machine::Machine;
 use crate::reply::{Rejection, Reply};
@@ -135,6 +136,7 @@ impl Recreated {
                 before: created.map(|created| Decision::nothing_due(&created, self.machine.rules_at())),
                 note,
                 until,
+                replace: Since(false),
                 request: by(&schedule.updated_by),
             };
             self.apply(&name, at, Operation::PauseSchedule(pause));

@@ -165,6 +165,13 @@ impl Schedule {
         matches!(self.state, ScheduleState::Paused { .. })
     }
 
+    /// Returns true if it has a pause that ends later than `until`. `None` is a pause without an end.
+    #[must_use]
+    pub fn is_paused_beyond(&self, until: Option<Timestamp>) -> bool {
+        let end = |until: Option<Timestamp>| until.unwrap_or(Timestamp::NEVER);
+        matches!(self.state, ScheduleState::Paused { until: own, .. } if end(own) > end(until))
+    }
+
     /// Returns true if the schedule is paused after `definition` is applied. A definition ends only a pause
     /// that a definition started.
     #[must_use]

@@ -14,6 +14,7 @@ use super::{finish, notice, release, workers};
 use crate::definition::{Definition, Overlap, ScheduleName};
 use crate::event::Event;
 use crate::firing::{FiringResult, Phase};
+use crate::format::Since;
 use crate::id::{LogIndex, Revision, ScheduleUid};
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::reply::{Change, Rejection, Reply, TickResult, WriteResult};
@@ -73,6 +74,8 @@ pub struct PauseSchedule {
     pub note: Box<str>,
     /// When it resumes automatically.
     pub until: Option<Timestamp>,
+    /// Whether it replaces a pause that is open or ends later.
+    pub replace: Since<5, bool>,
     /// The request.
     pub request: RequestMeta,
 }
@@ -266,7 +269,8 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, command: &PauseSchedule) -> Resul
     let schedule = cx.state.named(&command.name).cloned().ok_or(Rejection::NotFound)?;
     check(Some(&schedule), Precondition::None, command.seen)?;
     let paused = ScheduleState::Paused { note: command.note.clone(), until: command.until };
-    if schedule.state == paused {
+    let keeps_longer = cx.since(5) && !command.replace.0 && schedule.is_paused_beyond(command.until);
+    if schedule.state == paused || keeps_longer {
         return Ok(Reply::Schedule(write_result(&schedule, Change::Unchanged)));
     }
     decide_before(cx, &schedule, command.before.as_ref())?;

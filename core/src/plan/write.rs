@@ -9,6 +9,7 @@ use crate::command::{
     ResumeSchedule, Trigger,
 };
 use crate::definition::{Definition, Overlap, ScheduleName};
+use crate::format::Since;
 use crate::occurrences::SpecError;
 use crate::schedule::Schedule;
 use crate::spec::Spec;
@@ -33,6 +34,8 @@ pub struct PauseOptions {
     pub note: Box<str>,
     /// When the schedule resumes automatically.
     pub until: Option<Timestamp>,
+    /// Whether it replaces a pause that is open or ends later.
+    pub replace: bool,
 }
 
 /// The time from which a resumed schedule continues.
@@ -122,6 +125,7 @@ impl Planner {
             name: wanted.name,
             note: options.note,
             until: options.until,
+            replace: Since(options.replace),
             request: wanted.request,
         })
     }

@@ -18,8 +18,11 @@ pub struct PauseRequest {
     /// The reason, for people.
     #[schema(required = false)]
     pub note: String,
-    /// Resumes the schedule automatically at this time.
+    /// Resumes the schedule automatically at this time. A pause that is open or ends later stays as it is.
     pub until: Option<Rfc3339>,
+    /// Replaces a pause that is open or ends later. The default is `false`.
+    #[schema(required = false)]
+    pub replace: bool,
 }
 
 /// Resumes a paused schedule.
@@ -46,7 +49,7 @@ pub struct TriggerRequest {
 /// Runs a firing again.
 #[derive(Debug, ToSchema)]
 pub struct RerunFiringRequest {
-    /// Replaces the payload of the definition.
+    /// The payload to send. The default is that of the firing's trigger, or else of the definition.
     #[schema(required = false)]
     pub payload: Payload,
     /// Replaces the overlap policy of the definition.
@@ -54,14 +57,14 @@ pub struct RerunFiringRequest {
     pub overlap: Option<Overlap>,
 }
 
-from_json!(PauseRequest { note, until } => |pause, fields| check_note(&pause.note, fields));
+from_json!(PauseRequest { note, until, replace } => |pause, fields| check_note(&pause.note, fields));
 from_json!(ResumeRequest { catch_up });
 from_json!(TriggerRequest { payload, overlap, scheduled_at });
 from_json!(RerunFiringRequest { payload, overlap });
 
 impl From<PauseRequest> for PauseOptions {
-    fn from(PauseRequest { note, until }: PauseRequest) -> Self {
-        Self { note: note.into(), until: until.map(|until| until.0) }
+    fn from(PauseRequest { note, until, replace }: PauseRequest) -> Self {
+        Self { note: note.into(), until: until.map(|until| until.0), replace }
     }
 }
 

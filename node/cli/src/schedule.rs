@@ -2,7 +2,7 @@
 
 mod args;
 
-use campanile_core::cron::timestamp_text;
+use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::ScheduleName;
 use campanile_core::time::Timestamp;
 use clap::ValueEnum;
@@ -53,12 +53,14 @@ pub(super) async fn run(args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> R
         ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
         ScheduleCommand::Edit(args) => edit::run(&client, &args, format, io).await,
         ScheduleCommand::Rm { names } => rm(&client, &names, format, io).await,
-        ScheduleCommand::Pause { name, note, until } => {
-            let body = pause_body(note, until);
-            act(&client, &name, "pause", body, "paused", format, io).await
+        ScheduleCommand::Pause { name, note, until, replace } => {
+            let schedule = act(&client, &name, "pause", pause_body(note, until, replace)).await?;
+            let done = longer_pause(&name, &schedule, until).unwrap_or_else(|| format!("paused {name}"));
+            print_one(io, format, &schedule, name.as_str(), |io, _| Ok(writeln!(io.out, "{done}")?))
         }
         ScheduleCommand::Resume { name, catch_up } => {
-            act(&client, &name, "resume", resume_body(catch_up), "resumed", format, io).await
+            let schedule = act(&client, &name, "resume", resume_body(catch_up)).await?;
+            print_one(io, format, &schedule, name.as_str(), |io, _| Ok(writeln!(io.out, "resumed {name}")?))
         }
         ScheduleCommand::Trigger(args) => trigger::run(&client, args, format, io).await,
         ScheduleCommand::Backfill(args) => backfill::create(&client, args, format, io).await,
@@ -252,7 +254,7 @@ async fn rm(
     Ok(())
 }
 
-fn pause_body(note: Option<String>, until: Option<Timestamp>) -> Value {
+fn pause_body(note: Option<String>, until: Option<Timestamp>, replace: bool) -> Value {
     let mut body = json!({});
     if let Some(note) = note {
         body["note"] = note.into();
@@ -260,7 +262,26 @@ fn pause_body(note: Option<String>, until: Option<Timestamp>) -> Value {
     if let Some(until) = until {
         body["until"] = timestamp_text(until).into();
     }
+    if replace {
+        body["replace"] = true.into();
+    }
     body
+}
+
+/// Describes the pause of a schedule if it lasts beyond the requested end.
+fn longer_pause(name: &ScheduleName, schedule: &Value, requested: Option<Timestamp>) -> Option<String> {
+    let (requested, status) = (requested?, &schedule["status"]);
+    let end = match status["until"].as_str() {
+        _ if status["state"] != "paused" => return None,
+        Some(until) if parse_timestamp(until)? <= requested => return None,
+        Some(until) => format!("until {until}"),
+        None => "without an end".to_owned(),
+    };
+    let note = match field(status, "/note").as_str() {
+        format::NOTHING => String::new(),
+        note => format!(" ({note})"),
+    };
+    Some(format!("{name} stays paused {end}{note}; to end that pause earlier, add --replace"))
 }
 
 /// Builds the body of a resume. Without `catch_up`, the definition of the schedule decides.
@@ -268,15 +289,7 @@ fn resume_body(catch_up: Option<bool>) -> Value {
     catch_up.map_or_else(|| json!({}), |catch_up| json!({ "catch_up": catch_up }))
 }
 
-async fn act(
-    client: &Client,
-    name: &ScheduleName,
-    verb: &str,
-    body: Value,
-    done: &str,
-    format: Format,
-    io: &mut Io<'_>,
-) -> Result<(), CliError> {
-    let response = client.send(&ApiRequest::post(format!("{}/{verb}", path_of(name)), body)).await?;
-    print_one(io, format, &response.body, name.as_str(), |io, _| Ok(writeln!(io.out, "{done} {name}")?))
+/// Posts an action, and returns the schedule after it.
+async fn act(client: &Client, name: &ScheduleName, verb: &str, body: Value) -> Result<Value, CliError> {
+    Ok(client.send(&ApiRequest::post(format!("{}/{verb}", path_of(name)), body)).await?.body)
 }

@@ -315,3 +315,31 @@ async fn the_next_scheduled_times_include_daylight_saving_changes() {
     assert!(!preview.body["warnings"].as_array().unwrap().is_empty());
     assert!(preview.body["text"].as_str().unwrap().contains("02:30"), "{}", preview.text);
 }
+
+#[tokio::test]
+async fn a_timed_pause_ends_an_open_one_only_with_replace() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/b", &minutely()).await;
+    let pause = async |body| api.post("/v1/schedules/a/b/pause", &body).await.body["status"].clone();
+    pause(json!({"note": "broken"})).await;
+    let kept = pause(json!({"until": "2030-01-01T00:00:00Z"})).await;
+    assert_eq!((&kept["note"], &kept["until"]), (&json!("broken"), &json!(null)));
+    let replaced = pause(json!({"until": "2030-01-01T00:00:00Z", "replace": true})).await;
+    assert_eq!(replaced["until"], "2030-01-01T00:00:00Z");
+}
+
+#[tokio::test]
+async fn a_field_of_a_newer_format_version_is_refused_by_every_node() {
+    let leader = Api::at_version(4);
+    leader.put("/v1/schedules/a/b", &minutely()).await;
+    let committed = leader.log.committed();
+    for api in [&leader, &Api::follower_of(&leader)] {
+        let refused = api.post("/v1/schedules/a/b/pause", &json!({"replace": true})).await;
+        assert_eq!(refused.problem(), (409, "upgrade_required"));
+        assert!(refused.text.contains("upgrade all nodes first"), "{}", refused.text);
+        let mistyped = api.post("/v1/schedules/a/b/pause", &json!({"replac": true})).await;
+        assert_eq!(mistyped.problem(), (422, "unknown_field"));
+    }
+    assert_eq!(leader.log.committed(), committed);
+    assert_eq!(leader.post("/v1/schedules/a/b/pause", &json!({"replace": false})).await.status, 200);
+}

@@ -182,7 +182,7 @@ impl HistoryBuilder {
     }
 
     pub(super) fn pause(&mut self, schedule: &str, until: Option<SimMillis>) -> Reply {
-        let until = PauseOptions { note: "tea".into(), until: until.map(instant) };
+        let until = PauseOptions { note: "tea".into(), until: until.map(instant), replace: false };
         let body = self.planner.pause(&self.machine, self.now(), wanted(schedule, None), until);
         self.commit(body)
     }

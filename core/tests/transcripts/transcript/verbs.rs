@@ -42,6 +42,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             let until = PauseOptions {
                 note: words.value("note").unwrap_or("").into(),
                 until: words.value("until").map(instant),
+                replace: words.flag("replace"),
             };
             Some(runner.planner.pause(&runner.machine, at, write_target(words), until))
         }

@@ -107,6 +107,9 @@ pub(crate) enum ScheduleCommand {
         /// Resume automatically at this time, such as tomorrow or +2h. 08:07 is the next one
         #[arg(long, value_name = "TIME", value_parser = timestamp)]
         until: Option<Timestamp>,
+        /// Replace a pause that is open or ends later; without this, that pause stays
+        #[arg(long, requires = "until")]
+        replace: bool,
     },
     /// Resume a paused schedule
     Resume {

@@ -8,7 +8,7 @@ use campanile_core::definition::{NoticeKind, Overlap};
 use campanile_core::event::SkipReason;
 use campanile_core::firing::{FiringId, FiringKind};
 use campanile_core::follow_up::FollowUpId;
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::*;
 use campanile_core::notice::ReportedNotice;
 use campanile_core::secret::SecretText;
@@ -131,6 +131,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Operation::PutSchedule(put(seen(), Some(decision()))),
         Operation::DeleteSchedule(delete()),
         Operation::PauseSchedule(PauseSchedule {
+            replace: Since(false),
             name: name(),
             seen: seen(),
             before: Some(decision()),
