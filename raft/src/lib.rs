@@ -22,6 +22,7 @@ pub mod ledger_check;
 mod local;
 pub mod log;
 pub mod peer_service;
+pub mod prerelease;
 pub mod proposer;
 pub mod quarantine;
 pub mod restore;

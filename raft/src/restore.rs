@@ -26,6 +26,7 @@ use campanile_storage::archive::{ArchiveError, ArchiveReader};
 use campanile_storage::ledger::{Head, Row};
 use campanile_storage::{StorageError, files};
 
+use crate::prerelease::{self, WAY_OVER, WRITTEN_BEFORE_RELEASE};
 use crate::snapshot::{self, SnapshotError, SnapshotHeader};
 use crate::stores;
 
@@ -49,6 +50,9 @@ pub enum RestoreError {
     /// The file is an export: it has rows but no state.
     #[error("this is an export of the ledger, which holds no state: only a backup can be restored")]
     NoState,
+    /// It has a layout from before the first release.
+    #[error("this backup {WRITTEN_BEFORE_RELEASE}: {WAY_OVER}")]
+    Prerelease,
     /// Its state cannot be read.
     #[error("its state cannot be read: {0}")]
     BackupSnapshot(#[from] SnapshotError),
@@ -131,7 +135,10 @@ impl<R: Read> BackupReader<R> {
         let archive = ArchiveReader::open(input)?;
         let (covered, body) = archive.snapshot().ok_or(RestoreError::NoState)?;
         let covered = SnapshotHeader::from_bytes(&covered).map_err(SnapshotError::from)?;
-        let machine = snapshot::decode_machine(&body)?;
+        let machine = snapshot::decode_machine(&body).map_err(|error| match error {
+            SnapshotError::Codec(error) if prerelease::is_snapshot(&body, &error) => RestoreError::Prerelease,
+            error => error.into(),
+        })?;
         let backup = Self { archive, covered, machine };
         match backup.machine.applied() == backup.index() {
             true => Ok(backup),

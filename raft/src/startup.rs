@@ -39,6 +39,7 @@ use crate::ledger_check::LedgerChecker;
 use crate::local::Local;
 use crate::log::LogAdapter;
 use crate::peer_service::PeerService;
+use crate::prerelease;
 use crate::proposer::ProposerContext;
 use crate::quarantine;
 use crate::runtime::{self, watch};
@@ -95,6 +96,9 @@ impl Consensus {
 
     async fn begin(options: Options, listener: Box<dyn Listener>, fatal: Fatal) -> Result<Self, StartError> {
         let place = founder_index(&options)?;
+        if prerelease::is_data_directory(&options.data) {
+            return Err(StartError::Prerelease(options.data));
+        }
         if let Some(tls) = &options.tls {
             check_own(tls, &options.peer_address).map_err(StartError::Configuration)?;
         }

@@ -117,7 +117,9 @@ fn refused(file: &Path, unfit: RestoreError) -> CliError {
             let hint = "use another directory, or move its contents away";
             CliError::Input { exit: ExitStatus::Conflict, detail: unfit.to_string(), hint: hint.into() }
         }
-        RestoreError::Future { .. } => CliError::failed(format!("{}: {unfit}", file.display()), ""),
+        RestoreError::Future { .. } | RestoreError::Prerelease => {
+            CliError::failed(format!("{}: {unfit}", file.display()), "")
+        }
         RestoreError::Unreadable { .. } => CliError::usage(unfit.to_string(), ""),
         RestoreError::Storage(trouble) => {
             // Print the whole error chain: only the cause names the full disk or missing directory.

@@ -170,7 +170,7 @@ fn verify_file(path: &Path, request: VerifyRequest, io: &mut Io<'_>) -> Result<V
         true
     });
     bar.clear(io);
-    let found = found.map_err(|_| CliError::failed("the verification was interrupted", ""))?;
+    let found = found.map_err(|aborted| CliError::usage(cannot(aborted.to_string()), ""))?;
     Ok(serde_json::to_value(found.report()).map_err(std::io::Error::from)?)
 }
 

@@ -1,7 +1,10 @@
 //! Why a node does not start.
 
+use std::path::PathBuf;
+
 use campanile_storage::StorageError;
 
+use crate::prerelease::{WAY_OVER, WRITTEN_BEFORE_RELEASE};
 use crate::versioned;
 
 /// The message of a node that was removed.
@@ -24,6 +27,9 @@ pub enum StartError {
         /// The one in the configuration.
         wanted: String,
     },
+    /// The data directory has a layout from before the first release.
+    #[error("{} {WRITTEN_BEFORE_RELEASE}. Nothing in it was changed: {WAY_OVER}", .0.display())]
+    Prerelease(PathBuf),
     /// The storage fails.
     #[error(transparent)]
     Storage(#[from] StorageError),

@@ -21,6 +21,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use campanile_core::event::EventRow as CoreRow;
 use campanile_core::id::LogIndex;
 use campanile_core::verify::{Report, RowPosition, Scope, Verifier};
+use campanile_raft::prerelease::{self, WRITTEN_BEFORE_RELEASE};
 use campanile_raft::versioned as bytes;
 use campanile_storage::Kind;
 use campanile_storage::ledger::{Hash, Position, Row};
@@ -104,12 +105,19 @@ impl VerifyResult {
 }
 
 /// Why a pass has no result.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyAborted {
     /// The caller has cancelled it.
+    #[error("the verification was interrupted")]
     Cancelled,
     /// Retention, or a snapshot from a peer, removed rows before they were read.
+    #[error("ledger rows were removed while they were read; try again in a moment")]
     LedgerChanged,
+    /// The rows have a layout from before the first release.
+    #[error(
+        "it {WRITTEN_BEFORE_RELEASE}: verify it with that version; docs/operations/upgrade.md says how to move to this one"
+    )]
+    Prerelease,
 }
 
 /// Verifies everything that a source contains. Calls `watch` with the progress from time to time, and aborts if it
@@ -162,6 +170,9 @@ fn check_batches(
                     chain.check_event(row.position, &read.event);
                     verifier
                         .push(RowPosition { index: LogIndex(row.position.index), n: row.position.n }, &read);
+                }
+                Err(_) if chain.is_whole() && prerelease::is_row(&row.body) => {
+                    return Err(VerifyAborted::Prerelease);
                 }
                 Err(error) => chain.unreadable(row.position, &error.to_string()),
             }

@@ -31,6 +31,7 @@ impl From<StartError> for ServeError {
             StartError::Storage(failure) => failure.into(),
             StartError::Configuration(_)
             | StartError::OtherCluster { .. }
+            | StartError::Prerelease(_)
             | StartError::Restore(_)
             | StartError::Removed
             | StartError::Format(_) => Self::Usage(error_chain(&error)),

@@ -167,10 +167,7 @@ impl Verification {
                 ..found.report()
             }),
             Ok(Err(VerifyAborted::Cancelled)) => Err(Problem::new(Code::NotReady, "the node is stopping")),
-            Ok(Err(VerifyAborted::LedgerChanged)) => Err(Problem::new(
-                Code::NotReady,
-                "ledger rows were removed while they were read; try again in a moment",
-            )),
+            Ok(Err(aborted)) => Err(Problem::new(Code::NotReady, aborted.to_string())),
             Err(_) => Err(Problem::new(
                 Code::Internal,
                 "internal error: the verification panicked; see the log of this node",
