@@ -6,6 +6,7 @@ mod commands;
 mod events;
 mod machine;
 mod values;
+mod version_5;
 
 use std::fmt::Write as _;
 
@@ -99,4 +100,31 @@ fn damaged_lengths_in_events_cause_no_large_allocation() {
             let _read = versioned::decode::<EventRow>(Kind::Event, &damaged);
         }
     }
+}
+
+/// Version 5 is not released, so `GOLDEN_UPDATE=1` can rewrite its file.
+#[test]
+fn what_version_5_adds_keeps_its_bytes() {
+    let mut text = String::new();
+    for command in version_5::commands() {
+        text += &line_of_version_5("command", Kind::Command, &name(&command.body), &command);
+    }
+    for row in version_5::rows() {
+        text += &line_of_version_5("event", Kind::Event, &name(&row.event), &row);
+    }
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/v5/golden.txt");
+    if std::env::var_os("GOLDEN_UPDATE").is_some() {
+        std::fs::write(file, &text).unwrap();
+    }
+    assert_same(&text, &std::fs::read_to_string(file).unwrap());
+}
+
+fn line_of_version_5<T>(word: &str, kind: Kind, name: &str, value: &T) -> String
+where
+    T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
+{
+    assert!(versioned::check_writable(VERSION, value).is_err(), "version 4 has this: {value:?}");
+    let bytes = versioned::encode(kind, FormatVersion(5), value).unwrap();
+    assert_eq!(versioned::decode::<T>(kind, &bytes).unwrap(), *value, "read back");
+    format!("{word} 5 {name} {}\n", hex(&bytes))
 }
