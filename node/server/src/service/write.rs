@@ -75,7 +75,7 @@ impl Service {
     /// Plans and proposes until the log accepts or rejects the write.
     ///
     /// # Errors
-    /// The rejection as a problem, or `Undone` if the write was not committed or its outcome is unknown.
+    /// The rejection as a problem, or [`WriteError::NotCommitted`] if the write was not committed or its outcome is unknown.
     pub async fn write(self: &Arc<Self>, caller: &Caller, plan: PlanWrite) -> Result<Reply, WriteError> {
         self.write_or(caller, plan, rejection_error).await
     }
