@@ -22,6 +22,8 @@ tools/bin/pip install --quiet 'schemathesis>=4.32,<5'
 # A loopback address of its own, so that the usual ports are free.
 host=127.$((RANDOM % 230 + 16)).$((RANDOM % 250)).1
 "$program" init "$host" --dir "$work" --install-dir "$work/$host" --data-dir "$work/data" > init.log 2>&1
+# Random URLs must not be called.
+printf '\n[egress]\ndeny = ["0.0.0.0/0", "::/0"]\n' >> "$host/campanile.toml"
 "$program" serve --config "$host/campanile.toml" > node.log 2>&1 &
 node=$!
 export CAMPANILE_CA_FILE=$work/ca.pem CAMPANILE_ENDPOINT=https://$host:7700
