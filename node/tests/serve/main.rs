@@ -12,6 +12,7 @@ mod monitoring_files;
 mod notify;
 #[path = "../ports/mod.rs"]
 mod ports;
+mod prerelease;
 mod secrets;
 #[path = "../serve_support/mod.rs"]
 mod serve_support;
