@@ -22,9 +22,6 @@ jobs:
       - name: Compare the tag with the version of the program
         run: test "$GITHUB_REF_NAME" = "v$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)"
       - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
-      - name: Install BOLT
-        if: matrix.architecture == 'amd64'
-        run: sudo apt-get update && sudo apt-get install -y bolt-19 && echo /usr/lib/llvm-19/bin >> "$GITHUB_PATH"
       - run: deploy/build-release.sh
       - run: deploy/build-deb.sh target/static/campanile
       - run: deploy/build-image.sh target/static/campanile "campanile:$GITHUB_REF_NAME-$ARCHITECTURE"
