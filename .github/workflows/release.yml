@@ -1,6 +1,6 @@
 # Builds and publishes a release for each tag such as v1.2.3: programs, Debian packages, images and checksums, for x86-64 and
 # arm64. The images go to the registry in the variable REGISTRY, such as registry.example/team. Without it, the release has
-# them as files for `docker load`.
+# them as files for `docker load`. Nothing is published unless the tests pass.
 name: release
 on:
   push:
@@ -10,6 +10,17 @@ permissions:
   contents: write
 
 jobs:
+  test:
+    runs-on: ubuntu-24.04
+    permissions: {contents: read}
+    steps:
+      # `make compat` builds the released version from the history.
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: .ci/run
+      - run: make compat
+
   build:
     strategy:
       matrix:
@@ -39,7 +50,7 @@ jobs:
         with: {name: "release-${{ matrix.architecture }}", path: release}
 
   publish:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/download-artifact@v4
