@@ -14,7 +14,7 @@
 #   make determinism  run ten seeds with a debug and a release build, and compare the traces
 #   make soak         simulate 60 days of three nodes and 1,000 schedules without faults
 #   make model        compare replicas of the state machine that apply one log in different batches, for RUNS seeds
-#   make mutants      enable known bugs one at a time; the simulation must detect each within 200 seeds
+#   make mutants      enable known bugs one at a time; each must violate its expected invariant within 200 seeds
 #   make newcomer     do the eight first tasks of a new user with documented commands; also needs curl and Python 3
 #   make operate      grow, restart, renew, lose and restore a cluster with TLS while 100 schedules run; also needs Python 3
 #   make fuzz-api     send random requests to the API for five minutes; installs schemathesis from PyPI
@@ -24,7 +24,12 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks test-deploy bench sim determinism soak model mutants newcomer operate fuzz-api crash-tests audit tools
+.PHONY: help demo ui check fix test test-all sdks compat test-deploy bench sim determinism soak model mutants newcomer operate fuzz-api crash-tests audit tools demo-setup test-setup
+# Prerequisites run in their order. Cargo uses all cores by itself.
+.NOTPARALLEL:
+
+# .ci/setup installs cargo-deny into target/tools. The tests of power cuts need programs from sbin.
+export PATH := $(CURDIR)/target/tools/bin:$(PATH):/usr/sbin:/sbin
 
 # Sizes of the long runs. `make test` always uses its own, smaller ones.
 KILLS ?= 200
@@ -32,8 +37,8 @@ CUTS  ?= 30
 RUNS  ?= 2000
 # One run if SEED is set.
 SEEDS ?= $(if $(SEED),1,200)
-# The names of campanile_core::mutant, in its order. MUTANTS="a b" runs these two.
-MUTANTS ?= no-duplicate-refusal no-epoch-check mark-before-commit acknowledged-before-sync local-clock-in-apply hash-order-in-apply leader-restore settle-without-fencing image-without-rows keys-forgotten-at-failover retry-wait-in-memory
+# MUTANTS="a b" runs these two. core/src/mutant.rs has the names.
+MUTANTS ?= all
 
 # Cargo.lock is part of the tree: no target except `fix` may change it.
 CARGO := cargo
@@ -124,11 +129,7 @@ bench: ui
 	target/release/bench
 	@if $(HAS_BROWSER); then node node/ui/test/speed.js; fi
 
-# A release build of the simulation. Its program supports one more format version, to test upgrades from the version before
-# it. `FORMATS=` simulates the released program, as the tests do.
-FORMATS ?= --features formats
-SIM := -p campanile-cluster-tests $(FORMATS) --bin sim
-
+SIM := -p campanile-cluster-tests --bin sim
 DETERMINISM := -p campanile-cluster-tests --test simulation same_seed -- --nocapture
 
 # Complete nodes with a simulated network, disks and clocks. docs/development/simulation.md lists MINUTES, THREADS, FAULTS and
@@ -155,17 +156,11 @@ soak:
 model:
 	SEEDS=$(RUNS) $(CARGO) test --release --locked -p campanile-core --test model -- --nocapture
 
-# A run with a violation exits with 1, which is expected here; it prints the seed and the invariant. A run without one shows
-# that the simulation lacks a check. Any other exit code is an error, such as an unknown name.
+# Each bug must violate the invariant that cluster-tests/src/sim/mutants.rs expects of it. A few seeds suffice, so this uses
+# the profile and the dependencies of `make test`.
 mutants:
-	@$(CARGO) build --release --locked $(SIM) --features mutants
-	@missed=""; for mutant in $(MUTANTS); do \
-		echo "== $$mutant"; status=0; \
-		MUTANT=$$mutant SEEDS=200 $(CARGO) run --release --locked --quiet $(SIM) --features mutants \
-			|| status=$$?; \
-		case $$status in 0) missed="$$missed $$mutant";; 1) ;; *) exit $$status;; esac; \
-	done; \
-	if [ -n "$$missed" ]; then echo "not caught within 200 seeds:$$missed"; exit 1; fi; echo "all of them were caught"
+	@$(CARGO) build --locked --workspace --bin sim --features campanile-cluster-tests/mutants
+	@MUTANT="$(or $(MUTANTS),all)" SEEDS=$(SEEDS) SEED_TIMEOUT=$${SEED_TIMEOUT:-600} $(or $(CARGO_TARGET_DIR),target)/debug/sim
 
 newcomer: ui
 	@echo "Building Campanile (some minutes the first time) ..."

@@ -70,7 +70,7 @@ fn random_faults_violate_no_invariant() {
         let violations = &report.found.details;
         assert!(
             violations.is_empty(),
-            "make sim FORMATS= SEED={seed} MINUTES={MINUTES} finds {violations:#?}\n{}",
+            "make sim SEED={seed} MINUTES={MINUTES} finds {violations:#?}\n{}",
             report.plan
         );
     }

@@ -11,7 +11,8 @@
 //! - `SHRINK`: maximum number of runs to reduce the faults of a failure; 0 to disable
 //! - `SEED_TIMEOUT`: maximum real time of one run in seconds
 //! - `SOAK=1` with `DAYS` and `SCHEDULES`: run a cluster without faults for months
-//! - `MUTANT`: enable a known bug, in a build with the feature `mutants`; ends at the first violation
+//! - `MUTANT`: known bugs to enable one at a time, or `all`, in a build with the feature `mutants`; succeeds if each
+//!   violates the invariant that is expected of it
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a report belongs on its terminal")]
 
@@ -21,10 +22,11 @@ use std::time::{Duration, Instant};
 use campanile_cluster_tests::seed::env_number;
 use campanile_cluster_tests::sim::fault::FaultKind;
 use campanile_cluster_tests::sim::fault_schedule::FaultSchedule;
-use campanile_cluster_tests::sim::mutants::{VARIABLE, asked_for};
+use campanile_cluster_tests::sim::mutants::{VARIABLE, asked_for, expected, is_detected};
 use campanile_cluster_tests::sim::shrink::shrink;
 use campanile_cluster_tests::sim::soak;
 use campanile_cluster_tests::sim::sweep::{SeedResult, Sweep, tried};
+use campanile_core::mutant::Mutant;
 
 /// How many failures are reduced.
 const SHRUNK: usize = 3;
@@ -42,8 +44,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let mutant = match asked_for() {
-        Ok(mutant) => mutant,
+    let mutants = match asked_for() {
+        Ok(mutants) => mutants,
         Err(why) => {
             eprintln!("{VARIABLE}: {why}");
             return ExitCode::from(2);
@@ -66,19 +68,48 @@ fn main() -> ExitCode {
         loud: env_number("TRACE", 0) > 0,
         kinds,
         plan,
-        mutant,
+        mutant: None,
         patience: Duration::from_secs(env_number("SEED_TIMEOUT", 120)),
     };
-    let summary = sweep.run(|played| {
-        print!("{}", played.text());
-        played.report.lines.iter().for_each(|line| println!("{line}"));
-    });
-    let runs = env_number("SHRINK", if mutant.is_some() { 0 } else { 60 }) as usize;
+    if !mutants.is_empty() {
+        return detect(&mutants, &sweep);
+    }
+    let summary = sweep.run(print_run);
+    let runs = env_number("SHRINK", 60) as usize;
     if runs > 0 {
         summary.found.iter().take(SHRUNK).for_each(|played| cut_down(played, runs));
     }
     print!("{}", summary.text());
     if summary.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn print_run(played: &SeedResult) {
+    print!("{}", played.text());
+    played.report.lines.iter().for_each(|line| println!("{line}"));
+}
+
+/// Runs the sweep with each mutant. Fails unless each violates the invariant that is expected of it.
+fn detect(mutants: &[Mutant], sweep: &Sweep) -> ExitCode {
+    let runs = env_number("SHRINK", 0) as usize;
+    let mut results = Vec::new();
+    for &mutant in mutants {
+        println!("== {}", mutant.name());
+        let summary = Sweep { mutant: Some(mutant), ..sweep.clone() }.run(print_run);
+        let detecting = summary.found.iter().find(|played| is_detected(mutant, &played.report.found));
+        if let Some(played) = detecting.filter(|_| runs > 0) {
+            cut_down(played, runs);
+        }
+        results.push((mutant, detecting.map(|played| played.config.seed)));
+    }
+    println!();
+    for (mutant, seed) in &results {
+        let (name, invariant) = (mutant.name(), expected(*mutant));
+        match seed {
+            Some(seed) => println!("{name}: seed {seed} violates \"{invariant}\""),
+            None => println!("{name}: NOT DETECTED, none of {} seeds violates \"{invariant}\"", sweep.seeds),
+        }
+    }
+    if results.iter().all(|(_, seed)| seed.is_some()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn quiet() -> ExitCode {

@@ -19,7 +19,6 @@ use super::disk::LogChange;
 use super::entry::{self, Content, Entry};
 use super::history::CommittedEntry;
 use super::invariants::{Findings, Invariant};
-use super::mutants::without_mutant;
 use super::node::SimNode;
 use super::trace::{Trace, digest};
 
@@ -141,9 +140,7 @@ impl LogChecker {
 
     /// Runs the final checks.
     pub fn end(&mut self, end: &super::history::FinalState<'_>) {
-        without_mutant(|| {
-            self.invariants.iter_mut().for_each(|invariant| invariant.end(end, &mut self.found))
-        });
+        self.invariants.iter_mut().for_each(|invariant| invariant.end(end, &mut self.found));
     }
 
     /// Reads what was written to a disk.
@@ -185,7 +182,7 @@ impl LogChecker {
             let next = self.machine.applied().0 + 1;
             let Some(bytes) = self.entry(place, next) else { return };
             self.committed.insert(next, digest(&bytes));
-            without_mutant(|| self.apply(next, &bytes));
+            self.apply(next, &bytes);
         }
     }
 

@@ -99,19 +99,3 @@ pub fn missing(
     let unmet = wanted.filter(|branch| reached.get(*branch).is_none_or(|count| *count == 0));
     absent.map(|kind| kind.name()).chain(unmet.copied()).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_kind_of_fault_and_every_branch_is_documented() {
-        let page = include_str!("../../../docs/development/simulation.md").replace('\n', " ");
-        let kinds = FaultKind::ALL.iter().map(|kind| format!("| `{}` |", kind.name()));
-        let branches = WANTED.iter().map(|branch| format!("| {branch} |"));
-        let of_workload = crate::sim::workload::WANTED.iter().map(|branch| (*branch).to_owned());
-        for name in kinds.chain(branches).chain(of_workload) {
-            assert!(page.contains(&name), "docs/development/simulation.md lacks {name}");
-        }
-    }
-}

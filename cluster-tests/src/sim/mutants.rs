@@ -1,48 +1,58 @@
 //! Tests the simulation with known bugs (mutants), which are enabled one at a time.
 //!
-//! ```text
-//!   MUTANT=<name> sim, up to 200 seeds ── first seed with a violation ──> a line of KNOWN
-//! ```
-//! If no seed detects a mutant, the simulation lacks a fault, a branch or an invariant. [`Mutant`] documents where each
-//! bug is. The checker applies the log without any bug ([`without_mutant`]).
+//! A mutant is also active in the checker's state machine, as a real bug would be. So a bug that all replicas share must
+//! violate an invariant of the domain. If no seed shows the violation that [`expected`] names, the simulation lacks a
+//! fault, a branch or an invariant. [`Mutant`] documents where each bug is.
 
 use campanile_core::mutant::Mutant;
 
-/// Maximum number of seeds to detect a mutant.
-pub const SEEDS: u64 = 200;
+use super::invariants::Findings;
 
-/// The environment variable with the name of the mutant.
+/// The environment variable with the names of the mutants, separated by spaces, or `all`.
 pub const VARIABLE: &str = "MUTANT";
 
-/// The first seed from 1 on that detects each mutant, and the violated invariant. `make mutants` searches again,
-/// because a seed produces another run after most code changes.
-pub const KNOWN: &[(Mutant, u64, &str)] = &[
-    (Mutant::NoDuplicateRefusal, 1, "replicas agree at every index"),
-    (Mutant::NoEpochCheck, 1, "replicas agree at every index"),
-    (Mutant::MarkBeforeCommit, 1, "verify agrees"),
-    (Mutant::AcknowledgedBeforeSync, 1, "one entry per term and index"),
-    (Mutant::LocalClockInApply, 1, "replicas agree at every index"),
-    (Mutant::HashOrderInApply, 1, "cluster recovers after faults end"),
-    (Mutant::LeaderRestore, 1, "one entry per term and index"),
-    (Mutant::SettleWithoutFencing, 1, "replicas agree at every index"),
-    (Mutant::ImageWithoutRows, 2, "ledgers match"),
-    (Mutant::KeysForgottenAtFailover, 1, "replicas agree at every index"),
-    (Mutant::RetryWaitInMemory, 1, "replicas agree at every index"),
-];
+/// Returns the name of the invariant that must detect a mutant.
+///
+/// Only bugs that make replicas differ may expect a comparison of nodes with the checker.
+#[must_use]
+pub const fn expected(mutant: Mutant) -> &'static str {
+    match mutant {
+        Mutant::NoDuplicateRefusal => "one firing per identity",
+        Mutant::NoEpochCheck => "leader epochs increase",
+        Mutant::MarkBeforeCommit => "verify agrees",
+        Mutant::SettleWithoutFencing => "only the current attempt can settle",
+        Mutant::KeysForgottenAtFailover => "an idempotency key acts once",
+        Mutant::AcknowledgedBeforeSync | Mutant::LeaderRestore => "one entry per term and index",
+        Mutant::LocalClockInApply | Mutant::RetryWaitInMemory => "replicas agree at every index",
+        Mutant::HashOrderInApply | Mutant::ImageWithoutRows => "ledgers match",
+    }
+}
 
-/// Returns the mutant that the environment requests, if any.
+/// Returns whether the violations of a run include the one that is expected of this mutant.
+#[must_use]
+pub fn is_detected(mutant: Mutant, found: &Findings) -> bool {
+    found.details.iter().any(|(name, _)| *name == expected(mutant))
+}
+
+/// Returns the mutants that the environment requests.
 ///
 /// # Errors
-/// If the name is unknown, or this build has no mutants.
-pub fn asked_for() -> Result<Option<Mutant>, String> {
+/// If a name is unknown, or this build has no mutants.
+pub fn asked_for() -> Result<Vec<Mutant>, String> {
     match std::env::var(VARIABLE) {
-        Ok(_) if !cfg!(feature = "mutants") => Err("this build has no mutants: ask `make mutants`".into()),
-        Ok(name) if !name.is_empty() => match Mutant::from_name(&name) {
-            Some(mutant) => Ok(Some(mutant)),
-            None => Err(format!("there is no mutant {name}: it is one of {}", names())),
-        },
-        _ => Ok(None),
+        Ok(_) if !cfg!(feature = "mutants") => Err("this build has no mutants: run `make mutants`".into()),
+        Ok(names) => named(&names),
+        Err(_) => Ok(Vec::new()),
     }
+}
+
+fn named(names: &str) -> Result<Vec<Mutant>, String> {
+    if names == "all" {
+        return Ok(Mutant::ALL.to_vec());
+    }
+    let known = Mutant::ALL.map(Mutant::name).join(", ");
+    let unknown = |name| format!("there is no mutant {name}: use `all`, or some of {known}");
+    names.split_whitespace().map(|name| Mutant::from_name(name).ok_or_else(|| unknown(name))).collect()
 }
 
 /// Enables a mutant, or none, for the run on this thread. Call it before the first node starts.
@@ -56,43 +66,24 @@ pub fn enable(mutant: Option<Mutant>) {
 #[cfg(not(feature = "mutants"))]
 pub const fn enable(_: Option<Mutant>) {}
 
-/// Runs a function without any mutant.
-#[cfg(feature = "mutants")]
-pub fn without_mutant<T>(check: impl FnOnce() -> T) -> T {
-    campanile_core::mutant::with(None, check)
-}
-
-/// Runs a function; without the feature there are no mutants.
-#[cfg(not(feature = "mutants"))]
-pub fn without_mutant<T>(check: impl FnOnce() -> T) -> T {
-    check()
-}
-
-fn names() -> String {
-    Mutant::ALL.map(Mutant::name).join(", ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn every_mutant_has_a_detecting_seed_that_is_documented() {
-        let page = include_str!("../../../docs/development/simulation.md");
-        for mutant in Mutant::ALL {
-            let known = KNOWN.iter().find(|(known, ..)| *known == mutant).map(|(_, seed, by)| (*seed, *by));
-            let (seed, by) = known.unwrap_or_else(|| panic!("no seed is known to detect {}", mutant.name()));
-            assert!(seed <= SEEDS);
-            let line = format!("| `{}` | {seed} | {by} |", mutant.name());
-            assert!(page.contains(&line), "docs/development/simulation.md lacks {line}");
-        }
+    fn a_violation_of_another_invariant_does_not_detect_a_mutant() {
+        let mut found = Findings::default();
+        found.add("replicas agree at every index", String::new);
+        assert!(!is_detected(Mutant::NoDuplicateRefusal, &found));
+        found.add("one firing per identity", String::new);
+        assert!(is_detected(Mutant::NoDuplicateRefusal, &found));
     }
 
     #[test]
-    fn the_makefile_runs_every_mutant() {
-        let makefile = include_str!("../../../Makefile");
-        let line = makefile.lines().find_map(|line| line.strip_prefix("MUTANTS ?= "));
-        let named: Vec<&str> = line.into_iter().flat_map(str::split_whitespace).collect();
-        assert_eq!(named, Mutant::ALL.map(Mutant::name));
+    fn mutants_are_selected_by_name() {
+        assert_eq!(named("all"), Ok(Mutant::ALL.to_vec()));
+        let two = vec![Mutant::LeaderRestore, Mutant::NoEpochCheck];
+        assert_eq!(named("leader-restore no-epoch-check"), Ok(two));
+        assert!(named("leader-restore typo").is_err_and(|why| why.contains("no mutant typo")));
     }
 }

@@ -14,6 +14,7 @@ use campanile_core::mutant::Mutant;
 use super::coverage::{self, Reached};
 use super::fault::FaultKind;
 use super::fault_schedule::FaultSchedule;
+use super::mutants::is_detected;
 use super::run::{RunConfig, RunReport, run};
 use super::stall_detector::StallDetector;
 
@@ -41,7 +42,7 @@ pub struct Sweep {
     pub plan: Option<FaultSchedule>,
     /// Maximum real time of one run.
     pub patience: Duration,
-    /// A bug to enable. The sweep ends at the first violation.
+    /// A bug to enable. The sweep ends at the first run that violates the invariant which is expected of it.
     pub mutant: Option<Mutant>,
 }
 
@@ -90,7 +91,7 @@ impl Sweep {
                     for seed in seeds.take_while(|_| !is_caught.load(Ordering::Relaxed)) {
                         let _begun = dog.begin(seed);
                         let result = timed(self.config(seed));
-                        let is_last = self.mutant.is_some() && !result.report.found.is_clean();
+                        let is_last = self.mutant.is_some_and(|it| is_detected(it, &result.report.found));
                         is_caught.fetch_or(is_last, Ordering::Relaxed);
                         // The receiver exists as long as this scope, so this cannot fail.
                         let _ = played.send(result);

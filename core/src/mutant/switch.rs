@@ -31,15 +31,11 @@ pub fn set(mutant: Option<Mutant>) {
     PROPOSED.with_borrow_mut(BTreeMap::clear);
 }
 
-/// Runs a function with this bug, or without any for checks. Restores the previous setting afterwards, even
-/// after a panic.
+/// Runs a function with this bug, or without any. Restores the previous setting afterwards, even after a panic.
 pub fn with<T>(mutant: Option<Mutant>, run: impl FnOnce() -> T) -> T {
-    let before = ON.replace(mutant);
+    let before = ON.get();
     let _again = RestoreOnDrop(move || ON.set(before));
-    // A check in between must not reset the state of the simulation.
-    if mutant.is_some() && mutant != before {
-        PROPOSED.with_borrow_mut(BTreeMap::clear);
-    }
+    set(mutant);
     run()
 }
 

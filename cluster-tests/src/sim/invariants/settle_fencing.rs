@@ -91,8 +91,17 @@ impl SettleFencing {
 /// Returns what is wrong with an accepted result. An entry settles first, so the lease must exist before it.
 fn reported(step: &CommittedEntry<'_>, firing: FiringId, attempt: AttemptNumber) -> Option<String> {
     let lease = step.before.firing(firing).and_then(|it| it.lease()).map(|lease| lease.attempt);
-    (lease != Some(attempt))
-        .then(|| format!("{firing:?} was settled by attempt {attempt}, and {lease:?} ran"))
+    if lease != Some(attempt) {
+        return Some(format!("{firing:?} was settled by attempt {attempt}, and {lease:?} ran"));
+    }
+    // The row names the running attempt, whoever reported. Only the command shows the sender.
+    let settles = match &step.command.body {
+        Operation::LeaseOps(work) => work.settles.as_slice(),
+        _ => &[],
+    };
+    let senders: Vec<_> = settles.iter().filter(|it| it.firing == firing).map(|it| it.attempt).collect();
+    (!senders.contains(&attempt))
+        .then(|| format!("attempt {attempt} of {firing:?} was ended by a report of {senders:?}"))
 }
 
 /// Returns what is wrong with an expired lease or deadline.

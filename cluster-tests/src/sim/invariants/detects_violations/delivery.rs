@@ -67,6 +67,16 @@ fn an_accepted_result_of_another_attempt_is_found() {
 }
 
 #[test]
+fn an_attempt_that_is_ended_by_the_result_of_an_earlier_one_is_found() {
+    let mut builder = retried(Policy::default());
+    let Operation::LeaseOps(work) = &mut builder.entries.last_mut().unwrap().command.body else {
+        unreachable!()
+    };
+    work.settles[0].attempt = AttemptNumber(1);
+    builder.assert_found("only the current attempt can settle", "was ended by a report of");
+}
+
+#[test]
 fn an_accepted_result_without_effect_is_found() {
     let mut builder = HistoryBuilder::plain();
     let (entry, place) = builder.find(is_settled);
