@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds a release binary that needs no libraries of the system, and prints its path. Needs Rust, a C compiler, make and
-# Node.js. Passes RUSTFLAGS on to the compiler.
+# Builds a binary with the profile `dist` that needs no libraries of the system, and prints its path. Needs Rust, a C
+# compiler, make and Node.js. Passes RUSTFLAGS on to the compiler.
 #
 # The image and the package are built around this file. It contains glibc, which resolves host names in a static program
 # since version 2.34, and the time zone data.
@@ -11,6 +11,6 @@ make ui >&2
 target=$(uname -m)-unknown-linux-gnu
 # With --target, RUSTFLAGS does not apply to build scripts and procedural macros, which cannot be static.
 RUSTFLAGS="-C target-feature=+crt-static ${RUSTFLAGS:-}" \
-  cargo build --release --locked --target "$target" -p campanile --bin campanile >&2
-install -D -m 0755 "${CARGO_TARGET_DIR:-target}/$target/release/campanile" target/static/campanile
+  cargo build --profile dist --locked --target "$target" -p campanile --bin campanile >&2
+install -D -m 0755 "${CARGO_TARGET_DIR:-target}/$target/dist/campanile" target/static/campanile
 echo target/static/campanile
