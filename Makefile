@@ -1,13 +1,14 @@
 # Make targets. Each needs only Rust, a C compiler and make; `ui` also needs Node.js, its tests Chromium, and `sdks` the
-# languages.
+# languages. `demo` and `test` install what is missing if they run as root on Debian, and print the command otherwise.
 #
 #   make demo         run three nodes on this machine with sample schedules and a receiver; Ctrl-C ends it
 #   make ui           build the dashboard if its sources have changed; the next build of the program contains it
-#   make check        format, lints, words, links, docs and licences; changes no file
+#   make check        format, lints of all languages, links, docs and licences; changes no source file
 #   make fix          fix what `check` can fix by itself
 #   make test         run all tests; reports where the time went
 #   make test-all     run the long versions too: more faults and seeds, and builds with a known bug
 #   make sdks         check and test the Python, Go and TypeScript SDKs; skips a language that is not installed
+#   make compat       upgrade a cluster of the released version under load, and run old workers and SDK programs with it
 #   make test-deploy  test the image, package, manifests and install guide; says what it skips; needs root for containers
 #   make bench        benchmark three processes of the release build; also writes target/bench.json
 #   make sim          simulate 200 clusters with random faults; SEED=7 runs one of them, TRACE=1 prints its events
@@ -51,7 +52,7 @@ timed = @mkdir -p target; SECONDS=0; echo "== $(1)"; $(2); \
 help:
 	@sed -n '3,/^$$/s/^# *//p' Makefile
 
-demo: ui
+demo: demo-setup ui
 	@echo "Building Campanile (some minutes the first time) ..."
 	@$(CARGO) build --profile demo --locked -p campanile --bin campanile
 	@$(CARGO) run --profile demo --locked --quiet -p campanile --bin campanile -- demo
@@ -59,28 +60,31 @@ demo: ui
 # The program embeds the dashboard. Without npm, the other targets continue and the program has none; with CI=true, that is
 # an error.
 UI := node/ui/dist/index.html
+HAS_NODE := command -v npm >/dev/null && printf 'v20.19\n%s\n' "$$(node --version)" | sort --check=quiet --version-sort
 
 ui: $(UI)
 
 $(UI): $(shell find node/ui -maxdepth 1 -type f; find node/ui/src -type f ! -name schema.ts) node/tests/openapi.json
-	@if command -v npm >/dev/null; then \
+	@if $(HAS_NODE); then \
 		echo "Building the dashboard ..."; cd node/ui; \
 		[ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --no-audit --no-fund --loglevel=error; \
 		npm run --silent build; \
 	else \
-		echo "npm is not installed, so the dashboard is not built. Install Node.js 20.19 or newer, then run: make ui"; \
+		echo "npm is missing or too old, so the dashboard is not built. Install Node.js 20.19 or newer, then run: make ui"; \
 		[ "$(MAKECMDGOALS)" != ui ] && [ "$${CI:-}" != true ]; \
 	fi
 
 check: tools
 	@mkdir -p target; : > $(TIMES)
 	$(call timed,format,$(CARGO) fmt --all --check)
+	$(call timed,scripts and dashboard,.ci/lint)
 	$(call timed,lints,$(CARGO) clippy --workspace --all-targets --locked -- -D warnings)
 	$(call timed,source tree,$(CARGO) test --locked --quiet -p campanile-lints)
 	$(call timed,docs,RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --quiet)
 	$(call timed,licences and bans,if $(CARGO) deny --version >/dev/null 2>&1; \
 		then $(CARGO) deny --locked check bans licenses sources; \
-		else echo "cargo-deny is not installed: licences and bans are NOT checked (cargo install cargo-deny --locked)"; fi)
+		else echo "cargo-deny is not installed: licences and bans are NOT checked; run: .ci/setup cargo-deny"; \
+		[ "$${CI:-}" != true ]; fi)
 
 fix: tools
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -92,7 +96,7 @@ HAS_BROWSER := [ -f $(UI) ] && command -v chromium >/dev/null
 THREADS ?= 4
 
 # The output also goes to a file. The slowest test binaries are taken from it, because cargo prints the duration of each.
-test: ui
+test: test-setup ui
 	@mkdir -p target; : > $(TIMES)
 	$(call timed,building the tests,$(CARGO) test --workspace --no-run --locked $(LONG))
 	$(call timed,tests,RUST_TEST_THREADS=$(THREADS) $(CARGO) test --workspace --locked $(LONG) 2>&1 | tee target/test.log)
@@ -112,7 +116,10 @@ test-all:
 sdks: target/debug/campanile
 	$(call timed,SDKs,deploy/sdk/check.sh)
 
-# BINARY names an existing static binary. Without it, a release build takes some minutes.
+compat:
+	$(call timed,compatibility,cluster-tests/compat/run.sh)
+
+# BINARY names an existing static binary. Without it, one is built with the profile `dist`, which is slow.
 test-deploy:
 	$(call timed,deployment files,deploy/test.sh $(BINARY))
 
@@ -184,6 +191,12 @@ crash-tests:
 # Known vulnerabilities. Not part of `check`, because it downloads the advisory database.
 audit:
 	$(CARGO) deny --locked check advisories
+
+demo-setup:
+	@.ci/setup cc node npm
+
+test-setup:
+	@.ci/setup cc node npm chromium python3 mkfs.ext4 losetup
 
 tools:
 	@$(CARGO) fmt --version >/dev/null 2>&1 || rustup component add rustfmt
