@@ -163,9 +163,10 @@ fn instead(rng: &mut Rng) -> Value {
 }
 
 fn pause(rng: &mut Rng, now: Timestamp) -> Value {
-    match rng.below(3) {
+    match rng.below(4) {
         0 => json!({}),
         1 => json!({ "note": "for a look" }),
+        2 => json!({ "replace": true, "until": later(now, 1_000 + rng.below(20_000)) }),
         _ => json!({ "note": "for a while", "until": later(now, 1_000 + rng.below(20_000)) }),
     }
 }
