@@ -44,37 +44,58 @@ fn the_configuration_page_is_current() {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("server/src/config/defaults.toml"),
     )
     .unwrap();
-    // Keys that follow each other share the comment above them.
-    let (mut body, mut section, mut comment, mut after_key) =
-        (String::new(), String::new(), String::new(), false);
-    let table = "| key | default | meaning |\n|---|---|---|\n";
-    for line in defaults.lines().skip_while(|line| !line.is_empty()) {
-        if let Some(name) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
-            section = format!("{name}.");
-            write!(body, "\n## `[{name}]`\n\n{table}").unwrap();
-        } else if let Some(text) = line.strip_prefix("# ") {
-            comment =
-                if comment.is_empty() || after_key { text.to_owned() } else { format!("{comment} {text}") };
-            after_key = false;
-        } else if let Some((key, value)) = line.split_once(" = ") {
-            after_key = true;
-            if body.is_empty() {
-                body = table.to_owned();
-            }
-            let default = if matches!(value, "\"\"" | "[]") { String::new() } else { format!("`{value}`") };
-            writeln!(body, "| `{section}{key}` | {default} | {} |", cell(&comment)).unwrap();
-        } else {
-            comment.clear();
-        }
-    }
     check(
         "configuration.md",
         "Configuration reference",
         "A node reads its configuration from a TOML file (`campanile serve --config FILE`). A variable of the environment \
          overrides a key of the file: `CAMPANILE_API__LISTEN` sets `api.listen`. Options of `serve` override both. \
          `campanile config check FILE` prints the configuration that results, or every error in it.",
-        &body,
+        &configuration_tables(&defaults),
     );
+}
+
+/// Returns a table for each section of `defaults.toml`. The meaning of a key is the comment directly above it.
+fn configuration_tables(defaults: &str) -> String {
+    let table = "| key | default | meaning |\n|---|---|---|\n";
+    let mut body = table.to_owned();
+    let mut section = String::new();
+    let mut comment = Vec::new();
+    let mut key_by_meaning = BTreeMap::new();
+    for line in defaults.lines() {
+        if let Some(text) = line.strip_prefix("# ") {
+            comment.push(text);
+            continue;
+        }
+        let meaning = cell(&std::mem::take(&mut comment).join(" "));
+        if let Some(name) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
+            section = format!("{name}.");
+            write!(body, "\n## `[{name}]`\n\n{table}").unwrap();
+        } else if let Some((key, value)) = line.split_once(" = ") {
+            let key = format!("{section}{key}");
+            assert!(
+                !meaning.is_empty(),
+                "{key} has no description; write a comment above it in defaults.toml"
+            );
+            let default = if matches!(value, "\"\"" | "[]") { String::new() } else { format!("`{value}`") };
+            writeln!(body, "| `{key}` | {default} | {meaning} |").unwrap();
+            if let Some(other) = key_by_meaning.insert(meaning, key.clone()) {
+                panic!("{other} and {key} have the same description; say in defaults.toml how they differ");
+            }
+        }
+    }
+    body
+}
+
+#[test]
+#[should_panic(expected = "a.x and b.y have the same description")]
+fn keys_with_the_same_description_are_rejected() {
+    configuration_tables("[a]\n# A limit.\nx = 1\n[b]\n# A limit.\ny = 2\n");
+}
+
+#[test]
+#[should_panic(expected = "a.y has no description")]
+fn a_comment_describes_only_the_key_below_it() {
+    configuration_tables("[a]\n# A limit.\nx = 1\ny = 2\n");
 }
 
 #[test]
@@ -168,7 +189,7 @@ fn the_command_line_page_is_current() {
 fn the_page_of_the_http_api_is_current() {
     let document = campanile_server::http::openapi_document();
     let text = |value: &Value, key: &str| cell(value[key].as_str().unwrap_or_default());
-    let mut body = String::new();
+    let (mut body, shared_rows) = shared_parameters(&document);
     for tag in document["tags"].as_array().unwrap() {
         let name = tag["name"].as_str().unwrap();
         let mut title = name.to_owned();
@@ -184,14 +205,7 @@ fn the_page_of_the_http_api_is_current() {
                 if let Some(description) = operation["description"].as_str() {
                     write!(body, "\n{}\n", description.trim()).unwrap();
                 }
-                let parameters = operation["parameters"].as_array().map(Vec::as_slice).unwrap_or_default();
-                if !parameters.is_empty() {
-                    body += "\n| parameter | in | meaning |\n|---|---|---|\n";
-                }
-                for parameter in parameters {
-                    let (name, place) = (text(parameter, "name"), text(parameter, "in"));
-                    writeln!(body, "| `{name}` | {place} | {} |", text(parameter, "description")).unwrap();
-                }
+                body += &own_parameters(operation, &shared_rows);
                 body.push('\n');
                 if let Some(content) = operation["requestBody"]["content"].as_object() {
                     writeln!(body, "- Body: {}", kind(&content.values().next().unwrap()["schema"])).unwrap();
@@ -221,6 +235,71 @@ fn the_page_of_the_http_api_is_current() {
          idempotency, pages, errors) are in [HTTP conventions](http-conventions.md).",
         &body,
     );
+}
+
+/// Parameters that most reads or most writes have, and whether they are for reads.
+const SHARED_PARAMETERS: [(&str, bool); 3] =
+    [("consistency", true), ("forward", false), ("Idempotency-Key", false)];
+
+fn parameters(operation: &Value) -> impl Iterator<Item = &Value> {
+    operation["parameters"].as_array().into_iter().flatten()
+}
+
+/// Returns the section with the most frequent row of each shared parameter, and these rows.
+fn shared_parameters(document: &Value) -> (String, Vec<String>) {
+    let mut body = String::from(
+        "## Common parameters\n\nIn a path, `{namespace}`, `{name}` and `{id}` identify the resource that the path names. \
+         A request that is listed as an exception lacks the parameter, or describes it in its own section.\n\n\
+         | parameter | in | meaning | requests |\n|---|---|---|---|\n",
+    );
+    let mut shared_rows = Vec::new();
+    for (name, for_reads) in SHARED_PARAMETERS {
+        let mut requests = Vec::new();
+        for (path, item) in document["paths"].as_object().unwrap() {
+            for (method, operation) in item.as_object().unwrap() {
+                let row =
+                    parameters(operation).find(|parameter| parameter["name"] == name).map(parameter_row);
+                if (method == "get") == for_reads {
+                    requests.push((format!("`{} {path}`", method.to_uppercase()), row));
+                } else {
+                    assert!(row.is_none(), "{method} {path} has {name}; change SHARED_PARAMETERS");
+                }
+            }
+        }
+        let rows = || requests.iter().filter_map(|(_, row)| row.as_ref());
+        let shared = rows().max_by_key(|row| rows().filter(|other| other == row).count()).unwrap();
+        let exceptions = requests.iter().filter(|(_, row)| row.as_ref() != Some(shared));
+        let exceptions: Vec<&str> = exceptions.map(|(request, _)| request.as_str()).collect();
+        let all = if for_reads { "Every `GET`" } else { "Every `POST`, `PUT`, `PATCH` and `DELETE`" };
+        writeln!(body, "{shared} {all}, except {}. |", exceptions.join(", ")).unwrap();
+        shared_rows.push(shared.clone());
+    }
+    (body, shared_rows)
+}
+
+/// Returns the table of the parameters that [`shared_parameters`] does not describe.
+fn own_parameters(operation: &Value, shared_rows: &[String]) -> String {
+    let rows: Vec<String> = parameters(operation)
+        .filter(|parameter| parameter["in"] != "path" || parameter["description"].is_string())
+        .map(parameter_row)
+        .filter(|row| !shared_rows.contains(row))
+        .collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    format!("\n| parameter | in | meaning |\n|---|---|---|\n{}\n", rows.join("\n"))
+}
+
+fn parameter_row(parameter: &Value) -> String {
+    let name = parameter["name"].as_str().unwrap();
+    format!("| `{name}` | {} | {} |", parameter["in"].as_str().unwrap(), meaning(name, parameter))
+}
+
+/// Returns the description of a field or a parameter. That of an optional reference is on the alternative to null.
+fn meaning(name: &str, item: &Value) -> String {
+    let alternatives = ["oneOf", "anyOf"].iter().filter_map(|key| item[*key].as_array()).flatten();
+    let description = std::iter::once(item).chain(alternatives).find_map(|item| item["description"].as_str());
+    cell(description.unwrap_or_else(|| panic!("{name} has no description; give it a doc comment: {item}")))
 }
 
 /// Returns the type of a schema, with a link to its section if it has a name.
@@ -278,8 +357,7 @@ fn fields(body: &mut String, schema: &Value) {
     for (name, field) in properties.iter().filter(|(name, _)| *name != "type") {
         let required = schema["required"].as_array().is_some_and(|all| all.iter().any(|one| one == name));
         let optional = if required { "" } else { ", optional" };
-        let description = cell(field["description"].as_str().unwrap_or_default());
-        writeln!(body, "| `{name}` | {}{optional} | {description} |", cell(&kind(field))).unwrap();
+        writeln!(body, "| `{name}` | {}{optional} | {} |", cell(&kind(field)), meaning(name, field)).unwrap();
     }
 }
 
