@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::payload::Payload;
 use super::time::Rfc3339;
 
-/// A firing: one run of a schedule for one scheduled time. A range of skipped times is one item.
+/// A firing: one execution of a schedule for one scheduled time. A range of skipped times is one item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Firing {
     /// The id: `frg_` and 32 characters. It is the same in every attempt and on every node.

@@ -25,7 +25,7 @@ use super::{Io, format, preview};
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
     /// Cron pattern (five fields, six with seconds first, or a nickname such as @daily), recurrence rule
-    /// (RRULE:FREQ=…), or name of a schedule to explain its runs
+    /// (RRULE:FREQ=…), or name of a schedule to explain its firings
     #[arg(value_name = "CRON|RRULE|NAMESPACE/NAME")]
     pub(super) cron: String,
     /// Scheduled time to explain, such as '2026-12-24 08:07'. 08:07 is the last one [default: the most

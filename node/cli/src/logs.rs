@@ -31,13 +31,13 @@ pub(super) struct LogsArgs {
     /// Connection flags.
     #[command(flatten)]
     pub(super) connect: Connect,
-    /// Name of a schedule, for its latest run, or id of a firing (frg_…)
+    /// Name of a schedule, for its latest firing, or id of a firing (frg_…)
     #[arg(value_name = "NAME|FIRING", value_parser = source)]
     pub(super) source: Source,
     /// Number of the attempt to start with [default: the last one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) attempt: Option<u32>,
-    /// Keep printing while the job runs, then its next attempts and, for a NAME, its next runs until Ctrl-C
+    /// Keep printing while the job runs, then its next attempts and, for a NAME, its next firings until Ctrl-C
     #[arg(short, long)]
     pub(super) follow: bool,
     /// Start with the last lines instead of the whole output

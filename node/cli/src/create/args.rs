@@ -134,7 +134,7 @@ pub(crate) struct PolicyArgs {
     /// Missed times to run after an outage, however old they are [default: all of the last minute]
     #[arg(long, value_name = "MODE", value_parser = ["all", "latest", "none"])]
     pub(super) catch_up: Option<String>,
-    /// Maximum random delay of each run: a duration or `auto`
+    /// Maximum random delay of each firing: a duration or `auto`
     #[arg(long, value_name = "DURATION", value_parser = jitter)]
     pub(super) jitter: Option<String>,
     /// What to do if the previous firing is still running

@@ -19,7 +19,7 @@ use crate::watermark::SetWatermarkArgs;
 /// `default`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// List schedules with their state and next run
+    /// List schedules with their state and next firing
     #[command(visible_alias = "list")]
     Ls {
         /// Only schedules of this namespace

@@ -31,7 +31,7 @@ use campanile_api::problem::Problem;
         (name = "secrets", description = "Secrets that sign webhook requests. Responses never contain their text."),
         (name = "queues", description = "Queues for workers, and their limits."),
         (name = "leases", description = "Requests of workers: lease firings, extend leases and report results."),
-        (name = "firings", description = "Runs of schedules and their attempts."),
+        (name = "firings", description = "Firings of schedules and their attempts."),
         (name = "ledger", description = "The record of everything that was decided."),
         (name = "cluster", description = "Nodes, leadership, outages and backups."),
         (name = "tokens", description = "Users: tokens with scopes and namespaces, and sessions of browsers."),
