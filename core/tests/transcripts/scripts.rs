@@ -2,8 +2,7 @@
 //!
 //! A block is a few commands, `---`, and their output. `UPDATE=1 cargo test -p campanile-core --test transcripts`
 //! rewrites the outputs; read the diff before you commit it. After every command, the test checks the invariants of the
-//! machine and compares it with one restored from its snapshot. `docs/development/test-coverage.md` lists the script for
-//! each rule.
+//! machine and compares it with one restored from its snapshot.
 
 use std::fs;
 use std::path::{Path, PathBuf};
