@@ -1,5 +1,5 @@
 //! Wrong clocks in real processes: steps forward and back, a suspended cluster, and a majority with wrong clocks. The
-//! numbers of the related reports (B073, …) are in `docs/development/known-bugs.md`.
+//! related reports (B073, B074, B076) are in `core/testscripts/reports/`.
 //!
 //! Whatever the clocks do, every time fires once and not early, and the log's time is never ahead of a majority of the
 //! clocks. The clocks of the nodes are changed while they run; the receiver's clock is correct.

@@ -105,6 +105,7 @@ pub fn check_segment(text: &str) -> Result<(), &'static str> {
 mod tests {
     use super::*;
 
+    /// A name is stored unchanged or rejected, and every name that can be created can be used in a path.
     #[test]
     fn names_are_two_plain_segments() {
         assert_eq!(ScheduleName::parse("billing/run").map(|name| name.to_string()), Ok("billing/run".into()));

@@ -1,10 +1,9 @@
 //! Public bug reports about other schedulers. Each test is named after its report id and plays a transcript in
 //! `testscripts/reports/`.
 //!
-//! Only reports that the machine alone can reproduce are here. `docs/development/known-bugs.md` lists the expected
-//! behaviour and the test for every id; this file also checks that table.
+//! Each transcript begins with the bug and the expected behaviour. Reports about cron patterns are in
+//! `data/reports.tsv`.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -108,51 +107,4 @@ fn every_report_script_has_a_test() {
         .collect();
     files.sort();
     assert_eq!(files, PLAYED.iter().map(|name| id_of(name)).collect::<Vec<_>>());
-}
-
-/// Returns the rows of `docs/development/known-bugs.md`: the id, and the test or issue that covers it.
-fn table() -> BTreeMap<String, String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/development/known-bugs.md");
-    let text = fs::read_to_string(path).unwrap();
-    let rows = text.lines().filter_map(|line| line.strip_prefix("| B"));
-    rows.map(|row| {
-        let cells: Vec<&str> = row.trim_end_matches(" |").split(" | ").collect();
-        let [id, _right, covered_by] = cells[..] else { panic!("three cells in B{row}") };
-        (format!("B{id}"), covered_by.to_owned())
-    })
-    .collect()
-}
-
-/// Returns the ids of all reports.
-fn ids() -> Vec<&'static str> {
-    include_str!("../data/report_ids.txt").lines().filter(|line| line.starts_with('B')).collect()
-}
-
-#[test]
-fn the_table_lists_exactly_the_known_reports() {
-    assert_eq!(table().keys().map(String::as_str).collect::<Vec<_>>(), ids());
-}
-
-#[test]
-fn every_report_names_an_existing_test_or_an_issue() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut errors = Vec::new();
-    for (id, covered_by) in table() {
-        let pointers: Vec<&str> = covered_by.split('`').skip(1).step_by(2).collect();
-        if pointers.is_empty() && !covered_by.contains("issue ") {
-            errors.push(format!("{id} names neither a test nor an issue: {covered_by}"));
-        }
-        for pointer in pointers {
-            let (path, test) = pointer.split_once("::").unwrap_or((pointer, ""));
-            let text = fs::read_to_string(root.join(path)).unwrap_or_default();
-            let is_folder = pointer.ends_with('/') && root.join(path).is_dir();
-            let exists =
-                if test.is_empty() { !text.is_empty() } else { text.contains(&format!("fn {test}(")) };
-            let exists = exists || is_folder;
-            if !exists {
-                errors.push(format!("{id}: {pointer} does not exist"));
-            }
-        }
-    }
-    assert!(errors.is_empty(), "\n{}", errors.join("\n"));
 }

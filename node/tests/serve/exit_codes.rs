@@ -76,6 +76,7 @@ fn a_data_directory_that_is_a_file_cannot_be_opened() {
     assert!(line.contains("data: check that it is a directory this user may write to"), "{line}");
 }
 
+/// An id belongs to one data directory, so two processes must never use one node id.
 #[test]
 fn a_data_directory_of_another_process_is_refused() {
     let dir = TempDir::new().unwrap();
@@ -86,6 +87,7 @@ fn a_data_directory_of_another_process_is_refused() {
     assert!(line.contains("another process") || line.contains("in use"), "{line}");
 }
 
+/// Damage is reported as an error with its position, not as a panic.
 #[test]
 fn a_node_does_not_start_from_a_damaged_log() {
     let dir = TempDir::new().unwrap();

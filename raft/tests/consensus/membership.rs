@@ -126,6 +126,7 @@ async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
     cluster.stop_all().await;
 }
 
+/// The snapshot is sent in pieces, and the slow node catches up to the same log index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs).await;
@@ -225,6 +226,7 @@ async fn a_removal_is_rejected_by_followers_and_for_unknown_nodes() {
     cluster.stop_all().await;
 }
 
+/// An interrupted membership change must not keep the cluster from electing a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_completes_even_if_its_caller_disconnects() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;

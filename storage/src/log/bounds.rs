@@ -138,6 +138,7 @@ mod tests {
         assert_eq!((bounds.last, bounds.next()), (None, Some(3)));
     }
 
+    /// Purging is what keeps the log from growing forever with small writes.
     #[test]
     fn purging_moves_the_first_index_and_may_pass_the_last() {
         let mut bounds = holding(1..=9);

@@ -110,6 +110,7 @@ fn a_log_of_an_earlier_version_without_a_sync_count_opens() {
     assert_eq!(SledLog::open(dir.path()).unwrap().bounds().last, Some(1));
 }
 
+/// Safety data is not optional: a node without it could forget what it has confirmed.
 #[test]
 fn a_directory_that_lost_its_data_file_is_refused() {
     let dir = tempfile::tempdir().unwrap();

@@ -199,6 +199,8 @@ mod tests {
         );
     }
 
+    /// Nodes with different time-zone data cannot disagree, because only the leader uses its data. So that is
+    /// only a warning.
     #[test]
     fn each_warning_is_one_sentence() {
         let mixed = status(&[(0, "2026a"), (86_400_000, "2025b"), (-1_001, "2026a")]);
