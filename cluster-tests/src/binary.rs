@@ -93,15 +93,6 @@ pub fn with_duplicate_firings_bug() -> PathBuf {
     with_feature("plant-duplicates")
 }
 
-/// Builds a binary that reads the next format version, like the next release.
-///
-/// # Panics
-/// If the build fails.
-#[must_use]
-pub fn with_next_format() -> PathBuf {
-    with_feature("plant-next-format")
-}
-
 /// Builds a binary with a feature. All such binaries share one target folder, because their dependencies are the same.
 /// It is not the usual one, so that no test uses them by mistake. Each build replaces the last binary there, so it is
 /// copied.

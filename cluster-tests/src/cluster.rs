@@ -174,7 +174,7 @@ impl Cluster {
         self.nodes[node - 1].place.peer.to_string()
     }
 
-    /// Returns the binary that the cluster was started with.
+    /// Returns the binary of the command line. At first it is the one that the cluster was started with.
     #[must_use]
     pub fn binary(&self) -> &Path {
         &self.options.binary
@@ -187,8 +187,28 @@ impl Cluster {
         for node in self.node_numbers() {
             command.arg("--endpoint").arg(self.url(node));
         }
-        command.arg("--token-file").arg(self.folder.path().join(config_files::TOKEN));
+        command.arg("--token-file").arg(self.token_file());
         command
+    }
+
+    /// Returns the command for a program with an SDK, which finds the cluster in its environment.
+    #[must_use]
+    pub fn sdk_command(&self, program: &Path, arguments: &[&str]) -> Command {
+        let urls: Vec<String> = self.node_numbers().map(|node| self.url(node)).collect();
+        let mut command = binary::command(program, arguments);
+        command.env("CAMPANILE_ENDPOINT", urls.join(",")).env("CAMPANILE_TOKEN_FILE", self.token_file());
+        command
+    }
+
+    /// Returns the file with the admin token.
+    #[must_use]
+    pub fn token_file(&self) -> PathBuf {
+        self.folder.path().join(config_files::TOKEN)
+    }
+
+    /// Uses another binary for [`Cluster::command`] and [`Cluster::binary`]. The nodes keep theirs.
+    pub fn use_command_line(&mut self, binary: &Path) {
+        binary.clone_into(&mut self.options.binary);
     }
 
     /// Starts the node with another binary from the next start on.

@@ -34,7 +34,7 @@ pub struct Call {
     pub firing: String,
     /// `Campanile-Schedule`.
     pub schedule: String,
-    /// `Campanile-Scheduled time`.
+    /// `Campanile-Scheduled-At`.
     pub scheduled_at: Option<Timestamp>,
     /// `Campanile-Attempt`.
     pub attempt: u32,

@@ -114,6 +114,8 @@ const RULES: &[CrateRules] = &[
         folder: "cluster-tests",
         below: &[
             "campanile-api",
+            "campanile-cli",
+            "campanile-client",
             "campanile-core",
             "campanile-raft",
             "campanile-server",

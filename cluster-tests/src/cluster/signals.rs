@@ -31,6 +31,17 @@ impl Cluster {
         }
     }
 
+    /// Shuts one node down with `SIGTERM`, and returns its exit code.
+    ///
+    /// # Panics
+    /// If it keeps running.
+    pub async fn shut_down_node(&mut self, node: usize) -> Option<i32> {
+        self.nodes[node - 1].process.iter().for_each(Process::terminate);
+        let code = self.exit_code(node).await;
+        self.nodes[node - 1].process = None;
+        code
+    }
+
     /// Stops a node with `SIGSTOP`.
     pub fn pause(&self, node: usize) {
         self.nodes[node - 1].process.iter().for_each(Process::pause);

@@ -1,6 +1,6 @@
 //! Tests with clusters of real processes. They mostly wait, so `make test` runs several at a time.
 //!
-//! The feature `long` adds tests that build the product again, with a known bug or a newer format version (`make test-all`).
+//! The feature `long` adds tests that build the product again, with a known bug (`make test-all`).
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
@@ -23,7 +23,5 @@ mod ledger_stream;
 mod node_replacement;
 mod paused_leader;
 mod retry_durability;
-#[cfg(feature = "long")]
-mod rolling_upgrade;
 mod stalled_worker;
 mod write_forwarding;

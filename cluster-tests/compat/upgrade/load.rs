@@ -1,0 +1,187 @@
+//! The load during the upgrade: webhooks and queue work every second, and a client that keeps writing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use campanile_cluster_tests::api::Api;
+use campanile_cluster_tests::cluster::Cluster;
+use campanile_cluster_tests::history_checker::History;
+use campanile_cluster_tests::ledger_reader::LedgerEvent;
+use campanile_cluster_tests::receiver::{Call, Receiver};
+use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
+use campanile_cluster_tests::wait::wait_for;
+use campanile_cluster_tests::workers::{WorkerOptions, Workers};
+use reqwest::Method;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::task::JoinHandle;
+
+use crate::WITHIN;
+
+const WEBHOOKS: usize = 20;
+const QUEUED: usize = 4;
+
+pub(crate) struct Load {
+    receiver: Receiver,
+    workers: Workers,
+    writer: Option<JoinHandle<Vec<String>>>,
+    progress: Arc<Progress>,
+    _folder: TempDir,
+}
+
+#[derive(Default)]
+struct Progress {
+    rounds: AtomicUsize,
+    must_stop: AtomicBool,
+}
+
+impl Load {
+    /// Starts the load. The workers are those of the binary that the cluster was started with.
+    pub(crate) async fn start(cluster: &Cluster) -> Self {
+        let receiver = Receiver::start().await;
+        let url = receiver.url("/");
+        let webhooks = (0..WEBHOOKS).map(|n| {
+            schedule_fixtures::schedule(
+                &format!("load/hook-{n}"),
+                &schedule_fixtures::every_second(n as u64 * 50),
+                &url,
+            )
+        });
+        let body = json!({ "specs": [{ "every": "1s" }], "target": { "queue": { "name": "load" } } });
+        let queued = (0..QUEUED).map(|n| Schedule { name: format!("load/queued-{n}"), body: body.clone() });
+        schedule_fixtures::create_all(&cluster.api(1), &webhooks.chain(queued).collect::<Vec<_>>())
+            .await
+            .unwrap();
+
+        let folder = TempDir::new().unwrap();
+        let options = WorkerOptions {
+            queue: "load".into(),
+            count: 2,
+            concurrency: 4,
+            ttl: Duration::from_secs(15),
+            works: Duration::from_millis(100),
+            retried: 0,
+        };
+        let workers = Workers::start_all(cluster, folder.path(), options);
+        let progress = Arc::new(Progress::default());
+        let writer =
+            Writer { nodes: cluster.node_numbers().map(|node| cluster.api(node)).collect(), sent: 0 };
+        let writer = Some(tokio::spawn(writer.run(url, Arc::clone(&progress))));
+        Self { receiver, workers, writer, progress, _folder: folder }
+    }
+
+    /// Waits for about three seconds of each kind of load. The leader checks the format version every second.
+    pub(crate) async fn wait_for_progress(&self) {
+        let counts = || {
+            let calls = self.receiver.calls();
+            let hooks = calls.iter().filter(|call| call.schedule.starts_with("load/")).count();
+            [
+                hooks / WEBHOOKS,
+                self.workers.ran().len() / QUEUED,
+                self.progress.rounds.load(Ordering::Relaxed),
+            ]
+        };
+        let before = counts();
+        wait_for("webhooks, queue work and writes", WITHIN, async || {
+            assert!(!self.writer.as_ref().is_some_and(JoinHandle::is_finished), "a write has failed");
+            counts().iter().zip(before).all(|(now, before)| *now > before + 3).then_some(())
+        })
+        .await;
+    }
+
+    /// Returns the firings that the cluster has confirmed to the writing client.
+    pub(crate) async fn stop_writing(&mut self) -> Vec<String> {
+        self.progress.must_stop.store(true, Ordering::Relaxed);
+        self.writer.take().unwrap().await.unwrap()
+    }
+
+    pub(crate) fn calls(&self) -> Vec<Call> {
+        [self.receiver.calls(), self.workers.calls()].concat()
+    }
+
+    /// Checks that each second of each schedule has arrived, and that the writes have fired what was confirmed, once.
+    pub(crate) fn assert_complete(&self, history: &History, written: &[String]) {
+        let mut arrived: BTreeMap<&str, BTreeSet<i64>> = BTreeMap::new();
+        for call in
+            history.calls.iter().filter(|call| call.schedule.starts_with("load/") && call.is_delivered())
+        {
+            let due = call.scheduled_at.filter(|at| *at <= history.until);
+            arrived.entry(&call.schedule).or_default().extend(due.map(|at| at.as_millis()));
+        }
+        assert_eq!(arrived.len(), WEBHOOKS + QUEUED);
+        for (schedule, times) in &arrived {
+            let every_second = (*times.first().unwrap()..=history.until.as_millis()).step_by(1000);
+            let missing: Vec<i64> = every_second.filter(|time| !times.contains(time)).collect();
+            assert!(missing.is_empty(), "{schedule} did not run at {missing:?}");
+        }
+
+        let mut uids = BTreeSet::new();
+        let mut fired = Vec::new();
+        for row in &history.ledgers[0].1.rows {
+            match &row.fact {
+                LedgerEvent::Defined { uid, schedule, .. } if schedule.starts_with("writes/") => {
+                    uids.insert(uid);
+                }
+                LedgerEvent::Fired { firing, .. } if uids.contains(&firing.uid) => {
+                    fired.push(firing.firing.clone())
+                }
+                _ => {}
+            }
+        }
+        assert_eq!(fired, written, "the ledger does not have exactly the confirmed triggers and re-runs");
+        let seconds: usize = arrived.values().map(BTreeSet::len).sum();
+        println!(
+            "all {seconds} scheduled times of the load arrived; {} confirmed firings exist once",
+            fired.len()
+        );
+    }
+}
+
+/// A client that sends each request to the next node.
+struct Writer {
+    nodes: Vec<Api>,
+    sent: usize,
+}
+
+impl Writer {
+    /// Repeats the writes whose effect depends on the format version. Returns the firings that it has caused.
+    async fn run(mut self, url: String, progress: Arc<Progress>) -> Vec<String> {
+        let mut firings = Vec::new();
+        while !progress.must_stop.load(Ordering::Relaxed) {
+            let round = progress.rounds.load(Ordering::Relaxed);
+            let path = format!("/v1/schedules/writes/n{round}");
+            let target = json!({ "webhook": { "url": url, "timeout": "5s" } });
+            self.send(Method::PUT, &path, json!({ "specs": [], "target": target })).await;
+            let fired =
+                self.send(Method::POST, &format!("{path}/trigger"), json!({ "payload": round })).await;
+            let id = fired["id"].as_str().unwrap();
+            let again = self.send(Method::POST, &format!("/v1/firings/{id}/rerun"), json!({})).await;
+            firings.extend([id, again["id"].as_str().unwrap()].map(str::to_owned));
+            for pause in [json!({}), json!({ "until": crate::behavior::tomorrow() })] {
+                self.send(Method::POST, &format!("{path}/pause"), pause).await;
+            }
+            progress.rounds.fetch_add(1, Ordering::Relaxed);
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        firings
+    }
+
+    /// Repeats a request with one idempotency key while nodes are down or have no leader. It must not be rejected.
+    async fn send(&mut self, method: Method, path: &str, body: Value) -> Value {
+        let key = format!("write-{}", self.sent);
+        let deadline = tokio::time::Instant::now() + WITHIN;
+        loop {
+            self.sent += 1;
+            let request = self.nodes[self.sent % self.nodes.len()].request(method.clone(), path);
+            match Api::send(request.header("idempotency-key", &key).json(&body)).await {
+                Ok(response) if response.is_success() => return response.body,
+                Ok(response) => assert!([503, 504].contains(&response.status), "{path}: {}", response.body),
+                Err(_) => {}
+            }
+            assert!(tokio::time::Instant::now() < deadline, "{path}: no node has answered for {WITHIN:?}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}

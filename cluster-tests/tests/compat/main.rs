@@ -1,0 +1,14 @@
+//! Checks that the data and the programs of a release still work. `compat/v4/README.md` describes the frozen files.
+//!
+//! If one of these tests fails, the product has broken a promise. Change the product, never a frozen file.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
+
+mod command_line;
+mod configuration;
+mod coverage;
+mod frozen;
+mod metrics;
+mod openapi;
+mod programs;
+mod stored_data;

@@ -1,0 +1,183 @@
+//! The data directories, the backup and the export of the release open whole, and unfinished work continues.
+//!
+//! The clock of each node is set to the moment at which the release stopped, so the date of the test does not matter.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use campanile_cluster_tests::api::{self, Api};
+use campanile_cluster_tests::binary::campanile;
+use campanile_cluster_tests::cluster::{Cluster, Options};
+use campanile_cluster_tests::ledger_reader::Ledger;
+use campanile_cluster_tests::receiver::{self, Receiver};
+use campanile_cluster_tests::seed::Seed;
+use campanile_cluster_tests::wait::wait_for;
+use campanile_core::cron::parse_timestamp;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::frozen;
+
+/// The directory from which the backup and the export were taken.
+const FULL: &str = "snapshot-and-log";
+pub(crate) const DIRECTORIES: [&str; 2] = [FULL, "log-only"];
+const WITHIN: Duration = Duration::from_secs(30);
+
+/// A node for frozen data, and what the release answered for that data.
+struct Node {
+    cluster: Cluster,
+    recorded: Value,
+    files: TempDir,
+}
+
+#[tokio::test]
+async fn a_directory_without_a_snapshot_opens() {
+    Node::open("log-only").await.assert_answers_as_recorded(|_| true).await;
+}
+
+#[tokio::test]
+async fn a_directory_with_a_snapshot_opens_and_its_work_continues() {
+    let node = Node::open(FULL).await;
+    node.assert_answers_as_recorded(|_| true).await;
+    node.continue_work().await;
+}
+
+#[tokio::test]
+async fn the_backup_restores_and_its_work_continues() {
+    let mut node = Node::prepare(FULL).await;
+    let mut restore = campanile(["restore"]);
+    restore.arg(write(&node.files, "backup.campanile")).arg("--data").arg(node.cluster.data(1));
+    frozen::succeed(restore);
+    node.start().await;
+    // A backup has only the last lines of outputs.
+    node.assert_answers_as_recorded(|path| !path.ends_with("/output")).await;
+    node.continue_work().await;
+}
+
+#[test]
+fn the_export_verifies_with_the_same_report() {
+    let folder = TempDir::new().unwrap();
+    let mut verify = campanile(["verify", "-o", "json", "ledger.archive"]);
+    write(&folder, "ledger.archive");
+    verify.current_dir(folder.path());
+    let report: Value = serde_json::from_str(&frozen::succeed(verify)).unwrap();
+    let released = serde_json::from_slice(&fs::read(frozen::path("ledger.verified.json")).unwrap()).unwrap();
+    frozen::assert_compatible(&frozen::changed("verify", &released, &report));
+}
+
+/// Writes a decompressed file into a folder.
+fn write(folder: &TempDir, name: &str) -> PathBuf {
+    let file = folder.path().join(name);
+    fs::write(&file, frozen::decompress(&format!("{name}.xz"))).unwrap();
+    file
+}
+
+impl Node {
+    async fn open(name: &str) -> Self {
+        let mut node = Self::prepare(name).await;
+        fs::rename(node.files.path().join("data"), node.cluster.data(1)).unwrap();
+        node.start().await;
+        node
+    }
+
+    async fn prepare(name: &str) -> Self {
+        let files = frozen::unpack(&format!("{name}.tar.xz"));
+        // The frozen webhooks have the host 127.0.0.2, which this node must not call.
+        let extra = json!({
+            "egress": { "allow": ["127.0.0.1/32"] },
+            "secrets": { "key_file": files.path().join("secrets.key") },
+        });
+        let extra = toml::Table::try_from(extra).unwrap();
+        let options =
+            Options { nodes: 1, movable_clocks: true, extra, ..Options::new(Seed::from_environment()) };
+        Self {
+            cluster: Cluster::prepare(options).await,
+            recorded: frozen::json(&format!("{name}.json.xz")),
+            files,
+        }
+    }
+
+    async fn start(&mut self) {
+        const DOWN_FOR_MILLIS: i64 = 60_000;
+        let stopped_at = parse_timestamp(self.recorded["stopped_at"].as_str().unwrap()).unwrap();
+        self.cluster.set_clock(1, stopped_at.as_millis() + DOWN_FOR_MILLIS - receiver::now().as_millis());
+        self.cluster.spawn(1);
+        self.cluster.wait_ready().await;
+    }
+
+    /// Compares the ledger with its hashes, and the responses. A write is repeated with its idempotency key.
+    async fn assert_answers_as_recorded(&self, applies: impl Fn(&str) -> bool) {
+        let rows = self.recorded["ledger"].as_array().unwrap();
+        let mut ledger = Ledger::default();
+        ledger.read_on(&self.cluster.api(1)).await.unwrap();
+        let kept = ledger.rows.into_iter().take(rows.len()).map(|row| row.json).collect();
+        frozen::assert_compatible(&frozen::changed("ledger", &self.recorded["ledger"], &kept));
+
+        let client = api::client();
+        let mut breaks = Vec::new();
+        for exchange in self.recorded["exchanges"].as_array().unwrap() {
+            let text = |field: &str| exchange[field].as_str();
+            let (method, path) = (text("method").unwrap(), text("path").unwrap());
+            if !applies(path) {
+                continue;
+            }
+            let api = match text("token") {
+                Some(token) => Api::new(client.clone(), &self.cluster.url(1), token),
+                None => self.cluster.api(1),
+            };
+            let mut request =
+                api.request(method.parse().unwrap(), path).header("content-type", "application/json");
+            if let Some(key) = text("key") {
+                request = request.header("idempotency-key", key).body(text("body").unwrap_or("").to_owned());
+            }
+            let response = Api::send(request).await.unwrap();
+            let released = json!({ "status": exchange["status"], "body": exchange["response"] });
+            let current = json!({ "status": response.status, "body": response.body });
+            breaks.extend(frozen::changed(&format!("{method} {path}"), &released, &current));
+        }
+        // These two are not stored: the first is the present time, and a restored node has a new id.
+        breaks.retain(|text| {
+            !text.contains("/next_available_at was \"")
+                && !text.starts_with("GET /v1/whoami /body /node was 1")
+        });
+        frozen::assert_compatible(&breaks);
+    }
+
+    /// Finishes what the release has left open, in the snapshot and in the log after it.
+    async fn continue_work(&self) {
+        let api = self.cluster.api(1);
+        let post = async |path: String, body: Value| {
+            let response = api.post(&path, &body).await.unwrap();
+            assert!(response.is_success(), "{path}: {}", response.body);
+            response.body
+        };
+        let lease = async |queue: String| {
+            post(format!("/v1/queues/{queue}/lease"), json!({ "worker": "new", "wait": "30s" })).await[0]
+                .take()
+        };
+        let settle = async |leased: &Value| {
+            let path = format!("/v1/leases/{}/settle", leased["lease"].as_str().unwrap());
+            assert_eq!(post(path, json!({ "outcome": "succeeded" })).await["state"], "succeeded");
+        };
+        settle(&self.recorded["running_lease"]).await;
+        let receiver = Receiver::start().await;
+        for (part, calls) in [("snapshot", 1), ("log", 2)] {
+            assert_eq!(lease(format!("{part}-payload")).await["payload"], json!({ "from": "trigger" }));
+            // Three firings of backfills wait, so the fourth needs a new step.
+            for _ in 0..4 {
+                let leased = lease(format!("{part}-backfill")).await;
+                assert_eq!(leased["kind"], "backfill");
+                settle(&leased).await;
+            }
+            // A webhook is sent only if its secret can be decrypted.
+            let path = format!("/v1/schedules/{part}/signed");
+            let webhook = json!({ "url": receiver.url("/"), "secret_ref": format!("{part}.hook") });
+            api.put(&path, &json!({ "specs": [], "target": { "webhook": webhook } })).await.unwrap();
+            post(format!("{path}/trigger"), json!({})).await;
+            wait_for("a signed webhook", WITHIN, async || (receiver.count() >= calls).then_some(())).await;
+        }
+        let report = api.get("/v1/verify").await.unwrap().body;
+        assert_eq!(report["clean"], true, "{report}");
+    }
+}
