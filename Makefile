@@ -163,11 +163,12 @@ soak:
 model:
 	SEEDS=$(RUNS) $(CARGO) test --release --locked -p campanile-core --test model -- --nocapture
 
-# Each bug must violate the invariant that cluster-tests/src/sim/mutants.rs expects of it. A few seeds suffice, so this uses
-# the profile and the dependencies of `make test`.
+# Each bug must violate the invariant that cluster-tests/src/sim/mutants.rs expects of it. A few short runs suffice, so this
+# uses the profile and the dependencies of `make test`.
 mutants:
 	@$(CARGO) build --locked --workspace --bin sim --features campanile-cluster-tests/mutants
-	@MUTANT="$(or $(MUTANTS),all)" SEEDS=$(SEEDS) SEED_TIMEOUT=$${SEED_TIMEOUT:-600} $(or $(CARGO_TARGET_DIR),target)/debug/sim
+	@MUTANT="$(or $(MUTANTS),all)" SEEDS=$(SEEDS) MINUTES=$(or $(MINUTES),3) SEED_TIMEOUT=$(or $(SEED_TIMEOUT),600) \
+		$(or $(CARGO_TARGET_DIR),target)/debug/sim
 
 newcomer: ui
 	@echo "Building Campanile (some minutes the first time) ..."

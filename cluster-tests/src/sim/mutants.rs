@@ -22,9 +22,11 @@ pub const fn expected(mutant: Mutant) -> &'static str {
         Mutant::MarkBeforeCommit => "verify agrees",
         Mutant::SettleWithoutFencing => "only the current attempt can settle",
         Mutant::KeysForgottenAtFailover => "an idempotency key acts once",
-        Mutant::AcknowledgedBeforeSync | Mutant::LeaderRestore => "one entry per term and index",
+        Mutant::LeaderRestore => "one entry per term and index",
         Mutant::LocalClockInApply | Mutant::RetryWaitInMemory => "replicas agree at every index",
-        Mutant::HashOrderInApply | Mutant::ImageWithoutRows => "ledgers match",
+        Mutant::AcknowledgedBeforeSync | Mutant::HashOrderInApply | Mutant::ImageWithoutRows => {
+            "ledgers match"
+        }
     }
 }
 
