@@ -197,7 +197,7 @@ demo-setup:
 	@.ci/setup cc node npm
 
 test-setup:
-	@.ci/setup cc node npm chromium python3 mkfs.ext4 losetup
+	@.ci/setup cc node npm chromium python3 mkfs.ext4 losetup xz
 
 tools:
 	@$(CARGO) fmt --version >/dev/null 2>&1 || rustup component add rustfmt
