@@ -274,6 +274,18 @@ async fn run(
         stop: stop.clone(),
         tasks: tasks.clone(),
     });
+    if identity.origin == Origin::Founder && node == bootstrap::FIRST {
+        let (dialer, options) = (Arc::clone(&inner.dialer), inner.options.clone());
+        let (fatal, stop) = (fatal.clone(), stop.clone());
+        let founding =
+            bootstrap::ClusterInit { raft: raft.clone(), dialer, options, fatal, stop: stop.clone() };
+        if inner.options.peers.len() == 1 {
+            // Before it serves peers: the leader of an earlier cluster would take the empty log for that of its member.
+            founding.initialise().await;
+        } else {
+            spawn(&tasks, &stop, "the bootstrap task", founding.initialise());
+        }
+    }
     peer_service.open(
         raft.clone(),
         site,
@@ -282,13 +294,6 @@ async fn run(
         join::handler(&inner),
         fatal.clone(),
     );
-    if identity.origin == Origin::Founder && node == bootstrap::FIRST {
-        let (dialer, options) = (Arc::clone(&inner.dialer), inner.options.clone());
-        let (fatal, stop) = (fatal.clone(), stop.clone());
-        let founding =
-            bootstrap::ClusterInit { raft: raft.clone(), dialer, options, fatal, stop: stop.clone() };
-        spawn(&tasks, &stop, "the bootstrap task", founding.initialise());
-    }
     let membership = member::run(Arc::downgrade(&inner), identity.origin);
     spawn(&tasks, &stop, "the membership task", membership);
     let changes = change::finish_abandoned_change(Arc::downgrade(&inner), proposers.subscribe());

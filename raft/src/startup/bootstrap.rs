@@ -167,9 +167,10 @@ impl ClusterInit {
             if let Some((address, _)) = known.iter().find(|(_, hello)| hello.initialised) {
                 let mut members = known.iter().flat_map(|(_, hello)| &hello.members);
                 let address_of = |member: &MemberForm| Peer::from(member.peer.clone()).peer_address;
-                if !members
-                    .any(|member| member.node == FIRST && address_of(member) == self.options.peer_address)
-                {
+                let is_member = members
+                    .any(|member| member.node == FIRST && address_of(member) == self.options.peer_address);
+                // A node that knows no peers has not created that cluster, or has lost its log since.
+                if !is_member || ids.len() == 1 {
                     self.fatal.stop(format!(
                         "this node has begun to create a cluster, but {address} belongs to another one: write all \
                          nodes into cluster.peers, and start it with an empty data directory"
