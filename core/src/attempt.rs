@@ -25,6 +25,12 @@ pub fn tail(text: &str, most: usize) -> &str {
     &text[start..]
 }
 
+/// Returns the error of an attempt whose worker has not reported before its lease ended.
+#[must_use]
+pub fn lost_contact(worker: &str) -> String {
+    format!("worker {worker} stopped responding; the job may have finished, or may still run")
+}
+
 /// The node or worker that holds a lease.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Holder {

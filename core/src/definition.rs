@@ -15,6 +15,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use litemap::LiteMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::format::Since;
 use crate::spec::{Exclusion, Spec, Window};
 use crate::time::Span;
 
@@ -75,6 +76,8 @@ pub struct Definition {
     pub on_success: Option<Box<Action>>,
     /// Pauses the schedule when this revision takes effect. `false` ends a pause that an earlier revision started.
     pub paused: bool,
+    /// Whether a user with access to only some namespaces has written this revision or an earlier one.
+    pub has_limited_author: Since<5, bool>,
 }
 
 /// Texts and labels for people. They have no effect on decisions.
@@ -114,6 +117,7 @@ impl Definition {
             on_failure: None,
             on_success: None,
             paused: false,
+            has_limited_author: Since(false),
         }
     }
 

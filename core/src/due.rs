@@ -82,6 +82,7 @@ impl DueIndex {
                     self.queued.enter_leased(slot);
                 }
             }
+            Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
             Phase::Waiting { .. } | Phase::Ready => match place_of(firing) {
                 WaitsIn::Queue(slot) => self.queued.enter_waiting(slot, earliest_start(firing), id),
                 WaitsIn::Host(host) => self.sends.enter(host, earliest_start(firing), id, firing.kind),
@@ -109,6 +110,7 @@ impl DueIndex {
                     self.queued.leave_leased(slot);
                 }
             }
+            Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
             Phase::Waiting { .. } | Phase::Ready => match place_of(firing) {
                 WaitsIn::Queue(slot) => self.queued.leave_waiting(slot, earliest_start(firing), id),
                 WaitsIn::Host(host) => self.sends.leave(host, earliest_start(firing), id, firing.kind),
@@ -312,7 +314,8 @@ fn earliest_start(firing: &Firing) -> Timestamp {
 
 /// Returns when a firing without a running attempt times out.
 fn deadline_of(firing: &Firing) -> Option<Timestamp> {
-    (firing.lease().is_none() && firing.begin_by != Timestamp::NEVER).then_some(firing.begin_by)
+    let at = if firing.is_on_hold.0 { firing.deadline() } else { firing.begin_by };
+    (firing.lease().is_none() && at != Timestamp::NEVER).then_some(at)
 }
 
 /// Returns when a schedule has something to decide: its next scheduled time, or the end of its pause.

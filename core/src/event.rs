@@ -25,7 +25,7 @@ use crate::time::{Span, Timestamp};
 use crate::token::Access;
 
 pub use digest::LedgerDigest;
-pub use reason::{AfterAttempt, DropReason, SkipReason};
+pub use reason::{AfterAttempt, Correction, DropReason, SkipReason};
 pub use subject::Subject;
 
 /// One row of the ledger. Its key (log index, n) is stored separately.
@@ -86,7 +86,7 @@ pub enum Event {
         /// The lease.
         lease: Lease,
     },
-    /// An attempt ended.
+    /// An attempt ended. If its lease ended, and the late report of its worker ends the firing, a second row follows.
     AttemptEnded {
         /// The firing.
         firing: FiringId,
@@ -172,7 +172,7 @@ pub enum Event {
         /// The firing.
         firing: FiringId,
     },
-    /// A firing was cancelled by a user, or by a newer firing that replaced it (`campanile`).
+    /// A firing was cancelled by a user, by a newer firing that replaced it (`campanile`), or by [`BY_CATCH_UP`].
     Cancelled {
         /// The firing.
         firing: FiringId,
@@ -370,8 +370,7 @@ pub enum Event {
         /// The new version.
         level: FormatVersion,
     },
-    /// A worker reported after its attempt had ended without a report. The result of the firing does not
-    /// change.
+    /// A worker reported after its attempt had ended without a report.
     ReportedLate {
         /// The firing.
         firing: FiringId,
@@ -379,6 +378,8 @@ pub enum Event {
         attempt: AttemptNumber,
         /// The worker's report.
         report: AttemptReport,
+        /// How it changes the result of the firing. `None` if it does not count.
+        correction: Since<5, Option<Correction>>,
     },
     /// A firing is only for one worker (`deliver: every_worker`). Follows its [`Event::Fired`].
     WorkerAssigned {
@@ -434,3 +435,6 @@ pub enum Event {
 
 /// The shortest gap between leaders that is recorded. A normal failover takes less.
 pub const MIN_OUTAGE: Span = Span::from_secs(1);
+
+/// The name under which `catch_up.in_queue` cancels firings. No user can have it.
+pub const BY_CATCH_UP: &str = "campanile (catch_up)";

@@ -10,8 +10,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::attempt::{AttemptEnd, Lease};
-use crate::definition::{Deadline, Definition, LEASE_WITHIN, SEND_WITHIN, ScheduleName, Target};
+use crate::definition::{
+    CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName, Target,
+};
+use crate::format::Since;
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
+use crate::mutant::{self, Mutant};
 use crate::time::{Span, Timestamp};
 
 /// Identifies a firing. The id stays the same in every attempt and on every node.
@@ -169,9 +173,14 @@ pub struct Firing {
     pub begin_by: Timestamp,
     /// The only worker that can lease it (`deliver: every_worker`). Boxed, because few firings have one.
     pub worker: Option<Box<Arc<str>>>,
+    /// Whether a pause holds it. No attempt starts until the schedule is resumed.
+    pub is_on_hold: Since<5, bool>,
     /// The phase.
     pub phase: Phase,
 }
+
+/// How long a firing with `catch_up.in_queue` can wait after it became ready, if its window is not shorter.
+const QUEUE_GRACE: Span = Span::from_secs(60);
 
 /// The time, log index and leader epoch of a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,8 +220,16 @@ pub enum FiringResult {
     TimedOut,
     /// It was cancelled.
     Cancelled,
-    /// It was sent once (`at most once` delivery), and no answer came.
+    /// It was sent once (`at most once` delivery), and no answer came. A late report of a worker corrects it.
     Unknown,
+}
+
+impl FiringResult {
+    /// Returns true if the firing becomes a dead letter.
+    #[must_use]
+    pub const fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::TimedOut | Self::Unknown)
+    }
 }
 
 /// The scope of the `overlap` rule: one schedule, or all schedules with the same concurrency key.
@@ -266,11 +283,60 @@ impl Firing {
 
     /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`.
     pub(crate) fn begin_by_from(&self, from: Timestamp) -> Timestamp {
+        if let Some(at) = self.missed_at(from) {
+            return at.min(self.deadline());
+        }
         match (self.definition.policy.deadline, &self.definition.target) {
             (Deadline::Unset, Target::Webhook(_)) => from + SEND_WITHIN,
             (Deadline::Unset, _) if self.worker.is_some() => from + LEASE_WITHIN,
             _ => self.deadline(),
         }
+    }
+
+    /// Returns true if it is for a time of the schedule, has not started, and `catch_up` applies to its wait.
+    pub(crate) fn can_be_missed(&self) -> bool {
+        self.definition.policy.catch_up.in_queue.0
+            && self.attempt.0 == 0
+            && matches!(self.kind, FiringKind::Scheduled | FiringKind::CatchUp)
+            && self.definition.target.queue().is_some()
+    }
+
+    /// Returns when `catch_up` cancels the firing if it is ready from `from` on, and no worker takes it.
+    pub(crate) fn missed_at(&self, from: Timestamp) -> Option<Timestamp> {
+        let catch_up = Some(self.definition.policy.catch_up).filter(|_| self.can_be_missed())?;
+        let window = if catch_up.mode == CatchUpMode::None { QUEUE_GRACE } else { catch_up.window? };
+        Some((self.id.scheduled_at + window).max(from + window.min(QUEUE_GRACE)))
+    }
+
+    /// Returns from when on its next attempt can start. `None` if it runs, or if another firing or a pause holds it.
+    #[must_use]
+    pub fn ready_at(&self) -> Option<Timestamp> {
+        match self.phase {
+            _ if self.is_on_hold.0 => None,
+            Phase::Ready => Some(self.decided.at),
+            Phase::Waiting { until } => Some(until),
+            Phase::Running(_) | Phase::Blocked => None,
+        }
+    }
+
+    /// Returns true if a worker continues when it cannot extend its lease. Either no other attempt follows, or
+    /// attempts can run at the same time.
+    #[must_use]
+    pub fn may_outlive_lease(&self) -> bool {
+        let Definition { policy, concurrency_key, .. } = &*self.definition;
+        let can_overlap = policy.overlap == Overlap::Allow && concurrency_key.is_none();
+        policy.delivery == Delivery::AtMostOnce
+            || can_overlap
+            || mutant::is_on(Mutant::ExclusiveOutlivesLease)
+    }
+
+    /// Returns true if the lease of this attempt of a worker has ended without a report, and no later one has started.
+    #[must_use]
+    pub fn has_lost(&self, attempt: AttemptNumber) -> bool {
+        self.attempt == attempt
+            && self.lease().is_none()
+            && self.last_end == Some(AttemptEnd::LeaseEnded)
+            && self.definition.target.queue().is_some()
     }
 
     /// Returns the time from the scheduled time to the decision.

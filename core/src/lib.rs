@@ -17,6 +17,7 @@ pub mod mutant;
 
 pub mod cron;
 
+pub mod roster;
 pub mod rrule;
 
 pub mod calendar;

@@ -44,11 +44,15 @@ pub enum Mutant {
     KeysForgottenAtFailover,
     /// A machine that is restored from a snapshot forgets the retry delays of failed firings.
     RetryWaitInMemory,
+    /// Workers are told to continue without a lease, also where firings must not overlap.
+    ExclusiveOutlivesLease,
+    /// A success that is reported after the end of its lease is rejected, although no later attempt has started.
+    LateSuccessDropped,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -60,6 +64,8 @@ impl Mutant {
         Self::ImageWithoutRows,
         Self::KeysForgottenAtFailover,
         Self::RetryWaitInMemory,
+        Self::ExclusiveOutlivesLease,
+        Self::LateSuccessDropped,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -77,6 +83,8 @@ impl Mutant {
             Self::ImageWithoutRows => "image-without-rows",
             Self::KeysForgottenAtFailover => "keys-forgotten-at-failover",
             Self::RetryWaitInMemory => "retry-wait-in-memory",
+            Self::ExclusiveOutlivesLease => "exclusive-outlives-lease",
+            Self::LateSuccessDropped => "late-success-dropped",
         }
     }
 

@@ -11,11 +11,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::definition::{NoticeKind, NotifySettings, ScheduleName};
 use crate::firing::FiringId;
+use crate::format::Since;
 use crate::id::{LogIndex, ScheduleUid};
 use crate::time::Timestamp;
 
 /// The maximum number of notices. Above it, events of further schedules are only counted.
 pub const MAX_NOTICES: usize = 10_000;
+/// The maximum number of workers that one notice names.
+pub const MAX_NAMED_WORKERS: usize = 10;
 
 /// Events of one kind for one schedule that were not reported yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +39,10 @@ pub struct Notice {
     pub last_at: Timestamp,
     /// The number of events. Each skipped time counts as one.
     pub count: u64,
-    /// The last firing, or the last skipped time. `None` for [`NoticeKind::Missing`].
+    /// The last firing, or the last skipped time. `None` if the events are not about one.
     pub firing: Option<FiringId>,
+    /// The first workers that the events are about.
+    pub workers: Since<5, Vec<Arc<str>>>,
 }
 
 /// Identifies a notice, and how many of its events were reported.
@@ -110,7 +115,14 @@ impl Notices {
         if let Some(known) = self.entries.get_mut(&key) {
             let known = Arc::make_mut(known);
             let (since, first_at) = (known.since, known.first_at);
-            *known = Notice { since, first_at, count: known.count.saturating_add(notice.count), ..notice };
+            let mut workers = std::mem::take(&mut known.workers);
+            for worker in &notice.workers.0 {
+                if workers.0.len() < MAX_NAMED_WORKERS && !workers.0.contains(worker) {
+                    workers.0.push(worker.clone());
+                }
+            }
+            let count = known.count.saturating_add(notice.count);
+            *known = Notice { since, first_at, count, workers, ..notice };
         } else if self.entries.len() < MAX_NOTICES {
             self.entries.insert(key, Arc::new(notice));
         } else {
@@ -142,6 +154,7 @@ mod tests {
             last_at: at,
             count: 1,
             firing: None,
+            workers: Since::default(),
         }
     }
 

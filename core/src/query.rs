@@ -6,8 +6,9 @@ use std::sync::Arc;
 use crate::backfill::Backfill;
 use crate::definition::ScheduleName;
 use crate::due::WorkerRef;
-use crate::firing::Firing;
+use crate::firing::{Firing, FiringId};
 use crate::id::{BackfillId, ScheduleUid};
+use crate::queue::Namespaces;
 use crate::schedule::Schedule;
 use crate::state::MachineState;
 use crate::time::Timestamp;
@@ -34,22 +35,84 @@ pub fn work_now(state: &MachineState, now: Timestamp) -> Vec<&Arc<Firing>> {
     work.into_iter().filter_map(|(_, id)| state.firing(id)).collect()
 }
 
+/// The worker that asks for firings, and the namespaces that it serves.
+pub type Taker<'a> = (WorkerRef<'a>, &'a Namespaces);
+
+/// Returns the firing of a queue that a worker leases next, without the pause and the limits of the queue.
+pub(crate) fn next_in_queue(
+    state: &MachineState,
+    name: &Arc<str>,
+    (worker, served): Taker<'_>,
+    now: Timestamp,
+) -> Option<FiringId> {
+    state.due().queued().next_ready(name, worker, now, &in_namespaces(state, name, Some(served)))
+}
+
 /// Returns when a firing of a queue can be leased, by this worker or by any. `None` if that first needs a change of the
 /// state.
 #[must_use]
 pub fn queue_opens_at(
     state: &MachineState,
     name: &Arc<str>,
-    worker: Option<WorkerRef<'_>>,
+    taker: Option<Taker<'_>>,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let at = state.due().queued().next_ready_at(name, worker)?.max(now);
+    let (worker, served) = taker.unzip();
+    let at = state.due().queued().next_ready_at(name, worker, &in_namespaces(state, name, served))?.max(now);
     let Some(queue) = state.queue(name) else { return Some(at) };
     let leased = state.due().queued().counts(name).leased;
     if queue.paused.is_some() || queue.settings.max_in_flight.is_some_and(|most| leased >= most) {
         return None;
     }
     Some(queue.next_available_at(now).map_or(at, |opens| opens.max(at)))
+}
+
+/// Returns from when on the first firing of a queue can start, without its pause and its limits.
+#[must_use]
+pub fn queue_ready_at(state: &MachineState, name: &Arc<str>) -> Option<Timestamp> {
+    state.due().queued().next_ready_at(name, None, &|_| true)
+}
+
+/// Returns a check that both a queue and a worker serve the namespace of a firing.
+fn in_namespaces<'a>(
+    state: &'a MachineState,
+    queue: &str,
+    of_worker: Option<&'a Namespaces>,
+) -> impl Fn(FiringId) -> bool + use<'a> {
+    let of_queue = state.queue(queue).map(|queue| &queue.settings.namespaces.0);
+    move |id| {
+        let mut limits = of_queue.into_iter().chain(of_worker).filter(|served| !served.is_all());
+        limits.all(|served| {
+            state.schedule(id.uid).is_some_and(|schedule| served.includes(schedule.name.namespace()))
+        })
+    }
+}
+
+/// The maximum number of firings of a schedule that [`longest_waiting`] reads.
+const WAITING_READ: usize = 1_000;
+
+/// Returns the firing of a schedule that has been ready in its queue for the longest time, and since when.
+#[must_use]
+pub fn longest_waiting<'a>(
+    state: &'a MachineState,
+    schedule: &Schedule,
+    now: Timestamp,
+) -> Option<(Timestamp, &'a Arc<Firing>)> {
+    // Most schedules have no unfinished firing, so this rarely searches.
+    if schedule.unfinished == schedule.held {
+        return None;
+    }
+    let firings = state.live_firings_of(schedule.uid).take(WAITING_READ);
+    let queued = firings.filter(|firing| firing.definition.target.queue().is_some());
+    let ready = queued.filter_map(|firing| Some((firing.ready_at().filter(|at| *at <= now)?, firing)));
+    ready.min_by_key(|(at, _)| *at)
+}
+
+/// Returns since when no worker has taken the firings of a schedule. Those that `catch_up` has cancelled count.
+#[must_use]
+pub fn waiting_since(state: &MachineState, schedule: &Schedule, now: Timestamp) -> Option<Timestamp> {
+    let ready = longest_waiting(state, schedule, now).map(|(at, _)| at);
+    ready.into_iter().chain(state.roster().missed_since(schedule.uid)).min()
 }
 
 /// Returns up to `limit` schedules of a namespace (or of all) after `after`, in the order of their names.

@@ -6,6 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::definition::check_segment;
+use crate::format::Since;
 use crate::id::LogIndex;
 use crate::time::{Span, Timestamp};
 
@@ -29,11 +31,34 @@ pub struct QueueSettings {
     pub max_in_flight_per_key: u32,
     /// The maximum rate of new leases; `None` for no limit.
     pub rate: Option<Rate>,
+    /// The namespaces whose schedules can use it. Empty means all.
+    pub namespaces: Since<5, Namespaces>,
+}
+
+/// The namespaces that a queue or a worker serves. Empty means all.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Namespaces(pub Vec<Box<str>>);
+
+impl Namespaces {
+    /// The maximum number of names.
+    pub const MAX: usize = 32;
+
+    /// Returns true if there is no restriction.
+    #[must_use]
+    pub fn is_all(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if this namespace is served.
+    #[must_use]
+    pub fn includes(&self, namespace: &str) -> bool {
+        self.is_all() || self.0.iter().any(|own| **own == *namespace)
+    }
 }
 
 impl Default for QueueSettings {
     fn default() -> Self {
-        Self { max_in_flight: None, max_in_flight_per_key: 1, rate: None }
+        Self { max_in_flight: None, max_in_flight_per_key: 1, rate: None, namespaces: Since::default() }
     }
 }
 
@@ -132,6 +157,14 @@ impl QueueSettings {
         }
         if self.max_in_flight_per_key == 0 {
             return Err(("/max_in_flight_per_key", "0 would never lease".into(), "at least 1"));
+        }
+        let Namespaces(namespaces) = &self.namespaces.0;
+        if namespaces.len() > Namespaces::MAX {
+            return Err(("/namespaces", format!("{} namespaces", namespaces.len()), "at most 32"));
+        }
+        if let Some((name, why)) = namespaces.iter().find_map(|name| Some((name, check_segment(name).err()?)))
+        {
+            return Err(("/namespaces", format!("the namespace {name:?} {why}"), "such as [\"billing\"]"));
         }
         let Some(rate) = self.rate else { return Ok(()) };
         if !(1..=MAX_RATE).contains(&rate.count) {

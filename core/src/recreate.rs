@@ -137,6 +137,7 @@ impl Recreated {
                 note,
                 until,
                 replace: Since(false),
+                waiting: Since::default(),
                 request: by(&schedule.updated_by),
             };
             self.apply(&name, at, Operation::PauseSchedule(pause));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, ScheduleName};
-use crate::firing::FiringResult;
+use crate::firing::{FiringId, FiringResult};
 use crate::id::{LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::time::Timestamp;
 
@@ -115,22 +115,27 @@ pub struct ScheduleVersion {
 }
 
 impl Schedule {
-    /// Adds the result of a firing that ended at `ended_at`. Updates the time of the last success and the
-    /// number of consecutive failures.
+    /// Adds the result of a firing that ended at `ended_at`.
     pub(crate) fn record_result(&mut self, outcome: RecentFiring, ended_at: Timestamp) {
-        self.consecutive_failures = match outcome.state {
-            FiringResult::Succeeded => {
-                self.last_success = ended_at;
-                0
-            }
-            FiringResult::Cancelled => self.consecutive_failures,
-            FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
-                self.consecutive_failures.saturating_add(1)
-            }
-        };
+        if outcome.state == FiringResult::Succeeded {
+            self.last_success = ended_at;
+        }
         let kept = self.outcomes.as_deref().unwrap_or_default();
         let first = (kept.len() + 1).saturating_sub(KEPT_OUTCOMES);
         self.outcomes = Some(kept[first..].iter().copied().chain([outcome]).collect());
+    }
+
+    /// Replaces the result of a firing at the time `at`.
+    pub(crate) fn correct_result(&mut self, id: FiringId, state: FiringResult, at: Timestamp) {
+        if state == FiringResult::Succeeded {
+            self.last_success = at;
+        }
+        let corrected = |past: &RecentFiring| match (past.scheduled_at, past.run) == (id.scheduled_at, id.run)
+        {
+            true => RecentFiring { state, ..*past },
+            false => *past,
+        };
+        self.outcomes = self.outcomes.as_ref().map(|outcomes| outcomes.iter().map(corrected).collect());
     }
 
     /// Returns when a firing last succeeded, or `None` if none has.
@@ -196,6 +201,12 @@ impl Schedule {
                 self.is_paused() == self.is_paused_after(definition) && is_same()
             }
         }
+    }
+
+    /// Returns true if it has or will get firings.
+    #[must_use]
+    pub fn needs_workers(&self) -> bool {
+        self.is_active() || self.unfinished > 0
     }
 
     /// Returns true if its scheduled times are decided.

@@ -14,7 +14,7 @@ use crate::dead_letter::DeadLetterRecord;
 use crate::definition::Definition;
 use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, Phase, UpstreamResult};
 use crate::follow_up::FollowUp;
-use crate::format::FormatVersion;
+use crate::format::{FormatVersion, Since};
 use crate::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid};
 use crate::idempotency::CachedReply;
 use crate::intern;
@@ -23,6 +23,7 @@ use crate::machine::Machine;
 use crate::mutant::{self, Mutant};
 use crate::notice::{Notice, Notices};
 use crate::queue::Queue;
+use crate::roster::{Roster, RosterSnapshot};
 use crate::schedule::Schedule;
 use crate::secret::Secret;
 use crate::staged::StagedSets;
@@ -32,6 +33,7 @@ use crate::state::{
 };
 use crate::time::Timestamp;
 use crate::token::Token;
+use crate::unreported::{LostFiring, LostFirings};
 
 /// The complete state machine at one log index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +64,8 @@ pub struct MachineSnapshot {
     staged: StagedSets,
     live_workers: Vec<(WorkerGroup, Arc<[Arc<str>]>)>,
     tokens: Vec<(Arc<str>, Arc<Token>)>,
+    lost: Since<5, Vec<LostFiring>>,
+    roster: Since<5, RosterSnapshot>,
 }
 
 /// An unfinished firing. The definition is included only if it differs from the current one of the schedule.
@@ -80,6 +84,7 @@ struct LiveFiring {
     stop_asked: Option<Timestamp>,
     begin_by: Timestamp,
     worker: Option<Box<Arc<str>>>,
+    is_on_hold: Since<5, bool>,
     phase: Phase,
 }
 
@@ -130,6 +135,8 @@ impl MachineSnapshot {
                 .map(|(group, names)| (group.clone(), names.clone()))
                 .collect(),
             tokens: named(&state.tokens),
+            lost: Since(state.lost.0.iter().cloned().collect()),
+            roster: Since(state.roster.snapshot()),
         }
     }
 
@@ -168,6 +175,8 @@ impl MachineSnapshot {
             staged: self.staged,
             live_workers: self.live_workers.into_iter().collect(),
             tokens: self.tokens.into_iter().collect(),
+            lost: LostFirings(self.lost.0.into()),
+            roster: Roster::restore(self.roster.0),
             ..MachineState::default()
         };
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));
@@ -230,6 +239,7 @@ impl LiveFiring {
             stop_asked: firing.cancel_requested_at,
             begin_by: firing.begin_by,
             worker: firing.worker.clone(),
+            is_on_hold: firing.is_on_hold,
             phase: firing.phase.clone(),
         }
     }
@@ -260,6 +270,7 @@ impl LiveFiring {
             cancel_requested_at: self.stop_asked,
             begin_by: self.begin_by,
             worker: self.worker,
+            is_on_hold: self.is_on_hold,
             phase,
         })
     }

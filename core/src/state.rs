@@ -29,13 +29,14 @@ use crate::idempotency::IdempotencyCache;
 use crate::intern::Interner;
 use crate::notice::Notices;
 use crate::queue::Queue;
+use crate::roster::Roster;
 use crate::schedule::Schedule;
 use crate::secret::Secret;
 use crate::spec::Exclusion;
 use crate::staged::StagedSets;
 use crate::time::Timestamp;
 use crate::token::Token;
-use crate::unreported::Unreported;
+use crate::unreported::{LostFirings, Unreported};
 
 pub use calendars::{CalendarEntry, CalendarState, KEPT_VERSIONS, RecomputeProgress};
 pub use ended::EndedFirings;
@@ -74,6 +75,9 @@ pub struct MachineState {
     pub(crate) ended: EndedFirings,
     /// Ended attempts whose workers can still report.
     pub(crate) unreported: Unreported,
+    /// Ended firings whose result a late report replaces.
+    pub(crate) lost: LostFirings,
+    pub(crate) roster: Roster,
     /// Pending follow-ups of ended firings.
     pub(crate) chains: OrdMap<FollowUpId, Arc<FollowUp>>,
     /// Events that were not reported to people yet.
@@ -136,6 +140,8 @@ impl Default for MachineState {
             dead_letters: DeadLetters::default(),
             ended: EndedFirings::default(),
             unreported: Unreported::default(),
+            lost: LostFirings::default(),
+            roster: Roster::default(),
             chains: OrdMap::new(),
             notices: Notices::default(),
             success_due: OrdMap::new(),
@@ -238,6 +244,12 @@ impl MachineState {
         &self.due
     }
 
+    /// Returns the permanent workers, and the schedules that wait for a worker.
+    #[must_use]
+    pub fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
     /// Returns the cached replies.
     #[must_use]
     pub fn requests(&self) -> &IdempotencyCache {
@@ -260,6 +272,7 @@ impl MachineState {
         self.count_names(&schedule.definition, -1);
         self.names.remove(&schedule.name);
         self.set_success_due(uid, None);
+        self.roster.remove_schedule(uid);
         Some(schedule)
     }
 

@@ -1,14 +1,18 @@
 //! Worker attempts that ended before the worker reported: cancelled, at the deadline, or when the lease
 //! ended.
 //!
-//! The worker can still report its output once. The late report is written to the ledger and does not change
-//! the result.
+//! The worker can still report its output once. If the firing failed only for lack of that report, the report also
+//! replaces its result.
+
+use std::sync::Arc;
 
 use imbl::Vector;
+use serde::{Deserialize, Serialize};
 
-use crate::firing::FiringId;
+use crate::firing::{Firing, FiringId, FiringKind, FiringResult};
 use crate::id::AttemptNumber;
 use crate::state::MachineState;
+use crate::time::Timestamp;
 
 /// The maximum number of attempts in the list. Above it, the oldest is removed, and its late report is
 /// rejected.
@@ -55,10 +59,71 @@ impl Unreported {
     }
 }
 
+/// The maximum number of lost firings. Above it, the oldest is removed, and its result stays as it is.
+pub const MAX_LOST: usize = 10_000;
+
+/// A firing that failed because the worker of its last attempt did not report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LostFiring {
+    pub(crate) id: FiringId,
+    pub(crate) attempt: AttemptNumber,
+    pub(crate) kind: FiringKind,
+    pub(crate) state: FiringResult,
+    /// Its only worker (`deliver: every_worker`).
+    pub(crate) worker: Option<Arc<str>>,
+    /// Its deadline, if the worker continues without a lease.
+    continues_until: Option<Timestamp>,
+}
+
+impl LostFiring {
+    pub(crate) fn of(firing: &Firing, state: FiringResult) -> Self {
+        Self {
+            id: firing.id,
+            attempt: firing.attempt,
+            kind: firing.kind,
+            state,
+            worker: firing.worker.as_deref().cloned(),
+            continues_until: firing.may_outlive_lease().then(|| firing.deadline()),
+        }
+    }
+}
+
+/// The lost firings, the newest last.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct LostFirings(pub(crate) Vector<LostFiring>);
+
+impl LostFirings {
+    pub(crate) fn insert(&mut self, lost: LostFiring) {
+        if self.0.len() >= MAX_LOST {
+            self.0.pop_front();
+        }
+        self.0.push_back(lost);
+    }
+
+    pub(crate) fn remove(&mut self, firing: FiringId, attempt: AttemptNumber) -> Option<LostFiring> {
+        self.place_of(firing, attempt).map(|place| self.0.remove(place))
+    }
+
+    fn place_of(&self, firing: FiringId, attempt: AttemptNumber) -> Option<usize> {
+        self.0.iter().position(|lost| (lost.id, lost.attempt) == (firing, attempt))
+    }
+}
+
 impl MachineState {
+    /// Returns the deadline of an attempt that has lost its lease, if its worker can continue: the firing allows it, and
+    /// no later attempt has started.
+    #[must_use]
+    pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
+        match self.firing(firing) {
+            _ if self.format_level.0 < 5 => None,
+            Some(live) => (live.has_lost(attempt) && live.may_outlive_lease()).then(|| live.deadline()),
+            None => self.lost.0[self.lost.place_of(firing, attempt)?].continues_until,
+        }
+    }
+
     /// Returns true if a worker can still report the result of this attempt, which ended without a report.
     #[must_use]
     pub fn awaits_report(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
-        self.unreported.contains(firing, attempt)
+        self.unreported.contains(firing, attempt) || self.lost.place_of(firing, attempt).is_some()
     }
 }

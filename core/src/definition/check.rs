@@ -147,6 +147,12 @@ fn check_command(command: &Command, at: &str, report: &mut impl FnMut(&str, Stri
     {
         report(&format!("{at}/timeout"), format!("{timeout}"), "between 1s and 30d, or leave it out");
     }
+    if let Some(bytes) = command.max_memory.0.filter(|bytes| *bytes < 1 << 20) {
+        report(&format!("{at}/max_memory"), format!("{bytes} bytes"), "at least 1MiB, or leave it out");
+    }
+    if let Some(time) = command.max_cpu_time.0.filter(|time| *time < Span::from_secs(1)) {
+        report(&format!("{at}/max_cpu_time"), format!("{time}"), "at least 1s, or leave it out");
+    }
 }
 
 fn check_webhook(webhook: &Webhook, at: &str, report: &mut impl FnMut(&str, String, &str)) {

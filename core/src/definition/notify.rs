@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::Needs;
+
 /// The most e-mail addresses in one setting.
 pub const MAX_ADDRESSES: usize = 20;
 
@@ -18,10 +20,18 @@ pub enum NoticeKind {
     Skipped,
     /// No firing has succeeded within `expect_success_within`.
     Missing,
+    /// Scheduled times were skipped as `too_late`.
+    TooLate(Needs<5>),
+    /// A firing has waited for a worker for more than a minute.
+    Waiting(Needs<5>),
+    /// A permanent worker that can run the schedule no longer asks for work.
+    WorkerAway(Needs<5>),
+    /// The cause of [`NoticeKind::Waiting`] or [`NoticeKind::WorkerAway`] has ended.
+    Served(Needs<5>),
 }
 
 impl NoticeKind {
-    /// All kinds, in the order of the documentation.
+    /// The kinds that a setting can name, in the order of the documentation. They include the others.
     pub const ALL: [Self; 5] = [Self::Failed, Self::Recovered, Self::Late, Self::Skipped, Self::Missing];
     /// The kinds of a setting that names none.
     pub const DEFAULT: [Self; 3] = [Self::Failed, Self::Recovered, Self::Missing];
@@ -33,8 +43,11 @@ impl NoticeKind {
             Self::Failed => "failed",
             Self::Recovered => "recovered",
             Self::Late => "late",
-            Self::Skipped => "skipped",
+            Self::Skipped | Self::TooLate(_) => "skipped",
             Self::Missing => "missing",
+            Self::Waiting(_) => "waiting",
+            Self::WorkerAway(_) => "worker_away",
+            Self::Served(_) => "served",
         }
     }
 }
@@ -77,7 +90,15 @@ impl NotifySettings {
     /// Returns true if a recipient gets messages about this kind of event.
     #[must_use]
     pub fn includes(&self, kind: NoticeKind) -> bool {
-        self.on.contains(&kind) && !self.is_silent()
+        use NoticeKind::{Failed, Late, Missing, Recovered, Skipped};
+        let has = |kind| self.on.contains(&kind);
+        let is_selected = match kind {
+            Failed | Recovered | Late | Skipped | Missing => has(kind),
+            NoticeKind::TooLate(_) => has(Missing) || has(Skipped),
+            NoticeKind::Waiting(_) | NoticeKind::WorkerAway(_) => has(Missing) || has(Late),
+            NoticeKind::Served(_) => has(Recovered) && (has(Missing) || has(Late)),
+        };
+        is_selected && !self.is_silent()
     }
 
     /// Returns the approximate size in the log, in bytes.

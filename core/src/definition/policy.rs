@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::notify::NotifySettings;
+use crate::format::Since;
 use crate::time::Span;
 
 /// How scheduled times are decided and firings are delivered.
@@ -136,6 +137,8 @@ pub struct CatchUp {
     pub mode: CatchUpMode,
     /// Older scheduled times are skipped as `too_late`. `None` means no limit.
     pub window: Option<Span>,
+    /// Whether the rule also applies to firings that wait for a worker. Those that it would skip are cancelled.
+    pub in_queue: Since<5, bool>,
 }
 
 /// Which of the missed scheduled times run.
@@ -153,12 +156,18 @@ pub enum CatchUpMode {
 impl CatchUp {
     /// Runs everything that was missed, however old. After a pause, this includes the scheduled times in it. The API
     /// also calls it `automatic_backfill`.
-    pub const UNLIMITED: Self = Self { mode: CatchUpMode::All, window: None };
+    pub const UNLIMITED: Self = Self::new(CatchUpMode::All, None);
+
+    /// Returns a rule that applies only to the decision.
+    #[must_use]
+    pub const fn new(mode: CatchUpMode, window: Option<Span>) -> Self {
+        Self { mode, window, in_queue: Since(false) }
+    }
 }
 
 impl Default for CatchUp {
     fn default() -> Self {
-        Self { mode: CatchUpMode::All, window: Some(Span::from_secs(60)) }
+        Self::new(CatchUpMode::All, Some(Span::from_secs(60)))
     }
 }
 
@@ -168,7 +177,7 @@ pub enum Delivery {
     /// It is sent again until it is settled.
     #[default]
     AtLeastOnce,
-    /// It is sent once. If the response is lost, it ends as `unknown`.
+    /// It is sent once. If the response is lost, it ends as `unknown`. A worker can still report its result.
     AtMostOnce,
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::ScheduleName;
+use crate::format::Since;
 use crate::time::Span;
 
 /// The highest priority in a queue. The lowest is `-100`.
@@ -94,6 +95,10 @@ pub struct Command {
     pub working_dir: Option<Box<str>>,
     /// The longest duration of one attempt. `None` means no limit.
     pub timeout: Option<Span>,
+    /// The most memory that its processes use together, in bytes. `None` means no limit.
+    pub max_memory: Since<5, Option<u64>>,
+    /// The most processor time that its processes use together. `None` means no limit.
+    pub max_cpu_time: Since<5, Option<Span>>,
     /// The queue of the workers that can run it.
     pub queue: QueueTarget,
 }
@@ -217,6 +222,8 @@ impl Command {
             user: None,
             working_dir: None,
             timeout: None,
+            max_memory: Since(None),
+            max_cpu_time: Since(None),
             queue: QueueTarget::new(queue, 0),
         }
     }

@@ -25,6 +25,9 @@ type Key = (Arc<str>, Arc<str>);
 /// The firings with the same requirement. `None` is the group that every worker can lease.
 type Group = Option<Arc<Requirement>>;
 
+/// Selects among the firings of a queue.
+type Accepts<'a> = &'a dyn Fn(FiringId) -> bool;
+
 /// A condition for the worker that leases a firing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Requirement {
@@ -177,8 +180,7 @@ impl QueueIndex {
     }
 
     fn choose_first(&mut self, key: &Key, group: &Group) {
-        let most = self.limit_per_key(&key.0);
-        let has_room = self.leased_of_key.get(key).copied().unwrap_or(0) < most;
+        let has_room = self.has_room(&key.0, &key.1);
         let first = self.of_key.range((key.clone(), group.clone(), FIRST)..).next();
         let first = first.filter(|(other, of, _)| other == key && of == group);
         let next = first.filter(|_| has_room).map(|(_, _, place)| *place);
@@ -235,10 +237,24 @@ impl QueueIndex {
         self.counts.iter().map(|(name, counts)| (name, *counts))
     }
 
-    /// Returns the firing that a worker leases next, if one can start at `now`.
+    /// Returns true if another firing with this concurrency key can be leased.
     #[must_use]
-    pub fn next_ready(&self, queue: &Arc<str>, worker: WorkerRef<'_>, now: Timestamp) -> Option<FiringId> {
-        let first = |group: &Group| self.by_priority(queue, group).find(|(_, at, _)| *at <= now);
+    pub fn has_room(&self, queue: &Arc<str>, key: &Arc<str>) -> bool {
+        self.leased_of_key.get(&(queue.clone(), key.clone())).copied().unwrap_or(0)
+            < self.limit_per_key(queue)
+    }
+
+    /// Returns the firing that a worker leases next, if one can start at `now`. Each firing that `accepts` rejects
+    /// costs a step.
+    #[must_use]
+    pub fn next_ready(
+        &self,
+        queue: &Arc<str>,
+        worker: WorkerRef<'_>,
+        now: Timestamp,
+        accepts: Accepts<'_>,
+    ) -> Option<FiringId> {
+        let first = |group: &Group| self.by_priority(queue, group, accepts).find(|(_, at, _)| *at <= now);
         let open = first(&None);
         let groups = self.restricted_groups(queue, Some(worker));
         groups.iter().filter_map(first).chain(open).min().map(|(_, _, id)| id)
@@ -247,8 +263,13 @@ impl QueueIndex {
     /// Returns when the next firing can be leased: by this worker, or by any worker that meets its
     /// requirement. Does not consider pauses, rates and limits of the queue.
     #[must_use]
-    pub fn next_ready_at(&self, queue: &Arc<str>, worker: Option<WorkerRef<'_>>) -> Option<Timestamp> {
-        let first = |group: &Group| self.by_priority(queue, group).map(|(_, at, _)| at).min();
+    pub fn next_ready_at(
+        &self,
+        queue: &Arc<str>,
+        worker: Option<WorkerRef<'_>>,
+        accepts: Accepts<'_>,
+    ) -> Option<Timestamp> {
+        let first = |group: &Group| self.by_priority(queue, group, accepts).map(|(_, at, _)| at).min();
         let open = first(&None);
         self.restricted_groups(queue, worker).iter().filter_map(first).chain(open).min()
     }
@@ -283,11 +304,17 @@ impl QueueIndex {
     }
 
     /// Returns the first firing of each priority in a group, the highest priority first.
-    fn by_priority<'a>(&'a self, queue: &'a Arc<str>, group: &'a Group) -> impl Iterator<Item = Place> + 'a {
+    fn by_priority<'a>(
+        &'a self,
+        queue: &'a Arc<str>,
+        group: &'a Group,
+        accepts: Accepts<'a>,
+    ) -> impl Iterator<Item = Place> + 'a {
         let first_from = move |class: i8| {
             let from = (queue.clone(), group.clone(), (class, FIRST.1, FIRST.2));
-            let (other, of, place) = self.order.range(from..).next()?;
-            (other == queue && of == group).then_some(*place)
+            let of_group =
+                self.order.range(from..).take_while(|(other, of, _)| other == queue && of == group);
+            of_group.map(|(_, _, place)| *place).find(|(_, _, id)| accepts(*id))
         };
         let mut next_class = Some(i8::MIN);
         std::iter::from_fn(move || {

@@ -52,6 +52,15 @@ pub enum AfterAttempt {
     },
 }
 
+/// The change of a result by the late report of a worker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Correction {
+    /// The result with which the firing had ended.
+    pub from: FiringResult,
+    /// The result that replaces it.
+    pub to: FiringResult,
+}
+
 /// The reason for which a scheduled time was skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SkipReason {

@@ -11,8 +11,8 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::context::ApplyContext;
 use super::{
-    backfill, bulk, calendar, cancel, format, leader, lease_ops, notice, queue, rerun, retention, schedule,
-    staged, tick, token, trigger, watermark, workers,
+    backfill, bulk, calendar, cancel, format, leader, lease_ops, notice, queue, rerun, retention, roster,
+    schedule, staged, tick, token, trigger, watermark, workers,
 };
 use crate::event::LedgerDigest;
 use crate::format::FormatVersion;
@@ -36,12 +36,14 @@ pub use super::queue::{
 };
 pub use super::rerun::Rerun;
 pub use super::retention::{TruncateLedger, WriteCheckpoint};
+pub use super::roster::{ForgetWorker, UpdateRoster};
 pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule};
 pub use super::settle::SettleAttempt;
 pub use super::staged::{ApplyStaged, StageSchedules};
 pub use super::tick::{OnTime, PauseEnd, Tick};
 pub use super::token::{CreateToken, DeleteToken, RecordAction, RotateToken};
 pub use super::trigger::Trigger;
+pub use super::waiting::WaitingFirings;
 pub use super::watermark::SetWatermark;
 pub use super::workers::UpdateWorkers;
 pub use crate::idempotency::{IdempotencyKey, Origin, Precondition, RequestMeta};
@@ -190,6 +192,10 @@ operations! {
     RecordAction(RecordAction) by user => token::record_action;
     /// Replaces the stored texts of secrets after their encryption key changed.
     ReencryptSecrets(ReencryptSecrets) by leader => queue::reencrypt_secrets;
+    /// Records changes of permanent workers, and of the schedules that wait for one.
+    UpdateRoster(UpdateRoster) by leader => roster::update;
+    /// Forgets a permanent worker.
+    ForgetWorker(ForgetWorker) by user => roster::forget;
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::notice;
 use super::start::{NewFiring, admit_and_start};
+use super::{notice, waiting};
 use crate::definition::{Overlap, Target};
 use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
@@ -150,8 +150,12 @@ pub(super) fn fire_time(
         return;
     }
     let (revision, overlap) = (schedule.revision, schedule.definition.policy.overlap);
+    let has_unfinished = schedule.unfinished > 0;
     let overtaken_at = if fire.kind == FiringKind::Scheduled { overtaken_at } else { None };
     let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::of(id, fire.kind) };
+    if has_unfinished {
+        waiting::keep_only_latest(cx, uid);
+    }
     match admit_and_start(cx, new, overlap) {
         Ok(()) => ticked.fired += 1,
         Err(reason) => {

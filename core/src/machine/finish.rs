@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::context::ApplyContext;
-use super::{lifecycle, notice, release};
-use crate::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, tail};
+use super::{lifecycle, release, results};
+use crate::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::dead_letter::DeadLetterRecord;
 use crate::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, LEASE_WITHIN, Overlap, Policy, RetryPolicy,
@@ -13,8 +13,8 @@ use crate::definition::{
 use crate::event::{AfterAttempt, Event};
 use crate::firing::{Firing, FiringKind, FiringResult, MAX_ERROR_BYTES, UpstreamResult};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
-use crate::id::BackfillId;
-use crate::schedule::RecentFiring;
+use crate::id::{BackfillId, Revision};
+use crate::unreported::LostFiring;
 
 /// Ends a firing. Then deletes the schedule if it was only kept for that firing.
 pub(super) fn end_firing(
@@ -34,38 +34,42 @@ pub(super) fn finish_firing(
     report: Option<&AttemptReport>,
     state: FiringResult,
 ) {
-    let lateness = firing.lateness();
-    cx.state.remove_firing(firing.id);
-    emit_attempt_ended(cx, firing, report, AfterAttempt::End { state, lateness });
-    if let FiringKind::Backfill(id) = firing.kind {
-        count_in_backfill(cx, id, state);
+    remove(cx, firing, report, state);
+    if cx.since(5) && report.is_none() && state.is_failure() && is_unreported(firing) {
+        cx.state.lost.insert(LostFiring::of(firing, state));
     }
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
-    if firing.is_notification() {
-        return;
+    if !firing.is_notification() {
+        results::count(cx, firing, state);
+        release::release_after(cx, firing);
     }
-    notice::firing_ended(cx, firing.id, state);
-    cx.state.count_end(firing.id.uid, state);
-    let outcome = RecentFiring {
-        scheduled_at: firing.id.scheduled_at,
-        run: firing.id.run,
-        state,
-        attempts: firing.attempt.0.try_into().unwrap_or(u16::MAX),
-        lateness_ms: lateness.as_millis().try_into().unwrap_or(u32::MAX),
-    };
-    let ended_at = cx.commit.at;
-    let failures = cx.state.update_unindexed(firing.id.uid, |schedule| {
-        schedule.record_result(outcome, ended_at);
-        (schedule.consecutive_failures, schedule.definition.policy.pause_after_failures)
-    });
-    if let Some((failures, Some(limit))) = failures
-        && failures >= limit
-        && is_failure(state)
-    {
-        lifecycle::pause_by_rule(cx, firing.id.uid, &format!("{failures} failed firings in a row"));
+}
+
+/// Ends a firing whose only worker is away. The absence is reported once, so the firing gets only its rows in the ledger.
+pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
+    remove(cx, firing, None, FiringResult::TimedOut);
+    cx.state.count_end(firing.id.uid, FiringResult::TimedOut);
+}
+
+fn remove(cx: &mut ApplyContext<'_>, firing: &Firing, report: Option<&AttemptReport>, state: FiringResult) {
+    cx.state.remove_firing(firing.id);
+    emit_attempt_ended(cx, firing, report, AfterAttempt::End { state, lateness: firing.lateness() });
+    if let FiringKind::Backfill(id) = firing.kind {
+        count_in_backfill(cx, id, state);
     }
-    release::release_after(cx, firing);
+}
+
+/// Returns true if a worker has the last attempt of a firing, and has not reported it.
+fn is_unreported(firing: &Firing) -> bool {
+    worker_with_lease(firing).is_some() || firing.has_lost(firing.attempt)
+}
+
+fn worker_with_lease(firing: &Firing) -> Option<&Arc<str>> {
+    match &firing.lease()?.holder {
+        Holder::Worker(name) => Some(name),
+        Holder::Node(_) => None,
+    }
 }
 
 /// Counts the result in the backfill that created the firing.
@@ -79,13 +83,6 @@ fn count_in_backfill(cx: &mut ApplyContext<'_>, id: BackfillId, state: FiringRes
     });
 }
 
-fn is_failure(state: FiringResult) -> bool {
-    match state {
-        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => true,
-        FiringResult::Succeeded | FiringResult::Cancelled => false,
-    }
-}
-
 /// Records the dead letter and the follow-up of an ended firing.
 fn record_end(
     cx: &mut ApplyContext<'_>,
@@ -97,7 +94,10 @@ fn record_end(
     let error = match report {
         Some(report) => tail(&report.error, MAX_ERROR_BYTES).into(),
         None if state == FiringResult::Cancelled => "".into(),
-        None if firing.lease().is_some() => "its lease ended, and its holder had not reported".into(),
+        None if firing.lease().is_some() => match worker_with_lease(firing).filter(|_| cx.since(5)) {
+            Some(worker) => lost_contact(worker).into(),
+            None => "its lease ended, and its holder had not reported".into(),
+        },
         None if firing.definition.policy.deadline == Deadline::Unset => match &firing.worker {
             Some(worker) => format!("worker {worker} did not take it within {LEASE_WITHIN}").into(),
             None => format!("no node was able to send it within {SEND_WITHIN}").into(),
@@ -105,7 +105,7 @@ fn record_end(
         None => "its deadline came before it could be done".into(),
     };
     let status = report.and_then(|report| report.status);
-    if is_failure(state) {
+    if state.is_failure() {
         cx.state.dead_letters.enter(Arc::new(DeadLetterRecord {
             firing: firing.id,
             schedule: name.clone(),
@@ -121,12 +121,19 @@ fn record_end(
     }
     let cause =
         UpstreamResult { firing: firing.id, schedule: name, state, attempts: firing.attempt, status, error };
-    create_follow_up(cx, firing, cause);
+    // A notification has no follow-ups.
+    if !firing.is_notification() {
+        create_follow_up(cx, &firing.definition, firing.revision, cause);
+    }
 }
 
 /// Creates the follow-up that the definition requests for this result. The schedule must exist.
-fn create_follow_up(cx: &mut ApplyContext<'_>, firing: &Firing, cause: UpstreamResult) {
-    let definition = &firing.definition;
+pub(super) fn create_follow_up(
+    cx: &mut ApplyContext<'_>,
+    definition: &Definition,
+    revision: Revision,
+    cause: UpstreamResult,
+) {
     let action = match cause.state {
         FiringResult::Succeeded => definition.on_success.as_deref(),
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
@@ -134,18 +141,17 @@ fn create_follow_up(cx: &mut ApplyContext<'_>, firing: &Firing, cause: UpstreamR
         }
         FiringResult::Cancelled => None,
     };
-    // A notification has no follow-ups.
-    let Some(action) = action.filter(|_| !firing.is_notification()) else { return };
+    let Some(action) = action else { return };
     let next = match action {
         Action::Trigger(name) => FollowUpAction::Trigger(name.clone()),
         Action::Notify(target) => {
             let definition = notification_definition(definition, target.clone());
-            FollowUpAction::Notify { definition: Arc::new(definition), revision: firing.revision }
+            FollowUpAction::Notify { definition: Arc::new(definition), revision }
         }
     };
     let id = FollowUpId { index: cx.commit.index, place: cx.chained };
     cx.chained += 1;
-    cx.state.insert_follow_up(FollowUp { id, from: firing.id.uid, cause: Arc::new(cause), next });
+    cx.state.insert_follow_up(FollowUp { id, from: cause.firing.uid, cause: Arc::new(cause), next });
 }
 
 /// Returns the definition of a notification. It has the new target and the same delivery settings, but no
@@ -162,6 +168,7 @@ fn notification_definition(definition: &Definition, target: Target) -> Definitio
     };
     Definition {
         about: definition.about.clone(),
+        has_limited_author: definition.has_limited_author,
         policy: Arc::new(policy),
         ..Definition::new(Vec::new(), target)
     }
@@ -175,8 +182,7 @@ pub(super) fn emit_attempt_ended(
     report: Option<&AttemptReport>,
     outcome: AfterAttempt,
 ) {
-    let is_of_worker = firing.lease().is_some_and(|lease| matches!(lease.holder, Holder::Worker(_)));
-    if is_of_worker && report.is_none() {
+    if worker_with_lease(firing).is_some() && report.is_none() {
         cx.state.unreported.insert(firing.id, firing.attempt);
     }
     let report = report.map(shortened);

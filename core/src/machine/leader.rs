@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::lease;
 use crate::event::{Event, LedgerDigest, MIN_OUTAGE};
 use crate::id::{Epoch, NodeId, Term};
 use crate::idempotency::{IdempotencyCache, RequestMeta};
@@ -60,6 +61,10 @@ pub(super) fn start_epoch(cx: &mut ApplyContext<'_>, command: &LeaderEpoch) -> R
         ledger: command.ledger,
     });
     emit_outage(cx, command);
+    if cx.since(5) {
+        let gap = cx.commit.at.since(command.leaderless_since.unwrap_or(cx.before));
+        lease::extend_all_by(cx, gap);
+    }
     Reply::LeaderEpoch(epoch)
 }
 

@@ -8,15 +8,17 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::{notice, settle};
+use super::{late, notice, settle};
 use crate::attempt::{Holder, Lease};
 use crate::definition::WorkerLabels;
 use crate::due::WorkerRef;
-use crate::event::Event;
+use crate::event::{Event, MIN_OUTAGE};
 use crate::firing::{Firing, FiringId, Phase};
+use crate::format::Since;
 use crate::id::{AttemptNumber, FencingToken, MAX_LEASES_PER_ENTRY};
 use crate::idempotency::RequestMeta;
-use crate::queue::{LEASE_TTL, MAX_LEASES, Queue};
+use crate::query::{self, Taker};
+use crate::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::reply::{LeaseError, LeaseExtension, LeasedFiring, Rejection, Reply};
 use crate::time::{Span, Timestamp};
 
@@ -49,12 +51,22 @@ pub struct LeaseFromQueue {
     pub worker: Arc<str>,
     /// The labels of the worker. It gets only firings whose required labels it has.
     pub labels: WorkerLabels,
+    /// The namespaces that the worker serves. It gets no firings of others.
+    pub namespaces: Since<5, Namespaces>,
     /// The maximum number of firings, at most [`crate::queue::MAX_LEASES`].
     pub most: u32,
     /// The duration of each lease.
     pub ttl: Span,
     /// The request. Its idempotency key lets a worker that lost the reply retry and get the same firings.
     pub request: RequestMeta,
+}
+
+impl LeaseFromQueue {
+    /// Returns what decides which firings the worker can lease.
+    #[must_use]
+    pub fn taker(&self) -> Taker<'_> {
+        (WorkerRef { name: &self.worker, labels: &self.labels }, &self.namespaces.0)
+    }
 }
 
 /// Extends a lease.
@@ -85,6 +97,7 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
     match firing.phase {
         Phase::Running(_) => return Err(LeaseError::OtherAttempt),
         Phase::Blocked => return Err(LeaseError::Held),
+        _ if firing.is_on_hold.0 => return Err(LeaseError::Held),
         Phase::Waiting { until } if until > cx.commit.at => return Err(LeaseError::NotYet(until)),
         Phase::Ready | Phase::Waiting { .. } => {}
     }
@@ -139,8 +152,7 @@ pub(super) fn take(
 /// Returns the next firing for a worker, unless the queue is paused or at its limit.
 fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Firing>> {
     let (queued, name) = (cx.state.due().queued(), &command.queue);
-    let worker = WorkerRef { name: &command.worker, labels: &command.labels };
-    let id = queued.next_ready(name, worker, cx.commit.at)?;
+    let id = query::next_in_queue(cx.state, name, command.taker(), cx.commit.at)?;
     let leased = queued.counts(name).leased;
     let is_open = cx.state.queue(name).is_none_or(|queue| {
         queue.paused.is_none() && queue.settings.max_in_flight.is_none_or(|most| leased < most)
@@ -170,6 +182,7 @@ fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, ttl: Span) 
     };
     cx.leases_given += 1;
     notice::firing_started(cx, firing);
+    cx.state.roster.clear_missed(firing.id.uid);
     cx.state.change_firing(firing.id, |firing| {
         firing.attempt = lease.attempt;
         firing.phase = Phase::Running(lease.clone());
@@ -186,11 +199,14 @@ fn lease_end(firing: &Firing, now: Timestamp, ttl: Span) -> Timestamp {
 /// Extends a lease. This writes no ledger row, because it decides nothing. An expired lease can
 /// still be extended until a tick ends it. So a short time without a leader does not interrupt the holders.
 pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension, LeaseError> {
-    settle::running(cx, item.firing, item.attempt)?;
     let now = cx.commit.at;
+    let requested = now + item.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
+    if let Err(error) = settle::running(cx, item.firing, item.attempt) {
+        let until = late::heartbeat(cx, item.firing, item.attempt, requested).ok_or(error)?;
+        return Ok(LeaseExtension { until, stop: false });
+    }
     let firing = cx.state.firing(item.firing).cloned().ok_or(LeaseError::NotLive)?;
     let Some(lease) = firing.lease() else { return Err(LeaseError::OtherAttempt) };
-    let requested = now + item.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
     let until = requested.min(firing.deadline()).max(lease.until);
     // The deadline is over. The next tick ends the lease, and reports of the holder no longer count.
     if until <= now {
@@ -201,4 +217,22 @@ pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<Le
         cx.state.change_firing(item.firing, |firing| firing.phase = Phase::Running(lease));
     }
     Ok(LeaseExtension { until, stop: firing.cancel_requested_at.is_some() })
+}
+
+/// The time that workers get at least after an outage, to find the new leader.
+const AFTER_OUTAGE: Span = Span::from_secs(10);
+
+/// Extends the leases of all workers by a time without a leader, in which they could not do so themselves.
+pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
+    let at_least = cx.commit.at + if gap > MIN_OUTAGE { AFTER_OUTAGE } else { Span::ZERO };
+    let running = cx.state.due().leases().filter_map(|(_, id)| cx.state.firing(id));
+    let of_workers = running.filter(|firing| firing.definition.target.queue().is_some());
+    for id in of_workers.map(|firing| firing.id).collect::<Vec<_>>() {
+        cx.state.change_firing(id, |firing| {
+            let deadline = firing.deadline();
+            if let Phase::Running(lease) = &mut firing.phase {
+                lease.until = (lease.until + gap).max(at_least).min(deadline).max(lease.until);
+            }
+        });
+    }
 }

@@ -3,12 +3,15 @@
 //! A firing that succeeds after a success adds none. Notifications of `on_failure` and `on_success` do not
 //! count.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use crate::definition::NoticeKind;
 use crate::event::SkipReason;
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
+use crate::format::{Needs, Since};
 use crate::id::{RerunNumber, ScheduleUid};
 use crate::notice::{Notice, ReportedNotice};
 use crate::reply::Reply;
@@ -35,15 +38,19 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, command: &RemoveNotices) -> Repl
     Reply::Changed(changed)
 }
 
-/// Adds a notice for a firing that failed, or that succeeded after a failure. Call it before the schedule
-/// records the result.
-pub(super) fn firing_ended(cx: &mut ApplyContext<'_>, firing: FiringId, state: FiringResult) {
+/// Adds a notice for a firing that failed, or that succeeded after a failure. `worker` is its only worker.
+pub(super) fn firing_ended(
+    cx: &mut ApplyContext<'_>,
+    firing: FiringId,
+    worker: Option<&Arc<str>>,
+    state: FiringResult,
+    had_failed: bool,
+) {
     let kind = match state {
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => NoticeKind::Failed,
         FiringResult::Cancelled => return,
         FiringResult::Succeeded => {
             let Some(schedule) = cx.state.schedule(firing.uid) else { return };
-            let had_failed = schedule.consecutive_failures > 0;
             let is_expected = schedule.definition.policy.expect_success_within.is_some();
             let was_missing = is_expected && expect_success(cx, firing.uid);
             if !had_failed && !was_missing {
@@ -52,18 +59,19 @@ pub(super) fn firing_ended(cx: &mut ApplyContext<'_>, firing: FiringId, state: F
             NoticeKind::Recovered
         }
     };
-    add(cx, firing.uid, kind, Some(firing), 1);
+    add(cx, firing.uid, kind, Some(firing), worker, 1);
 }
 
-/// Adds a notice for a firing that is about to start late. Jitter does not count.
+/// Adds a notice for a firing that is about to start late, unless its wait was reported. Jitter does not count.
 pub(super) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
     let planned_at = match firing.phase {
         Phase::Waiting { until } => until,
         Phase::Ready | Phase::Running(_) | Phase::Blocked => firing.id.scheduled_at,
     };
     let has_time = matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp);
-    if has_time && firing.attempt.0 == 0 && cx.commit.at.since(planned_at) > LATE_AFTER {
-        add(cx, firing.id.uid, NoticeKind::Late, Some(firing.id), 1);
+    let is_late = has_time && firing.attempt.0 == 0 && cx.commit.at.since(planned_at) > LATE_AFTER;
+    if is_late && !cx.state.roster.is_reported(firing.id.uid) {
+        add(cx, firing.id.uid, NoticeKind::Late, Some(firing.id), None, 1);
     }
 }
 
@@ -75,17 +83,17 @@ pub(super) fn times_skipped(
     to: Timestamp,
     count: u64,
 ) {
-    match reason {
-        SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded => {}
+    let kind = match reason {
+        SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded => return,
+        SkipReason::TooLate if cx.since(5) => NoticeKind::TooLate(Needs),
         SkipReason::Overlap
         | SkipReason::TooLate
         | SkipReason::Limit
         | SkipReason::Backlog
-        | SkipReason::NoWorker => {
-            let last = FiringId { uid, scheduled_at: to, run: RerunNumber(0) };
-            add(cx, uid, NoticeKind::Skipped, Some(last), count);
-        }
-    }
+        | SkipReason::NoWorker => NoticeKind::Skipped,
+    };
+    let last = FiringId { uid, scheduled_at: to, run: RerunNumber(0) };
+    add(cx, uid, kind, Some(last), None, count);
 }
 
 /// Starts the period of `expect_success_within` again. Returns true if the schedule was reported as missing.
@@ -103,7 +111,7 @@ pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
         let state = cx.state.schedule(uid).map(|schedule| &schedule.state);
         if matches!(state, Some(ScheduleState::Active | ScheduleState::Errored { .. })) {
             cx.state.set_success_due(uid, Some(Timestamp::NEVER));
-            add(cx, uid, NoticeKind::Missing, None, 1);
+            add(cx, uid, NoticeKind::Missing, None, None, 1);
         } else {
             // A resume or an edit starts a new period.
             cx.state.set_success_due(uid, None);
@@ -113,7 +121,14 @@ pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
 
 /// Adds events to the notice of a schedule, unless its own settings exclude them. The settings of namespaces
 /// and the cluster are not known here.
-fn add(cx: &mut ApplyContext<'_>, uid: ScheduleUid, kind: NoticeKind, firing: Option<FiringId>, count: u64) {
+pub(super) fn add(
+    cx: &mut ApplyContext<'_>,
+    uid: ScheduleUid,
+    kind: NoticeKind,
+    firing: Option<FiringId>,
+    worker: Option<&Arc<str>>,
+    count: u64,
+) {
     let Some(schedule) = cx.state.schedule(uid) else { return };
     let notify = schedule.definition.policy.notify.clone();
     if notify.as_ref().is_some_and(|notify| !notify.includes(kind)) {
@@ -129,6 +144,7 @@ fn add(cx: &mut ApplyContext<'_>, uid: ScheduleUid, kind: NoticeKind, firing: Op
         last_at: cx.commit.at,
         count,
         firing,
+        workers: Since(worker.filter(|_| cx.since(5)).cloned().into_iter().collect()),
     };
     cx.state.notices.add(notice);
 }

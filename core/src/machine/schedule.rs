@@ -10,6 +10,7 @@ use super::context::ApplyContext;
 use super::cycle::CycleCheck;
 use super::decide::{self, Decision};
 use super::lifecycle::{self, stamp, stop};
+use super::waiting::{self, WaitingFirings};
 use super::{finish, notice, release, workers};
 use crate::definition::{Definition, Overlap, ScheduleName};
 use crate::event::Event;
@@ -76,6 +77,8 @@ pub struct PauseSchedule {
     pub until: Option<Timestamp>,
     /// Whether it replaces a pause that is open or ends later.
     pub replace: Since<5, bool>,
+    /// What happens to the firings that wait.
+    pub waiting: Since<5, WaitingFirings>,
     /// The request.
     pub request: RequestMeta,
 }
@@ -215,6 +218,9 @@ fn edit(
     if before.is_paused() && !stays_paused {
         cx.emit(Event::Resumed { uid, mark, by: command.request.by.clone() });
     }
+    if !before.is_active() && !stays_paused {
+        waiting::resume(cx, uid);
+    }
     if command.definition.policy.overlap == Overlap::Allow {
         release::release_all_of(cx, uid);
     }
@@ -270,12 +276,17 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, command: &PauseSchedule) -> Resul
     check(Some(&schedule), Precondition::None, command.seen)?;
     let paused = ScheduleState::Paused { note: command.note.clone(), until: command.until };
     let keeps_longer = cx.since(5) && !command.replace.0 && schedule.is_paused_beyond(command.until);
-    if schedule.state == paused || keeps_longer {
-        return Ok(Reply::Schedule(write_result(&schedule, Change::Unchanged)));
+    let pauses = schedule.state != paused && !keeps_longer;
+    if pauses {
+        decide_before(cx, &schedule, command.before.as_ref())?;
+        stop(cx, schedule.uid, paused, &command.request.by);
     }
-    decide_before(cx, &schedule, command.before.as_ref())?;
-    stop(cx, schedule.uid, paused, &command.request.by);
-    Ok(reply_now(cx, schedule.uid))
+    let changes_firings = waiting::pause(cx, schedule.uid, command.waiting.0, &command.request.by);
+    if pauses || changes_firings {
+        Ok(reply_now(cx, schedule.uid))
+    } else {
+        Ok(Reply::Schedule(write_result(&schedule, Change::Unchanged)))
+    }
 }
 
 pub(super) fn resume(cx: &mut ApplyContext<'_>, command: &ResumeSchedule) -> Result<Reply, Rejection> {
@@ -306,6 +317,7 @@ pub(super) fn end_pause(cx: &mut ApplyContext<'_>, decision: &Decision, by: &str
             stamp(schedule, moment.at, moment.index, by);
         });
         notice::expect_success(cx, decision.uid);
+        waiting::resume(cx, decision.uid);
         cx.emit(Event::Resumed { uid: decision.uid, mark: decision.mark, by: by.into() });
     }
     decide::carry_out(cx, decision, ticked);

@@ -4,11 +4,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::finish::{emit_attempt_ended, end_firing, shortened};
-use super::lifecycle;
+use super::finish::{emit_attempt_ended, end_firing};
+use super::{late, lifecycle, waiting};
 use crate::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::definition::Delivery;
-use crate::event::{AfterAttempt, Event};
+use crate::event::AfterAttempt;
 use crate::firing::{Firing, FiringId, FiringResult, Phase};
 use crate::id::AttemptNumber;
 use crate::mutant::{self, Mutant};
@@ -27,25 +27,20 @@ pub struct SettleAttempt {
     pub report: AttemptReport,
 }
 
-/// Applies a report. A repeated report gets the same reply while the firing waits for its retry. A report
-/// after the end of the attempt is rejected, but its text is written to the ledger.
+/// Applies a report. A repeated report gets the same reply while the firing waits for its retry. [`late`]
+/// handles a report after the end of the attempt.
 pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<SettleResult, LeaseError> {
     if let Some(until) = is_repeated_report(cx, item) {
         return Ok(SettleResult::Retry(until));
     }
-    let fenced = running(cx, item.firing, item.attempt);
-    if !(fenced == Err(LeaseError::OtherAttempt) && mutant::is_on(Mutant::SettleWithoutFencing)) {
-        fenced.inspect_err(|_| keep_late_report(cx, item))?;
-    }
-    Ok(end_attempt(cx, item.firing, Some(&item.report)))
-}
-
-/// Records a worker's report for an attempt that ended without one. Ignores a second report.
-fn keep_late_report(cx: &mut ApplyContext<'_>, item: &SettleAttempt) {
-    let has_text = !item.report.output.is_empty() || !item.report.error.is_empty();
-    if cx.state.unreported.remove(item.firing, item.attempt) && has_text {
-        let report = shortened(&item.report);
-        cx.emit(Event::ReportedLate { firing: item.firing, attempt: item.attempt, report });
+    match running(cx, item.firing, item.attempt) {
+        Ok(_) => Ok(end_attempt(cx, item.firing, Some(&item.report))),
+        Err(LeaseError::OtherAttempt) if mutant::is_on(Mutant::SettleWithoutFencing) => {
+            Ok(end_attempt(cx, item.firing, Some(&item.report)))
+        }
+        Err(error) => {
+            late::report(cx, item.firing, item.attempt, &item.report).map(SettleResult::End).ok_or(error)
+        }
     }
 }
 
@@ -100,7 +95,8 @@ fn end_attempt(cx: &mut ApplyContext<'_>, id: FiringId, report: Option<&AttemptR
 pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
     let Some(firing) = cx.state.firing(id).cloned() else { return false };
     let now = cx.commit.at;
-    if firing.lease().is_some() || firing.begin_by > now {
+    let is_held = firing.is_on_hold.0 && firing.deadline() > now;
+    if firing.lease().is_some() || firing.begin_by > now || is_held {
         return false;
     }
     // Without a leader, nothing can start. So the default time limit (without a `deadline`) counts from the
@@ -110,7 +106,12 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
     }
-    end_firing(cx, &firing, None, FiringResult::TimedOut);
+    if firing.missed_at(now).is_some() && firing.deadline() > now {
+        waiting::cancel_missed(cx, &firing);
+        lifecycle::remove_if_done(cx, id.uid);
+    } else {
+        end_firing(cx, &firing, None, FiringResult::TimedOut);
+    }
     true
 }
 
@@ -133,6 +134,12 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
     if policy.delivery == Delivery::AtMostOnce {
         match end {
             AttemptEnd::Reported(AttemptResult::NotSent) => {}
+            // A worker knows that it has stopped the work.
+            AttemptEnd::Reported(AttemptResult::TimedOut)
+                if cx.since(5) && firing.definition.target.queue().is_some() =>
+            {
+                return Err(final_result);
+            }
             AttemptEnd::Reported(AttemptResult::TimedOut | AttemptResult::Broken)
             | AttemptEnd::LeaseEnded => {
                 return Err(FiringResult::Unknown);

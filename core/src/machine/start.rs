@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::context::ApplyContext;
+use super::finish;
 use super::overlap::{self, Admission};
-use super::workers;
+use super::workers::{self, Recipients};
 use crate::definition::{Definition, Overlap};
 use crate::event::{Event, SkipReason};
 use crate::firing::{Firing, FiringId, FiringKind, Phase, UpstreamResult};
@@ -48,13 +49,21 @@ pub(super) fn admit_and_start(
         start(cx, new, admission);
         return Ok(());
     }
+    let Recipients { present, away } = workers::recipients(cx, uid, new.worker.as_ref(), mode)?;
     let mut id = new.id;
-    for worker in workers::recipients(cx, uid, new.worker.as_ref(), mode)? {
+    let mut start_for = |worker| {
         // An earlier trigger for this time can have used some of the numbers.
         while cx.state.firing(id).is_some() {
             id.run.0 += 1;
         }
         start(cx, NewFiring { id, worker: Some(worker), ..new.clone() }, Admission::Start);
+        cx.state.firing(id).cloned()
+    };
+    for worker in present {
+        start_for(worker);
+    }
+    for firing in away.into_iter().filter_map(start_for).collect::<Vec<_>>() {
+        finish::end_for_absence(cx, &firing);
     }
     Ok(())
 }
@@ -107,6 +116,7 @@ pub(super) fn start_as(
         cancel_requested_at: None,
         begin_by: Timestamp::NEVER,
         worker: worker.clone().map(Box::new),
+        is_on_hold: Since(false),
         phase,
     };
     firing.begin_by = match firing.phase {

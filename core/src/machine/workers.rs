@@ -46,6 +46,13 @@ pub(super) fn check_selections(
     Err(Rejection::Limit(why.into()))
 }
 
+/// The workers that get a firing of one scheduled time.
+pub(super) struct Recipients {
+    pub(super) present: Vec<Arc<str>>,
+    /// Permanent workers that are away. Their firings only record that.
+    pub(super) away: Vec<Arc<str>>,
+}
+
 /// Returns the workers that get a firing of a schedule with `deliver: every_worker`: the live ones, or the
 /// `only` one of a re-run. The overlap rule counts for each worker: all modes except `allow` leave out those
 /// that have an unfinished firing of the schedule. Fails if none is left.
@@ -54,11 +61,11 @@ pub(super) fn recipients(
     uid: ScheduleUid,
     only: Option<&Arc<str>>,
     mode: Overlap,
-) -> Result<Vec<Arc<str>>, SkipReason> {
-    let live = cx.state.schedule(uid).and_then(|schedule| cx.state.workers_of(&schedule.definition));
-    let mut workers = match only {
-        Some(worker) => vec![worker.clone()],
-        None => live.map(|workers| workers.to_vec()).unwrap_or_default(),
+) -> Result<Recipients, SkipReason> {
+    let (mut workers, away) = match (only, cx.state.schedule(uid)) {
+        (Some(worker), _) => (vec![worker.clone()], Vec::new()),
+        (None, Some(schedule)) => by_presence(cx, schedule),
+        (None, None) => Default::default(),
     };
     if workers.is_empty() {
         return Err(SkipReason::NoWorker);
@@ -69,5 +76,16 @@ pub(super) fn recipients(
             unfinished.filter_map(|firing| firing.worker.as_deref()).map(|worker| &**worker).collect();
         workers.retain(|worker| !busy.contains(&**worker));
     }
-    if workers.is_empty() { Err(SkipReason::Overlap) } else { Ok(workers) }
+    if workers.is_empty() { Err(SkipReason::Overlap) } else { Ok(Recipients { present: workers, away }) }
+}
+
+/// Returns the listed workers that serve the namespace of a schedule: those that are present, and those that are away.
+fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Vec<Arc<str>>) {
+    let known = |name: &Arc<str>| {
+        let queue = schedule.definition.target.queue()?;
+        cx.state.roster.workers().get(&(queue.clone(), name.clone()))
+    };
+    let listed = cx.state.workers_of(&schedule.definition).into_iter().flat_map(|names| names.iter());
+    let serving = listed.filter(|name| known(name).is_none_or(|worker| worker.profile.serves(schedule)));
+    serving.cloned().partition(|name| known(name).is_none_or(|worker| !worker.is_away))
 }

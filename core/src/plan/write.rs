@@ -36,6 +36,8 @@ pub struct PauseOptions {
     pub until: Option<Timestamp>,
     /// Whether it replaces a pause that is open or ends later.
     pub replace: bool,
+    /// What happens to the firings that wait.
+    pub waiting: crate::command::WaitingFirings,
 }
 
 /// The time from which a resumed schedule continues.
@@ -125,6 +127,7 @@ impl Planner {
             name: wanted.name,
             note: options.note,
             until: options.until,
+            waiting: Since(options.waiting),
             replace: Since(options.replace),
             request: wanted.request,
         })

@@ -24,6 +24,8 @@ pub(super) struct AttemptTracker {
 struct TrackedFiring {
     attempt: AttemptNumber,
     is_running: bool,
+    /// True if the last attempt has ended without a report, which can still come.
+    is_unreported: bool,
     /// The earliest start of the next attempt.
     not_before: Timestamp,
     is_in_scope: bool,
@@ -51,6 +53,7 @@ impl AttemptTracker {
         let tracked = TrackedFiring {
             attempt: AttemptNumber(0),
             is_running: false,
+            is_unreported: false,
             not_before: firing.scheduled_at,
             is_in_scope,
             is_unrecorded: false,
@@ -85,6 +88,7 @@ impl AttemptTracker {
         let unrecorded = TrackedFiring {
             attempt: AttemptNumber(lease.attempt.0.saturating_sub(1)),
             is_running: false,
+            is_unreported: false,
             not_before: firing.scheduled_at,
             is_in_scope: unknown != UnknownFiring::OutOfScope,
             is_unrecorded: true,
@@ -123,6 +127,7 @@ impl AttemptTracker {
         };
         let violation = tracked.attempt_ended(attempt, report, outcome).filter(|_| tracked.is_in_scope);
         tracked.is_running = false;
+        tracked.is_unreported = report.is_none();
         match outcome {
             AfterAttempt::Retry { at } => tracked.not_before = at,
             AfterAttempt::End { .. } => {
@@ -181,7 +186,9 @@ impl TrackedFiring {
             }
             AfterAttempt::End { .. } => true,
         };
-        if attempt > self.attempt || (needs_lease && !self.is_running) {
+        let is_late_report =
+            self.is_unreported && report.is_some() && matches!(outcome, AfterAttempt::End { .. });
+        if attempt > self.attempt || (needs_lease && !self.is_running && !is_late_report) {
             let detail = format!("ended attempt {attempt}, which had not started");
             return Some((ViolationKind::NeverStarted, detail));
         }

@@ -35,7 +35,7 @@ fn cron(text: &str, time_zone: &str) -> Spec {
 }
 
 fn unlimited(mode: CatchUpMode) -> CatchUp {
-    CatchUp { mode, window: None }
+    CatchUp::new(mode, None)
 }
 
 fn request() -> RequestMeta {

@@ -96,7 +96,7 @@ fn policy(policy: &Policy, dice: &mut Dice) -> Policy {
     Policy {
         overlap: OVERLAPS[dice.below(6) as usize],
         queue_limit: Some(1 + dice.below(4) as u32),
-        catch_up: CatchUp { mode, window },
+        catch_up: CatchUp::new(mode, window),
         pause_after_failures: dice.one_in(3).then(|| 1 + dice.below(3) as u32),
         after_completion,
         jitter,

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use campanile_core::definition::{Command as CoreCommand, DeliverTo, MAX_PRIORITY, QueueTarget};
+use campanile_core::format::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::object_reader::{FromJson, Json, ObjectReader};
+use super::size::ByteSize;
 use super::time::DurationText;
 use super::worker::{is_one_worker, read_selection, selection_of};
 
@@ -42,6 +44,14 @@ pub struct Command {
     /// there is none.
     #[serde(default)]
     pub timeout: Option<DurationText>,
+    /// The most memory that all processes of an attempt use together. Above it, the command is killed and fails. By
+    /// default, there is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_memory: Option<ByteSize>,
+    /// The most processor time that all processes of an attempt use together. Above it, the command is stopped and fails.
+    /// By default, there is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_cpu_time: Option<DurationText>,
     /// The queue of the workers that can run the command.
     #[serde(default = "default_queue")]
     #[schema(
@@ -81,7 +91,18 @@ impl Command {
 
 impl From<&CoreCommand> for Command {
     fn from(command: &CoreCommand) -> Self {
-        let CoreCommand { run, shell, stdin, env, user, working_dir, timeout, queue } = command;
+        let CoreCommand {
+            run,
+            shell,
+            stdin,
+            env,
+            user,
+            working_dir,
+            timeout,
+            max_memory,
+            max_cpu_time,
+            queue,
+        } = command;
         let (worker_labels, deliver) = selection_of(queue);
         Self {
             run: run.to_string(),
@@ -91,6 +112,8 @@ impl From<&CoreCommand> for Command {
             user: user.as_deref().map(str::to_owned),
             working_dir: working_dir.as_deref().map(str::to_owned),
             timeout: timeout.map(DurationText),
+            max_memory: max_memory.0.map(ByteSize),
+            max_cpu_time: max_cpu_time.0.map(DurationText),
             queue: queue.queue.to_string(),
             priority: queue.priority,
             worker_labels,
@@ -111,6 +134,8 @@ impl FromJson for CoreCommand {
                 user: fields.read("user"),
                 working_dir: fields.read("working_dir"),
                 timeout: fields.read("timeout"),
+                max_memory: Since(fields.read("max_memory").map(|ByteSize(bytes)| bytes)),
+                max_cpu_time: Since(fields.read("max_cpu_time")),
                 queue: QueueTarget {
                     queue: fields.read("queue").unwrap_or_else(|| DEFAULT_QUEUE.into()),
                     priority: fields.read_in_range("priority", -MAX_PRIORITY..=MAX_PRIORITY).unwrap_or(0),

@@ -128,6 +128,7 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
     Some(CoreDefinition {
         about: Arc::new(read_metadata(fields)),
         paused: fields.read("paused").unwrap_or(false),
+        has_limited_author: campanile_core::format::Since(false),
         exclude: fields.read::<Vec<_>>("exclude").unwrap_or_default().into(),
         window: Window { start_at: fields.read("start_at"), end_at: fields.read("end_at") },
         max_firings: fields.read_in_range("max_firings", 0..=i64::MAX as u64),
@@ -176,6 +177,7 @@ impl From<&CoreDefinition> for ScheduleDefinition {
             on_failure,
             on_success,
             paused,
+            has_limited_author: _,
         } = definition;
         let key = concurrency_key.as_deref();
         let stands_in_target = matches!(target, CoreTarget::Queue(_));

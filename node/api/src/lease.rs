@@ -42,8 +42,8 @@ pub struct LeaseRequest {
     /// firing, so it must stay the same after a restart.
     #[schema(min_length = 1, max_length = 200, examples("host-1/4711"))]
     pub worker: String,
-    /// The maximum number of firings to lease.
-    #[schema(required = false, default = 1, minimum = 1, maximum = 100)]
+    /// The maximum number of firings to lease. With 0, the worker only says that it is present, and full or draining.
+    #[schema(required = false, default = 1, minimum = 0, maximum = 100)]
     pub max: u32,
     /// The duration of each lease, from `1s` to `1h`. The default is `1m`.
     #[schema(required = false)]
@@ -107,6 +107,14 @@ pub struct LeasedFiring {
     /// Which failed commands to report as `retry` instead of `failed`: `any`, or a list of exit codes.
     #[serde(default)]
     pub retry_on: Option<RetryOnCodes>,
+    /// If true, continue while no node responds, and report the result later. If false, stop before the lease ends,
+    /// because the next attempt must not overlap with this one.
+    #[serde(default)]
+    pub may_outlive_lease: bool,
+    /// True if a user with access to only some namespaces has written the schedule, and the worker has named no
+    /// namespaces. A worker with privileges must not run its command.
+    #[serde(default)]
+    pub untrusted: bool,
 }
 
 /// Extends a lease.
@@ -178,7 +186,7 @@ pub struct SettleResponse {
 
 from_json!(LeaseRequest {
     worker: "a host and a process, such as \"host-1/4711\"",
-    max in (1..=MAX_LEASES) = 1,
+    max in (0..=MAX_LEASES) = 1,
     ttl in (DurationText(MIN_TTL)..=DurationText(MAX_TTL)) = DurationText(DEFAULT_TTL),
     wait in (DurationText(Span::ZERO)..=DurationText(MAX_WAIT)) = DurationText(Span::ZERO),
     labels,

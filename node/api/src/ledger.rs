@@ -315,6 +315,9 @@ facts! {
         max_in_flight_per_key: u32 = settings.max_in_flight_per_key,
         /// The maximum rate of leases. `null` for no limit.
         rate: Option<QueueRate> = settings.rate.map(Into::into),
+        /// The namespaces whose schedules can use the queue. Left out if all can.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        namespaces: Vec<String> = super::queue::names_of(&settings.namespaces.0),
         /// The user who changed the limits.
         by: String = by.to_string(),
     }
@@ -444,8 +447,8 @@ facts! {
         /// The new format version.
         level: u16 = level.0,
     }
-    /// A worker sent a report after its attempt had ended without one. It does not change the result.
-    ReportedLate { firing, attempt, report } => {
+    /// A worker sent a report after its attempt had ended without one.
+    ReportedLate { firing, attempt, report, correction } => {
         /// The firing.
         #[serde(flatten)]
         firing: FiringRef = firing.into(),
@@ -457,6 +460,9 @@ facts! {
         error: Option<String> = text(&report.error),
         /// The end of the worker's output.
         output: Option<String> = text(&report.output),
+        /// The state that replaces the one with which the firing had ended. Left out if the report does not count.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        state: Option<String> = correction.0.map(|correction| end_state_name(correction.to).into()),
     }
     /// A firing is only for one worker (`deliver: every_worker`).
     WorkerAssigned { firing, worker } => {

@@ -42,6 +42,7 @@ pub mod schedule;
 pub mod schedule_commands;
 pub mod secret;
 pub mod sign;
+pub mod size;
 pub mod spec;
 pub mod stats;
 pub mod suggest;

@@ -60,8 +60,11 @@ pub struct NotifyMessage {
 pub struct NotifyEvent {
     /// The schedule, `namespace/name`.
     pub schedule: String,
-    /// `failed`, `recovered`, `late`, `skipped` or `missing`.
+    /// `failed`, `recovered`, `late`, `skipped`, `missing`, `waiting`, `worker_away`, or `served` at the end of the last two.
     pub kind: String,
+    /// The workers that the event is about, at most 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<String>,
     /// The number of runs, or of skipped times.
     pub count: u64,
     /// The error of the last run, or why the times were skipped. Only for the first 10 events, like `firing`.

@@ -36,6 +36,9 @@ pub struct ScheduleCounts {
     pub late: u64,
     /// Schedules with an active attempt.
     pub running: u64,
+    /// Schedules with a firing that has waited for a worker for more than 5 seconds, or with a worker that is away.
+    #[serde(default)]
+    pub waiting: u64,
 }
 
 /// The next scheduled time of all schedules.
@@ -58,12 +61,15 @@ pub enum Condition {
     Running,
     /// It is paused.
     Paused,
+    /// No worker takes its firings, or one of its workers is away.
+    Waiting,
 }
 
 /// The values of the parameter `status` of a list of schedules.
-pub const CONDITIONS: [(&str, Condition); 4] = [
+pub const CONDITIONS: [(&str, Condition); 5] = [
     ("failing", Condition::Failing),
     ("late", Condition::Late),
     ("running", Condition::Running),
     ("paused", Condition::Paused),
+    ("waiting", Condition::Waiting),
 ];

@@ -5,6 +5,7 @@
 use campanile_core::definition::{
     AfterCompletion, CatchUp, CatchUpMode, Deadline, Delivery, Jitter, Overlap, RetryOn, RetryPolicy,
 };
+use campanile_core::format::Since;
 use campanile_core::time::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -28,6 +29,11 @@ pub struct CatchUpFields {
         pattern = "^(unlimited|([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?)$"
     )]
     pub window: String,
+    /// Applies the rule also to firings that wait for a worker. They are cancelled when they are older than the window,
+    /// or than a minute with `none`. With `latest`, a newer firing cancels them too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(default = false)]
+    pub in_queue: bool,
 }
 
 /// The rules for retrying failed attempts.
@@ -133,6 +139,7 @@ impl From<&CatchUp> for CatchUpFields {
         Self {
             mode: name_of(&MODES, &catch_up.mode).into(),
             window: catch_up.window.map_or_else(|| UNLIMITED.into(), |window| window.to_string()),
+            in_queue: catch_up.in_queue.0,
         }
     }
 }
@@ -176,6 +183,7 @@ impl FromJson for CatchUp {
             Some(Self {
                 mode: fields.enum_value("mode", &MODES).unwrap_or(defaults.mode),
                 window: fields.read_with("window", span_or_unlimited).unwrap_or(defaults.window),
+                in_queue: Since(fields.read("in_queue").unwrap_or(false)),
             })
         })
     }
@@ -234,7 +242,7 @@ pub(super) fn read_catch_up(fields: &mut ObjectReader<'_>) -> CatchUp {
         return given.unwrap_or_default();
     }
     // This field exists for users of the scheduler that Campanile replaces.
-    let all = CatchUp { mode: CatchUpMode::All, window: None };
+    let all = CatchUp::new(CatchUpMode::All, None);
     if given.is_some_and(|given| given != all) {
         fields.add_error(
             "automatic_backfill",

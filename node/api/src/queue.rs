@@ -1,9 +1,10 @@
 //! Queues as JSON: limits and state.
 
 use campanile_core::definition::check_segment;
+use campanile_core::format::Since;
 use campanile_core::machine::Machine;
 use campanile_core::query;
-use campanile_core::queue::{QueueSettings, Rate as CoreRate};
+use campanile_core::queue::{Namespaces, QueueSettings, Rate as CoreRate};
 use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -40,6 +41,29 @@ pub struct QueueRequest {
     /// The maximum rate of leases. By default, there is no limit.
     #[serde(default)]
     pub rate: Option<Rate>,
+    /// The namespaces whose schedules can use the queue. An empty list allows all. If it is left out, the queue keeps
+    /// its namespaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_items = 32)]
+    pub namespaces: Option<Vec<String>>,
+}
+
+/// A [`QueueRequest`] that has been checked.
+#[derive(Debug, Clone)]
+pub struct QueueUpdate {
+    settings: QueueSettings,
+    keeps_namespaces: bool,
+}
+
+impl QueueUpdate {
+    /// Returns the settings that replace `current`. A program that does not know namespaces cannot open a queue.
+    #[must_use]
+    pub fn onto(self, current: QueueSettings) -> QueueSettings {
+        match self.keeps_namespaces {
+            true => QueueSettings { namespaces: current.namespaces, ..self.settings },
+            false => self.settings,
+        }
+    }
 }
 
 /// A rate limit for leases. After an idle period, all leases of one period can be granted at once.
@@ -63,6 +87,9 @@ pub struct Queue {
     pub max_in_flight_per_key: u32,
     /// The maximum rate of leases. `null` for no limit.
     pub rate: Option<Rate>,
+    /// The namespaces whose schedules can use the queue. Left out if all can.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<String>,
     /// Why the queue is paused. `null` if it is not paused.
     pub paused: Option<QueuePauseInfo>,
     /// The number of waiting firings, including those that wait for a retry.
@@ -105,13 +132,15 @@ impl Queue {
     #[must_use]
     pub fn of(machine: &Machine, name: &Arc<str>, now: Timestamp) -> Self {
         let known = machine.queue(name);
-        let QueueSettings { max_in_flight, max_in_flight_per_key, rate } = machine.queue_settings(name);
+        let QueueSettings { max_in_flight, max_in_flight_per_key, rate, namespaces } =
+            machine.queue_settings(name);
         let counts = machine.due().queued().counts(name);
         Self {
             name: name.to_string(),
             max_in_flight,
             max_in_flight_per_key,
             rate: rate.map(|CoreRate { count, per }| Rate { count, per: DurationText(per) }),
+            namespaces: names_of(&namespaces.0),
             paused: known.and_then(|queue| queue.paused.as_ref()).map(|paused| QueuePauseInfo {
                 note: paused.note.to_string(),
                 at: Rfc3339(paused.at),
@@ -119,17 +148,18 @@ impl Queue {
             }),
             depth: counts.waiting,
             leased: counts.leased,
-            oldest_waiting_since: machine
-                .due()
-                .queued()
-                .next_ready_at(name, None)
-                .filter(|at| *at <= now)
-                .map(Rfc3339),
+            oldest_waiting_since: query::queue_ready_at(machine, name).filter(|at| *at <= now).map(Rfc3339),
             next_available_at: query::queue_opens_at(machine, name, None, now).map(Rfc3339),
             updated_at: known.map(|queue| Rfc3339(queue.updated_at)),
             updated_by: known.map(|queue| queue.updated_by.to_string()),
         }
     }
+}
+
+/// Returns namespaces for a response.
+#[must_use]
+pub fn names_of(namespaces: &Namespaces) -> Vec<String> {
+    namespaces.0.iter().map(ToString::to_string).collect()
 }
 
 /// Checks the name of a queue.
@@ -153,11 +183,14 @@ pub fn check_name(kind: &str, name: &str) -> Result<(), Problem> {
     })
 }
 
-impl FromJson for QueueSettings {
+impl FromJson for QueueUpdate {
     fn from_json(json: Json<'_>) -> Option<Self> {
         json.object(|fields| {
             fields.ignore(&READ_ONLY);
-            let settings = Self {
+            let namespaces: Option<Vec<Box<str>>> = fields.read("namespaces");
+            let keeps_namespaces = namespaces.is_none();
+            let settings = QueueSettings {
+                namespaces: Since(Namespaces(namespaces.unwrap_or_default())),
                 max_in_flight: fields.read("max_in_flight"),
                 max_in_flight_per_key: fields.read("max_in_flight_per_key").unwrap_or(1),
                 rate: fields.read("rate"),
@@ -165,7 +198,7 @@ impl FromJson for QueueSettings {
             if let Err((pointer, detail, hint)) = settings.check() {
                 json.add_error_inside(pointer, detail, hint);
             }
-            Some(settings)
+            Some(Self { settings, keeps_namespaces })
         })
     }
 }

@@ -64,7 +64,22 @@ pub struct ScheduleStatus {
     pub queued: u32,
     /// The number of firings that wait for earlier ones to end (`overlap`).
     pub waiting: u32,
-    /// The number of failed firings since the last success.
+    /// The number of firings that the pause holds. `queued` and `waiting` include them. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held: Option<u32>,
+    /// Since when no worker has taken its firings. Left out for less than 5 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_since: Option<Rfc3339>,
+    /// Why no worker takes its firings. Only with `waiting_since`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_reason: Option<String>,
+    /// The permanent workers that could run it, and are away.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub away_workers: Vec<String>,
+    /// The workers whose last firing has failed (`deliver: every_worker`).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_workers: Vec<String>,
+    /// The number of failed firings since the last success. With `deliver: every_worker`, the highest number of a worker.
     pub consecutive_failures: u32,
     /// Definitions that are valid, but often a mistake. Left out in lists of schedules.
     #[serde(default, skip_serializing_if = "Option::is_none")]

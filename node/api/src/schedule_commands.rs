@@ -1,10 +1,11 @@
 //! The request bodies of pause, resume, trigger and rerun. All fields are optional.
 
+use campanile_core::command::WaitingFirings;
 use campanile_core::definition::Overlap;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom};
 use utoipa::ToSchema;
 
-use super::object_reader::{ObjectReader, from_json};
+use super::object_reader::{FromJson, Json, ObjectReader, from_json};
 use super::payload::Payload;
 use super::suggest::check_printable;
 use super::time::Rfc3339;
@@ -23,6 +24,9 @@ pub struct PauseRequest {
     /// Replaces a pause that is open or ends later. The default is `false`.
     #[schema(required = false)]
     pub replace: bool,
+    /// What happens to firings that wait: `run` (the default), `hold` until the schedule is resumed, or `cancel`.
+    #[schema(required = false, value_type = String, pattern = "^(run|hold|cancel)$")]
+    pub waiting: WaitingFirings,
 }
 
 /// Resumes a paused schedule.
@@ -57,14 +61,20 @@ pub struct RerunFiringRequest {
     pub overlap: Option<Overlap>,
 }
 
-from_json!(PauseRequest { note, until, replace } => |pause, fields| check_note(&pause.note, fields));
+from_json!(PauseRequest { note, until, replace, waiting } => |pause, fields| check_note(&pause.note, fields));
 from_json!(ResumeRequest { catch_up });
 from_json!(TriggerRequest { payload, overlap, scheduled_at });
 from_json!(RerunFiringRequest { payload, overlap });
 
+impl FromJson for WaitingFirings {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        json.enum_value(&[("run", Self::Run), ("hold", Self::Hold), ("cancel", Self::Cancel)])
+    }
+}
+
 impl From<PauseRequest> for PauseOptions {
-    fn from(PauseRequest { note, until, replace }: PauseRequest) -> Self {
-        Self { note: note.into(), until: until.map(|until| until.0), replace }
+    fn from(PauseRequest { note, until, replace, waiting }: PauseRequest) -> Self {
+        Self { note: note.into(), until: until.map(|until| until.0), replace, waiting }
     }
 }
 

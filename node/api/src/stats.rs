@@ -21,6 +21,12 @@ pub struct Stats {
     pub late: Vec<LateSchedule>,
     /// The schedules with the most failed firings, at most 10.
     pub failing: Vec<FailingSchedule>,
+    /// The time from the scheduled time to the first attempt. A firing that still waits counts until now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_delay: Option<Lateness>,
+    /// The schedules that have waited longest for a worker, at most 10. They are those of now, not of the range.
+    #[serde(default)]
+    pub waiting: Vec<WaitingSchedule>,
     /// Whether the whole range was evaluated. If false, the numbers are incomplete.
     pub complete: bool,
     /// To continue, repeat the request with this value as `next` and the same range. `null` if there is nothing left.
@@ -55,4 +61,17 @@ pub struct FailingSchedule {
     pub of: u64,
     /// The id of the last failed firing.
     pub last: String,
+}
+
+/// A schedule whose firings no worker takes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WaitingSchedule {
+    /// The schedule, `namespace/name`.
+    pub schedule: String,
+    /// The uid of the schedule.
+    pub uid: String,
+    /// The number of its firings that have not ended.
+    pub firings: u32,
+    /// Since when it has waited.
+    pub since: Rfc3339,
 }

@@ -34,8 +34,8 @@ pub struct CreateTokenRequest {
     /// What the token allows: `read`, `operate`, `write`, `worker`, `worker:QUEUE`, `metrics` or `admin`.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 32)]
     pub scopes: Vec<Scope>,
-    /// The namespaces that the token can see and change. The default is all namespaces. Tokens with the scope `worker`
-    /// or `admin` always have all.
+    /// The namespaces that the token can see and change. The default is all namespaces. A worker gets only their
+    /// firings. Tokens with the scope `admin` always have all.
     #[schema(required = false, max_items = 32)]
     pub namespaces: Vec<String>,
     /// How long the token is accepted, such as `90d`. By default, it does not expire. At most 100 years.
@@ -162,13 +162,11 @@ impl CreateTokenRequest {
                 "such as [\"billing\"]",
             );
         }
-        // A queue has the firings of all namespaces, and the operations of `admin` concern the whole cluster.
-        let unbound = self.scopes.iter().find(|scope| matches!(scope, Scope::Worker(_) | Scope::Admin));
-        if let Some(scope) = unbound.filter(|_| !self.namespaces.is_empty()) {
+        if self.scopes.contains(&Scope::Admin) && !self.namespaces.is_empty() {
             fields.add_error(
                 "namespaces",
-                format!("the scope {scope} applies to all namespaces"),
-                "leave out the namespaces, or use the scopes read, operate, write and metrics",
+                "the scope admin applies to all namespaces",
+                "leave out the namespaces, or use the scopes read, operate, write, worker and metrics",
             );
         }
         if self.expires_in.is_some() && self.expires_at.is_some() {
@@ -210,7 +208,7 @@ mod tests {
             (json!({"name": "admin", "scopes": []}), &["/name", "/scopes"]),
             (json!({"name": "oidc:ci", "scopes": ["all"]}), &["/scopes/0"]),
             (json!({"name": "oidc:ci", "scopes": ["read"]}), &["/name"]),
-            (json!({"name": "ci", "scopes": ["worker"], "namespaces": ["a"]}), &["/namespaces"]),
+            (json!({"name": "ci", "scopes": ["worker"], "namespaces": ["a"]}), &[]),
             (json!({"name": "ci", "scopes": ["admin"], "namespaces": ["a"]}), &["/namespaces"]),
             (json!({"name": "ci", "scopes": ["read"], "namespaces": ["a/b"]}), &["/namespaces"]),
             (

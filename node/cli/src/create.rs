@@ -111,6 +111,8 @@ fn target(args: &TargetArgs) -> Target {
         None => (command_line(&args.words), false),
     };
     let command = Command {
+        max_memory: None,
+        max_cpu_time: None,
         run,
         shell,
         stdin: args.stdin.clone().unwrap_or_default(),
@@ -129,7 +131,7 @@ fn target(args: &TargetArgs) -> Target {
 /// Returns the rule for missed times. It has no time limit, unlike the default of the API.
 fn catch_up(mode: &str) -> CatchUpFields {
     let window = if mode == "none" { "" } else { "unlimited" };
-    CatchUpFields { mode: mode.to_owned(), window: window.to_owned() }
+    CatchUpFields { mode: mode.to_owned(), window: window.to_owned(), in_queue: false }
 }
 
 /// Returns the follow-up for a URL or the name of a schedule.

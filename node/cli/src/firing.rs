@@ -1,5 +1,7 @@
 //! `campanile firing`: shows the runs of schedules, runs them again or cancels them.
 
+mod cancel;
+
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::{Overlap, ScheduleName};
 use campanile_core::time::Timestamp;
@@ -69,12 +71,8 @@ pub(super) enum FiringCommand {
     },
     /// Run a firing again with the current definition of its schedule
     Rerun(RerunArgs),
-    /// Cancel firings that have not ended; later results of their attempts are rejected
-    Cancel {
-        /// Ids of the firings, frg_…
-        #[arg(required = true, value_name = "ID")]
-        ids: Vec<String>,
-    },
+    /// Cancel firings that have not ended, by id or by filter; later results of their attempts are rejected
+    Cancel(cancel::CancelArgs),
 }
 
 static FIRINGS: TableSpec = TableSpec {
@@ -112,7 +110,10 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
             print_one(io, format, &firing, &id, print)
         }
         FiringCommand::Rerun(args) => rerun(&client, args, format, io).await,
-        FiringCommand::Cancel { ids } => cancel(&client, &ids, format, io).await,
+        FiringCommand::Cancel(args) => {
+            args.ids.iter().try_for_each(|id| check_id(id))?;
+            cancel::run(&client, &args, format, io).await
+        }
     }
 }
 
@@ -127,16 +128,6 @@ async fn rerun(client: &Client, args: RerunArgs, format: Format, io: &mut Io<'_>
     }
     let call = ApiRequest::post(format!("/v1/firings/{}/rerun", args.id), body).key(args.idempotency_key);
     trigger::fire(client, &call, args.wait, "started again", format, io).await
-}
-
-async fn cancel(client: &Client, ids: &[String], format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
-    for id in ids {
-        check_id(id)?;
-        let call = ApiRequest::post(format!("/v1/firings/{id}/cancel"), json!({}));
-        let firing = client.send(&call).await?.body;
-        print_one(io, format, &firing, id, |io, _| Ok(writeln!(io.out, "cancelled {id}")?))?;
-    }
-    Ok(())
 }
 
 /// Validates a firing id, because it becomes part of a URL path.
@@ -338,6 +329,7 @@ fn kind(firing: &Value) -> String {
     }
 }
 
+/// Returns the time until the first attempt. Without an attempt, and from older nodes, it is the time until the decision.
 fn lateness(firing: &Value) -> String {
-    format::length(firing, "/lateness_ms")
+    format::length(firing, if firing["start_delay_ms"].is_u64() { "/start_delay_ms" } else { "/lateness_ms" })
 }

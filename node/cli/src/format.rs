@@ -78,6 +78,13 @@ pub(super) fn truncate(text: String, longest: usize) -> String {
     text.chars().take(longest - 1).chain(['…']).collect()
 }
 
+/// Returns the items of a list, or `none` if it is empty.
+pub(super) fn joined(token: &Value, key: &str, none: &str) -> String {
+    let items = token.get(key).and_then(Value::as_array).into_iter().flatten().map(text);
+    let items = items.collect::<Vec<_>>().join(",");
+    if items.is_empty() { none.to_owned() } else { items }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -29,9 +29,9 @@ pub(super) enum QueueCommand {
         #[arg(required = true, value_name = "NAME", value_parser = args::segment)]
         names: Vec<String>,
     },
-    /// Set the limits of a queue; omitted limits are reset
+    /// Set the limits or the namespaces of a queue; if a limit is given, the others are reset
     Put(QueuePutArgs),
-    /// Reset the limits of queues and resume them; their firings stay
+    /// Reset the limits and namespaces of queues and resume them; their firings stay
     #[command(visible_alias = "delete")]
     Rm {
         /// Names of the queues
@@ -72,6 +72,12 @@ pub(super) struct QueuePutArgs {
     /// Maximum lease rate, such as 10/1s or 600/1h [default: no limit]
     #[arg(long, value_name = "N/DURATION", value_parser = parse_rate, group = "limits")]
     pub(super) rate: Option<Rate>,
+    /// Namespace whose schedules can use the queue; repeat it or separate with commas [default: as before]
+    #[arg(long = "namespace", short, value_name = "NAMESPACE", value_delimiter = ',', value_parser = args::segment, group = "limits")]
+    pub(super) namespaces: Vec<String>,
+    /// Let the schedules of all namespaces use the queue
+    #[arg(long, group = "limits", conflicts_with = "namespaces")]
+    pub(super) all_namespaces: bool,
     /// Replace only this version (the ETag that `get` shows)
     #[arg(long, value_name = "ETAG")]
     pub(super) if_match: Option<String>,
@@ -106,6 +112,7 @@ static QUEUES: TableSpec = TableSpec {
         Column { title: "MAX", format: |queue| field(queue, "/max_in_flight") },
         Column { title: "PER KEY", format: |queue| field(queue, "/max_in_flight_per_key") },
         Column { title: "RATE", format: rate },
+        Column { title: "NAMESPACES", format: |queue| format::joined(queue, "namespaces", "all") },
         Column { title: "NOTE", format: |queue| field(queue, "/paused/note") },
     ],
     name: |queue| field(queue, "/name"),
@@ -183,6 +190,7 @@ fn overview(response: &ApiResponse) -> Vec<(&'static str, String)> {
         ("Max leased", field(queue, "/max_in_flight")),
         ("Max per key", field(queue, "/max_in_flight_per_key")),
         ("Rate", rate(queue)),
+        ("Namespaces", format::joined(queue, "namespaces", "")),
         ("Updated", updated),
         ("ETag", response.etag.clone().unwrap_or_default()),
     ];
@@ -199,6 +207,12 @@ async fn put(client: &Client, args: QueuePutArgs, format: Format, io: &mut Io<'_
     }
     if let Some(rate) = args.rate {
         body["rate"] = json!({ "count": rate.count, "per": rate.per.to_string() });
+    }
+    if args.all_namespaces || !args.namespaces.is_empty() {
+        if body == json!({}) {
+            body = client.send(&ApiRequest::get(path_of(&args.name))).await?.body;
+        }
+        body["namespaces"] = json!(args.namespaces);
     }
     let condition = args.if_match.map_or(Precondition::None, Precondition::Unchanged);
     let response = client.send(&ApiRequest::put(path_of(&args.name), body).precondition(condition)).await?;
@@ -218,7 +232,11 @@ fn limits(queue: &Value) -> String {
         format::NOTHING => "no rate limit".to_owned(),
         rate => format!("at most {rate}"),
     };
-    format!("{most}, {} per key, {rate}", field(queue, "/max_in_flight_per_key"))
+    let namespaces = match format::joined(queue, "namespaces", "").as_str() {
+        "" => String::new(),
+        names => format!(", only for {names}"),
+    };
+    format!("{most}, {} per key, {rate}{namespaces}", field(queue, "/max_in_flight_per_key"))
 }
 
 fn state(queue: &Value) -> &'static str {

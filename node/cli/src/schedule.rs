@@ -36,8 +36,9 @@ pub(super) async fn run(args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> R
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
-        ScheduleCommand::Ls { namespace, label, state, query, sort, limit, as_of } => {
-            let call = ls(namespace, &label, state, query, sort).query_if("as_of", as_of);
+        ScheduleCommand::Ls { namespace, label, state, status, query, sort, limit, as_of } => {
+            let call =
+                ls(namespace, &label, state, query, sort).query_if("status", status).query_if("as_of", as_of);
             print_list(&client, call, limit, &SCHEDULES, format, io).await
         }
         ScheduleCommand::Get { names, as_of } => get(&client, &names, as_of, format, io).await,
@@ -53,9 +54,10 @@ pub(super) async fn run(args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> R
         ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
         ScheduleCommand::Edit(args) => edit::run(&client, &args, format, io).await,
         ScheduleCommand::Rm { names } => rm(&client, &names, format, io).await,
-        ScheduleCommand::Pause { name, note, until, replace } => {
-            let schedule = act(&client, &name, "pause", pause_body(note, until, replace)).await?;
+        ScheduleCommand::Pause { name, note, until, replace, waiting } => {
+            let schedule = act(&client, &name, "pause", pause_body(note, until, replace, waiting)).await?;
             let done = longer_pause(&name, &schedule, until).unwrap_or_else(|| format!("paused {name}"));
+            let done = done + &left_by_pause(&schedule);
             print_one(io, format, &schedule, name.as_str(), |io, _| Ok(writeln!(io.out, "{done}")?))
         }
         ScheduleCommand::Resume { name, catch_up } => {
@@ -148,6 +150,11 @@ fn overview(schedule: &Value, etag: Option<&str>) -> Vec<(&'static str, String)>
         ("Running", field(schedule, "/status/running")),
         ("Queued", field(schedule, "/status/queued")),
         ("Waiting", field(schedule, "/status/waiting")),
+        ("Held", field(schedule, "/status/held")),
+        ("No worker since", field(schedule, "/status/waiting_since")),
+        ("Reason", field(schedule, "/status/waiting_reason")),
+        ("Workers away", format::joined(&schedule["status"], "away_workers", "")),
+        ("Failing on", format::joined(&schedule["status"], "failing_workers", "")),
         ("Target", target(schedule)),
         ("Payload", field(schedule, "/payload")),
         ("Overlap", field(schedule, "/overlap")),
@@ -221,12 +228,17 @@ pub(super) fn target(definition: &Value) -> String {
     }
 }
 
-/// Returns the result of the last firing, and counts running and waiting ones.
+/// Returns the result of the last firing, counts running and waiting ones, and says what is wrong with the workers.
 fn result(schedule: &Value) -> String {
-    let ended = schedule.pointer("/status/last/state").map(format::text);
+    let workers =
+        |list| Some(format::joined(&schedule["status"], list, "")).filter(|names| !names.is_empty());
+    let failing = workers("failing_workers").map(|names| format!("failed on {names}"));
+    let ended = failing.or_else(|| schedule.pointer("/status/last/state").map(format::text));
+    let away = || workers("away_workers").map(|names| format!("{names} away"));
+    let trouble = schedule.pointer("/status/waiting_reason").map(format::text).or_else(away);
     let count = |count: u64, word: &str| (count > 0).then(|| format!("{count} {word}"));
     let running = schedule.pointer("/status/running").and_then(Value::as_u64).unwrap_or_default();
-    let parts: Vec<String> = [ended, count(running, "running"), count(waiting(schedule), "waiting")]
+    let parts: Vec<String> = [ended, count(running, "running"), count(waiting(schedule), "waiting"), trouble]
         .into_iter()
         .flatten()
         .collect();
@@ -254,7 +266,12 @@ async fn rm(
     Ok(())
 }
 
-fn pause_body(note: Option<String>, until: Option<Timestamp>, replace: bool) -> Value {
+fn pause_body(
+    note: Option<String>,
+    until: Option<Timestamp>,
+    replace: bool,
+    waiting: Option<String>,
+) -> Value {
     let mut body = json!({});
     if let Some(note) = note {
         body["note"] = note.into();
@@ -265,7 +282,23 @@ fn pause_body(note: Option<String>, until: Option<Timestamp>, replace: bool) -> 
     if replace {
         body["replace"] = true.into();
     }
+    if let Some(waiting) = waiting {
+        body["waiting"] = waiting.into();
+    }
     body
+}
+
+/// Describes the firings that wait although a schedule is paused.
+fn left_by_pause(schedule: &Value) -> String {
+    let held = schedule["status"]["held"].as_u64().unwrap_or_default();
+    let firings = |count: u64| format!("{count} waiting firing{}", if count == 1 { "" } else { "s" });
+    match (waiting(schedule).saturating_sub(held), held) {
+        (0, 0) => String::new(),
+        (0, held) => format!("; it holds {} until it is resumed", firings(held)),
+        (free, _) => {
+            format!("; {} will still run, unless you add --waiting hold or --waiting cancel", firings(free))
+        }
+    }
 }
 
 /// Describes the pause of a schedule if it lasts beyond the requested end.

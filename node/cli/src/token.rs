@@ -12,7 +12,7 @@ use super::Io;
 use super::args::{self, Format, RemoteArgs};
 use super::connection::{check_exist, connect, print_list, print_one, remove_each};
 use super::error::CliError;
-use super::format::{NOTHING, field, text};
+use super::format::{NOTHING, field, joined};
 use super::table::{Column, TableSpec};
 use campanile_client::{ApiRequest, Client};
 
@@ -171,11 +171,4 @@ fn print_text(
         io.message(&format!("{done}. Its text is shown only now"));
         Ok(())
     })
-}
-
-/// Returns the items of a list, or `none` if it is empty.
-fn joined(token: &Value, key: &str, none: &str) -> String {
-    let items = token.get(key).and_then(Value::as_array).into_iter().flatten().map(text);
-    let items = items.collect::<Vec<_>>().join(",");
-    if items.is_empty() { none.to_owned() } else { items }
 }

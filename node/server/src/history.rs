@@ -40,6 +40,7 @@ use campanile_storage::history::{Entry, History, Key, Order, Scan, Window};
 use campanile_storage::ledger::{LedgerReader, Position, Row};
 use tokio::sync::Semaphore;
 
+use crate::clock::Now;
 use campanile_api::firing::Firing;
 use campanile_api::ledger::LedgerRow as ShownRow;
 use campanile_api::page::Page;
@@ -64,7 +65,7 @@ const STREAMS_READING: usize = 4;
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The ledger of this node and its index.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct HistoryStore {
     ledger: LedgerReader,
     history: History,
@@ -72,6 +73,14 @@ pub struct HistoryStore {
     most: usize,
     streaming: Arc<Semaphore>,
     results: Arc<results::ResultCache>,
+    /// Says how long firings have waited. Without it, the log's time counts.
+    clock: Option<Now>,
+}
+
+impl std::fmt::Debug for HistoryStore {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("HistoryStore").field("ledger", &self.ledger).finish_non_exhaustive()
+    }
 }
 
 /// Selects firings.
@@ -96,7 +105,13 @@ impl HistoryStore {
     #[must_use]
     pub fn new(ledger: LedgerReader) -> Self {
         let (history, streaming) = (History::new(ledger.clone()), Arc::new(Semaphore::new(STREAMS_READING)));
-        Self { ledger, history, most: usize::MAX, streaming, results: Arc::default() }
+        Self { ledger, history, most: usize::MAX, streaming, results: Arc::default(), clock: None }
+    }
+
+    /// Measures waits with this clock. The log's time stands still in an idle cluster.
+    #[must_use]
+    pub fn with_clock(self, clock: Now) -> Self {
+        Self { clock: Some(clock), ..self }
     }
 
     /// Limits the rows that each count (timeline, statistics, outages) scans, if its own limit is not lower.
@@ -236,7 +251,8 @@ impl<'a> HistoryReader<'a> {
 
     /// Completes a firing with what only the machine and other rows contain.
     fn complete_firing(&mut self, id: FiringId, builder: FiringBuilder) -> Result<Option<Firing>, Problem> {
-        let Some(mut firing) = builder.build(id, self.machine) else { return Ok(None) };
+        let now = self.records.clock.as_ref().map_or(Timestamp::EPOCH, |now| now());
+        let Some(mut firing) = builder.build(id, self.machine, now) else { return Ok(None) };
         firing.schedule = self.name_of(id.uid)?.map(|name| name.to_string());
         if let Some((node, term)) = self.leader_at(firing.decided.index)? {
             firing.decided.node = Some(node);

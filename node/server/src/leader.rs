@@ -15,6 +15,7 @@ mod ledger_maintenance;
 mod live_workers;
 mod notifier;
 mod refresh;
+mod roster;
 mod secrets;
 mod task;
 mod ticker;
@@ -31,7 +32,7 @@ use crate::clock::Clock;
 use crate::disk_guard::DiskGuard;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
-use crate::notify::Notifier;
+use crate::notify::{Notifier, Pace};
 pub use backfills::BackfillTask;
 use format_upgrade::FormatUpgrader;
 use handle::LeaderHandle;
@@ -40,6 +41,7 @@ use live_workers::LiveWorkersTask;
 pub use live_workers::WorkerFinder;
 use notifier::NotificationTask;
 use refresh::NextRunRefresher;
+use roster::RosterTask;
 pub use secrets::SecretKeys;
 use secrets::SecretReencryption;
 pub use task::LeaderTask;
@@ -61,7 +63,7 @@ pub struct LeaderContext {
     pub metrics: Arc<Metrics>,
     /// Reports failures to people. `None` reports nothing, and the notices stay in the state.
     pub notifier: Option<Arc<Notifier>>,
-    /// Finds the workers for schedules with `deliver: every_worker`. `None` leaves their scheduled times undecided.
+    /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay undecided.
     pub workers: Option<WorkerFinder>,
     /// Pauses the ticker and the backfills while the disk has too little space.
     pub disk: DiskGuard,
@@ -146,6 +148,9 @@ impl LeaderTasks {
         if let Some(finder) = &duties.workers {
             let task = LiveWorkersTask::new(leader_handle.clone(), duties.clock, finder.clone());
             runtime::spawn_on(&tasks, guarded("the list of live workers", task.run(end.clone())));
+            let pace = duties.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
+            let task = RosterTask::new(leader_handle.clone(), duties.clock, finder.clone(), pace.patience);
+            runtime::spawn_on(&tasks, guarded("the roster of workers", task.run(end.clone())));
         }
         let ticker = NeedsDiskSpace { task: ticker, disk: duties.disk.clone() };
         let backfills = NeedsDiskSpace { task: backfills, disk: duties.disk.clone() };

@@ -68,6 +68,7 @@ pub struct Metrics {
     attempts: Family<ByOutcome, Counter>,
     lateness_commit: Histogram,
     lateness_send: Histogram,
+    start_delay: Histogram,
     tick_instants: Histogram,
     tick_plan: Histogram,
     begin_items: Histogram,
@@ -100,6 +101,8 @@ impl Metrics {
             attempts: Family::default(),
             lateness_commit: lateness(),
             lateness_send: lateness(),
+            // 24 buckets from 5 ms to 11.6 hours.
+            start_delay: Histogram::new(exponential_buckets(0.005, 2.0, 24)),
             tick_instants: batch(),
             // 16 buckets from 50 µs to 1.6 s (50 µs × 2^15). Plans that delay heartbeats are visible.
             tick_plan: Histogram::new(exponential_buckets(0.00005, 2.0, 16)),
@@ -167,6 +170,12 @@ impl Metrics {
             "Time from the scheduled time of a firing to its first webhook request",
             seconds(),
             self.lateness_send.clone(),
+        );
+        to.register_with_unit(
+            "firing_start_delay",
+            "Time from the scheduled time of a firing to its first lease, for workers that asked this node",
+            seconds(),
+            self.start_delay.clone(),
         );
         to.register(
             "tick_instants",
@@ -242,6 +251,11 @@ impl Metrics {
     /// Records how late the first request of a firing was sent.
     pub fn record_first_send(&self, lateness: Span) {
         self.lateness_send.observe(seconds(lateness));
+    }
+
+    /// Records how late a worker got the first lease of a firing.
+    pub fn record_start(&self, delay: Span) {
+        self.start_delay.observe(seconds(delay));
     }
 
     /// Counts an attempt of this node that has ended.

@@ -134,7 +134,7 @@ impl Service {
         Self {
             lease_commands,
             cluster,
-            history,
+            history: history.with_clock(Arc::clone(&clock)),
             clock,
             planners: Planners::new(options.plan),
             long_reads: BlockingQueue::new(MAX_LONG_READS),

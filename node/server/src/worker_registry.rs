@@ -2,23 +2,22 @@
 //! merges them.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Not};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::definition::WorkerLabels;
+use campanile_core::queue::Namespaces;
+use campanile_core::roster::{WorkerKey, WorkerProfile};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// Maximum number of workers. If there are more, new ones are not listed.
-const MAX_WORKERS: usize = 10_000;
+pub(crate) const MAX_WORKERS: usize = 10_000;
 /// A worker without a request for this long is forgotten.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 /// Minimum time between two cleanups of a full list. Each one checks all workers.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The queue and the name of a worker. A worker with several queues is listed for each of them.
-pub(crate) type WorkerKey = (Arc<str>, Arc<str>);
 
 /// The workers that have asked this node for work.
 #[derive(Debug, Default)]
@@ -32,9 +31,26 @@ struct Workers {
 
 #[derive(Debug)]
 struct Entry {
-    labels: WorkerLabels,
-    client: Option<String>,
+    said: Announcement,
+    asked_at: Instant,
     seen_at: Instant,
+}
+
+/// What a worker said about itself in its last request.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Announcement {
+    pub(crate) labels: WorkerLabels,
+    pub(crate) client: Option<String>,
+    #[serde(default, skip_serializing_if = "Namespaces::is_all")]
+    pub(crate) namespaces: Namespaces,
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_permanent: bool,
+    /// It asked for no firings, because it is full or draining.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_busy: bool,
+    /// It signed off. The entry stays, because other nodes remember earlier requests.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) has_left: bool,
 }
 
 /// Selects workers. The defaults select all.
@@ -55,15 +71,18 @@ pub(crate) struct WorkerQuery {
 pub(crate) struct SeenWorker {
     pub(crate) queue: Arc<str>,
     pub(crate) name: Arc<str>,
-    pub(crate) labels: WorkerLabels,
-    pub(crate) client: Option<String>,
+    #[serde(flatten)]
+    pub(crate) said: Announcement,
     /// The time since its last request, in milliseconds. The clocks of the nodes can differ.
     pub(crate) idle_ms: u64,
+    /// The same without heartbeats, which a supervisor sends also when its worker is gone. Older nodes leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) asked_ms: Option<u64>,
 }
 
 impl WorkerRegistry {
     /// Records a lease request of a worker.
-    pub(crate) fn record(&self, key: WorkerKey, labels: WorkerLabels, client: Option<String>) {
+    pub(crate) fn record(&self, key: WorkerKey, said: Announcement) {
         let mut workers = self.workers();
         if workers.entries.len() >= MAX_WORKERS && !workers.entries.contains_key(&key) {
             if workers.cleaned_at.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL) {
@@ -74,7 +93,8 @@ impl WorkerRegistry {
                 return;
             }
         }
-        workers.entries.insert(key, Entry { labels, client, seen_at: Instant::now() });
+        let now = Instant::now();
+        workers.entries.insert(key, Entry { said, asked_at: now, seen_at: now });
     }
 
     /// Records another request of a known worker.
@@ -92,7 +112,7 @@ impl WorkerRegistry {
             (None, None) => Bound::Unbounded,
         };
         let has_labels =
-            |entry: &Entry| query.labels.iter().all(|(key, value)| entry.labels.get(key) == Some(value));
+            |entry: &Entry| query.labels.iter().all(|(key, value)| entry.said.labels.get(key) == Some(value));
         let workers = self.workers();
         workers
             .entries
@@ -103,9 +123,9 @@ impl WorkerRegistry {
             .map(|((queue, name), entry)| SeenWorker {
                 queue: queue.clone(),
                 name: name.clone(),
-                labels: entry.labels.clone(),
-                client: entry.client.clone(),
-                idle_ms: u64::try_from(entry.seen_at.elapsed().as_millis()).unwrap_or(u64::MAX),
+                said: entry.said.clone(),
+                idle_ms: millis_since(entry.seen_at),
+                asked_ms: Some(millis_since(entry.asked_at)),
             })
             .collect()
     }
@@ -121,6 +141,20 @@ impl SeenWorker {
     pub(crate) fn key(&self) -> WorkerKey {
         (self.queue.clone(), self.name.clone())
     }
+
+    /// Returns the time since it last asked for work or signed off.
+    pub(crate) fn asked_ago(&self) -> Duration {
+        Duration::from_millis(self.asked_ms.unwrap_or(self.idle_ms))
+    }
+
+    /// Returns what it can run.
+    pub(crate) fn profile(&self) -> WorkerProfile {
+        WorkerProfile { labels: self.said.labels.clone(), namespaces: self.said.namespaces.clone() }
+    }
+}
+
+fn millis_since(at: Instant) -> u64 {
+    u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -144,7 +178,8 @@ mod tests {
         let registry = WorkerRegistry::default();
         let gpu = WorkerLabels::from([("gpu".into(), "yes".into())]);
         for (queue, name, labels) in [("b", "x", &gpu), ("a", "y", &WorkerLabels::new()), ("b", "w", &gpu)] {
-            registry.record(key(queue, name), labels.clone(), None);
+            registry
+                .record(key(queue, name), Announcement { labels: labels.clone(), ..Announcement::default() });
         }
         assert_eq!(names(&registry, &all()), ["a/y", "b/w", "b/x"]);
         assert_eq!(names(&registry, &WorkerQuery { queue: Some("b".into()), ..all() }), ["b/w", "b/x"]);
@@ -156,18 +191,18 @@ mod tests {
     async fn a_worker_without_requests_is_forgotten_and_its_place_is_free() {
         let registry = WorkerRegistry::default();
         for n in 0..MAX_WORKERS {
-            registry.record(key("q", &n.to_string()), WorkerLabels::new(), None);
+            registry.record(key("q", &n.to_string()), Announcement::default());
         }
-        registry.record(key("a", "late"), WorkerLabels::new(), None);
+        registry.record(key("a", "late"), Announcement::default());
         assert_eq!(names(&registry, &WorkerQuery { limit: 1, ..all() }), ["q/0"]);
         tokio::time::advance(MAX_IDLE).await;
         registry.touch(&key("q", "5"));
-        registry.record(key("a", "late"), WorkerLabels::new(), None);
+        registry.record(key("a", "late"), Announcement::default());
         tokio::time::advance(Duration::from_secs(1)).await;
-        registry.record(key("a", "late"), WorkerLabels::new(), None);
+        registry.record(key("a", "late"), Announcement::default());
         assert_eq!(names(&registry, &all()), ["q/5"], "the last cleanup was 1 s ago");
         tokio::time::advance(CLEANUP_INTERVAL).await;
-        registry.record(key("a", "late"), WorkerLabels::new(), None);
+        registry.record(key("a", "late"), Announcement::default());
         assert_eq!(names(&registry, &all()), ["a/late", "q/5"]);
     }
 }

@@ -135,7 +135,7 @@ fn size_of(tick: &Tick) -> usize {
 
 fn definition(specs: Vec<Spec>, exclude: Vec<Exclusion>, window: Option<Span>) -> Arc<Definition> {
     let target = Target::Webhook(Box::new(Webhook::new("http://127.0.0.1:9/")));
-    let policy = Policy { catch_up: CatchUp { mode: CatchUpMode::All, window }, ..Policy::default() };
+    let policy = Policy { catch_up: CatchUp::new(CatchUpMode::All, window), ..Policy::default() };
     Arc::new(Definition {
         exclude: exclude.into(),
         policy: Arc::new(policy),

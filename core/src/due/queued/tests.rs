@@ -26,7 +26,8 @@ fn with_label(key: Option<&str>, label: (&str, &str)) -> QueueKey {
 
 /// Returns the firing that a worker with this name and these labels leases next.
 fn next(queued: &QueueIndex, name: &str, pairs: &[(&str, &str)], now: i64) -> Option<FiringId> {
-    queued.next_ready(&"q".into(), WorkerRef { name: &name.into(), labels: &labels(pairs) }, at(now))
+    queued
+        .next_ready(&"q".into(), WorkerRef { name: &name.into(), labels: &labels(pairs) }, at(now), &|_| true)
 }
 
 #[test]
@@ -39,8 +40,8 @@ fn the_ready_firing_with_the_highest_priority_is_next() {
     assert_eq!(next(&queued, "w", &[], 4), Some(id(4)));
     assert_eq!(next(&queued, "w", &[], 50), Some(id(2)));
     assert_eq!(next(&queued, "w", &[], 100), Some(id(3)));
-    assert_eq!(queued.next_ready_at(&"q".into(), None), Some(at(0)));
-    assert_eq!(queued.next_ready_at(&"p".into(), None), None);
+    assert_eq!(queued.next_ready_at(&"q".into(), None, &|_| true), Some(at(0)));
+    assert_eq!(queued.next_ready_at(&"p".into(), None, &|_| true), None);
 }
 
 #[test]
@@ -74,8 +75,8 @@ fn a_worker_leases_only_firings_whose_labels_it_has_in_the_order_of_all() {
     assert_eq!(next(&queued, "w", &[("gpu", "yes"), ("zone", "a")], 9), Some(id(3)));
     let gpu = labels(&[("gpu", "yes")]);
     let worker = WorkerRef { name: &"w".into(), labels: &gpu };
-    assert_eq!(queued.next_ready_at(&"q".into(), Some(worker)), Some(at(1)));
-    assert_eq!(queued.next_ready_at(&"q".into(), None), Some(at(0)));
+    assert_eq!(queued.next_ready_at(&"q".into(), Some(worker), &|_| true), Some(at(1)));
+    assert_eq!(queued.next_ready_at(&"q".into(), None, &|_| true), Some(at(0)));
 }
 
 #[test]

@@ -186,7 +186,7 @@ pub fn queue(machine: &Machine, now: Timestamp, words: &Words) -> Vec<String> {
         "queue {name} waiting={} leased={} first={} opens={}{}",
         counts.waiting,
         counts.leased,
-        queued.next_ready(&name, worker, now).map_or("none".into(), id),
+        queued.next_ready(&name, worker, now, &|_| true).map_or("none".into(), id),
         query::queue_opens_at(machine, &name, None, now).map_or("never".into(), shown),
         if paused { " paused" } else { "" },
     )]

@@ -190,7 +190,7 @@ fn policy(words: &Words) -> Policy {
         } else {
             AfterCompletion::Keep
         },
-        catch_up: CatchUp { mode, window },
+        catch_up: CatchUp::new(mode, window),
         delivery: if words.flag("at-most-once") { Delivery::AtMostOnce } else { Delivery::AtLeastOnce },
         retry: RetryPolicy {
             max_attempts: words.number("attempts").unwrap_or(5) as u32,

@@ -97,7 +97,7 @@ fn policy() -> impl Strategy<Value = Policy> {
     (
         (select(OVERLAPS.to_vec()), of(1..=10_000_u32), jitter()),
         select(vec![AfterCompletion::Keep, AfterCompletion::Delete]),
-        catch_up.prop_map(|(mode, window)| CatchUp { mode, window }),
+        catch_up.prop_map(|(mode, window)| CatchUp::new(mode, window)),
         select(vec![Delivery::AtLeastOnce, Delivery::AtMostOnce]),
         retry.prop_map(|(max_attempts, initial, max, factor, until_next)| RetryPolicy {
             max_attempts,
@@ -263,7 +263,7 @@ fn the_schema_lists_the_fields_that_are_read() {
 fn automatic_backfill_means_catch_up_all_without_a_window() {
     let text = br#"{"specs": [{"every": "1m"}], "target": {"webhook": {"url": "http://a"}}, "automatic_backfill": true}"#;
     let definition = read(&JsonBody::parse(text).unwrap(), &name()).unwrap();
-    assert_eq!(definition.policy.catch_up, CatchUp { mode: CatchUpMode::All, window: None });
+    assert_eq!(definition.policy.catch_up, CatchUp::new(CatchUpMode::All, None));
 }
 
 /// Reads a schedule that runs every minute, with additional fields.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use campanile_api::overview::CONDITIONS;
 use campanile_core::definition::ScheduleName;
 use campanile_core::time::Timestamp;
 use clap::{Subcommand, ValueEnum};
@@ -31,6 +32,9 @@ pub(crate) enum ScheduleCommand {
         /// Only schedules in this state
         #[arg(long, value_enum)]
         state: Option<ScheduleState>,
+        /// Only schedules with this condition. `waiting`: no worker takes its firings, or one of its workers is away
+        #[arg(long, value_name = "CONDITION", value_parser = CONDITIONS.map(|(name, _)| name), conflicts_with = "as_of")]
+        status: Option<String>,
         /// Only schedules whose name contains this text
         #[arg(short, long, value_name = "TEXT")]
         query: Option<String>,
@@ -110,6 +114,9 @@ pub(crate) enum ScheduleCommand {
         /// Replace a pause that is open or ends later; without this, that pause stays
         #[arg(long, requires = "until")]
         replace: bool,
+        /// What happens to firings that wait: they run, are held until the resume, or are cancelled [default: run]
+        #[arg(long, value_name = "CHOICE", value_parser = ["run", "hold", "cancel"])]
+        waiting: Option<String>,
     },
     /// Resume a paused schedule
     Resume {

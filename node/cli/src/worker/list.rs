@@ -1,7 +1,7 @@
-//! `campanile worker ls`: lists the workers that ask for work.
+//! `campanile worker ls` and `forget`: the workers that the cluster knows.
 
 use clap::Subcommand;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::args::{self, Connect, Output};
 use crate::connection::{connect, print_list};
@@ -9,12 +9,12 @@ use crate::error::CliError;
 use crate::format::{self, field};
 use crate::io::Io;
 use crate::table::{Column, TableSpec};
-use campanile_client::ApiRequest;
+use campanile_client::{ApiRequest, Client};
 
 /// Subcommands of `campanile worker`.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum WorkerCommand {
-    /// List the workers that asked for work in the last 10 minutes
+    /// List the workers that asked for work in the last 10 minutes, and those that are away
     #[command(visible_alias = "list")]
     Ls {
         /// Output flags.
@@ -27,6 +27,15 @@ pub(crate) enum WorkerCommand {
         #[arg(long, value_name = "N")]
         limit: Option<u64>,
     },
+    /// Forget a worker that is away and does not return
+    Forget {
+        /// Name of the worker
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Only in this queue [default: all its queues]
+        #[arg(short, long, value_name = "QUEUE", value_parser = args::segment)]
+        queue: Option<String>,
+    },
 }
 
 static WORKERS: TableSpec = TableSpec {
@@ -34,6 +43,8 @@ static WORKERS: TableSpec = TableSpec {
     columns: &[
         Column { title: "NAME", format: |worker| field(worker, "/name") },
         Column { title: "QUEUE", format: |worker| field(worker, "/queue") },
+        Column { title: "STATE", format: |worker| field(worker, "/state") },
+        Column { title: "NAMESPACES", format: |worker| format::joined(worker, "namespaces", "all") },
         Column { title: "LABELS", format: labels },
         Column { title: "RUNNING", format: |worker| field(worker, "/running") },
         Column { title: "SEEN {zone}", format: |worker| field(worker, "/last_seen_at") },
@@ -48,9 +59,36 @@ pub(crate) async fn run(
     command: WorkerCommand,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let WorkerCommand::Ls { output, queue, limit } = command;
-    let call = ApiRequest::get("/v1/workers").query_if("queue", queue);
-    print_list(&connect(connection)?, call, limit, &WORKERS, output.format, io).await
+    let client = connect(connection)?;
+    let list = |queue| ApiRequest::get("/v1/workers").query_if("queue", queue);
+    match command {
+        WorkerCommand::Ls { output, queue, limit } => {
+            print_list(&client, list(queue), limit, &WORKERS, output.format, io).await
+        }
+        WorkerCommand::Forget { name, queue } => forget(&client, list(queue), &name, io).await,
+    }
+}
+
+/// Forgets the worker with this name in each queue of the list in which it is away.
+async fn forget(client: &Client, list: ApiRequest, name: &str, io: &mut Io<'_>) -> Result<(), CliError> {
+    let (mut pages, mut queues) = (client.pages(list, None), Vec::new());
+    while let Some(workers) = pages.next().await? {
+        let away = workers.iter().filter(|worker| worker["name"] == name && worker["state"] == "away");
+        queues.extend(away.map(|worker| field(worker, "/queue")));
+    }
+    let shown = format::escape_control(name);
+    if queues.is_empty() {
+        let hint = "`campanile worker ls` lists the workers; one is away a minute after it has stopped";
+        return Err(CliError::failed(format!("no worker with the name {shown} is away"), hint));
+    }
+    let encoded: String = name.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    for queue in queues {
+        client
+            .send(&ApiRequest::post(format!("/v1/queues/{queue}/workers/{encoded}/forget"), json!({})))
+            .await?;
+        writeln!(io.out, "forgot {shown} in queue {queue}")?;
+    }
+    Ok(())
 }
 
 /// Returns the labels as `key=value key=value`.

@@ -3,6 +3,7 @@
 use campanile_core::attempt::{AttemptReport, Lease};
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::FiringId;
+use campanile_core::format::Since;
 use campanile_core::id::AttemptNumber;
 
 use super::HistoryStore;
@@ -31,9 +32,18 @@ impl HistoryStore {
                     history.started = Some(lease)
                 }
                 Event::AttemptEnded { attempt, report, outcome, .. } if attempt == number => {
-                    // If a firing is cancelled while it waits, that row repeats the number of an attempt that has
-                    // already ended.
-                    history.settled.get_or_insert((report, outcome));
+                    // If a firing ends while it waits, that row repeats the number of an attempt that has already ended.
+                    // It has a report only if that came late.
+                    if history.settled.is_none() || report.is_some() {
+                        history.settled = Some((report, outcome));
+                    }
+                }
+                Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. }
+                    if attempt == number =>
+                {
+                    if let Some((recorded, AfterAttempt::End { state, .. })) = &mut history.settled {
+                        (*recorded, *state) = (Some(report), correction.to);
+                    }
                 }
                 _ => {}
             }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::Lease;
+use campanile_core::attempt::{AttemptReport, Lease, lost_contact};
 use campanile_core::definition::Target;
-use campanile_core::event::{AfterAttempt, Event, EventRow, SkipReason};
+use campanile_core::event::{AfterAttempt, BY_CATCH_UP, Event, EventRow, SkipReason};
 use campanile_core::firing::{Firing as Live, FiringId, FiringKind, FiringResult, Phase};
+use campanile_core::format::Since;
 use campanile_core::id::Revision;
 use campanile_core::machine::Machine;
 use campanile_core::reply::DecidedFiring;
@@ -14,7 +15,9 @@ use campanile_storage::ledger::Position;
 
 use super::pending;
 use campanile_api::backfill::backfill_id;
-use campanile_api::firing::{Attempt, DecisionInfo, Discarded, Firing, FollowUpSkipped, SkippedRange};
+use campanile_api::firing::{
+    Attempt, DecisionInfo, Discarded, Firing, FollowUpSkipped, LeaseHolder, SkippedRange,
+};
 use campanile_api::payload::Payload;
 use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
@@ -35,6 +38,8 @@ pub(super) struct FiringBuilder {
     cancelled_by: Option<Box<str>>,
     /// It ended at its deadline while no attempt was running.
     overdue: bool,
+    /// It ended in the log entry of its decision.
+    ended_at_once: bool,
     not_followed: Option<FollowUpSkipped>,
     discarded: Option<Discarded>,
 }
@@ -76,10 +81,18 @@ impl FiringBuilder {
                     None if was_cancelled => running.cancelled(row.at),
                     report => running.ended(row.at, report.as_ref()),
                 });
+                if let Some(report) = report.as_ref().filter(|_| !ran) {
+                    self.count_late_report(attempt.0, row.at, report);
+                }
                 if let AfterAttempt::End { state, .. } = outcome {
+                    self.ended_at_once = self.decided.is_some_and(|decided| decided.index == position.index);
                     self.end = Some(end_state_name(*state));
                     self.overdue = !ran && report.is_none() && *state == FiringResult::TimedOut;
                 }
+            }
+            Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. } => {
+                self.count_late_report(attempt.0, row.at, report);
+                (self.end, self.overdue) = (Some(end_state_name(correction.to)), false);
             }
             Event::ReportedLate { attempt, report, .. } => {
                 let is_it = |known: &&mut Attempt| known.number == attempt.0 && known.settled_at.is_some();
@@ -109,12 +122,20 @@ impl FiringBuilder {
         true
     }
 
-    /// Returns the firing; `None` if neither a row nor the machine contains it.
-    pub(super) fn build(self, id: FiringId, machine: &Machine) -> Option<Firing> {
+    /// Replaces the end of an attempt whose lease had ended.
+    fn count_late_report(&mut self, number: u32, at: Timestamp, report: &AttemptReport) {
+        if let Some(lost) = self.attempts.iter_mut().find(|attempt| attempt.number == number) {
+            // The node does not know when the work of a late report began.
+            *lost = Attempt { sent_at: Some(lost.started_at), ..lost.clone().ended(at, Some(report)) };
+        }
+    }
+
+    /// Returns the firing as it is at `now`; `None` if neither a row nor the machine contains it.
+    pub(super) fn build(self, id: FiringId, machine: &Machine, now: Timestamp) -> Option<Firing> {
         // A range of skips is independent of other firings at its last time.
         let live = machine.firing(id).filter(|_| self.skipped.is_none()).map(|live| &**live);
         let decided = self.decided.or_else(|| live.map(|live| decision_of(&live.into())))?;
-        Some(self.build_firing(id, decided, live, machine))
+        Some(self.build_firing(id, decided, live, machine, now.max(machine.clock())))
     }
 
     fn build_firing(
@@ -123,6 +144,7 @@ impl FiringBuilder {
         decided: DecisionRow,
         live: Option<&Live>,
         machine: &Machine,
+        now: Timestamp,
     ) -> Firing {
         let (state, waits_until) = match (self.skipped.is_some(), self.end, live) {
             (true, ..) => ("skipped", None),
@@ -137,7 +159,11 @@ impl FiringBuilder {
         if let Some(lease) = live.and_then(Live::lease) {
             self.extend_to(lease);
         }
-        let reason = self.reason(state, cancel_requested_at, live, machine);
+        let reason = self.reason(state, cancel_requested_at, live, machine, now);
+        let has_own_time = matches!(decided.kind, FiringKind::Scheduled | FiringKind::CatchUp);
+        let due_at = if has_own_time { id.scheduled_at } else { decided.at };
+        let first = self.attempts.first().filter(|first| first.number == 1).map(|first| first.started_at.0);
+        let started_at = first.or(live.filter(|live| live.attempt.0 == 0 && self.end.is_none()).map(|_| now));
         Firing {
             id: id.to_string(),
             schedule: None,
@@ -162,6 +188,7 @@ impl FiringBuilder {
             skipped: self.skipped.map(|(_, run)| run),
             decided: DecisionInfo { at: Rfc3339(decided.at), index: decided.index, term: None, node: None },
             lateness_ms: decided.at.since(id.scheduled_at).as_millis(),
+            start_delay_ms: started_at.map(|at| at.since(due_at).as_millis()),
             waits_until,
             cancel_requested_at: cancel_requested_at.map(Rfc3339),
             not_followed: self.not_followed,
@@ -178,11 +205,21 @@ impl FiringBuilder {
         }
     }
 
-    fn deadline_reason(&self) -> &'static str {
-        if self.attempts.is_empty() {
-            "no attempt started in time"
-        } else {
-            "no further attempt started in time"
+    fn deadline_reason(&self) -> String {
+        match &self.worker {
+            _ if !self.attempts.is_empty() => "no further attempt started in time".to_owned(),
+            Some(worker) if self.ended_at_once => format!("worker {worker} was away"),
+            Some(worker) => format!("worker {worker} did not take it in time"),
+            None => "no attempt started in time".to_owned(),
+        }
+    }
+
+    /// Describes a last attempt whose worker has not reported.
+    fn lost_worker(&self) -> Option<String> {
+        let last = self.attempts.last().filter(|last| last.outcome.as_deref() == Some("lease_ended"))?;
+        match &last.holder {
+            LeaseHolder::Worker(worker) if last.error.is_none() => Some(lost_contact(worker)),
+            _ => None,
         }
     }
 
@@ -193,9 +230,13 @@ impl FiringBuilder {
         cancel_requested_at: Option<Timestamp>,
         live: Option<&Live>,
         machine: &Machine,
+        now: Timestamp,
     ) -> Option<String> {
         if let Some((reason, _)) = &self.skipped {
             return Some(reason.as_str().to_owned());
+        }
+        if self.end.is_none() && live.is_some_and(|live| live.is_on_hold.0) {
+            return Some(pending::ON_HOLD.to_owned());
         }
         if self.end.is_none()
             && let Some(held) = live.filter(|live| live.phase == Phase::Blocked)
@@ -203,10 +244,13 @@ impl FiringBuilder {
             return Some(pending::held(machine, held));
         }
         if self.overdue {
-            return Some(self.deadline_reason().to_owned());
+            return Some(self.deadline_reason());
         }
         let word = match (state, &self.cancelled_by) {
             ("cancelled", Some(by)) if &**by == RULE => Some("replaced by a newer firing".to_owned()),
+            ("cancelled", Some(by)) if &**by == BY_CATCH_UP => {
+                Some("no worker took it in time (catch_up)".to_owned())
+            }
             ("cancelled", Some(by)) => Some(format!("cancelled by {by}")),
             ("cancelled", None) if cancel_requested_at.is_some() => {
                 Some("cancelled, so that a newer firing could start".to_owned())
@@ -217,11 +261,11 @@ impl FiringBuilder {
             ("queued", _) => live.map(|live| match &live.definition.target {
                 Target::Webhook(webhook) => format!("waits to be sent to {}", webhook.host()),
                 Target::Queue(_) | Target::Command(_) => {
-                    pending::waiting_reason(machine, live, machine.clock(), &[], false)
+                    pending::waiting_reason(machine, live, now, &[], false)
                 }
             }),
             ("succeeded", _) => return None,
-            _ => None,
+            _ => self.lost_worker(),
         };
         word.or_else(|| self.attempts.iter().rev().find_map(|attempt| attempt.error.clone()))
     }
@@ -258,7 +302,7 @@ pub(crate) fn cancelled(
 
 fn of_state(builder: FiringBuilder, firing: &DecidedFiring, machine: &Machine) -> Firing {
     let live = machine.firing(firing.id).map(|live| &**live);
-    let mut shown = builder.build_firing(firing.id, decision_of(firing), live, machine);
+    let mut shown = builder.build_firing(firing.id, decision_of(firing), live, machine, machine.clock());
     shown.schedule = machine.schedule(firing.id.uid).map(|schedule| schedule.name.to_string());
     let leader = machine.current_leader();
     if leader.epoch == firing.decided.epoch {
@@ -282,6 +326,7 @@ fn decision_of(firing: &DecidedFiring) -> DecisionRow {
 /// Returns the state of an unfinished firing, and the earliest start if it waits for a time.
 pub(crate) fn phase_of(live: &Live) -> (&'static str, Option<Rfc3339>) {
     match live.phase {
+        _ if live.is_on_hold.0 => ("waiting", None),
         Phase::Ready => ("queued", None),
         Phase::Waiting { until } => ("waiting", Some(Rfc3339(until))),
         Phase::Running(_) => ("running", None),

@@ -59,6 +59,16 @@ pub(crate) struct OccurrenceRecord {
     pub(crate) nearby_firing: Option<FiringId>,
 }
 
+impl OccurrenceRecord {
+    /// Returns the first firing. With `deliver: every_worker`, it is the first one that has not succeeded, if any.
+    pub(crate) fn main_firing(&self) -> Option<&Firing> {
+        let first = self.firings.first()?;
+        let mut of_workers =
+            self.firings.iter().filter(|firing| firing.worker.is_some() && firing.decided == first.decided);
+        of_workers.find(|firing| firing.state != "succeeded").or(Some(first))
+    }
+}
+
 /// The definition at a scheduled time.
 #[derive(Debug, Clone)]
 pub(crate) struct ActiveDefinition {

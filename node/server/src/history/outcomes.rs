@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use campanile_core::definition::ScheduleName;
-use campanile_core::event::{AfterAttempt, Event, EventRow as CoreRow, SkipReason};
+use campanile_core::event::{AfterAttempt, Correction, Event, EventRow as CoreRow, SkipReason};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
@@ -53,6 +53,10 @@ pub(crate) enum OutcomeEvent {
     Fired { firing: FiringId, kind: FiringKind, lateness: Span },
     /// A firing ended.
     Ended { firing: FiringId, state: FiringResult },
+    /// The first attempt of a firing started, with this delay after its scheduled time.
+    Started { firing: FiringId, delay: Span },
+    /// The late report of a worker replaced the result of a firing.
+    Corrected { firing: FiringId, correction: Correction },
     /// Scheduled times were skipped.
     Skipped { uid: ScheduleUid, reason: SkipReason, to: Timestamp, count: u64 },
     /// A firing has not ended.
@@ -77,6 +81,12 @@ impl OutcomeEvent {
             Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
                 Self::Ended { firing: *firing, state: *state }
             }
+            Event::AttemptStarted { firing, lease } if lease.attempt.0 == 1 => {
+                Self::Started { firing: *firing, delay: row.at.since(firing.scheduled_at) }
+            }
+            Event::ReportedLate { firing, correction, .. } => {
+                Self::Corrected { firing: *firing, correction: correction.0? }
+            }
             Event::Skipped { uid, reason, to, count, .. } => {
                 Self::Skipped { uid: *uid, reason: *reason, to: *to, count: *count }
             }
@@ -87,7 +97,11 @@ impl OutcomeEvent {
     /// Returns the schedule of the event.
     pub(crate) const fn uid(&self) -> ScheduleUid {
         match self {
-            Self::Fired { firing, .. } | Self::Ended { firing, .. } | Self::Open { firing } => firing.uid,
+            Self::Fired { firing, .. }
+            | Self::Started { firing, .. }
+            | Self::Ended { firing, .. }
+            | Self::Corrected { firing, .. }
+            | Self::Open { firing } => firing.uid,
             Self::Skipped { uid, .. } => *uid,
         }
     }
@@ -95,9 +109,11 @@ impl OutcomeEvent {
     /// Returns the scheduled time for which the event counts.
     pub(crate) const fn scheduled_at(&self) -> Timestamp {
         match self {
-            Self::Fired { firing, .. } | Self::Ended { firing, .. } | Self::Open { firing } => {
-                firing.scheduled_at
-            }
+            Self::Fired { firing, .. }
+            | Self::Started { firing, .. }
+            | Self::Ended { firing, .. }
+            | Self::Corrected { firing, .. }
+            | Self::Open { firing } => firing.scheduled_at,
             Self::Skipped { to, .. } => *to,
         }
     }
@@ -224,7 +240,7 @@ impl OutcomeScan<'_> {
                 self.open.remove(&firing);
                 self.ended.insert(firing);
             }
-            OutcomeEvent::Skipped { .. } | OutcomeEvent::Open { .. } => {}
+            _ => {}
         }
         (self.visit)(event);
         Ok(())
@@ -268,12 +284,19 @@ impl OutcomeScan<'_> {
     }
 }
 
-/// Returns the row that ended a firing.
+/// Returns the row that ended a firing, with the result that counts.
 fn end_of(reader: &HistoryReader<'_>, firing: FiringId) -> Result<Option<CoreRow>, Problem> {
-    let mut end = None;
+    let mut end: Option<CoreRow> = None;
     for entry in reader.records.firing_entries(firing, firing.run.0)? {
         let row = reader.records.row_of(&entry)?;
-        end = row.filter(|row| matches!(OutcomeEvent::of(row), Some(OutcomeEvent::Ended { .. }))).or(end);
+        match (row.as_ref().and_then(OutcomeEvent::of), end.as_mut().map(|end| &mut end.event)) {
+            (Some(OutcomeEvent::Ended { .. }), _) => end = row,
+            (
+                Some(OutcomeEvent::Corrected { correction, .. }),
+                Some(Event::AttemptEnded { outcome: AfterAttempt::End { state, .. }, .. }),
+            ) => *state = correction.to,
+            _ => {}
+        }
     }
     Ok(end)
 }

@@ -1,18 +1,32 @@
 //! Describes to users why a firing, or its next attempt, has not started.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use campanile_core::attempt::Holder;
 use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{QueueTarget, Target};
+use campanile_core::definition::{Definition, QueueTarget, Target};
 use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::query;
+use campanile_core::schedule::Schedule;
+use campanile_core::time::{Span, Timestamp};
 
 use campanile_api::webhook_host::WebhookHost;
 
-/// The maximum number of a schedule's firings that are searched for the one that blocks another.
+/// The maximum number of firings that are searched for those that block another.
 const LOOKED_AT: usize = 1_000;
+/// A shorter wait in a queue is normal.
+const SHOWN_AFTER: Span = Span::from_secs(5);
+/// The maximum number of schedules that are named for a full worker.
+const NAMED_JOBS: usize = 3;
+
+/// Describes a firing that a pause holds.
+pub(crate) const ON_HOLD: &str = "is held until its schedule is resumed";
 
 /// Describes what a firing is waiting for at `now`. `hosts` are the webhook hosts as this node sees them.
-/// `lacks_worker` means that no worker with the required labels has asked for work.
+/// `lacks_worker` means that no worker that can run it has asked for work.
 pub(crate) fn waiting_reason(
     machine: &Machine,
     firing: &Firing,
@@ -22,6 +36,7 @@ pub(crate) fn waiting_reason(
 ) -> String {
     let next = firing.attempt.0 + 1;
     match (&firing.phase, &firing.definition.target) {
+        _ if firing.is_on_hold.0 => format!("it {ON_HOLD}"),
         (Phase::Blocked, _) => format!("it {}", held(machine, firing)),
         (Phase::Running(_), _) => format!("attempt {} is running", firing.attempt),
         (Phase::Waiting { until }, _) if *until > now => {
@@ -49,29 +64,120 @@ fn queue_reason(
     now: Timestamp,
     lacks_worker: bool,
 ) -> String {
-    let name = &target.queue;
-    let queue = machine.queue(name);
-    let leased = machine.due().queued().counts(name).leased;
-    let limit = queue.and_then(|queue| queue.settings.max_in_flight).filter(|most| leased >= *most);
+    let (name, with) = (&target.queue, with_labels(target));
+    let schedule = machine.schedule(firing.id.uid);
+    let obstacle = schedule.and_then(|schedule| obstacle(machine, schedule, Some(firing), now));
+    let has_waited = firing.ready_at().is_some_and(|at| now.since(at) >= SHOWN_AFTER);
+    let full = || full_workers(machine, schedule.filter(|_| has_waited && !lacks_worker)?, Some(firing));
+    obstacle.or_else(full).unwrap_or_else(|| match &firing.worker {
+        Some(worker) => format!("worker {worker:?} has not taken it from queue {name:?}"),
+        None if lacks_worker => format!("no worker{with} has asked for work from queue {name:?}"),
+        None => format!("no worker{with} has taken it from queue {name:?}"),
+    })
+}
+
+/// Returns since when a schedule has waited for a worker, if that is long enough to be shown.
+pub(crate) fn waiting_since(machine: &Machine, schedule: &Schedule, now: Timestamp) -> Option<Timestamp> {
+    query::waiting_since(machine, schedule, now).filter(|since| now.since(*since) >= SHOWN_AFTER)
+}
+
+/// Describes why no worker takes the firings of a schedule.
+pub(crate) fn schedule_reason(machine: &Machine, schedule: &Schedule, now: Timestamp) -> Option<String> {
+    let firing = query::longest_waiting(machine, schedule, now).map(|(_, firing)| &**firing);
+    let target = firing.map_or(&schedule.definition, |firing| &firing.definition).target.queue_target()?;
+    let reason = obstacle(machine, schedule, firing, now).or_else(|| full_workers(machine, schedule, firing));
+    Some(reason.unwrap_or_else(|| match firing.and_then(|firing| firing.worker.as_ref()) {
+        Some(worker) => format!("worker {worker} does not take it"),
+        None => format!("no worker{} for queue {}", with_labels(target), target.queue),
+    }))
+}
+
+/// Describes a pause or a limit that keeps workers from leasing the firings of a definition.
+pub(crate) fn limit_reached(machine: &Machine, definition: &Definition, now: Timestamp) -> Option<String> {
+    let (name, queued) = (definition.target.queue()?, machine.due().queued());
+    let (queue, leased) = (machine.queue(name), queued.counts(name).leased);
     if queue.is_some_and(|queue| queue.paused.is_some()) {
-        return format!("queue {name:?} is paused");
+        return Some(format!("queue {name:?} is paused"));
     }
-    if let Some(limit) = limit {
-        return format!("queue {name:?} runs {leased} firings, and its limit is {limit}");
+    if let Some(limit) = queue.and_then(|queue| queue.settings.max_in_flight).filter(|most| leased >= *most) {
+        return Some(format!("queue {name:?} runs {leased} firings, and its limit is {limit}"));
     }
     if let Some(at) = queue.and_then(|queue| queue.next_available_at(now)) {
-        return format!("the rate of queue {name:?} allows the next one at {}", timestamp_text(at));
+        return Some(format!("the rate of queue {name:?} allows the next one at {}", timestamp_text(at)));
     }
-    if let Some(worker) = &firing.worker {
-        return format!("worker {worker:?} has not taken it from queue {name:?}");
+    let key = definition.concurrency_key.as_ref().filter(|key| !queued.has_room(name, key))?;
+    Some(format!("queue {name:?} runs as many firings with the key {key:?} as it allows"))
+}
+
+/// Describes what the state knows against a lease: a limit, the namespaces of the queue, or workers that are away.
+fn obstacle(
+    machine: &Machine,
+    schedule: &Schedule,
+    firing: Option<&Firing>,
+    now: Timestamp,
+) -> Option<String> {
+    let definition = firing.map_or(&schedule.definition, |firing| &firing.definition);
+    let (name, namespace, roster) = (definition.target.queue()?, schedule.name.namespace(), machine.roster());
+    if machine.queue(name).is_some_and(|queue| !queue.settings.namespaces.0.includes(namespace)) {
+        return Some(format!("queue {name:?} is not for the namespace {namespace}"));
     }
-    match target.workers.as_ref().filter(|selection| !selection.labels.is_empty()) {
-        Some(selection) if lacks_worker => {
-            format!("no worker with {selection} has asked for work from queue {name:?}")
+    limit_reached(machine, definition, now).or_else(|| {
+        let mut workers = roster
+            .workers_in(name)
+            .filter(|(worker, known)| is_for(firing, worker) && known.profile.serves(schedule));
+        let (first, known) = workers.next()?;
+        (known.is_away && workers.all(|(_, other)| other.is_away)).then(|| format!("worker {first} is away"))
+    })
+}
+
+/// Describes a worker that could run a schedule, and runs other firings of its queue instead.
+fn full_workers(machine: &Machine, schedule: &Schedule, firing: Option<&Firing>) -> Option<String> {
+    let target = firing.map_or(&schedule.definition, |firing| &firing.definition).target.queue_target()?;
+    if machine.due().queued().counts(&target.queue).leased == 0 {
+        return None;
+    }
+    let can_run =
+        |worker: &Arc<str>| match machine.roster().workers().get(&(target.queue.clone(), worker.clone())) {
+            Some(known) => !known.is_away && known.profile.serves(schedule),
+            None => with_labels(target).is_empty(),
+        };
+    let running = machine.due().leases().take(LOOKED_AT).filter_map(|(_, id)| machine.firing(id));
+    let mut jobs: BTreeMap<&Arc<str>, BTreeMap<&str, u32>> = BTreeMap::new();
+    for other in running.filter(|other| other.definition.target.queue() == Some(&target.queue)) {
+        if let Some(Holder::Worker(worker)) = other.lease().map(|lease| &lease.holder)
+            && is_for(firing, worker)
+            && can_run(worker)
+        {
+            // The reader may have no access to other namespaces.
+            let own = machine
+                .schedule(other.id.uid)
+                .filter(|other| other.name.namespace() == schedule.name.namespace());
+            let name = own.map_or("other schedules", |other| other.name.as_str());
+            *jobs.entry(worker).or_default().entry(name).or_default() += 1;
         }
-        Some(selection) => format!("no worker with {selection} has taken it from queue {name:?}"),
-        None => format!("no worker has taken it from queue {name:?}"),
     }
+    let (worker, of_worker) = jobs.first_key_value()?;
+    let mut counts: Vec<(&&str, &u32)> = of_worker.iter().collect();
+    counts.sort_by_key(|(_, count)| Reverse(**count));
+    let names: Vec<String> =
+        counts.iter().take(NAMED_JOBS).map(|(name, count)| format!("{count} of {name}")).collect();
+    let more = if counts.len() > NAMED_JOBS { " and more" } else { "" };
+    let who = match jobs.len() {
+        1 => format!("worker {worker} is full: it"),
+        count => format!("{count} workers are full: {worker}"),
+    };
+    Some(format!("{who} runs {}{more}", names.join(", ")))
+}
+
+/// Returns false if a firing is only for another worker.
+fn is_for(firing: Option<&Firing>, worker: &Arc<str>) -> bool {
+    firing.and_then(|firing| firing.worker.as_deref()).is_none_or(|only| only == worker)
+}
+
+/// Returns ` with gpu=yes`, or nothing if the target needs no labels.
+fn with_labels(target: &QueueTarget) -> String {
+    let selection = target.workers.as_ref().filter(|selection| !selection.labels.is_empty());
+    selection.map(|selection| format!(" with {selection}")).unwrap_or_default()
 }
 
 /// Describes what a blocked firing is waiting for.

@@ -2,7 +2,7 @@
 //!
 //! A dashboard requests the same time range again and again, and each firing has about three rows. So the results are
 //! cached in memory: for each schedule, one range of scheduled times without gaps. In this range, only firings that had
-//! not ended can change. Reruns and backfills add firings, but the schedule counts them, and then its results are read
+//! not ended, or whose worker had not reported, can change. Reruns and backfills add firings, but the schedule counts them, and then its results are read
 //! again.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -54,6 +54,24 @@ pub(crate) enum PastResult {
     },
     /// Consecutive scheduled times were skipped.
     Skipped { count: u64 },
+}
+
+impl PastFiring {
+    /// Returns true if it had not ended, or if the late report of a worker may have corrected it.
+    fn may_have_changed(&self, schedule: &Schedule) -> bool {
+        match self.result {
+            PastResult::Open => true,
+            PastResult::Ended { state, .. }
+                if state.is_failure() && schedule.definition.target.queue().is_some() =>
+            {
+                let mut recent = schedule.newest_outcomes();
+                let own =
+                    recent.find(|past| (past.scheduled_at, past.run) == (self.id.scheduled_at, self.id.run));
+                own.map_or(state == FiringResult::Unknown, |own| own.state != state)
+            }
+            PastResult::Ended { .. } | PastResult::Skipped { .. } => false,
+        }
+    }
 }
 
 /// The cached results by schedule.
@@ -152,17 +170,23 @@ impl HistoryStore {
         let entries = std::mem::take(group);
         let Some(decision) = entries.last() else { return Ok(None) };
         let (id, index) = (rows::firing_of(decision.key), decision.key.position.index);
+        let mut corrected = None;
         for entry in &entries {
             let Some(row) = self.row_of(entry)? else { continue };
             let result = match row.event {
+                Event::ReportedLate { correction, .. } => {
+                    corrected = corrected.or(correction.0.map(|correction| (correction.to, row.at)));
+                    continue;
+                }
                 Event::Skipped { count, .. } => PastResult::Skipped { count },
                 Event::AttemptEnded { outcome: AfterAttempt::End { state, lateness }, .. } => {
                     let is_real = lateness <= CHECKED_LATENESS || self.has_own_time(decision)?;
                     let started_at = self.first_attempt_at(&entries)?.unwrap_or(row.at);
+                    let (state, ended_at) = corrected.unwrap_or((state, row.at));
                     PastResult::Ended {
                         state,
                         lateness: if is_real { lateness } else { Span::from_millis(0) },
-                        duration: row.at.since(started_at),
+                        duration: ended_at.since(started_at),
                     }
                 }
                 _ => continue,
@@ -215,7 +239,7 @@ impl CachedResults {
         // Retention may have dropped some, and later ones may have changed.
         let (floor, until) = (records.ledger.floor(), self.until);
         self.firings.retain(|past| past.index >= floor && past.id.scheduled_at < until);
-        for past in self.firings.iter_mut().filter(|past| past.result == PastResult::Open) {
+        for past in self.firings.iter_mut().filter(|past| past.may_have_changed(schedule)) {
             if machine.firing(past.id).is_none() {
                 let mut entries = records.firing_entries(past.id, past.id.run.0)?;
                 entries.reverse();

@@ -31,9 +31,15 @@ pub(crate) async fn apply(
 ) -> ApiResult {
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
     let body = to_bytes(body, SET_LIMIT).await.map_err(|_| Problem::bad_request("the body is incomplete"))?;
-    let order = app.service.run_blocking_for_write(move |_| read_apply(&body)).await?;
-    order.schedules.iter().try_for_each(|(name, _)| principal.check_namespace(name.namespace()))?;
     let namespaces = principal.namespaces();
+    let of_user = namespaces.clone();
+    let order = app.service.run_blocking_for_write(move |service| {
+        let mut order = read_apply(&body)?;
+        service.mark_authors(&mut order, &of_user);
+        Ok(order)
+    });
+    let order = order.await?;
+    order.schedules.iter().try_for_each(|(name, _)| principal.check_namespace(name.namespace()))?;
     let applied = match order.dry_run {
         true => app.service.dry_run_apply(order, namespaces).await?,
         false => app.service.apply(&caller, order, namespaces).await?,

@@ -67,9 +67,10 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
     }
 }
 
-/// Returns true for lease requests. Any node can submit them to the log without forwarding the HTTP request.
+/// Returns true for the requests of workers. Any node can handle them without forwarding the HTTP request.
 fn is_lease_request(path: &str) -> bool {
-    path.starts_with("/v1/leases/") || (path.starts_with("/v1/queues/") && path.ends_with("/lease"))
+    let in_queue = path.strip_prefix("/v1/queues/").map(|rest| rest.split('/').skip(1).collect::<Vec<_>>());
+    path.starts_with("/v1/leases/") || matches!(in_queue.as_deref(), Some(["lease"] | ["workers", _]))
 }
 
 /// A write with its complete body, so that it can be retried.

@@ -11,12 +11,13 @@ use axum::http::header::USER_AGENT;
 
 use super::App;
 use super::body::read_json;
-use super::query::NoParams;
+use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
+use crate::service::workers::WorkerOptions;
 use crate::service::write::Caller;
 use campanile_api::lease::{
-    HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, SettleRequest, SettleResponse,
+    HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, MAX_WAIT, SettleRequest, SettleResponse,
 };
 use campanile_api::lease_id::LeaseId;
 use campanile_api::object_reader::read;
@@ -33,6 +34,10 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
     post, path = "/v1/queues/{name}/lease", operation_id = "lease", tag = "leases",
     params(
         ("name" = String, Path, description = "The name of the queue."),
+        ("namespace" = Option<Vec<String>>, Query, description = "Only firings of this namespace; repeat it for several. \
+            The default is all namespaces of the token."),
+        ("permanent" = Option<bool>, Query, description = "The worker is a machine that is expected to stay. It is \
+            reported as away after 60 seconds without this request, so it must also ask while it is full, with `max` 0."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
             response was lost. You get the same leases."),
     ),
@@ -41,22 +46,53 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
 )]
 pub(crate) async fn lease(
     State(app): State<App>,
+    Extension(principal): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     Path(queue): Path<String>,
-    _: NoParams,
+    mut params: QueryParams,
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
+    let (named, is_permanent) = (params.all("namespace"), params.flag("permanent")?);
+    params.reject_unknown()?;
     check_queue_name(&queue)?;
+    let options = WorkerOptions { namespaces: principal.served_namespaces(named)?, is_permanent };
     let (queue, order) = (Arc::from(queue), read_json(&app, check_body_size(body)?, read).await?);
     let client = headers.get(USER_AGENT).and_then(|client| client.to_str().ok());
-    app.service.record_worker(&queue, &order, client);
-    ok(&app.service.lease(&caller, &queue, &order).await?)
+    app.service.record_worker(&queue, &order, &options, client);
+    ok(&app.service.lease(&caller, &queue, &order, options.namespaces).await?)
+}
+
+/// Wait until a lease must stop.
+///
+/// Responds early if the firing is cancelled or replaced, or if the lease is lost. It does not extend the lease.
+#[utoipa::path(
+    get, path = "/v1/leases/{lease}", operation_id = "watch_lease", tag = "leases",
+    params(
+        ("lease" = String, Path, description = "The id of the lease."),
+        ("wait" = Option<String>, Query, description = "How long to wait, at most `60s`. By default, the response is immediate."),
+    ),
+    responses(
+        (status = 200, description = "The work can continue, unless `stop` is true.", body = HeartbeatResponse),
+        (status = 409, description = "`lease_lost`: the work must stop."),
+    ),
+)]
+pub(crate) async fn watch(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    Path(lease): Path<String>,
+    mut params: QueryParams,
+) -> ApiResult {
+    let (lease, wait) = (read_lease_ref(&lease)?, params.span("wait", MAX_WAIT)?);
+    params.reject_unknown()?;
+    principal.check_lease(&app, lease).await?;
+    ok(&app.service.watch_lease(lease, wait.unwrap_or_default()).await?)
 }
 
 /// Extend a lease.
 ///
-/// The response also says whether to stop the work.
+/// The response also says whether to stop the work. If the work may outlive its lease, a heartbeat succeeds also after the
+/// end of the lease, until a later attempt starts.
 #[utoipa::path(
     post, path = "/v1/leases/{lease}/heartbeat", operation_id = "heartbeat", tag = "leases",
     params(
@@ -81,7 +117,8 @@ pub(crate) async fn heartbeat(
 
 /// Report the result of an attempt.
 ///
-/// If you repeat the same result, you get the same response.
+/// If you repeat the same result, you get the same response. A success counts also after the end of the lease, until a later
+/// attempt starts.
 #[utoipa::path(
     post, path = "/v1/leases/{lease}/settle", operation_id = "settle", tag = "leases",
     params(

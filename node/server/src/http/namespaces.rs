@@ -4,10 +4,11 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use campanile_core::definition::ScheduleName;
+use campanile_core::definition::{ScheduleName, check_segment};
 use campanile_core::firing::FiringId;
 use campanile_core::id::BackfillId;
 use campanile_core::machine::Machine;
+use campanile_core::queue::Namespaces;
 use campanile_core::token::Scope;
 
 use super::App;
@@ -61,8 +62,26 @@ impl Principal {
         .await
     }
 
-    /// Fails if the user cannot lease from the queue of a lease.
+    /// Returns the namespaces that a worker serves: those that it names, or else those of its token.
+    pub(crate) fn served_namespaces(&self, named: Vec<String>) -> Result<Namespaces, Problem> {
+        if named.len() > Namespaces::MAX {
+            return Err(Problem::bad_request(format!(
+                "a worker can name at most {} namespaces",
+                Namespaces::MAX
+            )));
+        }
+        for name in &named {
+            check_segment(name)
+                .map_err(|why| Problem::bad_request(format!("the namespace {name:?} {why}")))?;
+            self.check_namespace(name)?;
+        }
+        let named: Vec<Box<str>> = named.into_iter().map(Into::into).collect();
+        Ok(Namespaces(if named.is_empty() { self.access.namespaces.clone() } else { named }))
+    }
+
+    /// Fails if the user cannot lease from the queue and the namespace of a lease.
     pub(crate) async fn check_lease(&self, app: &App, lease: LeaseId) -> Result<(), Problem> {
+        self.check_firing(app, lease.firing).await?;
         if self.access.allows(&Scope::Worker(None)) {
             return Ok(());
         }

@@ -13,6 +13,7 @@ use super::body::read_json;
 use super::preconditions::precondition;
 use super::query::{NoParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, read_state, with_etag};
+use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::write::Caller;
 use campanile_api::object_reader::read;
@@ -21,6 +22,8 @@ use campanile_api::problem::Problem;
 use campanile_api::queue::{PauseQueueRequest, Queue, QueueRequest, check_queue_name};
 
 /// List the queues that have limits or firings.
+///
+/// A user of some namespaces sees the queues that name one of them.
 #[utoipa::path(
     get, path = "/v1/queues", operation_id = "list_queues", tag = "queues",
     params(
@@ -30,11 +33,15 @@ use campanile_api::queue::{PauseQueueRequest, Queue, QueueRequest, check_queue_n
     ),
     responses((status = 200, description = "A page of queues.", body = Page<Queue>)),
 )]
-pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+pub(crate) async fn list(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    mut params: QueryParams,
+) -> ApiResult {
     let (limit, page_token) = (params.limit()?, params.one("page_token")?);
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
-        service.queues(machine, limit, page_token.as_deref())
+        service.queues(machine, &principal.namespaces(), limit, page_token.as_deref())
     })
     .await
 }
@@ -54,11 +61,15 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
 )]
 pub(crate) async fn get(
     State(app): State<App>,
+    Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     consistency: Consistency,
 ) -> ApiResult {
     let name = named(name)?;
     let machine = app.service.read(consistency).await?;
+    if !principal.namespaces().owns_queue(&machine, &name) {
+        principal.check_all_namespaces(&format!("queue {name}"))?;
+    }
     let now = app.service.now().max(machine.clock());
     let shown = json(StatusCode::OK, &Queue::of(&machine, &name, now));
     Ok(match machine.queue(&name) {
@@ -99,7 +110,7 @@ pub(crate) async fn put(
 
 /// Reset a queue.
 ///
-/// Restores the default limits and ends a pause. The queue keeps its firings.
+/// Restores the default limits, opens it to all namespaces and ends a pause. The queue keeps its firings.
 #[utoipa::path(
     delete, path = "/v1/queues/{name}", operation_id = "delete_queue", tag = "queues",
     params(

@@ -1,17 +1,27 @@
-//! `/v1/workers`: lists the workers that ask for work.
+//! Workers: the list, signing off, and forgetting permanent ones.
 
-use axum::extract::State;
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use campanile_core::roster::WorkerKey;
 
 use super::App;
-use super::query::QueryParams;
+use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
+use crate::auth::Principal;
+use crate::service::write::Caller;
+use campanile_api::lease::MAX_WORKER;
 use campanile_api::page::Page;
+use campanile_api::problem::Problem;
 use campanile_api::queue::check_queue_name;
+use campanile_api::suggest::check_printable;
 use campanile_api::worker::Worker;
 
-/// List the workers that asked for work in the last 10 minutes.
+/// List the workers that asked for work in the last 10 minutes, and permanent ones that are away.
 ///
-/// Includes the workers of all nodes that respond. A worker with several queues is listed for each of them.
+/// Includes the workers of all nodes that respond. A worker with several queues is listed for each of them. A user of
+/// some namespaces sees the workers that name one of them, or whose queue does.
 #[utoipa::path(
     get, path = "/v1/workers", operation_id = "list_workers", tag = "queues",
     params(
@@ -21,9 +31,68 @@ use campanile_api::worker::Worker;
     ),
     responses((status = 200, description = "A page of workers, ordered by queue and name.", body = Page<Worker>)),
 )]
-pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+pub(crate) async fn list(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    mut params: QueryParams,
+) -> ApiResult {
     let (queue, limit, page_token) = (params.one("queue")?, params.limit()?, params.one("page_token")?);
     params.reject_unknown()?;
     queue.as_deref().map(check_queue_name).transpose()?;
-    ok(&app.service.list_workers(queue, limit, page_token.as_deref()).await?)
+    ok(&app.service.list_workers(queue, principal.namespaces(), limit, page_token.as_deref()).await?)
+}
+
+/// Sign a worker off.
+///
+/// A worker calls this when it stops, and leaves the list of workers. A permanent worker is still expected back.
+#[utoipa::path(
+    delete, path = "/v1/queues/{name}/workers/{worker}", operation_id = "sign_off_worker", tag = "leases",
+    params(
+        ("name" = String, Path, description = "The name of the queue."),
+        ("worker" = String, Path, description = "The name of the worker."),
+    ),
+    responses((status = 204, description = "The worker is not listed.")),
+)]
+pub(crate) async fn sign_off(
+    State(app): State<App>,
+    Path(path): Path<(String, String)>,
+    _: NoParams,
+) -> ApiResult {
+    app.service.sign_off(worker_key(path)?);
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Forget a permanent worker.
+///
+/// Use it for a machine that does not return. It is no longer shown as away, and schedules with `deliver: every_worker`
+/// stop recording its absence. Otherwise this happens after 7 days.
+#[utoipa::path(
+    post, path = "/v1/queues/{name}/workers/{worker}/forget", operation_id = "forget_worker", tag = "queues",
+    params(
+        ("name" = String, Path, description = "The name of the queue."),
+        ("worker" = String, Path, description = "The name of the worker."),
+    ),
+    responses((status = 204, description = "The worker is forgotten, until it asks for work again.")),
+)]
+pub(crate) async fn forget(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    Extension(caller): Extension<Caller>,
+    Path(path): Path<(String, String)>,
+    _: NoParams,
+) -> ApiResult {
+    let worker = worker_key(path)?;
+    if !principal.namespaces().owns_queue(&app.service.cluster_handle().state(), &worker.0) {
+        principal.check_all_namespaces(&format!("a worker of queue {}", worker.0))?;
+    }
+    app.service.forget_worker(&caller, worker.clone()).await?;
+    app.service.sign_off(worker);
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn worker_key((queue, name): (String, String)) -> Result<WorkerKey, Problem> {
+    check_queue_name(&queue)?;
+    check_printable(&name, MAX_WORKER, false)
+        .map_err(|why| Problem::bad_request(format!("the name of the worker: {why}")))?;
+    Ok((queue.into(), name.into()))
 }

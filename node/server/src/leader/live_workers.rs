@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::handle::LeaderHandle;
 use super::task::LeaderTask;
 use crate::clock::Clock;
+use crate::worker_registry::{SeenWorker, WorkerQuery};
 
 /// Time between two updates. A new worker waits this long for its first firing.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -27,20 +28,21 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Maximum size of the names in one log entry, in bytes. An entry can have 100 KiB.
 const MAX_BYTES: usize = 80_000;
 
-/// Returns the workers in a group that any node has seen, with the time since their last request.
-type FindWorkers = dyn Fn(WorkerGroup) -> BoxFuture<'static, Vec<(Arc<str>, Duration)>> + Send + Sync;
+type FindWorkers = dyn Fn(WorkerQuery) -> BoxFuture<'static, Vec<SeenWorker>> + Send + Sync;
 
-/// Finds the workers of the cluster.
+/// Finds the workers that any node has seen.
 #[derive(Clone)]
 pub struct WorkerFinder(Arc<FindWorkers>);
 
 impl WorkerFinder {
-    /// Creates a finder from a function. The function returns the workers in a group that any node has seen, with
-    /// the time since their last request.
-    pub fn new(
-        find: impl Fn(WorkerGroup) -> BoxFuture<'static, Vec<(Arc<str>, Duration)>> + Send + Sync + 'static,
+    pub(crate) fn new(
+        find: impl Fn(WorkerQuery) -> BoxFuture<'static, Vec<SeenWorker>> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(find))
+    }
+
+    pub(super) async fn find(&self, query: WorkerQuery) -> Vec<SeenWorker> {
+        (self.0)(query).await
     }
 }
 
@@ -92,7 +94,9 @@ impl<O: LeaderHandle> LiveWorkersTask<O> {
 
     /// Asks the nodes for the workers of a group.
     async fn find(&mut self, group: &WorkerGroup) {
-        let found = (self.finder.0)(group.clone()).await;
+        let (queue, labels) = (Some(group.0.clone()), group.1.labels.clone());
+        let found =
+            self.finder.find(WorkerQuery { queue, labels, after: None, limit: MAX_LIVE_WORKERS }).await;
         let now = Instant::now();
         let state = self.leader_handle.state();
         let listed = state.live_workers(group).into_iter().flat_map(|names| names.iter());
@@ -101,9 +105,9 @@ impl<O: LeaderHandle> LiveWorkersTask<O> {
             .seen
             .entry(group.clone())
             .or_insert_with(|| listed.map(|name| (name.clone(), now)).collect());
-        for (name, idle) in found {
-            let at = now.checked_sub(idle).unwrap_or(now);
-            let known = seen.entry(name).or_insert(at);
+        for worker in found.into_iter().filter(|worker| !worker.said.has_left) {
+            let at = now.checked_sub(Duration::from_millis(worker.idle_ms)).unwrap_or(now);
+            let known = seen.entry(worker.name).or_insert(at);
             *known = at.max(*known);
         }
         seen.retain(|_, at| now.duration_since(*at) <= LIVE_FOR);
@@ -118,7 +122,11 @@ impl<O: LeaderHandle> LiveWorkersTask<O> {
         let listed = state.live_workers(group);
         let before: BTreeSet<&Arc<str>> = listed.into_iter().flat_map(|names| names.iter()).collect();
         let seen = self.seen.get(group)?.keys();
-        let live: BTreeSet<&Arc<str>> = seen.take(MAX_LIVE_WORKERS).collect();
+        // Permanent workers stay in the list while they are away, so that each scheduled time records that.
+        let permanent =
+            state.roster().workers_in(&group.0).filter(|(_, worker)| group.1.matches(&worker.profile.labels));
+        let all: BTreeSet<&Arc<str>> = seen.chain(permanent.map(|(name, _)| name)).collect();
+        let live: BTreeSet<&Arc<str>> = all.into_iter().take(MAX_LIVE_WORKERS).collect();
         let mut bytes = 0;
         let mut fits = |name: &&Arc<str>| {
             bytes += name.len() + 8;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use campanile_core::machine::Machine;
+use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 
 use super::seconds;
@@ -33,7 +34,7 @@ pub fn register_queues(machine: &Machine, now: Timestamp, to: &mut Registry) {
         let (label, counts) = (ByQueue { queue: label.to_owned() }, queued.counts(queue));
         waiting.get_or_create(&label).inc_by(counts.waiting.into());
         leased.get_or_create(&label).inc_by(counts.leased.into());
-        let age = queued.next_ready_at(queue, None).map_or(Span::ZERO, |at| now.since(at));
+        let age = query::queue_ready_at(machine, queue).map_or(Span::ZERO, |at| now.since(at));
         let oldest = oldest.get_or_create(&label);
         oldest.set(oldest.get().max(seconds(age)));
     };
@@ -45,6 +46,7 @@ pub fn register_queues(machine: &Machine, now: Timestamp, to: &mut Registry) {
         // If a queue has this name, it is included in the sum.
         add(OTHER_QUEUES, name);
     }
+    register_waits(machine, &named, now, to);
     to.register("queue_depth", "Firings that wait in a queue, including retries", waiting);
     to.register("queue_leased", "Firings of a queue that workers have leased", leased);
     to.register_with_unit(
@@ -52,6 +54,25 @@ pub fn register_queues(machine: &Machine, now: Timestamp, to: &mut Registry) {
         "How long the oldest firing that a worker could lease has waited; 0 if there is none",
         Unit::Seconds,
         oldest,
+    );
+}
+
+/// Registers the workers that are away, and the schedules that wait for a worker. `named` are the queues with a label.
+fn register_waits(machine: &Machine, named: &[Arc<str>], now: Timestamp, to: &mut Registry) {
+    let away = Family::<ByQueue, Gauge>::default();
+    named.iter().for_each(|name| drop(away.get_or_create(&ByQueue { queue: name.to_string() })));
+    for (queue, _) in machine.roster().away() {
+        let label = if named.binary_search(queue).is_ok() { queue } else { OTHER_QUEUES };
+        away.get_or_create(&ByQueue { queue: label.to_owned() }).inc();
+    }
+    to.register("workers_away", "Permanent workers that have stopped asking for work", away);
+    let since =
+        machine.schedules_after(None).filter_map(|schedule| query::waiting_since(machine, schedule, now));
+    let waiting = since.filter(|since| now.since(*since) > Span::from_secs(60)).count() as u64;
+    to.register(
+        "schedules_waiting",
+        "Schedules whose firings no worker has taken for more than a minute",
+        ConstGauge::new(waiting),
     );
 }
 

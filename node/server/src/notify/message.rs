@@ -1,6 +1,7 @@
 //! Composes the message for one recipient: the ten most important events in detail, and the others as a list.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -10,13 +11,13 @@ use campanile_api::time::Rfc3339;
 use campanile_core::cron::local_text;
 use campanile_core::definition::NoticeKind;
 use campanile_core::machine::Machine;
-use campanile_core::notice::Notice;
+use campanile_core::notice::{MAX_NAMED_WORKERS, Notice};
 use campanile_core::spec::Spec;
 use campanile_core::time::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::ClusterInfo;
-use crate::history::HistoryStore;
+use crate::history::{HistoryStore, pending};
 
 /// Maximum number of events with details.
 pub(super) const DETAILED: usize = 10;
@@ -88,10 +89,13 @@ pub(super) fn test_message(cluster: &ClusterInfo, subject: &str, at: Timestamp) 
 const fn rank(kind: NoticeKind) -> u8 {
     match kind {
         NoticeKind::Failed => 0,
-        NoticeKind::Missing => 1,
-        NoticeKind::Skipped => 2,
-        NoticeKind::Late => 3,
-        NoticeKind::Recovered => 4,
+        NoticeKind::WorkerAway(_) => 1,
+        NoticeKind::Waiting(_) => 2,
+        NoticeKind::Missing => 3,
+        NoticeKind::Skipped | NoticeKind::TooLate(_) => 4,
+        NoticeKind::Late => 5,
+        NoticeKind::Recovered => 6,
+        NoticeKind::Served(_) => 7,
     }
 }
 
@@ -102,12 +106,24 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
     let reason = match notice.kind {
         NoticeKind::Missing => missing(machine, notice, time_zone),
         NoticeKind::Failed => firing.as_ref().and_then(error),
-        NoticeKind::Skipped => firing.as_ref().and_then(|firing| firing.reason.clone()),
-        NoticeKind::Late | NoticeKind::Recovered => None,
+        NoticeKind::Skipped | NoticeKind::TooLate(_) => {
+            firing.as_ref().and_then(|firing| firing.reason.clone())
+        }
+        NoticeKind::Waiting(_) => {
+            let schedule = machine.schedule(notice.uid);
+            schedule.and_then(|schedule| pending::schedule_reason(machine, schedule, machine.clock()))
+        }
+        NoticeKind::Recovered => {
+            let failing = machine.roster().failures_of(notice.uid).take(MAX_NAMED_WORKERS);
+            let failing: Vec<String> = failing.map(|(name, _)| name.to_string()).collect();
+            (!failing.is_empty()).then(|| format!("it still fails on {}", workers(&failing)))
+        }
+        NoticeKind::Late | NoticeKind::WorkerAway(_) | NoticeKind::Served(_) => None,
     };
     NotifyEvent {
         schedule: notice.schedule.to_string(),
         kind: notice.kind.as_str().into(),
+        workers: notice.workers.0.iter().map(ToString::to_string).collect(),
         count: unsent.count,
         reason,
         first_at: Rfc3339(notice.first_at),
@@ -150,28 +166,33 @@ fn subject(unsent: &[UnsentNotice], events: &[NotifyEvent]) -> String {
         return headline(first) + &others.collect::<String>();
     }
     let mut parts: Vec<String> = Vec::new();
-    for kind in [
-        NoticeKind::Failed,
-        NoticeKind::Missing,
-        NoticeKind::Skipped,
-        NoticeKind::Late,
-        NoticeKind::Recovered,
-    ] {
-        let counts = unsent.iter().filter(|unsent| unsent.notice.kind == kind).map(|unsent| unsent.count);
-        let (schedules, runs) =
-            counts.fold((0_u64, 0_u64), |(schedules, runs), count| (schedules + 1, runs + count));
+    // The notices are sorted by their rank.
+    for same in unsent.chunk_by(|one, other| rank(one.notice.kind) == rank(other.notice.kind)) {
+        let (schedules, runs) = (same.len() as u64, same.iter().map(|unsent| unsent.count).sum::<u64>());
         let noun = match (parts.is_empty(), schedules) {
-            (_, 0) => continue,
             (false, _) => "",
             (true, 1) => " schedule",
             (true, _) => " schedules",
         };
-        let verb = match kind {
+        let names: BTreeSet<String> =
+            same.iter().flat_map(|unsent| &unsent.notice.workers.0).map(ToString::to_string).collect();
+        let names: Vec<String> = names.into_iter().collect();
+        let verb = match same[0].notice.kind {
+            NoticeKind::WorkerAway(_) => {
+                parts.push(format!("{} away", workers_are(&names)));
+                continue;
+            }
+            NoticeKind::Served(_) if !names.is_empty() => {
+                parts.push(format!("{} back", workers_are(&names)));
+                continue;
+            }
             NoticeKind::Failed => "failed",
+            NoticeKind::Waiting(_) => "waiting for a worker",
             NoticeKind::Missing => "missing",
-            NoticeKind::Skipped => "skipped runs",
+            NoticeKind::Skipped | NoticeKind::TooLate(_) => "skipped runs",
             NoticeKind::Late => "late",
             NoticeKind::Recovered => "recovered",
+            NoticeKind::Served(_) => "no longer waiting",
         };
         let runs = if runs > schedules { format!(" ({runs} runs)") } else { String::new() };
         parts.push(format!("{schedules}{noun} {verb}{runs}"));
@@ -181,22 +202,37 @@ fn subject(unsent: &[UnsentNotice], events: &[NotifyEvent]) -> String {
 
 /// Returns an event in one line, such as `billing/invoice-run failed 3 times: exit code 1`.
 pub(super) fn headline(event: &NotifyEvent) -> String {
-    let NotifyEvent { schedule, count, .. } = event;
+    let NotifyEvent { schedule, count, workers: names, .. } = event;
     let state = event.firing.as_ref().map_or("failed", |firing| firing.state.as_str());
     let times = if *count == 1 { String::new() } else { format!(" {count} times") };
+    let place = if names.is_empty() { String::new() } else { format!(" on {}", workers(names)) };
     let what = match event.kind.as_str() {
-        "failed" if state == "timed_out" => format!("timed out{times}"),
-        "failed" => format!("failed{times}"),
+        "worker_away" => return format!("{schedule}: {} away", workers_are(names)),
+        "served" if !names.is_empty() => return format!("{schedule}: {} back", workers_are(names)),
+        "served" => "no longer waits for a worker".to_owned(),
+        "waiting" => "is waiting".to_owned(),
+        "failed" if state == "timed_out" => format!("timed out{times}{place}"),
+        "failed" if state == "unknown" && *count == 1 => format!("has an unknown result{place}"),
+        "failed" => format!("failed{times}{place}"),
         "missing" => "is missing".to_owned(),
         "skipped" if *count == 1 => "skipped a run".to_owned(),
         "skipped" => format!("skipped {count} runs"),
         "late" => format!("started late{times}"),
-        _ => "succeeded again".to_owned(),
+        _ => format!("succeeded again{place}"),
     };
     match event.reason.as_deref().map(one_line).filter(|reason| !reason.is_empty()) {
         Some(reason) => format!("{schedule} {what}: {reason}"),
         None => format!("{schedule} {what}"),
     }
+}
+
+/// Returns `worker a`, or `workers a, b`.
+fn workers(names: &[String]) -> String {
+    format!("worker{} {}", if names.len() == 1 { "" } else { "s" }, one_line(&names.join(", ")))
+}
+
+fn workers_are(names: &[String]) -> String {
+    format!("{} {}", workers(names), if names.len() == 1 { "is" } else { "are" })
 }
 
 /// Returns the scheduled time as a text, such as `2026-12-01 02:30:00 (Europe/Berlin)`.

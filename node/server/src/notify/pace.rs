@@ -23,6 +23,8 @@ pub struct Pace {
     pub poll: Duration,
     /// Events are dropped if a recipient has not accepted them for this long.
     pub give_up: Span,
+    /// A permanent worker without a request, and a firing without a worker, are reported after this time.
+    pub patience: Span,
 }
 
 impl Default for Pace {
@@ -34,6 +36,7 @@ impl Default for Pace {
             retry: Duration::from_secs(10),
             poll: Duration::from_secs(1),
             give_up: Span::from_secs(24 * 60 * 60),
+            patience: Span::from_secs(60),
         }
     }
 }
@@ -62,6 +65,8 @@ impl Pace {
             retry: self.retry / factor,
             poll: self.poll / factor,
             give_up: self.give_up,
+            // An idle worker asks at most once a second.
+            patience: span(self.patience).max(Span::from_secs(6)),
         }
     }
 }

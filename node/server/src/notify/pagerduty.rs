@@ -22,7 +22,7 @@ pub(super) fn events(key: &str, message: &NotifyMessage) -> Vec<Value> {
         return vec![trigger(key, message, &dedup_key, &payload), resolve(key, &dedup_key)];
     }
     let (ended, open): (Vec<&NotifyEvent>, Vec<&NotifyEvent>) =
-        message.events.iter().partition(|event| event.kind == "recovered");
+        message.events.iter().partition(|event| matches!(event.kind.as_str(), "recovered" | "served"));
     let mut events: Vec<Value> =
         open.iter().take(MAX_INCIDENTS).map(|event| incident(key, message, event)).collect();
     let others = open.len().saturating_sub(MAX_INCIDENTS) as u64 + message.more;
@@ -32,23 +32,27 @@ pub(super) fn events(key: &str, message: &NotifyMessage) -> Vec<Value> {
     }
     let fails_again = |ended: &NotifyEvent| {
         open.iter().any(|event| {
-            event.schedule == ended.schedule && is_failure(event) && event.last_at > ended.last_at
+            dedup_key(cluster, event) == dedup_key(cluster, ended) && event.last_at > ended.last_at
         })
     };
-    let ended = ended.into_iter().filter(|event| !fails_again(event));
+    // The reason of a recovery names the workers on which the schedule still fails.
+    let ended = ended.into_iter().filter(|event| !fails_again(event) && event.reason.is_none());
     events.extend(ended.map(|event| resolve(key, &dedup_key(cluster, event))));
     events
 }
 
-/// Failed and missing runs are one incident, which a success ends.
+/// Returns true if a job did not do its work.
 fn is_failure(event: &NotifyEvent) -> bool {
-    matches!(event.kind.as_str(), "failed" | "missing")
+    matches!(event.kind.as_str(), "failed" | "missing" | "waiting")
 }
 
+/// Returns the same key for an event and for the one that ends it.
 fn dedup_key(cluster: &str, event: &NotifyEvent) -> String {
-    match is_failure(event) || event.kind == "recovered" {
-        true => format!("{cluster}/{}", event.schedule),
-        false => format!("{cluster}/{}/{}", event.schedule, event.kind),
+    let schedule = &event.schedule;
+    match event.kind.as_str() {
+        "failed" | "missing" | "recovered" => format!("{cluster}/{schedule}"),
+        "waiting" | "worker_away" | "served" => format!("{cluster}/{schedule}/workers"),
+        kind => format!("{cluster}/{schedule}/{kind}"),
     }
 }
 
@@ -101,6 +105,7 @@ mod tests {
         NotifyEvent {
             schedule: schedule.into(),
             kind: kind.into(),
+            workers: Vec::new(),
             count: 1,
             reason: None,
             first_at: at,

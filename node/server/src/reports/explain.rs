@@ -84,7 +84,7 @@ impl Reports<'_> {
             .as_ref()
             .map_or_else(String::new, |in_force| self.planners.english(&in_force.definition));
         let watermark_now = machine.schedule(account.uid).map(|live| live.watermark);
-        let first = account.firings.first().and_then(|first| first.id.parse().ok());
+        let first = account.main_firing().and_then(|first| first.id.parse().ok());
         let live = first.and_then(|id| machine.firing(id));
         let mut case = ExplainContext {
             name,

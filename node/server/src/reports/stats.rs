@@ -1,20 +1,22 @@
 //! Statistics of the runs in a time range, with the schedules that are late or fail most.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::firing::{FiringId, FiringKind};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::time::Span;
+use campanile_core::time::{Span, Timestamp};
 
 use super::Reports;
 use super::timeline::TimeRangeQuery;
 use super::timeline::counter::OutcomeCounter;
 use crate::history::outcomes::{OutcomeEvent, OutcomeQuery};
+use crate::history::{NamespaceFilter, pending};
 use campanile_api::problem::Problem;
-use campanile_api::stats::{FailingSchedule, LateSchedule, Stats};
+use campanile_api::stats::{FailingSchedule, LateSchedule, Stats, WaitingSchedule};
 use campanile_api::time::Rfc3339;
+use campanile_api::timeline::Lateness;
 
 /// Maximum number of schedules in each list.
 const NAMED: usize = 10;
@@ -40,14 +42,58 @@ impl ScheduleStats {
             }
             OutcomeEvent::Ended { firing, state } => {
                 self.ended += 1;
-                if matches!(state, FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown) {
+                if state.is_failure() {
                     self.failed += 1;
                     self.last_failed = self.last_failed.max(Some(firing));
                 }
             }
-            OutcomeEvent::Fired { .. } | OutcomeEvent::Skipped { .. } | OutcomeEvent::Open { .. } => {}
+            OutcomeEvent::Corrected { correction, .. } if !correction.to.is_failure() => {
+                self.failed = self.failed.saturating_sub(1);
+            }
+            _ => {}
         }
     }
+}
+
+/// Measures the time from scheduled times to first attempts.
+#[derive(Debug, Default)]
+struct StartDelays {
+    unstarted: BTreeSet<FiringId>,
+    millis: Vec<u64>,
+}
+
+impl StartDelays {
+    fn add(&mut self, event: OutcomeEvent, machine: &Machine, now: Timestamp) {
+        match event {
+            OutcomeEvent::Fired { firing, kind: FiringKind::Scheduled | FiringKind::CatchUp, .. } => {
+                _ = self.unstarted.insert(firing)
+            }
+            OutcomeEvent::Started { firing, delay } if self.unstarted.remove(&firing) => {
+                self.millis.push(delay.as_millis())
+            }
+            OutcomeEvent::Open { firing } if self.unstarted.remove(&firing) => {
+                let waits = machine.firing(firing).is_some_and(|live| live.attempt.0 == 0);
+                self.millis.extend(waits.then(|| now.since(firing.scheduled_at).as_millis()));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns the schedules that have waited longest for a worker.
+fn waiting(machine: &Machine, namespaces: &NamespaceFilter, now: Timestamp) -> Vec<WaitingSchedule> {
+    let schedules = machine.schedules_after(None).filter(|schedule| namespaces.includes(&schedule.name));
+    let mut all: Vec<_> = schedules
+        .filter_map(|schedule| Some((pending::waiting_since(machine, schedule, now)?, schedule)))
+        .collect();
+    all.sort_by_key(|(since, schedule)| (*since, schedule.uid));
+    let shown = all.into_iter().take(NAMED).map(|(since, schedule)| WaitingSchedule {
+        schedule: schedule.name.to_string(),
+        uid: schedule.uid.to_string(),
+        firings: schedule.unfinished,
+        since: Rfc3339(since),
+    });
+    shown.collect()
 }
 
 impl Reports<'_> {
@@ -56,13 +102,15 @@ impl Reports<'_> {
     /// # Errors
     /// `bad_request` if the time range is not valid.
     pub fn stats(&self, machine: &Machine, query: &TimeRangeQuery) -> Result<Stats, Problem> {
-        let (from, to) = query.resolve(self.now().max(machine.clock()))?;
+        let (now, mut delays) = (self.now().max(machine.clock()), StartDelays::default());
+        let (from, to) = query.resolve(now)?;
         let stretch =
             OutcomeQuery { from, to, namespaces: &query.namespaces, uid: None, next: query.next.as_deref() };
         let (mut totals, mut shares) =
             (OutcomeCounter::default(), BTreeMap::<ScheduleUid, ScheduleStats>::new());
         let counted = self.history.count(machine, &stretch, &mut |event| {
             totals.add(event, machine);
+            delays.add(event, machine, now);
             shares.entry(event.uid()).or_default().add(event, machine);
         })?;
         Ok(Stats {
@@ -72,6 +120,8 @@ impl Reports<'_> {
             schedules: shares.len() as u64,
             late: self.late(machine, &shares)?,
             failing: self.failing(machine, &shares)?,
+            start_delay: Lateness::of(delays.millis),
+            waiting: waiting(machine, &query.namespaces, now),
             complete: counted.complete,
             next: counted.next,
         })

@@ -163,9 +163,9 @@ impl NodeServices {
         });
         consensus.set_forward_handler(http::forwarded_request_handler(&app));
         let service = Arc::clone(&app.service);
-        let workers = WorkerFinder::new(move |group| {
+        let workers = WorkerFinder::new(move |query| {
             let service = Arc::clone(&service);
-            async move { service.workers_of(group).await }.boxed()
+            async move { service.find_workers(&query).await }.boxed()
         });
         let secrets = setting.secrets.key_id().is_some().then(|| {
             let service = Arc::clone(&app.service);

@@ -19,7 +19,7 @@ use campanile_core::time::Timestamp;
 
 use super::Service;
 use super::dry_run::change;
-use super::namespace_check::NamespaceCheck;
+use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::schedules::unexpected;
 use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
@@ -55,14 +55,35 @@ impl Service {
         namespaces: NamespaceFilter,
     ) -> Result<ApplyResponse, WriteError> {
         let (order, before) = (Arc::new(order), self.cluster_handle().state());
-        let (reply, warnings) = match before.requests().lookup(&caller.request()).ok().flatten() {
+        let (reply, mut warnings) = match before.requests().lookup(&caller.request()).ok().flatten() {
             Some(reply) => (reply, Vec::new()),
             None => self.apply_new(caller, &order, &before, namespaces).await?,
         };
         let Reply::Applied(written) = reply else { return Err(unexpected(&reply)) };
+        if written.iter().any(|written| written.change != Change::Unchanged) {
+            let active = order
+                .schedules
+                .iter()
+                .map(|(_, definition)| definition)
+                .filter(|definition| !definition.paused);
+            warnings.extend(
+                self.unserved_queues(active.flat_map(|definition| definition.queues()).collect()).await,
+            );
+        }
         let response = self
             .run_blocking_for_write(move |service| Ok(service.response(&order, &before, &written, warnings)));
         Ok(response.await?)
+    }
+
+    /// Records in the definitions of a set whether a user of some namespaces has written them. Slow.
+    pub(crate) fn mark_authors(&self, order: &mut ApplyParams, namespaces: &NamespaceFilter) {
+        let machine = self.cluster.state();
+        for (name, definition) in &mut order.schedules {
+            let mark = has_limited_author(&machine, namespaces, name, definition);
+            if mark.0 {
+                Arc::make_mut(definition).has_limited_author = mark;
+            }
+        }
     }
 
     /// Validates and applies a set that no earlier try of the request has applied.
@@ -118,7 +139,7 @@ impl Service {
                 break;
             }
             size += definition.encoded_size();
-            let mut found = of_user.errors(current, definition);
+            let mut found = of_user.errors(name, current, definition);
             found.extend(self.validate(machine, now, current, definition));
             if !found.is_empty() {
                 errors.merge_nested(&pointer, Problem::validation(Code::InvalidSchedule, found));

@@ -57,6 +57,7 @@ impl Service {
         let (tolerates_failures, summary) = summary::of(&status.nodes, status.leader.is_some());
         let mut warnings = cluster_warnings::of(&status, machine.clock(), now);
         warnings.extend(self.secret_warnings(machine));
+        warnings.extend(super::namespace_check::open_queues(machine, now));
         let (ledger, head) = (self.history_store().ledger(), self.history_store().ledger().head());
         Cluster {
             name: status.name,

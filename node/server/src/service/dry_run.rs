@@ -13,7 +13,7 @@ use campanile_core::schedule::Schedule;
 
 use super::diff::{self, DiffLimits, DiffSide};
 use super::lint;
-use super::namespace_check::NamespaceCheck;
+use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::schedule_view::upcoming;
 use super::schedules::if_match_missing;
 use super::validate::{cannot_evaluate, without_exclusions};
@@ -35,17 +35,18 @@ impl Service {
         self: &Arc<Self>,
         name: ScheduleName,
         condition: Precondition,
-        definition: Definition,
+        mut definition: Definition,
         namespaces: NamespaceFilter,
     ) -> Result<ScheduleDryRun, WriteError> {
         let machine = self.read(Consistency::Linearizable).await?;
         let current = machine.named(&name).cloned();
+        definition.has_limited_author = has_limited_author(&machine, &namespaces, &name, &definition);
         condition
             .check(current.as_ref().map(|current| current.updated_index))
             .map_err(|rejection| if_match_missing(&name, rejection_error(rejection)))?;
         let preview = self.run_blocking(move |service| {
             let now = service.now().max(machine.clock());
-            NamespaceCheck::new(&machine, &namespaces).check(current.as_deref(), &definition)?;
+            NamespaceCheck::new(&machine, &namespaces).check(&name, current.as_deref(), &definition)?;
             service.validate_definition(&machine, now, current.as_deref(), &definition)?;
             service.apply_to_copy(&machine, &name, &definition)?;
             service.preview_changes(&machine, current.as_deref(), &definition)

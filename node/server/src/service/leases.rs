@@ -12,13 +12,15 @@
 mod settle;
 mod view;
 mod waiters;
+mod watch;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::LeaseFromQueue;
-use campanile_core::due::WorkerRef;
+use campanile_core::format::Since;
 use campanile_core::query;
+use campanile_core::queue::Namespaces;
 use campanile_core::reply::{LeasedFiring, Reply};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -54,13 +56,21 @@ impl Service {
         caller: &Caller,
         queue: &Arc<str>,
         order: &LeaseRequest,
+        namespaces: Namespaces,
     ) -> Result<Vec<Shown>, WriteError> {
+        if order.max == 0 {
+            return Ok(Vec::new());
+        }
         let until = Instant::now() + Duration::from_millis(order.wait.0.as_millis());
-        let place = self.lease_waiters.enter(&self.line_of(queue, order)).ok_or_else(too_many_waiters)?;
+        let place = self
+            .lease_waiters
+            .enter(&self.line_of(queue, order, &namespaces))
+            .ok_or_else(too_many_waiters)?;
         let take = LeaseFromQueue {
             queue: queue.clone(),
             worker: order.worker.as_str().into(),
             labels: labels_of(order),
+            namespaces: Since(namespaces),
             most: order.max,
             ttl: order.ttl.0,
             request: caller.request(),
@@ -75,19 +85,19 @@ impl Service {
         }
         // Release the permit for the next waiting request before the response is written.
         drop(place);
-        Ok(self.lease_views(&leased).await?)
+        Ok(self.lease_views(&leased, &take.namespaces.0).await?)
     }
 
     /// Returns the line in which a request waits. Requests share it if they can lease the same firings. With
     /// `deliver: every_worker`, each worker has firings of its own.
-    fn line_of(&self, queue: &Arc<str>, order: &LeaseRequest) -> Arc<str> {
+    fn line_of(&self, queue: &Arc<str>, order: &LeaseRequest, namespaces: &Namespaces) -> Arc<str> {
         let state = self.cluster.state();
         let has_own_firings = state.every_worker_groups().any(|(name, _)| name == queue);
-        if order.labels.is_empty() && !has_own_firings {
+        if order.labels.is_empty() && namespaces.is_all() && !has_own_firings {
             return queue.clone();
         }
         let worker = if has_own_firings { order.worker.as_str() } else { "" };
-        format!("{queue} {worker} {:?}", order.labels).into()
+        format!("{queue} {worker} {:?} {:?}", order.labels, namespaces.0).into()
     }
 
     /// Requests leases once. The read barrier ensures that an empty result is true, and fails if this node is cut off
@@ -134,8 +144,7 @@ impl Service {
     fn available_in(&self, take: &LeaseFromQueue) -> Option<Duration> {
         let view = self.cluster.state();
         let now = self.now().max(view.clock());
-        let worker = WorkerRef { name: &take.worker, labels: &take.labels };
-        let opens = query::queue_opens_at(&view, &take.queue, Some(worker), now)?;
+        let opens = query::queue_opens_at(&view, &take.queue, Some(take.taker()), now)?;
         Some(Duration::from_millis(opens.since(now).as_millis()))
     }
 

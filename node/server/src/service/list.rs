@@ -29,9 +29,14 @@ impl Service {
     /// # Errors
     /// `bad_request` if the page token does not belong to this list.
     pub fn list(&self, machine: &Machine, filter: &ScheduleFilter) -> Result<Page<Shown>, Problem> {
+        let now = self.now().max(machine.clock());
+        let matches = |schedule: &Schedule| {
+            filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted, now))
+                && filter.matches_in_namespace(&schedule.name, &schedule.definition, &schedule.state)
+        };
         let (found, next_page_token) = match filter.sort {
-            ScheduleOrder::Name => by_name(machine, filter)?,
-            ScheduleOrder::Next => by_next(machine, filter)?,
+            ScheduleOrder::Name => by_name(machine, filter, matches)?,
+            ScheduleOrder::Next => by_next(machine, filter, matches)?,
         };
         let items = found.iter().map(|schedule| self.view(machine, schedule, Detail::Summary)).collect();
         Ok(Page { items, next_page_token })
@@ -40,12 +45,16 @@ impl Service {
 
 type FoundSchedules = (Vec<Arc<Schedule>>, Option<String>);
 
-fn by_name(machine: &Machine, filter: &ScheduleFilter) -> Result<FoundSchedules, Problem> {
+fn by_name(
+    machine: &Machine,
+    filter: &ScheduleFilter,
+    matches: impl Fn(&Schedule) -> bool,
+) -> Result<FoundSchedules, Problem> {
     let after = filter.page_token.as_deref().map(name_of).transpose()?;
     let token_of = |schedule: &Schedule| encode_page_token(&[schedule.name.as_str()]);
     if filter.namespaces.is_all() {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        return Ok(take(machine, machine.by_name(start), filter, token_of));
+        return Ok(take(machine.by_name(start), filter.limit, matches, token_of));
     }
     // Read one namespace after the other, so that the schedules of others do not count towards the limit. A text that is
     // not a valid namespace has no schedules.
@@ -59,10 +68,14 @@ fn by_name(machine: &Machine, filter: &ScheduleFilter) -> Result<FoundSchedules,
         };
         machine.by_name(start).take_while(move |schedule| schedule.name.namespace() == first.namespace())
     });
-    Ok(take(machine, schedules, filter, token_of))
+    Ok(take(schedules, filter.limit, matches, token_of))
 }
 
-fn by_next(machine: &Machine, filter: &ScheduleFilter) -> Result<FoundSchedules, Problem> {
+fn by_next(
+    machine: &Machine,
+    filter: &ScheduleFilter,
+    matches: impl Fn(&Schedule) -> bool,
+) -> Result<FoundSchedules, Problem> {
     let after = match &filter.page_token {
         Some(given) => Some(parse_position(given)?),
         None => None,
@@ -71,52 +84,38 @@ fn by_next(machine: &Machine, filter: &ScheduleFilter) -> Result<FoundSchedules,
     let (at, uid) = after.unwrap_or(first);
     let due = machine.due().schedules_after(at, uid).filter_map(|(_, uid)| machine.schedule(uid));
     // Paused schedules with an end are in the index too, at that end. They have no next scheduled time yet.
-    let inside =
-        |schedule: &&Arc<Schedule>| schedule.is_active() && filter.namespaces.includes(&schedule.name);
+    let inside = |schedule: &Schedule| {
+        schedule.is_active() && filter.namespaces.includes(&schedule.name) && matches(schedule)
+    };
     let next_at = |schedule: &Schedule| schedule.next_at.unwrap_or(Timestamp::NEVER).as_millis().to_string();
-    Ok(take_where(machine, due, filter, inside, |schedule| {
+    Ok(take(due, filter.limit, inside, |schedule| {
         encode_page_token(&[&next_at(schedule), &schedule.uid.to_string()])
     }))
 }
 
-fn take<'a>(
-    machine: &Machine,
-    schedules: impl Iterator<Item = &'a Arc<Schedule>>,
-    filter: &ScheduleFilter,
-    token_of: impl Fn(&Schedule) -> String,
-) -> FoundSchedules {
-    take_where(machine, schedules, filter, |_| true, token_of)
-}
-
 /// Fills a page. Ends when the page is full or the maximum number of schedules was checked. The page token names the
 /// last checked schedule.
-fn take_where<'a>(
-    machine: &Machine,
+fn take<'a>(
     schedules: impl Iterator<Item = &'a Arc<Schedule>>,
-    filter: &ScheduleFilter,
-    in_scope: impl Fn(&&'a Arc<Schedule>) -> bool,
+    limit: usize,
+    matches: impl Fn(&Schedule) -> bool,
     token_of: impl Fn(&Schedule) -> String,
 ) -> FoundSchedules {
     let mut schedules = schedules.peekable();
     let mut found = Vec::new();
     for scanned in 1.. {
         let Some(schedule) = schedules.next() else { break };
-        if in_scope(&schedule) && matches(filter, machine, schedule) {
+        if matches(schedule) {
             found.push(schedule.clone());
         }
-        if (found.len() == filter.limit || scanned == LOOKED_AT) && schedules.peek().is_some() {
+        if (found.len() == limit || scanned == LOOKED_AT) && schedules.peek().is_some() {
             return (found, Some(token_of(schedule)));
         }
-        if found.len() == filter.limit {
+        if found.len() == limit {
             break;
         }
     }
     (found, None)
-}
-
-fn matches(filter: &ScheduleFilter, machine: &Machine, schedule: &Schedule) -> bool {
-    filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted))
-        && filter.matches_in_namespace(&schedule.name, &schedule.definition, &schedule.state)
 }
 
 fn name_of(given: &str) -> Result<ScheduleName, Problem> {

@@ -4,30 +4,38 @@ use std::sync::Arc;
 
 use campanile_core::command::{DeleteQueue, Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
 use campanile_core::machine::Machine;
-use campanile_core::queue::QueueSettings;
 
 use super::Service;
 use super::named_resource::WrittenResource;
 use super::write::{Caller, WriteError};
+use crate::history::NamespaceFilter;
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::Problem;
-use campanile_api::queue::Queue;
+use campanile_api::queue::{Queue, QueueUpdate};
 
 impl Service {
-    /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it.
+    /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it. A user of some
+    /// namespaces sees the queues that name one of them.
     ///
     /// # Errors
     /// `bad_request` if the page token does not belong to this list.
     pub fn queues(
         &self,
         machine: &Machine,
+        namespaces: &NamespaceFilter,
         limit: usize,
         page_token: Option<&str>,
     ) -> Result<Page<Queue>, Problem> {
         let after = decode_name_token(page_token)?;
         let now = self.now().max(machine.clock());
-        let behind = machine.queue_names_after(after.as_deref(), limit + 1).into_iter();
-        let queues = behind.map(|name| Queue::of(machine, &name, now));
+        let names = match namespaces.is_all() {
+            true => machine.queue_names_after(after.as_deref(), limit + 1),
+            false => machine.queues().into_iter().map(|(name, _)| name.clone()).collect(),
+        };
+        let is_listed = |name: &Arc<str>| {
+            after.as_deref().is_none_or(|after| **name > *after) && namespaces.owns_queue(machine, name)
+        };
+        let queues = names.into_iter().filter(is_listed).map(|name| Queue::of(machine, &name, now));
         Ok(Page::by_name(limit, queues, |queue| &queue.name))
     }
 
@@ -40,8 +48,9 @@ impl Service {
         caller: &Caller,
         name: &Arc<str>,
         condition: Precondition,
-        settings: QueueSettings,
+        update: QueueUpdate,
     ) -> Result<WrittenResource<Queue>, WriteError> {
+        let settings = update.onto(self.cluster.state().queue_settings(name));
         let command = PutQueue { name: name.clone(), settings, condition, request: caller.request() };
         self.change_queue(caller, name, Operation::PutQueue(command)).await
     }

@@ -19,6 +19,7 @@ use campanile_core::time::Timestamp;
 use super::diff::local;
 use super::validate::cannot_evaluate;
 use super::{Service, lint};
+use crate::history::pending;
 use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::preview::{Preview, PreviewParams, UpcomingRun, UpcomingRuns};
 use campanile_api::problem::Problem;
@@ -29,6 +30,8 @@ use campanile_api::time::Rfc3339 as ShownInstant;
 const NEXT_SHOWN: usize = 5;
 /// Maximum number of active runs that are counted as running or waiting. Further ones count as waiting.
 const LIVE_SHOWN: usize = 1000;
+/// Maximum number of workers in each list of a status.
+const WORKERS_SHOWN: usize = 20;
 
 /// Maximum time for building the view of a schedule after a write.
 const WITHIN: Duration = Duration::from_secs(2);
@@ -62,12 +65,14 @@ impl Service {
             ScheduleState::Paused { note, until } => (Some(note), *until),
             ScheduleState::Errored { reason } => (Some(reason), None),
         };
-        let running = machine
-            .live_firings_of(schedule.uid)
-            .take(LIVE_SHOWN)
-            .filter(|firing| matches!(firing.phase, Phase::Running(_)))
-            .count();
+        let live = || machine.live_firings_of(schedule.uid);
+        let running =
+            live().take(LIVE_SHOWN).filter(|firing| matches!(firing.phase, Phase::Running(_))).count();
         let running = u32::try_from(running).unwrap_or(u32::MAX);
+        let held = if schedule.is_active() { 0 } else { live().filter(|firing| firing.is_on_hold.0).count() };
+        let (now, roster) = (self.now().max(machine.clock()), machine.roster());
+        let waiting_since = pending::waiting_since(machine, schedule, now);
+        let away = roster.away_for(schedule).filter(|_| schedule.needs_workers());
         let status = ScheduleStatus {
             state: state_name(&schedule.state).into(),
             note: note.filter(|note| !note.is_empty()).map(|note| note.to_string()),
@@ -81,6 +86,15 @@ impl Service {
             running,
             queued: schedule.unfinished.saturating_sub(schedule.held).saturating_sub(running),
             waiting: schedule.held,
+            held: u32::try_from(held).ok().filter(|held| *held > 0),
+            waiting_since: waiting_since.map(ShownInstant),
+            waiting_reason: waiting_since.and_then(|_| pending::schedule_reason(machine, schedule, now)),
+            away_workers: away.take(WORKERS_SHOWN).map(ToString::to_string).collect(),
+            failing_workers: roster
+                .failures_of(schedule.uid)
+                .take(WORKERS_SHOWN)
+                .map(|(name, _)| name.to_string())
+                .collect(),
             consecutive_failures: schedule.consecutive_failures,
             warnings,
         };
@@ -101,9 +115,14 @@ impl Service {
     /// always answered.
     pub async fn show_written(self: &Arc<Self>, schedule: Arc<Schedule>) -> Option<Shown> {
         let (machine, is_short) = (self.cluster_handle().state(), schedule.definition.has_frequent_times());
+        let written = schedule.clone();
         let shown =
             self.run_for_write(is_short, move |service| Ok(service.view(&machine, &schedule, Detail::Full)));
-        tokio::time::timeout(WITHIN, shown).await.ok()?.ok()
+        let mut shown = tokio::time::timeout(WITHIN, shown).await.ok()?.ok()?;
+        let unserved =
+            self.unserved_queues(written.definition.queues().filter(|_| written.is_active()).collect()).await;
+        shown.status.warnings.get_or_insert_default().extend(unserved);
+        Some(shown)
     }
 
     /// Returns the next scheduled times after `after`, with their daylight saving shifts. Slow.

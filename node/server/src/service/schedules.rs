@@ -12,7 +12,7 @@ use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
 
 use super::Service;
-use super::namespace_check::NamespaceCheck;
+use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
 use crate::history::{self, NamespaceFilter};
@@ -46,9 +46,11 @@ impl Service {
         caller: &Caller,
         name: ScheduleName,
         condition: Precondition,
-        definition: Definition,
+        mut definition: Definition,
         namespaces: &NamespaceFilter,
     ) -> Result<WrittenSchedule, WriteError> {
+        definition.has_limited_author =
+            has_limited_author(&self.cluster.state(), namespaces, &name, &definition);
         let wanted = WriteTarget { name: name.clone(), condition, request: caller.request() };
         // The plan of a change can count the times since the last firing, and that of a follow-up visits other schedules.
         let is_short = definition.has_frequent_times()
@@ -62,7 +64,7 @@ impl Service {
             let validated = match is_replay(machine, &wanted) {
                 true => Ok(()),
                 false => NamespaceCheck::new(machine, &namespaces)
-                    .check(current, &definition)
+                    .check(&wanted.name, current, &definition)
                     .and_then(|()| service.validate_definition(machine, at, current, &definition)),
             };
             let put = validated.and_then(|()| {
@@ -232,7 +234,7 @@ fn is_replay(machine: &Machine, wanted: &WriteTarget) -> bool {
 
 /// Catch-up `all` without a window means `automatic_backfill`: a resume then continues from the watermark.
 fn default_resume(machine: &Machine, name: &ScheduleName) -> ResumeFrom {
-    const AUTOMATIC: CatchUp = CatchUp { mode: CatchUpMode::All, window: None };
+    const AUTOMATIC: CatchUp = CatchUp::new(CatchUpMode::All, None);
     match machine.named(name) {
         Some(schedule) if schedule.definition.policy.catch_up == AUTOMATIC => ResumeFrom::Mark,
         _ => ResumeFrom::Now,

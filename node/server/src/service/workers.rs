@@ -7,110 +7,223 @@
 //! See `peer::request` for the frames. A node that does not respond is left out. Its workers ask another node
 //! within seconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_core::attempt::Holder;
+use campanile_core::command::{ForgetWorker, Operation};
 use campanile_core::definition::{ScheduleName, WorkerLabels};
+use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
-use campanile_core::state::{MAX_LIVE_WORKERS, WorkerGroup};
-use campanile_core::time::Span;
+use campanile_core::queue::Namespaces;
+use campanile_core::roster::{PermanentWorker, WorkerKey, WorkerProfile};
+use campanile_core::state::MAX_LIVE_WORKERS;
+use campanile_core::time::{Span, Timestamp};
+use tokio::time::timeout;
 
-use super::Service;
+use super::write::{Caller, WriteError};
+use super::{Service, lint};
+use crate::history::NamespaceFilter;
 use crate::peer::{self, FrameType, forward_frame};
-use crate::worker_registry::{SeenWorker, WorkerKey, WorkerQuery};
+use crate::worker_registry::{Announcement, MAX_WORKERS, SeenWorker, WorkerQuery};
 use campanile_api::lease::LeaseRequest;
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
+use campanile_api::queue::names_of;
+use campanile_api::schedule::Warning;
 use campanile_api::time::Rfc3339;
 use campanile_api::worker::Worker;
 
 /// The maximum length of the name of a worker's program, in characters.
 const MAX_CLIENT: usize = 100;
+/// A worker that waits for work repeats its request within this time.
+const LONGEST_POLL: Duration = Duration::from_secs(65);
+/// The maximum number of queues that one write checks for workers.
+const CHECKED_QUEUES: usize = 10;
+/// The maximum time for the check of one queue.
+const CHECK_WITHIN: Duration = Duration::from_millis(250);
+
+/// What a worker says about itself beside the body of its lease request.
+#[derive(Debug, Clone, Default)]
+pub struct WorkerOptions {
+    /// The namespaces that it serves, and that its token allows.
+    pub namespaces: Namespaces,
+    /// Whether its absence is reported.
+    pub is_permanent: bool,
+}
 
 impl Service {
     /// Records a lease request. `client` is the program that sent it.
-    pub(crate) fn record_worker(&self, queue: &Arc<str>, request: &LeaseRequest, client: Option<&str>) {
-        let key = (queue.clone(), Arc::from(request.worker.as_str()));
-        let client = client.map(|client| client.chars().take(MAX_CLIENT).collect());
-        self.workers.record(key, labels_of(request), client);
+    pub(crate) fn record_worker(
+        &self,
+        queue: &Arc<str>,
+        request: &LeaseRequest,
+        options: &WorkerOptions,
+        client: Option<&str>,
+    ) {
+        let said = Announcement {
+            labels: labels_of(request),
+            client: client.map(|client| client.chars().take(MAX_CLIENT).collect()),
+            namespaces: options.namespaces.clone(),
+            is_permanent: options.is_permanent,
+            is_busy: request.max == 0,
+            has_left: false,
+        };
+        self.workers.record((queue.clone(), request.worker.as_str().into()), said);
     }
 
-    /// Returns a page of the workers that asked any node for work in the last 10 minutes.
+    /// Removes a worker from the list, until it asks for work again.
+    pub(crate) fn sign_off(&self, worker: WorkerKey) {
+        self.workers.record(worker, Announcement { has_left: true, ..Announcement::default() });
+    }
+
+    /// Forgets a permanent worker.
+    ///
+    /// # Errors
+    /// As [`Service::write`]; `not_found` if there is none.
+    pub async fn forget_worker(
+        self: &Arc<Self>,
+        caller: &Caller,
+        worker: WorkerKey,
+    ) -> Result<(), WriteError> {
+        let name = worker.1.clone();
+        let command = ForgetWorker { worker, request: caller.request(), needs: Needs };
+        self.delete_named(caller, ("permanent worker", &name), Operation::ForgetWorker(command), |_| false)
+            .await
+    }
+
+    /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away.
+    /// A user of some namespaces sees the workers that name one of them, or whose queue does.
     ///
     /// # Errors
     /// `bad_request` if the page token does not belong to this list.
     pub async fn list_workers(
         self: &Arc<Self>,
         queue: Option<String>,
+        namespaces: NamespaceFilter,
         limit: usize,
         page_token: Option<&str>,
     ) -> Result<Page<Worker>, Problem> {
         let after = page_token.map(decode_page_token::<2>).transpose()?;
         let after = after.map(|[queue, name]| (queue.into(), name.into()));
-        let queue = queue.map(Arc::from);
-        let query = WorkerQuery { queue, after, limit: limit + 1, ..WorkerQuery::default() };
-        let mut found = self.find_workers(&query).await;
-        let has_more = found.len() > limit;
-        found.truncate(limit);
-        let last = found.last().filter(|_| has_more);
-        let next_page_token = last.map(|last| encode_page_token(&[&*last.queue, &*last.name]));
-        let machine = self.cluster.state();
+        let query =
+            WorkerQuery { queue: queue.map(Arc::from), after, limit: MAX_WORKERS, ..WorkerQuery::default() };
+        let (seen, machine) = (self.find_workers(&query).await, self.cluster.state());
         self.run_short_read(move |service| {
             let (now, running) = (service.now(), count_leases(&machine));
-            let view = |worker: SeenWorker| Worker {
-                running: running.get(&worker.key()).copied().unwrap_or(0),
-                name: worker.name.to_string(),
-                queue: worker.queue.to_string(),
-                labels: worker
-                    .labels
-                    .iter()
-                    .map(|(key, value)| (key.to_string(), value.to_string()))
-                    .collect(),
-                client: worker.client,
-                last_seen_at: Rfc3339(now - Span::from_millis(worker.idle_ms)),
+            let present = seen.into_iter().filter(|worker| !worker.said.has_left);
+            let mut all: BTreeMap<WorkerKey, SeenWorker> =
+                present.map(|worker| (worker.key(), worker)).collect();
+            let is_asked_for = |key: &&WorkerKey| {
+                query.queue.as_ref().is_none_or(|queue| *queue == key.0)
+                    && query.after.as_ref().is_none_or(|after| *key > after)
+            };
+            for key in machine.roster().away().filter(is_asked_for) {
+                all.entry(key.clone())
+                    .or_insert_with(|| last_known(key, &machine.roster().workers()[key], now));
+            }
+            let is_visible = |worker: &SeenWorker| {
+                namespaces.is_named_in(&worker.said.namespaces)
+                    || namespaces.owns_queue(&machine, &worker.queue)
+            };
+            let mut found: Vec<SeenWorker> = all.into_values().filter(is_visible).take(limit + 1).collect();
+            let has_more = found.len() > limit;
+            found.truncate(limit);
+            let last = found.last().filter(|_| has_more);
+            let next_page_token = last.map(|last| encode_page_token(&[&*last.queue, &*last.name]));
+            let view = |worker: SeenWorker| {
+                let running = running.get(&worker.key()).copied().unwrap_or(0);
+                view(&machine, worker, running, now)
             };
             Ok(Page { items: found.into_iter().map(view).collect(), next_page_token })
         })
         .await
     }
 
-    /// Returns true if a schedule needs a worker with certain labels, and none has asked for work.
+    /// Returns true if a schedule needs a worker, and none that can run it is in contact with the cluster.
     pub(crate) async fn lacks_worker(&self, name: &ScheduleName) -> bool {
-        let state = self.cluster.state();
-        let target =
-            state.named(name).and_then(|schedule| schedule.definition.target.queue_target().cloned());
-        let Some((queue, selection)) = target.and_then(|target| Some((target.queue, target.workers?))) else {
-            return false;
+        let Some(schedule) = self.cluster.state().named(name).cloned() else { return false };
+        let Some(queue) = schedule.definition.target.queue().cloned() else { return false };
+        let query = WorkerQuery { queue: Some(queue), limit: MAX_LIVE_WORKERS, ..WorkerQuery::default() };
+        let is_present = |worker: &SeenWorker| {
+            !worker.said.has_left && Duration::from_millis(worker.idle_ms) <= LONGEST_POLL
         };
-        let labels = selection.labels.clone();
-        let query = WorkerQuery { queue: Some(queue), labels, limit: 1, ..WorkerQuery::default() };
-        self.find_workers(&query).await.is_empty()
+        !self
+            .find_workers(&query)
+            .await
+            .iter()
+            .any(|worker| is_present(worker) && worker.profile().serves(&schedule))
     }
 
-    /// Returns the names of the workers in a group, with the time since their last request.
-    pub(crate) async fn workers_of(&self, (queue, selection): WorkerGroup) -> Vec<(Arc<str>, Duration)> {
-        let labels = selection.labels.clone();
-        let query =
-            WorkerQuery { queue: Some(queue), labels, limit: MAX_LIVE_WORKERS, ..WorkerQuery::default() };
-        let found = self.find_workers(&query).await.into_iter();
-        found.map(|worker| (worker.name, Duration::from_millis(worker.idle_ms))).collect()
+    /// Warns about queues of which the cluster knows no worker. Most often, the name is wrong.
+    pub(crate) async fn unserved_queues(&self, queues: BTreeSet<&Arc<str>>) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for queue in queues.into_iter().take(CHECKED_QUEUES) {
+            let query = WorkerQuery { queue: Some(queue.clone()), limit: 1, ..WorkerQuery::default() };
+            let is_known = self.cluster.state().roster().workers_in(queue).next().is_some()
+                || !self.workers.find(&query).is_empty();
+            // A node that hangs must not delay the response to a write.
+            if !is_known
+                && timeout(CHECK_WITHIN, self.find_workers(&query)).await.is_ok_and(|found| found.is_empty())
+            {
+                let message = format!(
+                    "no worker has asked for work from queue {queue}: check the name, or run `campanile worker --queue {queue}`"
+                );
+                warnings.push(lint::warning("no_worker", "", message));
+            }
+        }
+        warnings
     }
 
-    /// Asks all nodes for workers. If several nodes know a worker, the newest request counts.
-    async fn find_workers(&self, query: &WorkerQuery) -> Vec<SeenWorker> {
+    /// Asks all nodes for workers. If several nodes know a worker, its newest request counts.
+    pub(crate) async fn find_workers(&self, query: &WorkerQuery) -> Vec<SeenWorker> {
         let responses = peer::request::ask_others(&**self.cluster_handle(), &encode_request(query)).await;
         let of_others = responses.iter().filter_map(|(_, response)| decode_response(response.as_ref()?));
         let mut found: BTreeMap<WorkerKey, SeenWorker> = BTreeMap::new();
         for worker in self.workers.find(query).into_iter().chain(of_others.flatten()) {
-            let known = found.get(&worker.key()).map(|known| known.idle_ms);
-            if known.is_none_or(|idle_ms| worker.idle_ms < idle_ms) {
-                found.insert(worker.key(), worker);
+            let known = found.entry(worker.key()).or_insert_with(|| worker.clone());
+            let idle_ms = known.idle_ms.min(worker.idle_ms);
+            if worker.asked_ago() < known.asked_ago() {
+                *known = worker;
             }
+            known.idle_ms = idle_ms;
         }
         found.into_values().take(query.limit).collect()
+    }
+}
+
+/// Returns a worker that is away, and that no node remembers.
+fn last_known((queue, name): &WorkerKey, worker: &PermanentWorker, now: Timestamp) -> SeenWorker {
+    let WorkerProfile { labels, namespaces } = worker.profile.clone();
+    SeenWorker {
+        queue: queue.clone(),
+        name: name.clone(),
+        said: Announcement { labels, namespaces, is_permanent: true, ..Announcement::default() },
+        idle_ms: now.since(worker.since).as_millis(),
+        asked_ms: None,
+    }
+}
+
+fn view(machine: &Machine, worker: SeenWorker, running: u32, now: Timestamp) -> Worker {
+    let is_away = machine.roster().workers().get(&worker.key()).is_some_and(|known| known.is_away);
+    let is_busy = worker.said.is_busy || (running > 0 && worker.asked_ago() > LONGEST_POLL);
+    let state = match (is_away, is_busy) {
+        (true, _) => "away",
+        (false, true) => "busy",
+        (false, false) => "ready",
+    };
+    Worker {
+        name: worker.name.to_string(),
+        queue: worker.queue.to_string(),
+        labels: worker.said.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
+        client: worker.said.client,
+        running,
+        last_seen_at: Rfc3339(now - Span::from_millis(worker.idle_ms)),
+        state: state.into(),
+        permanent: worker.said.is_permanent,
+        namespaces: names_of(&worker.said.namespaces),
     }
 }
 
@@ -164,7 +277,8 @@ mod tests {
         assert_eq!(decode_request(&request), Some(query.clone()));
 
         let (queue, name, labels) = ("q".into(), "w".into(), query.labels);
-        let workers = vec![SeenWorker { queue, name, labels, client: None, idle_ms: 9 }];
+        let said = Announcement { labels, ..Announcement::default() };
+        let workers = vec![SeenWorker { queue, name, said, idle_ms: 9, asked_ms: None }];
         let response = forward_frame::encode(&workers, &Bytes::new());
         let head = br#"[{"queue":"q","name":"w","labels":{"gpu":"yes"},"client":null,"idle_ms":9}]"#;
         assert_eq!(response, [&[1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());

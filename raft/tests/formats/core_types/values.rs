@@ -117,7 +117,7 @@ pub(super) fn definition() -> Arc<Definition> {
             queue_limit: Some(7),
             jitter: Jitter::Fixed(Span::from_secs(2)),
             after_completion: AfterCompletion::Delete,
-            catch_up: CatchUp { mode: CatchUpMode::Latest, window: None },
+            catch_up: CatchUp::new(CatchUpMode::Latest, None),
             delivery: Delivery::AtMostOnce,
             retry: RetryPolicy {
                 max_attempts: 3,

@@ -21,7 +21,7 @@ fn fire_instead(builder: &mut HistoryBuilder, at: u64, kind: FiringKind) {
 }
 
 fn catching_up(mode: CatchUpMode) -> HistoryBuilder {
-    let catch_up = CatchUp { mode, window: Some(Span::from_secs(600)) };
+    let catch_up = CatchUp::new(mode, Some(Span::from_secs(600)));
     HistoryBuilder::with(every(10, Policy { catch_up, ..Policy::default() }))
 }
 

@@ -171,7 +171,7 @@ fn policies(spec: &mut ObjectReader<'_>, definition: &mut ScheduleDefinition, im
             "unlimited".to_owned()
         }
     };
-    definition.catch_up = Some(CatchUpFields { mode: "latest".to_owned(), window });
+    definition.catch_up = Some(CatchUpFields { mode: "latest".to_owned(), window, in_queue: false });
 }
 
 fn retries(job: &mut ObjectReader<'_>, import: &mut Import) -> RetryFields {

@@ -25,14 +25,14 @@ impl OutcomeCounter {
                     self.lateness.push(lateness.as_millis());
                 }
             }
-            OutcomeEvent::Ended { state, .. } => {
-                *match state {
-                    FiringResult::Succeeded => &mut counts.succeeded,
-                    FiringResult::Failed => &mut counts.failed,
-                    FiringResult::TimedOut => &mut counts.timed_out,
-                    FiringResult::Cancelled => &mut counts.cancelled,
-                    FiringResult::Unknown => &mut counts.unknown,
-                } += 1;
+            OutcomeEvent::Started { .. } => {}
+            OutcomeEvent::Ended { state, .. } => *ended(counts, state) += 1,
+            OutcomeEvent::Corrected { correction, .. } => {
+                // If an earlier part of the count has the first result, it stays.
+                if let Some(fewer) = ended(counts, correction.from).checked_sub(1) {
+                    *ended(counts, correction.from) = fewer;
+                    *ended(counts, correction.to) += 1;
+                }
             }
             OutcomeEvent::Skipped { reason, count, .. } => {
                 *counts.skipped.entry(reason.as_str().to_owned()).or_default() += count;
@@ -55,5 +55,15 @@ impl OutcomeCounter {
     /// Returns the counts.
     pub(in crate::reports) fn counts(self) -> OutcomeCounts {
         OutcomeCounts { lateness: Lateness::of(self.lateness), ..self.counts }
+    }
+}
+
+fn ended(counts: &mut OutcomeCounts, state: FiringResult) -> &mut u64 {
+    match state {
+        FiringResult::Succeeded => &mut counts.succeeded,
+        FiringResult::Failed => &mut counts.failed,
+        FiringResult::TimedOut => &mut counts.timed_out,
+        FiringResult::Cancelled => &mut counts.cancelled,
+        FiringResult::Unknown => &mut counts.unknown,
     }
 }

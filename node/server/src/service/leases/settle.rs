@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::super::write::WriteError;
 use super::super::{Consistency, Service};
-use super::view::deadline_of;
+use super::view::shown_deadline;
 use crate::history::AttemptHistory;
 use campanile_api::lease::{
     DEFAULT_TTL, HeartbeatResponse, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, SettleResponse, tail,
@@ -36,9 +36,14 @@ impl Service {
         lease: LeaseId,
         ttl: Option<Span>,
     ) -> Result<HeartbeatResponse, WriteError> {
-        let Some(firing) = self.leased(lease).await? else { return Err(self.over(lease).await?.into()) };
-        if let (Some(queue), Some(Holder::Worker(worker))) =
-            (firing.definition.target.queue(), firing.lease().map(|lease| &lease.holder))
+        let firing = self.leased(lease).await?;
+        let continues_until = || self.cluster.state().continues_until(lease.firing, lease.attempt);
+        let Some(ends_by) = firing.as_ref().map(|firing| firing.deadline()).or_else(continues_until) else {
+            return Err(self.over(lease).await?.into());
+        };
+        if let Some(firing) = &firing
+            && let (Some(queue), Some(Holder::Worker(worker))) =
+                (firing.definition.target.queue(), firing.lease().map(|lease| &lease.holder))
         {
             self.workers.touch(&(queue.clone(), worker.clone()));
         }
@@ -51,7 +56,7 @@ impl Service {
         match self.lease_commands.extend(extend, deadline).await {
             Ok(Ok(extended)) => Ok(HeartbeatResponse {
                 until: ShownInstant(extended.until),
-                deadline: deadline_of(&firing),
+                deadline: shown_deadline(ends_by),
                 stop: extended.stop,
             }),
             Ok(Err(error)) => Err(lease_lost(error).into()),
@@ -59,8 +64,8 @@ impl Service {
         }
     }
 
-    /// Settles the attempt of a lease. If the attempt has already ended without a report, only the output is stored,
-    /// and the result does not count.
+    /// Settles the attempt of a lease. If the attempt has already ended without a report, the output is stored, and
+    /// the state machine decides whether the result counts.
     ///
     /// # Errors
     /// As [`Service::heartbeat`].
@@ -113,7 +118,7 @@ impl Service {
     }
 
     /// Returns the problem that a lease is lost because its run has ended, with the reason.
-    async fn over(self: &Arc<Self>, lease: LeaseId) -> Result<Problem, Problem> {
+    pub(super) async fn over(self: &Arc<Self>, lease: LeaseId) -> Result<Problem, Problem> {
         let history = self.attempt(lease).await?;
         let Some((_, AfterAttempt::End { state, .. })) = history.settled else {
             return Ok(lease_lost(LeaseError::NotLive));
@@ -197,7 +202,7 @@ fn settled(lease: LeaseId, now: SettleResult) -> SettleResponse {
 }
 
 /// Returns the problem that a lease has ended.
-fn lease_lost(error: LeaseError) -> Problem {
+pub(super) fn lease_lost(error: LeaseError) -> Problem {
     let why = match error {
         LeaseError::NotLive => "the firing has ended: it was cancelled or settled, or reached its deadline",
         LeaseError::OtherAttempt | LeaseError::NotYet(_) | LeaseError::Held | LeaseError::InQueue => {

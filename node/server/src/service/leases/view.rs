@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use campanile_core::firing::Firing;
+use campanile_core::firing::FiringKind;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
+use campanile_core::queue::Namespaces;
 use campanile_core::reply::LeasedFiring;
 use campanile_core::time::Timestamp;
 use tokio::time::{Instant, timeout_at};
@@ -26,12 +27,27 @@ impl Service {
     ///
     /// # Errors
     /// `unknown_outcome` if this node does not apply them in time. A repeated request gets the same leases.
-    pub(super) async fn lease_views(&self, leased: &[LeasedFiring]) -> Result<Vec<Shown>, Problem> {
+    pub(super) async fn lease_views(
+        &self,
+        leased: &[LeasedFiring],
+        served: &Namespaces,
+    ) -> Result<Vec<Shown>, Problem> {
         let Some(given_at) = leased.iter().map(|one| one.lease.fencing_token.index()).max() else {
             return Ok(Vec::new());
         };
         let machine = self.view_at(given_at).await?;
-        Ok(leased.iter().filter_map(|one| show(&machine, one)).collect())
+        if let Some(metrics) = &self.metrics {
+            let first = leased.iter().filter(|one| one.lease.attempt.0 == 1);
+            let has_time = |one: &&LeasedFiring| {
+                machine
+                    .firing(one.firing)
+                    .is_some_and(|firing| matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp))
+            };
+            first
+                .filter(has_time)
+                .for_each(|one| metrics.record_start(one.lease.started_at.since(one.firing.scheduled_at)));
+        }
+        Ok(leased.iter().filter_map(|one| show(&machine, one, served)).collect())
     }
 
     async fn view_at(&self, index: LogIndex) -> Result<Arc<Machine>, Problem> {
@@ -52,12 +68,12 @@ impl Service {
     }
 }
 
-/// Returns the time at which the last attempt of a run must end.
-pub(super) fn deadline_of(firing: &Firing) -> ShownInstant {
-    ShownInstant(firing.deadline().min(NO_DEADLINE))
+/// Returns the deadline of a firing for a response.
+pub(super) fn shown_deadline(deadline: Timestamp) -> ShownInstant {
+    ShownInstant(deadline.min(NO_DEADLINE))
 }
 
-fn show(machine: &Machine, leased: &LeasedFiring) -> Option<Shown> {
+fn show(machine: &Machine, leased: &LeasedFiring, served: &Namespaces) -> Option<Shown> {
     let firing = machine.firing(leased.firing)?;
     let lease = firing.lease().filter(|lease| lease.attempt == leased.lease.attempt)?;
     let target = &firing.definition.target;
@@ -79,11 +95,13 @@ fn show(machine: &Machine, leased: &LeasedFiring) -> Option<Shown> {
         fencing_token: lease.fencing_token.0,
         started_at: ShownInstant(lease.started_at),
         until: ShownInstant(lease.until),
-        deadline: deadline_of(firing),
+        deadline: shown_deadline(firing.deadline()),
         traceparent: traceparent(firing.id, attempt),
         labels: labels.map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         payload: Payload(body_of(firing).into()),
         command: target.command().map(Into::into),
         retry_on: Some((&firing.definition.policy.retry_on).into()),
+        may_outlive_lease: firing.may_outlive_lease(),
+        untrusted: firing.definition.has_limited_author.0 && served.is_all(),
     })
 }

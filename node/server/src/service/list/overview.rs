@@ -6,7 +6,7 @@ use campanile_core::machine::Machine;
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::time::Timestamp;
 
-use crate::history::NamespaceFilter;
+use crate::history::{NamespaceFilter, pending};
 use crate::service::Service;
 use campanile_api::overview::{Condition, NextFiring, Overview, ScheduleCounts};
 use campanile_api::time::Rfc3339;
@@ -18,7 +18,7 @@ impl Service {
     /// Returns the number of schedules by status, and the next scheduled time. Reads each schedule once.
     #[must_use]
     pub fn overview(&self, machine: &Machine, namespaces: &NamespaceFilter) -> Overview {
-        let mut counts = ScheduleCounts::default();
+        let (now, mut counts) = (self.now().max(machine.clock()), ScheduleCounts::default());
         let mut next: Option<(Timestamp, &ScheduleName)> = None;
         let schedules = machine.schedules_after(None).filter(|schedule| namespaces.includes(&schedule.name));
         for schedule in schedules {
@@ -29,22 +29,28 @@ impl Service {
                 ScheduleState::Errored { .. } => &mut counts.errored,
                 ScheduleState::Finished => &mut counts.finished,
             } += 1;
-            let has = |condition| u64::from(has_condition(machine, schedule, condition));
+            let has = |condition| u64::from(has_condition(machine, schedule, condition, now));
             counts.failing += has(Condition::Failing);
             counts.late += has(Condition::Late);
             counts.running += has(Condition::Running);
+            counts.waiting += has(Condition::Waiting);
             let own = schedule.next_at.filter(|at| schedule.is_active() && *at != Timestamp::NEVER);
             if let Some(at) = own.filter(|at| next.is_none_or(|(first, _)| *at < first)) {
                 next = Some((at, &schedule.name));
             }
         }
         let next = next.map(|(at, name)| NextFiring { schedule: name.to_string(), at: Rfc3339(at) });
-        Overview { at: Rfc3339(self.now().max(machine.clock())), schedules: counts, next }
+        Overview { at: Rfc3339(now), schedules: counts, next }
     }
 }
 
 /// Returns true if a schedule has this condition now.
-pub(super) fn has_condition(machine: &Machine, schedule: &Schedule, condition: Condition) -> bool {
+pub(super) fn has_condition(
+    machine: &Machine,
+    schedule: &Schedule,
+    condition: Condition,
+    now: Timestamp,
+) -> bool {
     match condition {
         Condition::Failing => schedule.consecutive_failures > 0,
         Condition::Late => is_late(schedule),
@@ -56,6 +62,10 @@ pub(super) fn has_condition(machine: &Machine, schedule: &Schedule, condition: C
                     .any(|firing| matches!(firing.phase, Phase::Running(_)))
         }
         Condition::Paused => schedule.is_paused(),
+        Condition::Waiting => {
+            pending::waiting_since(machine, schedule, now).is_some()
+                || (schedule.needs_workers() && machine.roster().away_for(schedule).next().is_some())
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use campanile_api::explain::LatencyStep;
 use campanile_api::firing::{Attempt, Firing, LeaseHolder};
 
 pub(super) fn render(case: &ExplainContext<'_>, hops: &[LatencyStep], sentences: &mut Vec<String>) {
-    let Some(first) = case.account.firings.first() else { return };
+    let Some(first) = case.account.main_firing() else { return };
     sentences.push(result(case, first));
     sentences.push(origin(first));
     sentences.extend(on_workers(&case.account.firings));
@@ -42,6 +42,12 @@ fn result(case: &ExplainContext<'_>, firing: &Firing) -> String {
             format!("{name} ran {at} and timed out after {}: {}.", plural(attempts, "attempt"), why(firing))
         }
         "cancelled" => format!("{name} ran {at} and was cancelled: {}.", why(firing)),
+        "unknown" if matches!(last.holder, LeaseHolder::Worker(_)) => {
+            format!(
+                "{name} ran {at}, and its result is unknown: {}. With at_most_once it is not started again.",
+                why(firing)
+            )
+        }
         "unknown" => format!(
             "{name} ran {at}, and its result is unknown: there was no response, and with at_most_once it is not sent again."
         ),

@@ -1,0 +1,88 @@
+//! Firings that wait for their next attempt: a pause can hold or cancel them, and `catch_up` cancels missed ones.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::context::ApplyContext;
+use super::finish;
+use crate::definition::CatchUpMode;
+use crate::event::{BY_CATCH_UP, Event};
+use crate::firing::{Firing, FiringResult, Phase};
+use crate::format::Since;
+use crate::id::ScheduleUid;
+
+/// What a pause does with the firings that wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum WaitingFirings {
+    /// They run.
+    #[default]
+    Run,
+    /// They wait until the schedule is resumed.
+    Hold,
+    /// They are cancelled.
+    Cancel,
+}
+
+/// Applies the choice of a pause. Returns true if it changes a firing. Notifications are sent in any case.
+pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: WaitingFirings, by: &str) -> bool {
+    let mut firings = match choice {
+        WaitingFirings::Run => return false,
+        WaitingFirings::Hold => idle(cx, uid, |firing| !firing.is_on_hold.0),
+        WaitingFirings::Cancel => idle(cx, uid, |_| true),
+    };
+    // Blocked firings first, so that cancelling the others does not release them.
+    firings.sort_by_key(|firing| firing.phase != Phase::Blocked);
+    for firing in &firings {
+        match choice {
+            WaitingFirings::Cancel => cancel(cx, firing, by),
+            _ => cx.state.change_firing(firing.id, |firing| firing.is_on_hold = Since(true)),
+        }
+    }
+    cx.state.roster.clear_missed(uid);
+    !firings.is_empty()
+}
+
+/// Releases the firings that a pause holds. The time on hold does not count as waiting.
+pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    let now = cx.commit.at;
+    for held in idle(cx, uid, |firing| firing.is_on_hold.0) {
+        cx.state.change_firing(held.id, |firing| {
+            firing.is_on_hold = Since(false);
+            if let Some(until) = firing.ready_at().map(|at| at.max(now)) {
+                firing.phase = Phase::Waiting { until };
+                firing.begin_by = firing.begin_by_from(until);
+            }
+        });
+    }
+}
+
+/// Cancels the firings that no worker has taken, if only the latest one is to run. Call it before a new one is created.
+pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    let catch_up = cx.state.schedule(uid).map(|schedule| schedule.definition.policy.catch_up);
+    if catch_up.is_some_and(|rule| rule.in_queue.0 && rule.mode == CatchUpMode::Latest) {
+        let now = cx.commit.at;
+        // A firing of this log entry has not waited yet.
+        let is_missed =
+            |firing: &Firing| firing.can_be_missed() && firing.ready_at().is_some_and(|at| at < now);
+        idle(cx, uid, is_missed).iter().for_each(|firing| cancel_missed(cx, firing));
+    }
+}
+
+/// Cancels a firing that no worker has taken. The schedule still counts as waiting.
+pub(super) fn cancel_missed(cx: &mut ApplyContext<'_>, firing: &Firing) {
+    cx.state.roster.add_missed(firing.id.uid, firing.ready_at().unwrap_or(cx.commit.at));
+    cancel(cx, firing, BY_CATCH_UP);
+}
+
+fn cancel(cx: &mut ApplyContext<'_>, firing: &Firing, by: &str) {
+    cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
+    finish::finish_firing(cx, firing, None, FiringResult::Cancelled);
+}
+
+/// Returns the selected firings of a schedule that have no running attempt, without notifications.
+fn idle(cx: &ApplyContext<'_>, uid: ScheduleUid, selects: impl Fn(&Firing) -> bool) -> Vec<Arc<Firing>> {
+    let idle =
+        cx.state.live_firings_of(uid).filter(|firing| firing.lease().is_none() && !firing.is_notification());
+    idle.filter(|firing| selects(firing)).cloned().collect()
+}
