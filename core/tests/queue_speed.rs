@@ -22,6 +22,7 @@ use campanile_core::command::{
 use campanile_core::definition::{
     CatchUp, Definition, Policy, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels,
 };
+use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
@@ -85,7 +86,15 @@ impl Backlog {
             let request = RequestMeta { origin: None, by: "w".into(), key: None };
             let (worker, ttl) = (Arc::from("w"), Span::from_secs(60));
             let labels = WorkerLabels::new();
-            let take = LeaseFromQueue { queue: queue.into(), worker, labels, most: 100, ttl, request };
+            let take = LeaseFromQueue {
+                queue: queue.into(),
+                worker,
+                labels,
+                most: 100,
+                ttl,
+                request,
+                namespaces: Since::default(),
+            };
             let Reply::LeaseOpsResult(worked) =
                 self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }))
             else {

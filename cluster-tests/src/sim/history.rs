@@ -134,6 +134,8 @@ pub struct LeaseHistory {
     pub beats: Vec<(SimMillis, Timestamp)>,
     /// The results that the worker reported, in the order of the responses.
     pub settles: Vec<SettleCall>,
+    /// When the work of a supervised job ended. `None` for other behaviors, and if the run ended first.
+    pub worked_until: Option<SimMillis>,
     /// When the worker finished, and what it knows of the lease. `None` if the run ended first.
     pub ended: Option<(SimMillis, LeaseResult)>,
 }

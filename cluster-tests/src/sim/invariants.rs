@@ -33,6 +33,10 @@ mod lease_exclusivity;
 
 mod settle_fencing;
 
+mod exclusive_attempts;
+
+mod success_is_final;
+
 mod firing_ends_once;
 
 mod begin_before_send;
@@ -173,6 +177,8 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(size_limits::SizeLimits::new(bounds)),
         Box::new(lease_exclusivity::LeaseExclusivity::default()),
         Box::new(settle_fencing::SettleFencing::default()),
+        Box::new(exclusive_attempts::ExclusiveAttempts::new(bounds)),
+        Box::new(success_is_final::SuccessIsFinal::new(bounds)),
         Box::new(firing_ends_once::FiringEndsOnce::new(bounds)),
         Box::new(begin_before_send::BeginBeforeSend::new(bounds)),
         Box::new(at_least_once::AtLeastOnce::default()),

@@ -3,7 +3,8 @@
 //! ```text
 //!   lease (long poll, with a key) ──> LeaseHistory ──> one task for each ──> heartbeats, result, silence
 //! ```
-//! Workers behave as badly as real programs: they report late, twice or in parallel, and disappear and return. At the
+//! Workers behave as badly as real programs: they report late, twice or in parallel, and disappear and return. Others
+//! follow the rules of a supervisor while they are killed, frozen or cut off. At the
 //! end of a run they behave well, so that the queues are drained.
 
 mod lease;
@@ -14,7 +15,7 @@ use campanile_core::cron::parse_timestamp;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::history::{CallResult, LeaseHistory};
+use super::history::{CallResult, LeaseHistory, SimMillis};
 use super::retrying_client::{Request, RetryingClient, is_final};
 use super::workload::Phases;
 use lease::LeaseTask;
@@ -58,7 +59,9 @@ impl Worker {
             "ttl": format!("{ttl}s"),
             "wait": format!("{wait}s"),
         });
-        let request = Request::with("POST", format!("/v1/queues/{}/lease", self.queue), body);
+        let query = if self.client.number.is_multiple_of(2) { "?permanent=true" } else { "" };
+        let request = Request::with("POST", format!("/v1/queues/{}/lease{query}", self.queue), body);
+        let asked_at = self.client.api_network().moment();
         let key = self.client.key();
         let ttl = Duration::from_secs(ttl);
         let mut jobs = Vec::new();
@@ -76,9 +79,9 @@ impl Worker {
             let (response, beside) =
                 tokio::join!(biased; self.client.send(&request, Some(key.clone()), within), beside);
             let response = response.0;
-            jobs.extend(self.take(&response, ttl));
+            jobs.extend(self.take(&response, ttl, asked_at));
             if let Some(beside) = beside {
-                jobs.extend(self.take(&beside, ttl));
+                jobs.extend(self.take(&beside, ttl, asked_at));
             }
             if is_final(&response) || self.phases.is_over() {
                 break;
@@ -89,13 +92,13 @@ impl Worker {
     }
 
     /// Records new leases and chooses how to treat them. Leases that the worker already has are skipped.
-    fn take(&mut self, response: &CallResult, ttl: Duration) -> Vec<LeaseTask> {
+    fn take(&mut self, response: &CallResult, ttl: Duration, asked_at: SimMillis) -> Vec<LeaseTask> {
         let CallResult::Ok(_, body) = response else { return Vec::new() };
         let leases = body.as_array().into_iter().flatten();
-        leases.filter_map(|lease| self.hold(lease, ttl)).collect()
+        leases.filter_map(|lease| self.hold(lease, ttl, asked_at)).collect()
     }
 
-    fn hold(&mut self, lease: &Value, ttl: Duration) -> Option<LeaseTask> {
+    fn hold(&mut self, lease: &Value, ttl: Duration, asked_at: SimMillis) -> Option<LeaseTask> {
         let behavior = match self.phases.is_quiet() {
             true => WorkerBehavior::well(&mut self.client.rng),
             false => WorkerBehavior::any(&mut self.client.rng),
@@ -118,6 +121,7 @@ impl Worker {
             behavior: behavior.as_str(),
             beats: Vec::new(),
             settles: Vec::new(),
+            worked_until: None,
             ended: None,
         };
         let mut history = api_network.history();
@@ -126,9 +130,19 @@ impl Worker {
             return None;
         }
         let place = history.leases.len();
+        let may_outlive_lease = lease["may_outlive_lease"] == true;
         let lease = held.lease.clone();
         history.leases.push(held);
         drop(history);
-        Some(LeaseTask { client, place, lease, behavior, ttl, phases: self.phases.clone() })
+        Some(LeaseTask {
+            client,
+            place,
+            lease,
+            behavior,
+            ttl,
+            asked_at,
+            may_outlive_lease,
+            phases: self.phases.clone(),
+        })
     }
 }

@@ -9,9 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{lifecycle, schedule, settle};
+use super::{lease, lifecycle, schedule, settle};
 use crate::event::Event;
 use crate::firing::{FiringId, FiringKind};
+use crate::format::Since;
 use crate::id::{AttemptNumber, LogIndex, Revision, ScheduleUid};
 use crate::mutant::{self, Mutant};
 use crate::reply::{Reply, TickResult};
@@ -36,6 +37,8 @@ pub struct Tick {
     pub overdue: Vec<FiringId>,
     /// Pending follow-ups.
     pub chains: Vec<FireFollowUp>,
+    /// How long the leader stood still before this tick. That time does not count against the leases of workers.
+    pub stalled_for: Since<5, Span>,
 }
 
 impl Tick {
@@ -93,6 +96,9 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
         cx.emit(Event::Outage { from, to });
     }
     let rules_current = command.rules_at == cx.state.rules_at();
+    if command.stalled_for.0 > Span::ZERO {
+        lease::extend_all_by(cx, command.stalled_for.0);
+    }
     // Leases end first, so that an ended run does not block a scheduled time of the same tick.
     for (firing, attempt) in &command.lease_ends {
         if !settle::end_lease(cx, *firing, *attempt) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Planner;
 use crate::command::{
     Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RequestMeta,
-    ResumeSchedule, Trigger,
+    ResumeSchedule, Trigger, WaitingFirings,
 };
 use crate::definition::{Definition, Overlap, ScheduleName};
 use crate::format::Since;
@@ -37,7 +37,7 @@ pub struct PauseOptions {
     /// Whether it replaces a pause that is open or ends later.
     pub replace: bool,
     /// What happens to the firings that wait.
-    pub waiting: crate::command::WaitingFirings,
+    pub waiting: WaitingFirings,
 }
 
 /// The time from which a resumed schedule continues.

@@ -22,6 +22,7 @@ use campanile_core::definition::{
 };
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::FiringId;
+use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
@@ -167,6 +168,7 @@ impl Simulation {
             most: 1 + self.dice.below(4) as u32,
             ttl: Span::from_secs(1 + self.dice.below(20)),
             request: RequestMeta { origin: None, by: "w".into(), key: Some(key) },
+            namespaces: Since::default(),
         };
         let opens = query::queue_opens_at(&self.machine, &queue.into(), None, self.now);
         let expected = self.naive.take(queue, take.most, self.now);
@@ -316,6 +318,7 @@ fn settings(dice: &mut Dice) -> QueueSettings {
         max_in_flight: dice.one_in(2).then(|| 1 + dice.below(6) as u32),
         max_in_flight_per_key: 1 + dice.below(3) as u32,
         rate: dice.one_in(2).then_some(rate),
+        namespaces: Since::default(),
     }
 }
 

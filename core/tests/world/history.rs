@@ -8,6 +8,7 @@ use campanile_core::definition::{
     Action, CatchUp, Deadline, Definition, Delivery, Overlap, Policy, QueueTarget, RetryPolicy, ScheduleName,
     Target, Webhook,
 };
+use campanile_core::format::Since;
 use campanile_core::queue::{QueueSettings, Rate};
 use campanile_core::spec::{CronSpec, Spec};
 use campanile_core::time::{Span, Timestamp};
@@ -70,6 +71,7 @@ fn queue(dice: &mut Dice) -> Operation {
                 max_in_flight: dice.one_in(2).then(|| 1 + dice.below(4) as u32),
                 max_in_flight_per_key: 1 + dice.below(3) as u32,
                 rate: dice.one_in(2).then_some(rate),
+                namespaces: Since::default(),
             };
             Operation::PutQueue(PutQueue { name, settings, condition: Precondition::None, request })
         }

@@ -184,7 +184,7 @@ impl World {
                     &self.machine,
                     at,
                     write_target,
-                    PauseOptions { note: "".into(), until: *until, replace: false },
+                    PauseOptions { note: "".into(), until: *until, ..PauseOptions::default() },
                 ),
                 OperationKind::Resume => {
                     self.planner.resume(&self.machine, at, write_target, ResumeFrom::Now)

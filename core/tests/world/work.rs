@@ -11,6 +11,7 @@ use campanile_core::command::{
 use campanile_core::definition::WorkerLabels;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::FiringId;
+use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, FencingToken, NodeId, ScheduleUid};
 use campanile_core::query;
 use campanile_core::reply::{LeaseOpsResult, LeasedFiring, Reply};
@@ -118,6 +119,7 @@ impl World {
             most: if self.rough { 1 + self.dice.below(4) as u32 } else { 100 },
             ttl: Span::from_secs(1 + self.dice.below(3)),
             request: RequestMeta { origin: None, by: "worker".into(), key: Some(key) },
+            namespaces: Since::default(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use campanile_core::definition::{
     Deadline, Definition as CoreDefinition, Policy, ScheduleName, Target as CoreTarget,
 };
+use campanile_core::format::Since;
 use campanile_core::spec::Window;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -128,7 +129,7 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
     Some(CoreDefinition {
         about: Arc::new(read_metadata(fields)),
         paused: fields.read("paused").unwrap_or(false),
-        has_limited_author: campanile_core::format::Since(false),
+        has_limited_author: Since(false),
         exclude: fields.read::<Vec<_>>("exclude").unwrap_or_default().into(),
         window: Window { start_at: fields.read("start_at"), end_at: fields.read("end_at") },
         max_firings: fields.read_in_range("max_firings", 0..=i64::MAX as u64),

@@ -5,6 +5,7 @@ use campanile_core::command::{
     ExtendLease, LeaseFromQueue, LeaseOps, Operation, Precondition, PutSecret, RequestMeta, SettleAttempt,
 };
 use campanile_core::definition::WorkerLabels;
+use campanile_core::format::Since;
 use campanile_core::reply::{LeasedFiring, Reply};
 use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
@@ -42,6 +43,7 @@ impl Api {
             most: 1,
             ttl: Span::from_secs(60),
             request: request(),
+            namespaces: Since::default(),
         };
         let takes = vec![take];
         let reply =

@@ -1,5 +1,5 @@
-//! If a worker's result was accepted, the ledger contains it, for that attempt and not later than the response. The
-//! result of a lost lease gets 409 and changes nothing.
+//! If a worker's result was accepted, the ledger contains it, for that attempt and not later than the response. A
+//! result that gets 409 changes nothing.
 //!
 //! If a result was accepted, no later response reports the lease as lost: a retry gets the same response.
 
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use campanile_core::attempt::AttemptResult;
 use campanile_core::event::Event;
 use campanile_core::firing::FiringId;
+use campanile_core::format::Since;
 
 use super::{Bounds, Findings, Invariant};
 use crate::sim::history::{CallResult, CommittedEntry, FinalState, SimMillis};
@@ -32,7 +33,9 @@ impl Invariant for DurableSettles {
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
         for row in step.rows {
-            if let Event::AttemptEnded { firing, attempt, report: Some(report), .. } = &row.event {
+            if let Event::AttemptEnded { firing, attempt, report: Some(report), .. }
+            | Event::ReportedLate { firing, attempt, report, correction: Since(Some(_)) } = &row.event
+            {
                 self.observed.insert((*firing, attempt.0), (step.seen, word(report.result)));
             }
         }
@@ -77,7 +80,8 @@ const fn word(verdict: AttemptResult) -> &'static str {
         AttemptResult::Refused => "failed",
         AttemptResult::Stopped => "cancelled",
         AttemptResult::Retry { .. } => "retry",
-        AttemptResult::TimedOut | AttemptResult::Gone | AttemptResult::NotSent | AttemptResult::Broken => "",
+        AttemptResult::TimedOut => "timed_out",
+        AttemptResult::Gone | AttemptResult::NotSent | AttemptResult::Broken => "",
     }
 }
 

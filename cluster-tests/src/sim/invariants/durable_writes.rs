@@ -83,7 +83,7 @@ fn requires_entry(call: &Call, body: &Value) -> bool {
     let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
     let is_dry = query.contains("dry_run=true")
         || call.body.as_ref().is_some_and(|body| body["dry_run"] == Value::Bool(true));
-    let is_lease = path.starts_with("/v1/queues/") && path.ends_with("/lease");
+    let is_lease = path.starts_with("/v1/queues/") && path.contains("/lease");
     let has_leases = body.as_array().is_some_and(|leases| !leases.is_empty());
     call.method != "GET" && !is_dry && (path.starts_with("/v1/schedules/") || (is_lease && has_leases))
 }
@@ -117,7 +117,9 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
 fn was_not_applied(call: &Call) -> bool {
     match &call.ended {
         Some((_, CallResult::Fail(status, code))) => {
-            (*status < 500 || *status == 503) && code != "not_found" && !call.path.ends_with("/lease")
+            (*status < 500 || *status == 503)
+                && code != "not_found"
+                && !(call.path.starts_with("/v1/queues/") && call.path.contains("/lease"))
         }
         _ => false,
     }

@@ -16,6 +16,7 @@ use campanile_core::definition::{
 };
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::FiringId;
+use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
 use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
@@ -182,7 +183,7 @@ impl HistoryBuilder {
     }
 
     pub(super) fn pause(&mut self, schedule: &str, until: Option<SimMillis>) -> Reply {
-        let until = PauseOptions { note: "tea".into(), until: until.map(instant), replace: false };
+        let until = PauseOptions { note: "tea".into(), until: until.map(instant), ..PauseOptions::default() };
         let body = self.planner.pause(&self.machine, self.now(), wanted(schedule, None), until);
         self.commit(body)
     }
@@ -209,7 +210,8 @@ impl HistoryBuilder {
 
     /// Sets the limits of the queue `q`.
     pub(super) fn put_queue(&mut self, max_in_flight: Option<u32>, max_in_flight_per_key: u32) {
-        let settings = QueueSettings { max_in_flight, max_in_flight_per_key, rate: None };
+        let settings =
+            QueueSettings { max_in_flight, max_in_flight_per_key, rate: None, namespaces: Since::default() };
         let (condition, request) = (Precondition::None, request(None));
         self.commit(Operation::PutQueue(PutQueue { name: "q".into(), settings, condition, request }));
     }
@@ -286,7 +288,15 @@ impl HistoryBuilder {
 
     pub(super) fn take(&mut self, most: u32, key: Option<&str>) -> Vec<LeasedFiring> {
         let (queue, worker, labels) = ("q".into(), "w".into(), WorkerLabels::new());
-        let take = LeaseFromQueue { queue, worker, labels, most, ttl: TTL, request: request(key) };
+        let take = LeaseFromQueue {
+            queue,
+            worker,
+            labels,
+            most,
+            ttl: TTL,
+            request: request(key),
+            namespaces: Since::default(),
+        };
         match self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() })) {
             Reply::LeaseOpsResult(worked) => worked.taken[0].clone().unwrap(),
             other => panic!("{other:?}"),

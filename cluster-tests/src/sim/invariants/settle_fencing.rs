@@ -1,4 +1,4 @@
-//! Only the current attempt can report a result, a lease does not end before its time, and a firing is not retried
+//! Only the last attempt can report a result, a lease does not end before its time, and a firing is not retried
 //! before its delay has passed.
 
 use std::collections::BTreeMap;
@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use campanile_core::command::Operation;
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::{FiringId, FiringResult};
+use campanile_core::format::Since;
 use campanile_core::id::AttemptNumber;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
@@ -72,7 +73,11 @@ impl SettleFencing {
         };
         for (item, reply) in work.settles.iter().zip(&worked.settled) {
             let has_row = step.rows.iter().any(|row| {
-                matches!(row.event, Event::AttemptEnded { firing, attempt, .. } if (firing, attempt) == (item.firing, item.attempt))
+                matches!(
+                    row.event,
+                    Event::AttemptEnded { firing, attempt, .. } | Event::ReportedLate { firing, attempt, correction: Since(Some(_)), .. }
+                    if (firing, attempt) == (item.firing, item.attempt)
+                )
             });
             let repeats = self.waits.get(&item.firing).is_some_and(|(attempt, _)| *attempt == item.attempt);
             if reply.is_ok() && !has_row && !repeats {
@@ -88,10 +93,13 @@ impl SettleFencing {
     }
 }
 
-/// Returns what is wrong with an accepted result. An entry settles first, so the lease must exist before it.
+/// Returns what is wrong with an accepted result. An entry settles first, so the lease must exist before it, or
+/// must have been the last one of a worker.
 fn reported(step: &CommittedEntry<'_>, firing: FiringId, attempt: AttemptNumber) -> Option<String> {
     let lease = step.before.firing(firing).and_then(|it| it.lease()).map(|lease| lease.attempt);
-    if lease != Some(attempt) {
+    let is_late = step.before.format_level().0 >= 5
+        && step.before.firing(firing).is_some_and(|it| it.has_lost(attempt));
+    if lease != Some(attempt) && !is_late {
         return Some(format!("{firing:?} was settled by attempt {attempt}, and {lease:?} ran"));
     }
     // The row names the running attempt, whoever reported. Only the command shows the sender.
@@ -110,6 +118,7 @@ fn ended(step: &CommittedEntry<'_>, id: FiringId, at: Timestamp, needs_lease: bo
     let over = match firing.lease() {
         Some(lease) => lease.until,
         None if needs_lease => return Some(format!("{id:?} ended without a lease")),
+        None if firing.is_on_hold.0 => firing.deadline(),
         None => firing.begin_by,
     };
     (over > at).then(|| format!("{id:?} was ended at {at:?}, and had until {over:?}"))

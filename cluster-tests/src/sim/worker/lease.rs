@@ -1,12 +1,14 @@
 //! Processes one lease until the worker is finished with it.
 
+mod supervised;
+
 use std::time::Duration;
 
 use campanile_core::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use crate::seed::Rng;
-use crate::sim::history::{CallResult, LeaseHistory, LeaseResult, SettleCall};
+use crate::sim::history::{CallResult, LeaseHistory, LeaseResult, SettleCall, SimMillis};
 use crate::sim::retrying_client::{Request, RetryingClient, is_final};
 use crate::sim::workload::Phases;
 
@@ -27,6 +29,12 @@ pub enum WorkerBehavior {
     Silent,
     /// Does nothing until the lease has ended, then sends heartbeats and a result.
     Returning,
+    /// Follows the rules of a supervisor, until its machine is lost.
+    Killed,
+    /// Follows these rules, and its machine stands still for longer than the lease.
+    Frozen,
+    /// Follows these rules, and reaches no node for longer than the lease.
+    CutOff,
 }
 
 impl WorkerBehavior {
@@ -41,6 +49,9 @@ impl WorkerBehavior {
             Self::Racing => "racing",
             Self::Silent => "silent",
             Self::Returning => "returning",
+            Self::Killed => "killed",
+            Self::Frozen => "frozen",
+            Self::CutOff => "cut off",
         }
     }
 
@@ -51,6 +62,9 @@ impl WorkerBehavior {
             16..22 => Self::Racing,
             22..28 => Self::Silent,
             28..33 => Self::Returning,
+            33..36 => Self::Killed,
+            36..40 => Self::Frozen,
+            40..48 => Self::CutOff,
             _ => Self::well(rng),
         }
     }
@@ -68,6 +82,9 @@ pub(super) struct LeaseTask {
     pub(super) lease: String,
     pub(super) behavior: WorkerBehavior,
     pub(super) ttl: Duration,
+    /// When the lease was first requested.
+    pub(super) asked_at: SimMillis,
+    pub(super) may_outlive_lease: bool,
     pub(super) phases: Phases,
 }
 
@@ -92,15 +109,21 @@ impl LeaseTask {
                 self.client.pause(ttl + 500, ttl + 6_000).await;
                 self.beats().await;
             }
+            WorkerBehavior::Killed | WorkerBehavior::Frozen | WorkerBehavior::CutOff => {
+                let Some(outcome) = supervised::work(&mut self).await else {
+                    return self.end(LeaseResult::Silent);
+                };
+                return self.report(outcome, outcome).await;
+            }
             WorkerBehavior::Silent => return self.end(LeaseResult::Silent),
             WorkerBehavior::Twice | WorkerBehavior::Racing => self.client.pause(5, 600).await,
         }
-        self.report_result().await;
+        let (first, second) = (self.outcome(), self.outcome());
+        self.report(first, second).await;
     }
 
     /// Reports the result once, twice or in parallel, depending on the behavior.
-    async fn report_result(mut self) {
-        let (first, second) = (self.outcome(), self.outcome());
+    async fn report(mut self, first: &'static str, second: &'static str) {
         let lease = self.lease.clone();
         let reported = match self.behavior {
             WorkerBehavior::Racing => {

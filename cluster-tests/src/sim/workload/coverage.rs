@@ -58,6 +58,11 @@ pub const WANTED: &[&str] = &[
     "two settles raced and one lost",
     "worker fell silent",
     "worker came back and had lost",
+    "settled late and counted",
+    "worker was killed",
+    "worker was frozen and stopped",
+    "worker was cut off and stopped",
+    "worker was cut off and succeeded",
     "settled at a second try",
     "asked to retry",
     "failed by its worker",
@@ -177,12 +182,20 @@ fn leases(history: &History, met: &mut Vec<&'static str>) {
                 met.push("settled at a second try");
             }
         }
+        let has_reported = |outcome: &str| held.settles.iter().any(|settle| settle.outcome == outcome);
         let otherwise = held.settles.windows(2).any(|two| two[0].outcome != two[1].outcome);
         match (held.behavior, ended) {
             ("beating", Some(LeaseResult::Settled)) if !held.beats.is_empty() => {
                 met.push("lease beaten and settled");
             }
             ("late", Some(LeaseResult::Lost)) => met.push("settled late and lost"),
+            ("late", Some(LeaseResult::Settled)) => met.push("settled late and counted"),
+            ("killed", Some(LeaseResult::Silent)) => met.push("worker was killed"),
+            ("frozen", Some(_)) if has_reported("timed_out") => met.push("worker was frozen and stopped"),
+            ("cut off", Some(_)) if has_reported("timed_out") => met.push("worker was cut off and stopped"),
+            ("cut off", Some(LeaseResult::Settled)) if has_reported("succeeded") => {
+                met.push("worker was cut off and succeeded")
+            }
             ("twice", Some(_)) if otherwise => met.push("settled twice otherwise"),
             ("twice", Some(_)) => met.push("settled twice"),
             ("racing", Some(_)) => {

@@ -148,6 +148,7 @@ fn catch_up(rng: &mut Rng) -> Value {
     json!({
         "mode": rng.pick(&["all", "latest", "none"]),
         "window": rng.pick(&["5s", "20s", "35s", "1m", "unlimited"]),
+        "in_queue": rng.percent(30),
     })
 }
 

@@ -163,9 +163,12 @@ fn instead(rng: &mut Rng) -> Value {
 }
 
 fn pause(rng: &mut Rng, now: Timestamp) -> Value {
-    match rng.below(4) {
+    match rng.below(5) {
         0 => json!({}),
         1 => json!({ "note": "for a look" }),
+        4 => {
+            json!({ "waiting": rng.pick(&["hold", "cancel"]), "until": later(now, 1_000 + rng.below(20_000)) })
+        }
         2 => json!({ "replace": true, "until": later(now, 1_000 + rng.below(20_000)) }),
         _ => json!({ "note": "for a while", "until": later(now, 1_000 + rng.below(20_000)) }),
     }

@@ -33,8 +33,9 @@ pub fn all(machine: &Machine) -> Vec<String> {
 }
 
 fn line(notice: &Notice) -> String {
+    let workers: String = notice.workers.0.iter().map(|name| format!(" worker={name}")).collect();
     format!(
-        "{} {} count={} since={} {}..{} last={}",
+        "{} {} count={} since={} {}..{} last={}{workers}",
         notice.kind.as_str(),
         notice.schedule,
         notice.count,

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use campanile_core::command::{
-    DeleteQueue, DeleteSecret, DiscardDeadLetters, ExtendLease, LeaseFromQueue, LeaseOps, Operation,
-    PauseQueue, PutQueue, PutSecret, ReencryptSecrets, ReencryptedSecret, ResumeQueue, UpdateWorkers,
+    DeleteQueue, DeleteSecret, DiscardDeadLetters, ExtendLease, ForgetWorker, LeaseFromQueue, LeaseOps,
+    Operation, PauseQueue, PutQueue, PutSecret, ReencryptSecrets, ReencryptedSecret, ResumeQueue,
+    UpdateRoster, UpdateWorkers,
 };
 use campanile_core::dead_letter::DeadLetterRecord;
 use campanile_core::definition::{
@@ -12,10 +13,12 @@ use campanile_core::definition::{
 };
 use campanile_core::due::WorkerRef;
 use campanile_core::follow_up::FollowUpAction;
+use campanile_core::format::{Needs, Since};
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::query;
-use campanile_core::queue::{QueueSettings, Rate};
+use campanile_core::queue::{Namespaces, QueueSettings, Rate};
+use campanile_core::roster::WorkerProfile;
 use campanile_core::secret::SecretText;
 use campanile_core::time::{Span, Timestamp};
 
@@ -35,6 +38,12 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
         }
         "together" => together(runner, words),
         "workers" => Operation::UpdateWorkers(workers(words)),
+        "roster" => Operation::UpdateRoster(roster(runner, words)),
+        "forget-worker" => Operation::ForgetWorker(ForgetWorker {
+            worker: (name(), words.word(2).into()),
+            request: request(),
+            needs: Needs,
+        }),
         "put-queue" => Operation::PutQueue(PutQueue {
             name: name(),
             settings: settings(words),
@@ -76,15 +85,40 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     })
 }
 
-/// `take Q worker=W [has=LABEL] [max=N] [ttl=30s] [key=K]`.
+/// `take Q worker=W [has=LABEL] [namespace=N] [max=N] [ttl=30s] [key=K]`.
 fn take(words: &Words) -> LeaseFromQueue {
     LeaseFromQueue {
         queue: words.word(1).into(),
         worker: words.value("worker").unwrap_or("w").into(),
         labels: labels(words, "has"),
+        namespaces: Since(namespaces(words)),
         most: words.number("max").unwrap_or(1) as u32,
         ttl: words.value("ttl").map_or(Span::from_secs(30), span),
         request: request(words),
+    }
+}
+
+fn namespaces(words: &Words) -> Namespaces {
+    Namespaces(words.value("namespace").map(Into::into).into_iter().collect())
+}
+
+/// `roster Q [present=A,B] [away=C] [namespace=N] [waiting=SCHEDULE] [served=SCHEDULE]`: what the leader has observed.
+fn roster(runner: &Runner, words: &Words) -> UpdateRoster {
+    let keys = |key: &str| {
+        let names = words.value(key).into_iter().flat_map(|names| names.split(','));
+        names.map(|name| (Arc::from(words.word(1)), Arc::from(name))).collect::<Vec<_>>()
+    };
+    let uids = |key: &str| {
+        let name = words.value(key).map(|name| ScheduleName::parse(name).expect("a name"));
+        name.iter().map(|name| runner.machine.named(name).expect("a schedule").uid).collect()
+    };
+    let profile = WorkerProfile { labels: labels(words, "has"), namespaces: namespaces(words) };
+    UpdateRoster {
+        present: keys("present").into_iter().map(|key| (key, profile.clone())).collect(),
+        away: keys("away"),
+        waiting: uids("waiting"),
+        served: uids("served"),
+        ..UpdateRoster::default()
     }
 }
 
@@ -127,7 +161,7 @@ fn together(runner: &mut Runner, words: &Words) -> Operation {
     Operation::LeaseOps(together)
 }
 
-/// `[max=N] [per-key=N] [rate=3/1s]`.
+/// `[max=N] [per-key=N] [rate=3/1s] [namespace=N]`.
 fn settings(words: &Words) -> QueueSettings {
     let rate = |text: &str| {
         let (count, per) = text.split_once('/').expect("a rate is COUNT/SPAN");
@@ -137,6 +171,7 @@ fn settings(words: &Words) -> QueueSettings {
         max_in_flight: words.number("max").map(|most| most as u32),
         max_in_flight_per_key: words.number("per-key").unwrap_or(1) as u32,
         rate: words.value("rate").map(rate),
+        namespaces: Since(namespaces(words)),
     }
 }
 

@@ -110,9 +110,10 @@ fn event_text(event: &Event) -> String {
         Event::MembersChanged { voters, learners } => format!("members {voters:?} learners {learners:?}"),
         Event::LedgerTruncated { before } => format!("ledger truncated before {before}"),
         Event::FormatVersionSet { from, level } => format!("format version {from} -> {level}"),
-        Event::ReportedLate { firing, attempt, report } => {
+        Event::ReportedLate { firing, attempt, report, correction } => {
             let AttemptReport { result: verdict, output, .. } = report;
-            format!("reported late {} attempt={attempt} {verdict:?} output={output:?}", id(*firing))
+            let change = correction.0.map(|it| format!(" {:?} -> {:?}", it.from, it.to)).unwrap_or_default();
+            format!("reported late {} attempt={attempt} {verdict:?} output={output:?}{change}", id(*firing))
         }
         Event::WorkerAssigned { firing, worker } => format!("assigned {} worker={worker}", id(*firing)),
         Event::TokenCreated { name, access, expires_at, by } => {

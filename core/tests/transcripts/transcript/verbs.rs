@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::command::WaitingFirings;
 use campanile_core::command::{
     AdmitNode, BeginAttempt, IdempotencyKey, LeaseOps, Operation, Origin, Precondition, RequestMeta,
     SettleAttempt, Tick, TruncateLedger, WriteCheckpoint,
@@ -13,7 +14,7 @@ use campanile_core::definition::{
     RetryPolicy,
 };
 use campanile_core::firing::FiringId;
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, LogIndex, NodeId, RerunNumber};
 use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::query;
@@ -43,6 +44,11 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
                 note: words.value("note").unwrap_or("").into(),
                 until: words.value("until").map(instant),
                 replace: words.flag("replace"),
+                waiting: match words.value("waiting") {
+                    Some("hold") => WaitingFirings::Hold,
+                    Some("cancel") => WaitingFirings::Cancel,
+                    _ => WaitingFirings::Run,
+                },
             };
             Some(runner.planner.pause(&runner.machine, at, write_target(words), until))
         }
@@ -190,7 +196,7 @@ fn policy(words: &Words) -> Policy {
         } else {
             AfterCompletion::Keep
         },
-        catch_up: CatchUp::new(mode, window),
+        catch_up: CatchUp { mode, window, in_queue: Since(words.flag("in-queue")) },
         delivery: if words.flag("at-most-once") { Delivery::AtMostOnce } else { Delivery::AtLeastOnce },
         retry: RetryPolicy {
             max_attempts: words.number("attempts").unwrap_or(5) as u32,

@@ -7,6 +7,7 @@ use campanile_core::definition::{
     Action, AfterCompletion, CatchUp, CatchUpMode, Command, Deadline, DeliverTo, Delivery, Jitter, Overlap,
     Policy, QueueTarget, RetryOn, RetryPolicy, Target, Webhook, WorkerSelection,
 };
+use campanile_core::format::Since;
 use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Window};
 use campanile_core::time::Span;
 use proptest::option::of;
@@ -167,6 +168,8 @@ fn target() -> impl Strategy<Value = Target> {
             working_dir: working_dir.map(Into::into),
             timeout,
             queue,
+            max_memory: Since::default(),
+            max_cpu_time: Since::default(),
         }))
     });
     prop_oneof![webhook(), queue.prop_map(|queue| Target::Queue(Box::new(queue))), command]
@@ -219,8 +222,7 @@ prop_compose! {
             policy: Arc::new(Policy { retry_on, ..policy }),
             on_failure: actions.0,
             on_success: actions.1,
-            paused,
-        }
+            paused, has_limited_author: Since::default() }
     }
 }
 

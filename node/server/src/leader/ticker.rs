@@ -15,6 +15,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use campanile_core::command::{Operation, Tick};
+use campanile_core::event::MIN_OUTAGE;
+use campanile_core::format::Since;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::plan::{Planner, PlannerOptions};
@@ -72,6 +74,8 @@ pub struct Ticker<O> {
     failing: bool,
     /// Ticks in flight, oldest first. Replies arrive in this order.
     under_way: VecDeque<Proposed>,
+    /// When it last checked which leases have ended.
+    checked_leases_at: Option<Timestamp>,
 }
 
 impl<O: LeaderHandle> Ticker<O> {
@@ -87,6 +91,7 @@ impl<O: LeaderHandle> Ticker<O> {
             metrics,
             failing: false,
             under_way: VecDeque::new(),
+            checked_leases_at: None,
         }
     }
 }
@@ -131,10 +136,21 @@ impl<O: LeaderHandle> Ticker<O> {
             self.under_way.iter().flat_map(|proposed| proposed.tick.schedules()).collect();
         let many =
             view.due().schedules().take_while(|(at, _)| *at <= now).nth(taken.len() + INLINE).is_some();
-        run_blocking_if(many, || match self.has_whole() {
-            true => self.planner.schedules_without(view, now, &taken),
-            false => self.planner.tick_without(view, now, &taken),
-        })
+        if self.has_whole() {
+            return run_blocking_if(many, || self.planner.schedules_without(view, now, &taken));
+        }
+        let stalled_for = Since(self.stall(view, now));
+        let tick = run_blocking_if(many, || self.planner.tick_without(view, now, &taken))?;
+        Some(Tick { stalled_for, ..tick })
+    }
+
+    /// Returns for how long a lease has been over without a check, if that is long enough for an outage. The process was
+    /// then stopped, or could not commit, without a change of the leader.
+    fn stall(&mut self, view: &Machine, now: Timestamp) -> Span {
+        let checked_at = self.checked_leases_at.replace(now).filter(|_| view.format_level().0 >= 5);
+        let first_end = view.due().leases().next().map(|(at, _)| at);
+        let unchecked = checked_at.zip(first_end).map(|(checked_at, end)| now.since(checked_at.max(end)));
+        unchecked.filter(|span| *span > MIN_OUTAGE).unwrap_or_default()
     }
 
     /// Appends a tick to the log without waiting for the reply.

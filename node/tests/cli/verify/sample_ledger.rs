@@ -192,7 +192,7 @@ impl SampleBuilder {
     }
 
     fn pause(&mut self, name: &str) {
-        let until = PauseOptions { note: "holiday".into(), until: None, replace: false };
+        let until = PauseOptions { note: "holiday".into(), ..PauseOptions::default() };
         let body = self.planner.pause(&self.machine, self.now, write_target(name), until);
         self.commit(body);
     }

@@ -56,6 +56,7 @@ fn work() -> LeaseOps {
             most: 3,
             ttl,
             request: request(),
+            namespaces: Since::default(),
         }],
         begins: vec![BeginAttempts {
             holder: Holder::Node(NodeId(2)),
@@ -122,6 +123,7 @@ pub(crate) fn commands() -> Vec<Command> {
             lease_ends: vec![(firing(), AttemptNumber(1))],
             pause_ends: vec![PauseEnd { uid: ScheduleUid(UID), until: at(40), decision: decision() }],
             overdue: vec![firing()],
+            stalled_for: Since::default(),
             chains: vec![FireFollowUp {
                 id: FollowUpId { index: LogIndex(9), place: 1 },
                 scheduled_at: Some(at(70)),
@@ -138,6 +140,7 @@ pub(crate) fn commands() -> Vec<Command> {
             note: "n".into(),
             until: Some(at(40)),
             request: plain(),
+            waiting: Since::default(),
         }),
         Operation::ResumeSchedule(ResumeSchedule {
             name: name(),

@@ -121,7 +121,12 @@ pub(crate) fn rows() -> Vec<EventRow> {
         Event::MembersChanged { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(1000)] },
         Event::LedgerTruncated { before: LogIndex(6) },
         Event::FormatVersionSet { from: FormatVersion(4), level: FormatVersion(5) },
-        Event::ReportedLate { firing: firing(), attempt: AttemptNumber(3), report: report() },
+        Event::ReportedLate {
+            firing: firing(),
+            attempt: AttemptNumber(3),
+            report: report(),
+            correction: Since::default(),
+        },
         Event::WorkerAssigned { firing: firing(), worker: "host/1".into() },
         Event::TokenCreated {
             name: "ci".into(),

@@ -11,6 +11,7 @@ use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
 use campanile_core::definition::*;
 use campanile_core::event::{LedgerDigest, SkipReason};
 use campanile_core::firing::{FiringId, FiringKind};
+use campanile_core::format::Since;
 use campanile_core::id::*;
 use campanile_core::queue::{QueueSettings, Rate};
 use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
@@ -145,6 +146,7 @@ pub(super) fn definition() -> Arc<Definition> {
         }))))),
         on_success: Some(Box::new(Action::Trigger(ScheduleName::parse("a/next").unwrap()))),
         paused: false,
+        has_limited_author: Since::default(),
     })
 }
 
@@ -195,7 +197,7 @@ pub(super) fn lease() -> Lease {
 
 pub(super) fn settings() -> QueueSettings {
     let rate = Some(Rate { count: 5, per: Span::from_secs(60) });
-    QueueSettings { max_in_flight: Some(9), max_in_flight_per_key: 2, rate }
+    QueueSettings { max_in_flight: Some(9), max_in_flight_per_key: 2, rate, namespaces: Since::default() }
 }
 
 pub(super) fn access() -> Access {

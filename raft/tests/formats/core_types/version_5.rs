@@ -1,12 +1,22 @@
 //! A command or event for everything that format version 5 adds.
 
-use campanile_core::command::{Command, Operation, PauseSchedule};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::FiringKind;
-use campanile_core::format::Since;
-use campanile_core::id::{Epoch, Revision};
+use std::sync::Arc;
 
-use super::values::{at, firing, name, plain, seen};
+use campanile_core::command::{
+    Command, ForgetWorker, LeaseFromQueue, LeaseOps, Operation, PauseSchedule, PutQueue, PutSchedule, Tick,
+    UpdateRoster, WaitingFirings,
+};
+use campanile_core::definition::{self, CatchUp, Definition, Policy, Target, WorkerLabels};
+use campanile_core::event::{Correction, Event, EventRow};
+use campanile_core::firing::{FiringKind, FiringResult};
+use campanile_core::format::{Needs, Since};
+use campanile_core::id::{AttemptNumber, Epoch, Revision, ScheduleUid};
+use campanile_core::queue::{Namespaces, QueueSettings};
+use campanile_core::roster::WorkerProfile;
+use campanile_core::time::Span;
+
+use super::commands::{put, put_queue};
+use super::values::{at, firing, name, plain, report, seen, settings};
 
 pub(super) fn commands() -> Vec<Command> {
     let pause = PauseSchedule {
@@ -16,13 +26,63 @@ pub(super) fn commands() -> Vec<Command> {
         note: "n".into(),
         until: Some(at(9)),
         replace: Since(true),
+        waiting: Since(WaitingFirings::Hold),
         request: plain(),
     };
-    [Operation::PauseSchedule(pause)].map(|body| Command { at: at(1), epoch: Epoch(2), body }).into()
+    let namespaces = Namespaces(vec!["a".into()]);
+    let settings = QueueSettings { namespaces: Since(namespaces.clone()), ..settings() };
+    let take = LeaseFromQueue {
+        queue: "q".into(),
+        worker: "w".into(),
+        labels: WorkerLabels::new(),
+        namespaces: Since(namespaces.clone()),
+        most: 1,
+        ttl: Span::from_secs(5),
+        request: plain(),
+    };
+    let worker = |name: &str| ("q".into(), name.into());
+    let roster = UpdateRoster {
+        present: vec![(
+            worker("a"),
+            WorkerProfile { labels: [("gpu".into(), "yes".into())].into(), namespaces },
+        )],
+        away: vec![worker("b")],
+        forgotten: vec![worker("c")],
+        waiting: vec![ScheduleUid(1)],
+        served: vec![ScheduleUid(2)],
+        needs: Needs,
+    };
+    let bodies = [
+        Operation::PauseSchedule(pause),
+        Operation::PutSchedule(PutSchedule { definition: definition(), ..put(None, None) }),
+        Operation::PutQueue(PutQueue { settings, ..put_queue() }),
+        Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }),
+        Operation::Tick(Tick { stalled_for: Since(Span::from_secs(3)), ..Tick::default() }),
+        Operation::UpdateRoster(roster),
+        Operation::ForgetWorker(ForgetWorker { worker: worker("d"), request: plain(), needs: Needs }),
+    ];
+    bodies.map(|body| Command { at: at(1), epoch: Epoch(2), body }).into()
+}
+
+fn definition() -> Arc<Definition> {
+    let command = definition::Command {
+        max_memory: Since(Some(1 << 30)),
+        max_cpu_time: Since(Some(Span::from_secs(7))),
+        ..definition::Command::new("true", "q")
+    };
+    let catch_up = CatchUp { in_queue: Since(true), ..CatchUp::default() };
+    Arc::new(Definition {
+        policy: Arc::new(Policy { catch_up, ..Policy::default() }),
+        has_limited_author: Since(true),
+        ..Definition::new(Vec::new(), Target::Command(Box::new(command)))
+    })
 }
 
 pub(super) fn rows() -> Vec<EventRow> {
     let payload = Since(Some("42".into()));
     let fired = Event::Fired { firing: firing(), revision: Revision(1), kind: FiringKind::Manual, payload };
-    [fired].map(|event| EventRow { at: at(1), event }).into()
+    let correction = Since(Some(Correction { from: FiringResult::Unknown, to: FiringResult::Succeeded }));
+    let late =
+        Event::ReportedLate { firing: firing(), attempt: AttemptNumber(1), report: report(), correction };
+    [fired, late].map(|event| EventRow { at: at(1), event }).into()
 }

@@ -114,7 +114,7 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
     pub(super) fn rest(&mut self) -> Result<(Machine, Term)> {
         let now = self.leader.machine.clock();
         for n in 0..self.schedules {
-            let until = PauseOptions { note: "the week is over".into(), until: None, replace: false };
+            let until = PauseOptions { note: "the week is over".into(), ..PauseOptions::default() };
             let wanted = wanted(&schedules::name(n))?;
             let pause = self.leader.planner.pause(&self.leader.machine, now, wanted, until);
             self.commit(now, pause)?;
@@ -207,7 +207,7 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
         let machine = &self.leader.machine;
         let body = match self.rng.below(4) {
             0 => {
-                let until = PauseOptions { note: "the bench".into(), until: None, replace: false };
+                let until = PauseOptions { note: "the bench".into(), ..PauseOptions::default() };
                 self.paused.insert(now + Span::from_secs(3_000 + n as u64), name.clone());
                 self.leader.planner.pause(machine, now, wanted(&name)?, until)
             }

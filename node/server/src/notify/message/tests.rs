@@ -1,6 +1,7 @@
 //! Tests the texts of messages.
 #![allow(clippy::unwrap_used)]
 use campanile_core::definition::ScheduleName;
+use campanile_core::format::Since;
 use campanile_core::id::{LogIndex, ScheduleUid};
 use serde_json::json;
 
@@ -18,6 +19,7 @@ fn unsent(schedule: &str, kind: NoticeKind, count: u64) -> UnsentNotice {
         last_at: at,
         count,
         firing: None,
+        workers: Since::default(),
     };
     UnsentNotice { notice: Arc::new(notice), count }
 }
