@@ -114,11 +114,12 @@ impl MachineState {
     /// no later attempt has started.
     #[must_use]
     pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
-        match self.firing(firing) {
+        let deadline = match self.firing(firing) {
             _ if self.format_level.0 < 5 => None,
             Some(live) => (live.has_lost(attempt) && live.may_outlive_lease()).then(|| live.deadline()),
             None => self.lost.0[self.lost.place_of(firing, attempt)?].continues_until,
-        }
+        };
+        deadline.filter(|deadline| *deadline > self.clock)
     }
 
     /// Returns true if a worker can still report the result of this attempt, which ended without a report.

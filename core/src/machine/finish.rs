@@ -94,10 +94,12 @@ fn record_end(
     let error = match report {
         Some(report) => tail(&report.error, MAX_ERROR_BYTES).into(),
         None if state == FiringResult::Cancelled => "".into(),
-        None if firing.lease().is_some() => match worker_with_lease(firing).filter(|_| cx.since(5)) {
-            Some(worker) => lost_contact(worker).into(),
-            None => "its lease ended, and its holder had not reported".into(),
-        },
+        None if firing.lease().is_some() => {
+            match worker_with_lease(firing).filter(|_| cx.since(5) && firing.deadline() > cx.commit.at) {
+                Some(worker) => lost_contact(worker).into(),
+                None => "its lease ended, and its holder had not reported".into(),
+            }
+        }
         None if firing.definition.policy.deadline == Deadline::Unset => match &firing.worker {
             Some(worker) => format!("worker {worker} did not take it within {LEASE_WITHIN}").into(),
             None => format!("no node was able to send it within {SEND_WITHIN}").into(),

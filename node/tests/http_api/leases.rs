@@ -1,6 +1,7 @@
 //! Tests leases over HTTP: acquire, wait, extend and settle, and the responses for a lost lease.
 
 mod errors;
+mod late;
 
 use campanile_core::time::Span;
 use serde_json::{Value, json};
@@ -176,9 +177,8 @@ async fn a_worker_with_an_expired_lease_gets_409_and_changes_nothing() {
     let stalled = single(&lease(&leader, json!({"ttl": "10s"})).await);
     leader.log.pass(Span::from_secs(15));
     leader.log.tick();
-    assert_eq!(send(&follower, &stalled, "heartbeat", json!({})).await.problem(), (409, "lease_lost"));
-    // The lease has expired and has no new holder. No result is accepted.
-    for outcome in ["succeeded", "failed", "retry", "cancelled"] {
+    // The lease has expired and has no new holder. A worker that has given up does not end the firing.
+    for outcome in ["retry", "cancelled", "timed_out"] {
         let late = send(&follower, &stalled, "settle", json!({"outcome": outcome})).await;
         assert_eq!(late.problem(), (409, "lease_lost"), "{outcome}");
     }

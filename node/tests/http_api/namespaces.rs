@@ -227,7 +227,7 @@ async fn requests_for_another_namespace_are_refused_and_change_nothing() {
         ("POST", "/v1/apply".into(), json!({"schedules": [definition]})),
         ("POST", "/v1/notify/test".into(), json!({"namespace": FOREIGN})),
         ("POST", "/v1/notify/test".into(), json!({})),
-        ("GET", "/v1/queues".into(), Value::Null),
+        ("GET", format!("/v1/queues/{FOREIGN}"), Value::Null),
         ("GET", "/v1/cluster".into(), Value::Null),
     ] {
         let response = api.bound(method, &path, &body).await;

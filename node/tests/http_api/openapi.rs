@@ -55,7 +55,7 @@ async fn every_operation_is_served_and_has_a_summary() {
             }
         }
     }
-    assert_eq!(operations, 74);
+    assert_eq!(operations, 77);
 }
 
 #[test]

@@ -48,7 +48,7 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
         Bound::All,
         "GET /v1/schedules GET /v1/firings GET /v1/backfills GET /v1/dead_letters GET /v1/timeline GET /v1/stats \
          GET /v1/lanes GET /v1/overview GET /v1/outages GET /v1/outages/{id} GET /v1/ledger GET /v1/ledger/stream GET /v1/verify GET /v1/audit \
-         GET /v1/calendars GET /v1/calendars/{name} POST /v1/preview",
+         GET /v1/calendars GET /v1/calendars/{name} POST /v1/preview GET /v1/queues GET /v1/workers",
     ),
     (
         READ,
@@ -60,8 +60,8 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
     (
         READ,
         Bound::None,
-        "GET /v1/ledger/export GET /v1/secrets GET /v1/secrets/{name} GET /v1/queues GET /v1/queues/{name} \
-         GET /v1/workers GET /v1/hosts GET /v1/cluster",
+        "GET /v1/ledger/export GET /v1/secrets GET /v1/secrets/{name} GET /v1/queues/{name} \
+         GET /v1/hosts GET /v1/cluster",
     ),
     (
         OPERATE,
@@ -76,7 +76,11 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
          POST /v1/firings/{id}/rerun POST /v1/firings/{id}/cancel DELETE /v1/backfills/{id} \
          DELETE /v1/dead_letters/{firing}",
     ),
-    (OPERATE, Bound::None, "POST /v1/queues/{name}/pause POST /v1/queues/{name}/resume"),
+    (
+        OPERATE,
+        Bound::None,
+        "POST /v1/queues/{name}/pause POST /v1/queues/{name}/resume POST /v1/queues/{name}/workers/{worker}/forget",
+    ),
     (WRITE, Bound::All, "POST /v1/apply"),
     (
         WRITE,
@@ -90,11 +94,11 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
         "PUT /v1/calendars/{name} DELETE /v1/calendars/{name} PUT /v1/secrets/{name} DELETE /v1/secrets/{name} \
          PUT /v1/queues/{name} DELETE /v1/queues/{name}",
     ),
-    (WORKER, Bound::None, "POST /v1/queues/{name}/lease"),
+    (WORKER, Bound::All, "POST /v1/queues/{name}/lease DELETE /v1/queues/{name}/workers/{worker}"),
     (
         ANY_WORKER,
-        Bound::None,
-        "POST /v1/leases/{lease}/heartbeat POST /v1/leases/{lease}/settle PUT /v1/leases/{lease}/output",
+        Bound::Own,
+        "GET /v1/leases/{lease} POST /v1/leases/{lease}/heartbeat POST /v1/leases/{lease}/settle PUT /v1/leases/{lease}/output",
     ),
     (
         ADMIN,
@@ -156,7 +160,8 @@ async fn every_operation_accepts_exactly_the_scopes_and_namespaces_of_the_table(
                 route if route.starts_with("/v1/backfills") => &backfill,
                 _ => &firing,
             };
-            let path = route.replace("{namespace}", "a").replace("{name}", "batch").replace("{lease}", "1");
+            let path = route.replace("{namespace}", "a").replace("{name}", "batch").replace("{worker}", "w");
+            let path = path.replace("{lease}", &format!("{}_1", firing.replace("frg_", "lse_")));
             let path = path.replace("{id}", id).replace("{firing}", id);
             for scope in SCOPES {
                 for (namespaces, has_access) in

@@ -4,6 +4,7 @@
 
 mod configuration;
 mod mail_server;
+mod workers;
 
 use std::path::PathBuf;
 use std::process::Output;

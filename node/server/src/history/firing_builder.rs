@@ -265,6 +265,8 @@ impl FiringBuilder {
                 }
             }),
             ("succeeded", _) => return None,
+            // The deadline ends a lease too.
+            ("timed_out", _) => None,
             _ => self.lost_worker(),
         };
         word.or_else(|| self.attempts.iter().rev().find_map(|attempt| attempt.error.clone()))

@@ -153,7 +153,15 @@ mod tests {
         assert!(batch.add(command(extends(300), 9).0).is_err(), "too many bytes");
         let request = campanile_core::command::RequestMeta { origin: None, by: "a".into(), key: None };
         let (queue, worker, labels) = ("q".into(), "w".into(), WorkerLabels::new());
-        let take = LeaseFromQueue { queue, worker, labels, most: 4_000, ttl: Span::ZERO, request };
+        let take = LeaseFromQueue {
+            namespaces: campanile_core::format::Since::default(),
+            queue,
+            worker,
+            labels,
+            most: 4_000,
+            ttl: Span::ZERO,
+            request,
+        };
         let takes = || LeaseOps { takes: vec![take.clone()], ..LeaseOps::default() };
         assert!(batch.add(command(takes(), 9).0).is_ok());
         assert!(

@@ -85,7 +85,7 @@ async fn a_firing_in_a_queue_reports_why_it_has_not_started() {
         explain(&api, "a/b", &minute(1), "fired", &[due, why, "It was scheduled: node 1 (term 1) decided it"])
             .await
     };
-    explain_waiting("no worker has taken it from queue \"x\".").await;
+    explain_waiting("no worker has asked for work from queue \"x\".").await;
     api.post("/v1/queues/x/pause", &json!({})).await;
     explain_waiting("queue \"x\" is paused.").await;
     api.post("/v1/queues/x/resume", &json!({})).await;

@@ -59,7 +59,7 @@ async fn invalid_fields_return_422_and_malformed_lease_ids_return_404() {
     let api = cluster().await;
     for (body, pointers) in [
         (json!({}), json!(["/worker"])),
-        (json!({"worker": "w", "max": 0}), json!(["/max"])),
+        (json!({"worker": "w", "max": 101}), json!(["/max"])),
         (json!({"worker": "w", "ttl": "2h", "wait": "61s"}), json!(["/ttl", "/wait"])),
         (json!({"worker": "w", "maximum": 3}), json!(["/maximum"])),
     ] {

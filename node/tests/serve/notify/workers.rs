@@ -1,0 +1,130 @@
+//! Tests the messages about real workers that are missing or stopped. The node reports after 6 seconds, not after 60.
+
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::Setting;
+use crate::serve_support::campanile;
+
+const SPEEDUP: u32 = 100;
+/// Longer than a check of the leader, and than the gap between two messages.
+const SILENCE: Duration = Duration::from_secs(5);
+
+struct Worker(Child, #[expect(dead_code, reason = "removes the spool")] TempDir);
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+impl Setting {
+    fn worker(&self, name: &str) -> Worker {
+        let (endpoint, spool) = (format!("http://127.0.0.1:{}", self.api), TempDir::new().unwrap());
+        let mut worker = campanile();
+        worker
+            .args(["worker", "--name", name, "--ttl", "3s", "--endpoint", &endpoint, "--spool"])
+            .arg(spool.path());
+        Worker(worker.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), spool)
+    }
+
+    fn text(&self, arguments: &[&str]) -> String {
+        let output = self.run(arguments);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn json_lines(&self, arguments: &[&str]) -> Vec<Value> {
+        let text = self.text(&[arguments, &["-o", "jsonl"]].concat());
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    fn subjects(&self) -> Vec<String> {
+        self.slack().iter().map(|message| message["text"].as_str().unwrap().to_owned()).collect()
+    }
+
+    /// Waits until the cluster expects this many workers to stay.
+    fn wait_for_workers(&self, count: usize) {
+        until(|| self.json_lines(&["worker", "ls"]).len() == count);
+        // The leader checks twice a second.
+        std::thread::sleep(Duration::from_secs(2));
+    }
+}
+
+#[track_caller]
+fn until(condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "not in time");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+#[test]
+fn firings_without_a_worker_are_reported_once_while_they_wait_and_count_as_late() {
+    let setting = Setting::new();
+    let _node = setting.start(SPEEDUP);
+    let created = setting.run(&["schedule", "create", "job", "--every", "1s", "--command", "true"]);
+    assert!(
+        String::from_utf8_lossy(&created.stderr).contains("no worker has asked for work from queue default")
+    );
+    setting.wait_for_messages();
+    std::thread::sleep(SILENCE);
+    assert_eq!(setting.subjects(), ["default/job is waiting: no worker for queue default"]);
+    assert!(setting.text(&["schedule", "ls", "--status", "waiting"]).contains("no worker for queue default"));
+
+    let paused = setting.text(&["schedule", "pause", "job"]);
+    assert!(paused.contains("waiting firings will still run, unless you add --waiting hold"), "{paused}");
+    let waiting = setting.json_lines(&["firing", "ls", "-s", "job"]);
+    let kept = waiting[waiting.len() - 2]["scheduled_at"].as_str().unwrap();
+    let cancelled = setting.text(&["firing", "cancel", "--queue", "default", "--before", kept]);
+    assert_eq!(cancelled, format!("cancelled {}\n", waiting.last().unwrap()["id"].as_str().unwrap()));
+
+    let _worker = setting.worker("w");
+    until(|| setting.subjects().len() > 1);
+    assert_eq!(setting.subjects()[1..], ["default/job no longer waits for a worker"]);
+    let started = setting.json_lines(&["firing", "ls", "-s", "job"]);
+    assert!(started[started.len() - 2]["start_delay_ms"].as_u64().unwrap() > 6_000, "{started:?}");
+}
+
+#[test]
+fn a_stopped_worker_gives_one_message_while_it_is_away_and_one_when_it_is_back() {
+    let setting = Setting::new();
+    let _node = setting.start(SPEEDUP);
+    let worker = setting.worker("db1");
+    for name in ["one", "two"] {
+        setting.text(&["schedule", "create", name, "--every", "1s", "--command", "true"]);
+    }
+    setting.wait_for_workers(1);
+    drop(worker);
+    setting.wait_for_messages();
+    std::thread::sleep(SILENCE);
+    assert_eq!(setting.subjects(), ["worker db1 is away"]);
+    assert_eq!(setting.json_lines(&["worker", "ls"])[0]["state"], "away");
+
+    let _worker = setting.worker("db1");
+    until(|| setting.subjects().len() > 1);
+    std::thread::sleep(SILENCE);
+    assert_eq!(setting.subjects(), ["worker db1 is away", "worker db1 is back"]);
+}
+
+#[test]
+fn each_scheduled_time_records_a_machine_that_is_away_until_it_is_forgotten() {
+    let setting = Setting::new();
+    let _node = setting.start(SPEEDUP);
+    let (_stays, leaves) = (setting.worker("stays"), setting.worker("leaves"));
+    setting.wait_for_workers(2);
+    drop(leaves);
+    setting.text(&["schedule", "create", "certs", "--every", "1s", "--command", "true", "--every-worker"]);
+    let newest = || setting.json_lines(&["firing", "ls", "-s", "certs", "--limit", "4"]);
+    until(|| newest().iter().any(|firing| firing["reason"] == "worker leaves was away"));
+    setting.wait_for_messages();
+    assert_eq!(setting.subjects(), ["default/certs: worker leaves is away"]);
+
+    assert_eq!(setting.text(&["worker", "forget", "leaves"]), "forgot leaves in queue default\n");
+    assert_eq!(setting.json_lines(&["schedule", "get", "certs"])[0]["status"]["away_workers"], Value::Null);
+    until(|| newest().iter().all(|firing| firing["worker"] == "stays"));
+}
