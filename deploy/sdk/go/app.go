@@ -53,6 +53,8 @@ type App struct {
 	// TTL is the duration of a lease without a heartbeat, between one second and one hour. If a process dies, its jobs
 	// start again after this time. The default is one minute.
 	TTL time.Duration
+	// Namespaces limits this process to the jobs of these namespaces. The default is all that the token allows.
+	Namespaces []string
 
 	schedules []Schedule
 	handlers  map[string]Handler
@@ -187,6 +189,7 @@ func (a *App) Work(ctx context.Context, queues ...string) error {
 		w := &worker{
 			client:      a.client(),
 			queue:       queue,
+			namespaces:  a.Namespaces,
 			name:        fmt.Sprintf("%s/%d", host, os.Getpid()),
 			concurrency: concurrency,
 			ttl:         cmp.Or(a.TTL, defaultTTL),

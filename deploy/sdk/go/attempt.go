@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// reportTime is the minimum time for reporting a result, even after the end of the lease. Without a leader the
-	// cluster takes no lease away, so the result may still count.
+	// reportTime is the minimum time for one request that reports a result. A worker that stops sends no further one.
 	reportTime = 10 * time.Second
+	// watchDelay is the time before each request that waits for a cancellation. A shorter job sends none.
+	watchDelay = 500 * time.Millisecond
 	// otherVersionWait is the wait before the next attempt of a job that this process does not declare.
 	otherVersionWait = 30 * time.Second
 )
@@ -23,6 +24,8 @@ type lease struct {
 	Job
 	ID        string    `json:"lease"`
 	StartedAt time.Time `json:"started_at"`
+	// MayOutlive is true if the job continues while no node extends the lease.
+	MayOutlive bool `json:"may_outlive_lease"`
 
 	timer leaseTimer
 }
@@ -34,40 +37,49 @@ type settleRequest struct {
 	RetryAfter string `json:"retry_after,omitempty"`
 }
 
-// handle runs the job of a lease that was requested at the time sent, and reports its result.
-func (w *worker) handle(ctx context.Context, l *lease, sent time.Time) {
+// handle runs the job of a lease that was requested at the time sent, and reports its result. The end of working limits
+// only the retries of the report.
+func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 	log := w.client.logger().With("schedule", l.Schedule, "firing", l.Firing, "attempt", l.Attempt)
 	l.timer = newLeaseTimer(l, w.ttl, sent, time.Now())
-	jobCtx, cancelJob := context.WithCancelCause(ctx)
+	ctx := context.WithoutCancel(working)
+	held, lose := context.WithCancelCause(ctx)
+	defer lose(nil)
+	jobCtx, cancelJob := context.WithCancelCause(held)
 	defer cancelJob(nil)
-	if err := w.confirm(ctx, l, cancelJob); err != nil {
+	if err := w.confirm(ctx, l, cancelJob); err != nil && (!l.MayOutlive || isLeaseLost(err)) {
 		log.Warn("job not started", "error", err)
 		return
 	}
 
-	heartbeats, stopHeartbeats := context.WithCancel(ctx)
+	heartbeats, stopHeartbeats := context.WithCancel(held)
 	defer stopHeartbeats()
-	lost := make(chan error, 1)
-	go func() { lost <- w.keep(heartbeats, l, cancelJob) }()
+	kept := make(chan struct{})
+	go func() {
+		defer close(kept)
+		w.keep(heartbeats, l, cancelJob, lose)
+	}()
+	go w.watch(heartbeats, l, cancelJob, lose)
 
 	finishUpload := w.startUpload(ctx, l)
 	started := time.Now()
 	err := call(jobCtx, w.handler(&l.Job), &l.Job)
+	// What happens to the lease after this moment has not stopped the job.
+	stopped := context.Cause(jobCtx)
 	stopHeartbeats()
-	report := newReport(&l.Job, err, context.Cause(jobCtx))
+	<-kept
+	// Most of the lease must be left for the report.
+	uploadTime := min(time.Until(l.timer.end)/4, lastUploadTime)
+	if lost := context.Cause(held); stopped != nil && lost != nil {
+		stopped, uploadTime, l.timer.end = lost, lastUploadTime, time.Now()
+	}
+	report := newReport(&l.Job, err, stopped)
 	log = log.With("outcome", report.Outcome, "took", time.Since(started))
-	if err != nil {
+	if err = cmp.Or(err, stopped); err != nil {
 		log = log.With("error", err)
 	}
-	why := <-lost
-	if why != nil {
-		finishUpload(lastUploadTime)
-		w.reportOutput(ctx, l, report, why)
-	} else {
-		// Most of the lease must be left for the report.
-		finishUpload(min(time.Until(l.timer.end)/4, lastUploadTime))
-		why = w.settle(ctx, l, report)
-	}
+	finishUpload(uploadTime)
+	why := w.settle(working, l, report, stopped != nil)
 	switch {
 	case why != nil:
 		log.Warn("the result does not count", "why", why)
@@ -116,24 +128,42 @@ func (w *worker) confirm(ctx context.Context, l *lease, cancelJob context.Cancel
 	return err
 }
 
-// keep extends the lease until ctx is done. If the lease is lost, it cancels the job and returns the reason.
-func (w *worker) keep(ctx context.Context, l *lease, cancelJob context.CancelCauseFunc) error {
-	for {
-		// If the lease ends before the next heartbeat is due, its deadline is reached.
-		sleep(ctx, time.Until(earlier(l.timer.nextHeartbeat, l.timer.end)))
-		if ctx.Err() != nil {
-			return nil
-		}
-		stop, err := w.heartbeat(ctx, l, l.timer.end)
+// keep extends the lease until ctx is done or the lease is lost.
+func (w *worker) keep(ctx context.Context, l *lease, cancelJob, lose context.CancelCauseFunc) {
+	for ctx.Err() == nil {
+		// If the job must stop before the next heartbeat is due, its deadline is reached.
+		sleep(ctx, time.Until(earlier(l.timer.nextHeartbeat, l.timer.stopAt())))
+		stop, err := w.heartbeat(ctx, l, l.timer.stopAt())
 		switch {
 		case ctx.Err() != nil:
-			return nil
 		case err != nil:
-			cancelJob(err)
-			return err
+			lose(err)
 		case stop:
 			cancelJob(ErrCancelled)
 		}
+	}
+}
+
+// watch stops the job as soon as a node knows that it must stop, without waiting for the next heartbeat.
+func (w *worker) watch(ctx context.Context, l *lease, cancelJob, lose context.CancelCauseFunc) {
+	for sleep(ctx, watchDelay); ctx.Err() == nil; sleep(ctx, watchDelay) {
+		var answer struct{ Stop bool }
+		err := w.client.send(ctx, request{
+			method:     http.MethodGet,
+			path:       "/v1/leases/" + l.ID + "?wait=" + pollWait.String(),
+			tryTimeout: pollWait + tryTimeout,
+		}, &answer)
+		// An old node does not have this route, and answers not_found. Heartbeats then stop the job.
+		var rejected *Error
+		switch {
+		case errors.As(err, &rejected) && rejected.Code == "lease_lost":
+			lose(fmt.Errorf("%w: %w", ErrLeaseLost, err))
+		case answer.Stop:
+			cancelJob(ErrCancelled)
+		case err == nil:
+			continue
+		}
+		return
 	}
 }
 
@@ -144,74 +174,85 @@ func (w *worker) heartbeat(ctx context.Context, l *lease, until time.Time) (stop
 	defer cancel()
 	for {
 		sent := time.Now()
+		end, timeout := l.timer.end, shareOf(w.ttl)
+		if !sent.Before(end) {
+			end, timeout = sent.Add(tryTimeout), min(timeout, longestWait)
+		}
+		tries, cancelTries := context.WithDeadline(ctx, end)
 		var answer struct{ Stop bool }
-		err := w.client.send(ctx, request{
+		err := w.client.send(tries, request{
 			method:     http.MethodPost,
 			path:       "/v1/leases/" + l.ID + "/heartbeat",
 			body:       map[string]string{"ttl": durationText(w.ttl)},
-			tryTimeout: shareOf(w.ttl),
+			tryTimeout: timeout,
 		}, &answer)
+		if err != nil && !isLeaseLost(err) {
+			// The lease is valid until its end, and even a missing permission can be temporary.
+			sleep(tries, time.Second)
+		}
+		cancelTries()
 		switch {
 		case err == nil:
 			l.timer.renew(sent)
 			return answer.Stop, nil
 		case isLeaseLost(err):
 			return false, fmt.Errorf("%w: %w", ErrLeaseLost, err)
-		case ctx.Err() != nil && l.timer.end.Equal(l.timer.deadline):
+		case ctx.Err() != nil && until.Equal(l.timer.deadline):
 			return false, fmt.Errorf("%w: the deadline has passed", ErrLeaseLost)
 		case ctx.Err() != nil:
 			return false, fmt.Errorf("%w: no heartbeat succeeded in time", ErrLeaseLost)
 		}
-		// The lease is valid until its end, and even a missing permission can be temporary.
-		sleep(ctx, time.Second)
 	}
 }
 
-// newReport returns the report of a job that returned err. stopped is the cause of the job's context.
+// newReport returns the report of a job that returned err. stopped is why it was asked to stop before that, or nil.
 func newReport(job *Job, err, stopped error) settleRequest {
-	report := settleRequest{Outcome: "succeeded"}
-	report.Output, _ = job.output.report()
-	if err == nil {
-		return report
-	}
-	report.Outcome, report.Error = "retry", tail(err.Error(), maxReport)
+	report := settleRequest{Outcome: "retry"}
 	var chosen *jobError
 	switch {
-	case errors.Is(stopped, ErrCancelled):
+	case isLeaseLost(stopped):
+		// The cluster rejects the result. The report stores the output, and tells readers that it is complete.
+		report.Outcome, err = "cancelled", cmp.Or(err, stopped)
+	case errors.Is(stopped, ErrLeaseLost):
+		// The attempt may not have ended in the cluster yet.
+		report.Outcome, err = "timed_out", cmp.Or(err, stopped)
+	case err == nil:
+		report.Outcome = "succeeded"
+	case stopped != nil:
 		report.Outcome = "cancelled"
 	case errors.As(err, &chosen):
 		report.Outcome, report.RetryAfter = chosen.outcome, durationText(max(chosen.wait, 0))
 	}
+	report.Output, _ = job.output.report()
+	if err != nil {
+		report.Error = tail(err.Error(), maxReport)
+	}
 	return report
 }
 
-// settle reports the result until a node accepts it or the lease has ended.
-func (w *worker) settle(ctx context.Context, l *lease, report settleRequest) error {
-	left := max(time.Until(l.timer.end), reportTime)
-	ctx, cancel := context.WithTimeout(ctx, left)
-	defer cancel()
-	return w.client.send(ctx, request{
-		method:     http.MethodPost,
-		path:       "/v1/leases/" + l.ID + "/settle",
-		body:       report,
-		key:        newKey(),
-		tryTimeout: shareOf(left),
-	}, nil)
-}
-
-// reportOutput sends the output of a job whose lease is lost, so that it is stored with the attempt.
-func (w *worker) reportOutput(ctx context.Context, l *lease, report settleRequest, why error) {
-	if report.Output == "" {
-		return
-	}
-	if !isLeaseLost(why) {
-		// The attempt may not have ended in the cluster yet.
-		report.Outcome, report.RetryAfter = "timed_out", ""
-		report.Error = cmp.Or(report.Error, why.Error())
-	}
-	// The cluster rejects the result, but keeps the output.
-	if err := w.settle(ctx, l, report); err != nil && !isLeaseLost(err) {
-		w.client.logger().Warn("the output was not stored", "firing", l.Firing, "error", err)
+// settle reports the result until a node answers, or working is done.
+func (w *worker) settle(working context.Context, l *lease, report settleRequest, wasStopped bool) error {
+	for {
+		left := max(time.Until(l.timer.end), reportTime)
+		// A job that was asked to stop can still succeed, but only within its lease.
+		if wasStopped && report.Outcome == "succeeded" {
+			if left = time.Until(l.timer.end); left <= 0 {
+				report.Outcome, left = "cancelled", reportTime
+			}
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(working), left)
+		err := w.client.send(ctx, request{
+			method:     http.MethodPost,
+			path:       "/v1/leases/" + l.ID + "/settle",
+			body:       report,
+			key:        newKey(),
+			tryTimeout: shareOf(left),
+		}, nil)
+		isUnanswered := err != nil && ctx.Err() != nil
+		cancel()
+		if !isUnanswered || working.Err() != nil {
+			return err
+		}
 	}
 }
 

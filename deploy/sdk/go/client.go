@@ -24,15 +24,18 @@ import (
 )
 
 const (
+	// userAgent has the version of this package.
+	userAgent = "campanile-go/0.1.0"
 	// defaultEndpoint is the address of `campanile serve --dev`.
 	defaultEndpoint = "http://127.0.0.1:7700"
 	// defaultTimeout limits a request with its retries, unless its context has a deadline.
 	defaultTimeout = 30 * time.Second
 	// tryTimeout limits one try of a request. A node answers a write within 10 seconds.
 	tryTimeout = 10 * time.Second
-	// The waits between two rounds over the endpoints grow from firstWait to longestWait.
+	// The waits between two rounds over the endpoints grow from firstWait to longestWait. After an outage, a lease has
+	// only 10 seconds left.
 	firstWait   = 100 * time.Millisecond
-	longestWait = 5 * time.Second
+	longestWait = 2 * time.Second
 	// maxResponse is the size of a page of 1,000 large definitions.
 	maxResponse = 128 << 20
 )
@@ -47,7 +50,7 @@ type Client struct {
 	// CAMPANILE_ENDPOINT, a list with commas, or else "http://127.0.0.1:7700".
 	Endpoints []string
 	// Token is the token of the cluster. The default is the content of the file that the environment variable
-	// CAMPANILE_TOKEN_FILE names.
+	// CAMPANILE_TOKEN_FILE names. The client reads the file again if the cluster rejects the token.
 	Token string
 	// HTTPClient replaces the default HTTP client. Set no Timeout: a request for work waits 20 seconds. The default uses
 	// no proxy and follows no redirect, so that only the endpoints receive the token. For https, it trusts the CAs of
@@ -61,8 +64,10 @@ type Client struct {
 	// The fields below are the configuration after setup.
 	err       error
 	endpoints []string
-	token     string
+	tokenFile string
 	http      *http.Client
+	// token is a string.
+	token atomic.Value
 	// preferred is the index of the endpoint that responded last. Requests start there.
 	preferred atomic.Int64
 }
@@ -122,7 +127,7 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 				return failure
 			}
 			// An election takes less than a second, and is not worth a warning.
-			if wait > time.Second && wait <= 2*time.Second {
+			if wait > time.Second && wait < longestWait {
 				c.logger().Warn("no node accepts the request, retrying", "path", r.path, "error", failure)
 			}
 			sleep(ctx, pause)
@@ -163,8 +168,10 @@ func (c *Client) try(ctx context.Context, endpoint string, r request, body []byt
 	if r.key != "" {
 		httpRequest.Header.Set("Idempotency-Key", r.key)
 	}
-	if c.token != "" {
-		httpRequest.Header.Set("Authorization", "Bearer "+c.token)
+	httpRequest.Header.Set("User-Agent", userAgent)
+	token := c.token.Load().(string)
+	if token != "" {
+		httpRequest.Header.Set("Authorization", "Bearer "+token)
 	}
 	response, err := c.http.Do(httpRequest)
 	if err != nil {
@@ -174,6 +181,9 @@ func (c *Client) try(ctx context.Context, endpoint string, r request, body []byt
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
 	if err != nil {
 		return &transportError{fmt.Errorf("the response of %s is incomplete: %w", endpoint, err)}
+	}
+	if response.StatusCode == http.StatusUnauthorized && c.readToken() == nil && c.token.Load() != token {
+		return c.try(ctx, endpoint, r, body, result)
 	}
 	if response.StatusCode < 200 || response.StatusCode > 299 {
 		return readError(endpoint, response.StatusCode, answer)
@@ -199,13 +209,12 @@ func (c *Client) configure() {
 		}
 		c.endpoints = append(c.endpoints, endpoint)
 	}
-	c.token = c.Token
-	if file := os.Getenv("CAMPANILE_TOKEN_FILE"); c.token == "" && file != "" {
-		content, err := os.ReadFile(file)
-		if err != nil {
-			c.err = fmt.Errorf("campanile: cannot read the token: %w", err)
-		}
-		c.token = strings.TrimSpace(string(content))
+	c.token.Store(c.Token)
+	if c.Token == "" {
+		c.tokenFile = os.Getenv("CAMPANILE_TOKEN_FILE")
+	}
+	if err := c.readToken(); err != nil {
+		c.err = fmt.Errorf("campanile: cannot read the token: %w", err)
 	}
 	certificates, err := readCertificates()
 	if err != nil && c.HTTPClient == nil {
@@ -222,6 +231,18 @@ func (c *Client) configure() {
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	})
+}
+
+// readToken reads the token from its file, if it has one. An empty file changes nothing.
+func (c *Client) readToken() error {
+	if c.tokenFile == "" {
+		return nil
+	}
+	content, err := os.ReadFile(c.tokenFile)
+	if token := strings.TrimSpace(string(content)); err == nil && token != "" {
+		c.token.Store(token)
+	}
+	return err
 }
 
 // readCertificates reads the files that the environment names.

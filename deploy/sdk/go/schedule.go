@@ -86,6 +86,8 @@ type CatchUp struct {
 	Mode string
 	// Window is how late a missed time can still run. The default is one minute.
 	Window time.Duration
+	// InQueue applies the rule also to firings that wait for a worker.
+	InQueue bool
 }
 
 // fullName returns the name with its namespace.
@@ -137,6 +139,7 @@ func (s Schedule) definition(application string) map[string]any {
 		catchUp := map[string]any{}
 		set(catchUp, "mode", s.CatchUp.Mode)
 		set(catchUp, "window", durationText(s.CatchUp.Window))
+		set(catchUp, "in_queue", s.CatchUp.InQueue)
 		definition["catch_up"] = catchUp
 	}
 	maps.Copy(definition, s.Extra)

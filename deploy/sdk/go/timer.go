@@ -11,6 +11,7 @@ const longestLease = 366 * 24 * time.Hour
 // counts from the response: no other attempt follows it, and a node can wait for work longer than the time until it.
 type leaseTimer struct {
 	ttl           time.Duration
+	mayOutlive    bool
 	end           time.Time
 	deadline      time.Time
 	nextHeartbeat time.Time
@@ -19,7 +20,7 @@ type leaseTimer struct {
 // newLeaseTimer returns the timer of a lease that was requested for ttl at the time sent, and received at received.
 func newLeaseTimer(l *lease, ttl time.Duration, sent, received time.Time) leaseTimer {
 	left := min(max(l.Deadline.Sub(l.StartedAt), 0), longestLease)
-	timer := leaseTimer{ttl: ttl, deadline: received.Add(left)}
+	timer := leaseTimer{ttl: ttl, mayOutlive: l.MayOutlive, deadline: received.Add(left)}
 	timer.renew(sent)
 	return timer
 }
@@ -28,6 +29,14 @@ func newLeaseTimer(l *lease, ttl time.Duration, sent, received time.Time) leaseT
 func (t *leaseTimer) renew(sent time.Time) {
 	t.end = earlier(sent.Add(t.ttl), t.deadline)
 	t.nextHeartbeat = sent.Add(t.ttl / 3)
+}
+
+// stopAt returns when the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease.
+func (t *leaseTimer) stopAt() time.Time {
+	if t.mayOutlive {
+		return t.deadline
+	}
+	return t.end
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -10,19 +10,22 @@ import (
 const (
 	// maxLeases is the maximum number of leases in one response.
 	maxLeases = 100
-	// pollWait is how long a node waits for work before it answers.
+	// pollWait is how long a node waits for work or for a cancellation before it answers.
 	pollWait = 20 * time.Second
 	// idleWait is the minimum time between two requests without a result. A node answers at once for a paused queue.
 	idleWait = time.Second
 	// stopGrace is how long a pending request can bring leases after the worker was stopped. Leases that the cluster
 	// grants at this moment would otherwise block their firings until they expire.
 	stopGrace = 500 * time.Millisecond
+	// signOffTime limits the request that removes a worker from the list of the cluster.
+	signOffTime = 2 * time.Second
 )
 
 // A worker runs the jobs of one queue.
 type worker struct {
 	client      *Client
 	queue       string
+	namespaces  []string
 	name        string
 	concurrency int
 	ttl         time.Duration
@@ -37,6 +40,7 @@ func (w *worker) run(ctx context.Context) error {
 		for ; running > 0; running-- {
 			<-ended
 		}
+		w.signOff(context.WithoutCancel(ctx))
 	}()
 	for ctx.Err() == nil {
 		if running >= w.concurrency || len(ended) > 0 {
@@ -55,7 +59,7 @@ func (w *worker) run(ctx context.Context) error {
 			running++
 			go func() {
 				defer func() { ended <- struct{}{} }()
-				w.handle(context.WithoutCancel(ctx), l, sent)
+				w.handle(ctx, l, sent)
 			}()
 		}
 		if len(leases) == 0 {
@@ -65,18 +69,31 @@ func (w *worker) run(ctx context.Context) error {
 	return nil
 }
 
+// signOff removes the worker from the list of the cluster.
+func (w *worker) signOff(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, signOffTime)
+	defer cancel()
+	path := "/v1/queues/" + url.PathEscape(w.queue) + "/workers/" + url.PathEscape(w.name)
+	// An old node does not have this route. A worker that does not sign off leaves the list later.
+	_ = w.client.Do(ctx, http.MethodDelete, path, nil, nil)
+}
+
 // poll requests at most free leases until a node responds or ctx is done. The leases are as old as the returned time.
 func (w *worker) poll(ctx context.Context, free int) ([]*lease, time.Time, error) {
 	ctx, cancel := withGrace(ctx, stopGrace)
 	defer cancel()
 	wait := min(pollWait, w.ttl/3)
+	path := "/v1/queues/" + url.PathEscape(w.queue) + "/lease"
+	if len(w.namespaces) > 0 {
+		path += "?" + url.Values{"namespace": w.namespaces}.Encode()
+	}
 	for {
 		sent := time.Now()
 		// A node whose response was lost returns the same leases for the same key. After a third of the ttl they would
 		// be too old, so the next request has another key.
 		r := request{
 			method: http.MethodPost,
-			path:   "/v1/queues/" + url.PathEscape(w.queue) + "/lease",
+			path:   path,
 			body: map[string]any{
 				"worker": w.name,
 				"max":    min(free, maxLeases),

@@ -3,17 +3,18 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 
-import { type Client, COMMAND_TIMEOUT } from "./client.js";
-import { ApiError, isLeaseLost } from "./errors.js";
+import { type Client, COMMAND_TIMEOUT, MAX_DELAY } from "./client.js";
+import { ApiError, isLeaseLost, UnavailableError } from "./errors.js";
 import { Job, JobStopped, type Logger, PermanentError, RetryError, type StopReason } from "./job.js";
 import { type LeasedFiring, LeaseTimer } from "./lease.js";
 import { errorText, JobOutput, OutputUpload } from "./output.js";
 
-/**
- * Minimum milliseconds for reporting a result, even past the end of the lease. Without a leader no lease is taken away,
- * so the result may still count.
- */
+/** Minimum milliseconds for one request that reports a result. A worker that stops sends no further one. */
 const MIN_REPORT_TIME = 10_000;
+/** Milliseconds before each request that waits for a cancellation. A shorter job sends none. */
+const WATCH_DELAY = 500;
+/** Milliseconds for which a node waits for a cancellation before it responds. */
+const WATCH_WAIT = 20_000;
 
 /** Runs a job. A text that it returns is added to the output. */
 export type JobHandler<Payload = unknown> = (job: Job<Payload>) => unknown;
@@ -28,7 +29,7 @@ interface Report {
 export class Attempt {
   readonly #timer: LeaseTimer;
   readonly #stop = new AbortController();
-  /** Aborts when the job has ended, so that the heartbeats end. */
+  /** Aborts when the job has ended or the lease is lost, so that the heartbeats end. */
   readonly #ended = new AbortController();
   readonly #output = new JobOutput();
   /** Set if the result does not count. */
@@ -46,18 +47,23 @@ export class Attempt {
   }
 
   /** Runs the job while renewing the lease, and reports its result. Never rejects. */
-  async run(handler: JobHandler): Promise<void> {
+  async run(handler: JobHandler, shutdown: AbortSignal): Promise<void> {
     try {
       // After a long poll, check that the lease still exists before the job starts.
       const now = performance.now();
-      if (now >= this.#timer.nextHeartbeat) await this.#heartbeat(now + COMMAND_TIMEOUT);
+      if (now >= this.#timer.nextHeartbeat) {
+        await this.#heartbeat(now + COMMAND_TIMEOUT).catch((error: unknown) => {
+          if (isLeaseLost(error) || !this.leased.may_outlive_lease) throw error;
+        });
+      }
       void this.#keepLease();
+      void this.#watch();
       const upload = new OutputUpload(this.client, this.#path("output"), this.#output, this.logger);
       const report = await this.#execute(handler);
       this.#ended.abort();
       // Most of the lease must be left for the report.
       await upload.finish(this.#lost ? MIN_REPORT_TIME : (this.#timer.end - performance.now()) / 4);
-      await this.#settle(report);
+      await this.#settle(report, shutdown);
     } catch (error) {
       if (this.#lost === undefined) this.logger.warn(`${this.#name}: the attempt does not count: ${messageOf(error)}`);
     }
@@ -90,49 +96,89 @@ export class Attempt {
     const [timer, { signal }] = [this.#timer, this.#ended];
     while (!signal.aborted) {
       try {
-        const next = Math.min(timer.nextHeartbeat, timer.end);
+        const next = Math.min(timer.nextHeartbeat, timer.stopAt);
         await sleep(Math.max(0, next - performance.now()), undefined, { signal });
-        if (performance.now() >= timer.end) {
+        const now = performance.now();
+        if (now >= timer.stopAt) {
           if (timer.endsAtDeadline()) return this.#lose("deadline", "the deadline has passed");
           return this.#lose("expired", "no heartbeat succeeded before the lease ended");
         }
-        await this.#heartbeat(timer.end);
+        await this.#heartbeat(now < timer.end ? timer.end : Math.min(now + COMMAND_TIMEOUT, timer.stopAt));
       } catch (error) {
         if (signal.aborted) return;
         if (isLeaseLost(error)) return this.#lose("lease_lost", messageOf(error));
         // Retry after every other error, even a missing permission: the lease is valid until its end.
-        timer.nextHeartbeat = performance.now() + timer.ttl / 20;
+        if (!(error instanceof UnavailableError))
+          timer.nextHeartbeat = performance.now() + Math.min(timer.ttl / 20, 1_000);
       }
+    }
+  }
+
+  /** Stops the job as soon as a node knows that it must stop, without waiting for the next heartbeat. Never rejects. */
+  async #watch(): Promise<void> {
+    const { signal } = this.#ended;
+    const path = `/v1/leases/${this.leased.lease}?wait=${WATCH_WAIT}ms`;
+    const options = { timeout: Number.POSITIVE_INFINITY, nodeTimeout: WATCH_WAIT + COMMAND_TIMEOUT, signal };
+    try {
+      while (!this.#stop.signal.aborted) {
+        await sleep(WATCH_DELAY, undefined, { signal });
+        this.#obey(await this.client.request("GET", path, undefined, options));
+      }
+    } catch (error) {
+      // An old node does not have this route, and answers `not_found`. Heartbeats then stop the job.
+      if (error instanceof ApiError && error.code === "lease_lost") this.#lose("lease_lost", error.message);
     }
   }
 
   /** Extends the lease. Retries until a node responds, or until the given time. */
   async #heartbeat(until: number): Promise<void> {
-    const { ttl } = this.#timer;
+    const { ttl, end } = this.#timer;
     const sent = performance.now();
     const { signal } = this.#ended;
-    const options = { timeout: until - sent, nodeTimeout: Math.max(ttl / 6, 500), idempotencyKey: null, signal };
+    // Leave time to try other nodes.
+    const nodeTimeout = Math.min(Math.max(ttl / 6, 500), sent < end ? COMMAND_TIMEOUT : MAX_DELAY);
+    const options = { timeout: until - sent, nodeTimeout, idempotencyKey: null, signal };
     const body = { ttl: `${ttl}ms` };
-    const { stop } = await this.client.request<{ stop: boolean }>("POST", this.#path("heartbeat"), body, options);
+    this.#obey(await this.client.request("POST", this.#path("heartbeat"), body, options));
     this.#timer.renew(sent);
-    if (stop) this.#stop.abort(new JobStopped("cancelled", "a newer run replaces this one"));
+  }
+
+  #obey({ stop }: { stop: boolean }): void {
+    if (stop && !this.#ended.signal.aborted)
+      this.#stop.abort(new JobStopped("cancelled", "a newer run replaces this one"));
   }
 
   #lose(reason: StopReason, detail: string): void {
+    // What happens to the lease after the end of the job has not stopped the job.
+    if (this.#ended.signal.aborted) return;
+    this.#ended.abort();
     this.logger.warn(`${this.#name}: the lease is lost, stopping the job: ${detail}`);
     this.#lost = new JobStopped(reason, detail);
     this.#stop.abort(this.#lost);
   }
 
-  async #settle(report: Report): Promise<void> {
-    const output = this.#output.report();
+  /** Reports the result until a node responds, or the worker stops. */
+  async #settle(report: Report, shutdown: AbortSignal): Promise<void> {
     if (this.#lost !== undefined) {
-      // The report only adds the output to the attempt.
-      if (output === "") return;
-      if (this.#lost.reason !== "lease_lost") report = { outcome: "timed_out", error: this.#lost.message };
+      // The report stores the output, and tells readers that it is complete.
+      report = { outcome: this.#lost.reason === "lease_lost" ? "cancelled" : "timed_out", error: this.#lost.message };
     }
-    const timeout = Math.max(this.#timer.end - performance.now(), MIN_REPORT_TIME);
-    const options = { timeout, nodeTimeout: Math.min(timeout / 6, COMMAND_TIMEOUT) };
+    for (;;) {
+      const left = this.#lost ? 0 : this.#timer.end - performance.now();
+      // A job that was asked to stop can still succeed, but only within its lease.
+      const needsLease = this.#stop.signal.aborted && report.outcome === "succeeded";
+      if (needsLease && left <= 0) report = { outcome: "cancelled" };
+      try {
+        return await this.#report(report, needsLease && left > 0 ? left : Math.max(left, MIN_REPORT_TIME));
+      } catch (error) {
+        if (!(error instanceof UnavailableError) || shutdown.aborted) throw error;
+      }
+    }
+  }
+
+  async #report(report: Report, timeout: number): Promise<void> {
+    const output = this.#output.report();
+    const options = { timeout, nodeTimeout: Math.min(Math.max(timeout / 6, 500), COMMAND_TIMEOUT) };
     const send = (body: object) =>
       this.client.request<{ state: string; retry_at?: string | null }>("POST", this.#path("settle"), body, options);
     const { outcome, error = "" } = report;

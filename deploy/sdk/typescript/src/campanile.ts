@@ -24,6 +24,8 @@ export interface Changes {
 export interface WorkOptions {
   /** The queues to work on. The default is the queues of all declared jobs. */
   readonly queues?: readonly string[];
+  /** Limits this process to the jobs of these namespaces. The default is all that the token allows. */
+  readonly namespaces?: readonly string[];
   /** Maximum number of jobs of one queue that run at the same time. The default is 10. */
   readonly concurrency?: number;
   /**
@@ -98,7 +100,7 @@ export class Campanile {
    * the token is wrong.
    */
   async work(options: WorkOptions = {}): Promise<void> {
-    const { concurrency = 10, ttl = 60_000, signal } = options;
+    const { concurrency = 10, ttl = 60_000, namespaces = [], signal } = options;
     if (!(Number.isInteger(concurrency) && concurrency >= 1)) throw new RangeError("concurrency must be at least 1");
     if (!(Number.isInteger(ttl) && ttl >= 1_000 && ttl <= 3_600_000)) {
       throw new RangeError("ttl must be from 1,000 to 3,600,000 milliseconds");
@@ -112,7 +114,7 @@ export class Campanile {
     const signals = signal ? [] : (["SIGTERM", "SIGINT"] as const);
     for (const name of signals) process.once(name, abort);
     const workers = [...new Set(options.queues ?? own)].map((queue) => {
-      const worker = new Worker(this.client, { queue, concurrency, ttl, logger: this.#logger }, this.#call);
+      const worker = new Worker(this.client, { queue, namespaces, concurrency, ttl, logger: this.#logger }, this.#call);
       return worker.run(stop.signal).finally(abort);
     });
     const results = await Promise.allSettled(workers);

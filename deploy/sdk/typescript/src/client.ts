@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import http from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,7 +13,11 @@ import { ApiError, type FieldError, UnavailableError } from "./errors.js";
 /** Milliseconds in which a node answers a command, including the way to the leader. */
 export const COMMAND_TIMEOUT = 10_000;
 const DEFAULT_TIMEOUT = 30_000;
-const [FIRST_DELAY, MAX_DELAY] = [100, 5_000];
+const FIRST_DELAY = 100;
+/** Maximum milliseconds between two rounds over all nodes. After an outage, a lease has only 10 seconds left. */
+export const MAX_DELAY = 2_000;
+/** Has the version of this package. */
+const USER_AGENT = "campanile-typescript/0.1.0";
 /** Codes of errors that pass, for example during an election. */
 const TEMPORARY = ["no_quorum", "not_ready", "unknown_outcome", "rate_limited"];
 
@@ -22,7 +27,10 @@ export interface ClientOptions {
    * a list with commas, or else `http://127.0.0.1:7700`.
    */
   readonly endpoints?: readonly string[];
-  /** Token of the cluster. The default is the content of the file that `CAMPANILE_TOKEN_FILE` names. */
+  /**
+   * Token of the cluster. The default is the content of the file that `CAMPANILE_TOKEN_FILE` names. The client reads
+   * the file again if the cluster rejects the token.
+   */
   readonly token?: string;
   /**
    * Options for `https`, such as `ca`. By default, the client trusts the certificate authorities of Node.js and those in
@@ -49,7 +57,8 @@ export interface RequestOptions {
 /** Client for the HTTP API of a cluster. */
 export class Client {
   readonly #endpoints: readonly string[];
-  readonly #headers: Record<string, string> = { "content-type": "application/json" };
+  readonly #tokenFile: string | undefined;
+  #token: string;
   readonly #agents: Agents;
   /** Index of the endpoint that responded last. Requests start with it. */
   #preferred = 0;
@@ -62,9 +71,8 @@ export class Client {
       http: new http.Agent({ keepAlive: true }),
       https: new https.Agent({ keepAlive: true, ...(options.tls ?? tlsOfEnvironment()) }),
     };
-    const tokenFile = process.env.CAMPANILE_TOKEN_FILE;
-    const token = options.token ?? (tokenFile ? readFileSync(tokenFile, "utf8") : "");
-    if (token.trim() !== "") this.#headers.authorization = `Bearer ${token.trim()}`;
+    this.#tokenFile = options.token == null ? process.env.CAMPANILE_TOKEN_FILE : undefined;
+    this.#token = (this.#tokenFile ? readFileSync(this.#tokenFile, "utf8") : (options.token ?? "")).trim();
   }
 
   /**
@@ -76,7 +84,7 @@ export class Client {
   async request<T = unknown>(method: string, path: string, body?: unknown, options: RequestOptions = {}): Promise<T> {
     const { timeout = DEFAULT_TIMEOUT, nodeTimeout = COMMAND_TIMEOUT, signal } = options;
     const key = options.idempotencyKey === undefined && method !== "GET" ? randomUUID() : options.idempotencyKey;
-    const headers = { ...this.#headers };
+    const headers: Record<string, string> = { "content-type": "application/json", "user-agent": USER_AGENT };
     if (key) headers["idempotency-key"] = key;
     if (body instanceof Uint8Array) headers["content-type"] = "application/octet-stream";
     const content = body === undefined || body instanceof Uint8Array ? body : JSON.stringify(body);
@@ -90,7 +98,7 @@ export class Client {
       const remaining = until - performance.now();
       if (remaining <= 0) break;
       try {
-        const response = await send(endpoint, call, Math.min(nodeTimeout, remaining), signal);
+        const response = await this.#sendWithToken(endpoint, call, Math.min(nodeTimeout, remaining), signal);
         this.#preferred = index;
         return response as T;
       } catch (error) {
@@ -111,6 +119,20 @@ export class Client {
     }
     const details = Array.from(failures, ([endpoint, message]) => `${endpoint}: ${message}`).join("; ");
     throw new UnavailableError(`no node processed the request within ${seconds(timeout)} (${details})`);
+  }
+
+  /** Sends a request to one node. Repeats it if the node rejects the token, and the file has another one. */
+  async #sendWithToken(endpoint: string, call: Call, timeout: number, signal?: AbortSignal): Promise<unknown> {
+    const token = this.#token;
+    const headers = { ...call.headers, ...(token && { authorization: `Bearer ${token}` }) };
+    try {
+      return await send(endpoint, { ...call, headers }, timeout, signal);
+    } catch (error) {
+      if (!(error instanceof ApiError && error.status === 401 && this.#tokenFile)) throw error;
+      this.#token = (await readFile(this.#tokenFile, "utf8").catch(() => "")).trim() || this.#token;
+      if (this.#token === token) throw error;
+      return this.#sendWithToken(endpoint, call, timeout, signal);
+    }
   }
 }
 

@@ -35,7 +35,7 @@ export class RetryError extends Error {
  *
  * - `cancelled`: a newer run replaces this one.
  * - `lease_lost`: a user cancelled the run, or another worker has it.
- * - `expired`: no heartbeat succeeded in time. Another worker can start the run.
+ * - `expired`: no heartbeat succeeded in time, and the schedule forbids two runs at once. Another worker can start it.
  * - `deadline`: the deadline of the run has passed.
  *
  * Except after `cancelled`, the result of the job does not count.

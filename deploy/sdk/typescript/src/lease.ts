@@ -20,6 +20,8 @@ export interface LeasedFiring {
   readonly traceparent: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly payload: unknown;
+  /** True if the job continues while no node extends the lease. Old nodes leave it out. */
+  readonly may_outlive_lease?: boolean;
 }
 
 /**
@@ -29,14 +31,16 @@ export interface LeasedFiring {
  * worker can get the firing. The deadline is measured from the response, because there is no other attempt after it.
  */
 export class LeaseTimer {
-  /** When the lease is lost without another heartbeat. */
+  /** When the lease ends without another heartbeat. */
   end = 0;
+  /** When the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease. */
+  stopAt = 0;
   nextHeartbeat = 0;
   readonly #deadline: number;
 
   /** Starts the timer of a lease for `ttl`, from the times of its request and its response. */
   constructor(
-    leased: Pick<LeasedFiring, "started_at" | "deadline">,
+    private readonly leased: Pick<LeasedFiring, "started_at" | "deadline" | "may_outlive_lease">,
     readonly ttl: number,
     sent: number,
     received: number,
@@ -48,11 +52,12 @@ export class LeaseTimer {
   /** Extends the lease after a successful heartbeat that was sent at the time `sent`. */
   renew(sent: number): void {
     this.end = Math.min(sent + this.ttl, this.#deadline);
+    this.stopAt = this.leased.may_outlive_lease ? this.#deadline : this.end;
     this.nextHeartbeat = sent + this.ttl / 3;
   }
 
-  /** Returns true if the lease ends because of the deadline of the firing, which heartbeats cannot extend. */
+  /** Returns true if `stopAt` is the deadline of the firing, which heartbeats cannot extend. */
   endsAtDeadline(): boolean {
-    return this.end === this.#deadline;
+    return this.stopAt === this.#deadline;
   }
 }

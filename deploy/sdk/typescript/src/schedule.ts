@@ -35,7 +35,12 @@ export type JobOptions<Payload = unknown> = Timing & {
   /** Limits a run with all its attempts. By default, only the number of attempts ends it. */
   readonly deadline?: string;
   /** What happens to scheduled times that were missed while the cluster was down. */
-  readonly catchUp?: { readonly mode: "all" | "latest" | "none"; readonly window: string };
+  readonly catchUp?: {
+    readonly mode: "all" | "latest" | "none";
+    readonly window: string;
+    /** Applies the rule also to firings that wait for a worker. */
+    readonly inQueue?: boolean;
+  };
   /** The queue from which workers take the runs. The default is the name of the application. */
   readonly queue?: string;
   /** -100 to 100. Runs with a higher priority start first. The default is 0. */
@@ -63,11 +68,12 @@ export function fullName(name: string): string {
 export function definition(name: string, application: string, options: JobOptions): Definition {
   const { queue = application, priority = 0, labels, retry = {}, catchUp, more, ...fields } = options;
   const { maxAttempts, ...delays } = retry;
+  const { inQueue, ...rule } = catchUp ?? {};
   const [namespace = "", shortName = ""] = fullName(name).split(/\/(.*)/s);
   return {
     ...withSpecs(fields),
     retry: { max_attempts: maxAttempts, ...delays },
-    catch_up: catchUp,
+    catch_up: catchUp && { ...(inQueue && { in_queue: true }), ...rule },
     ...more,
     namespace,
     name: shortName,

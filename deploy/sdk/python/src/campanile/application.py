@@ -41,7 +41,7 @@ class Campanile:
     `name` identifies the application in the cluster: its schedules have the label `application` with this value, and
     its queue has this name. `endpoints`, `token` and `ssl_context` are those of `Client`. `concurrency` is the number
     of jobs of one queue that run at the same time in this process. If the process dies, its jobs start again after
-    `ttl` seconds, from 1 to 3600.
+    `ttl` seconds, from 1 to 3600. With `namespaces`, this process gets only the jobs of these namespaces.
     """
 
     def __init__(
@@ -53,12 +53,14 @@ class Campanile:
         ssl_context: ssl.SSLContext | None = None,
         concurrency: int = 10,
         ttl: float = 60.0,
+        namespaces: Sequence[str] = (),
     ) -> None:
         if concurrency < 1:
             raise ValueError(f"concurrency is {concurrency}, but must be at least 1")
         self.name = name
         self.concurrency = concurrency
         self.ttl = ttl
+        self.namespaces = namespaces
         self.client = Client(endpoints, token, ssl_context)
         self._schedules: dict[str, dict[str, Any]] = {}
         self._functions: dict[str, Callable[[Job], object]] = {}
@@ -159,7 +161,9 @@ class Campanile:
         queues = queues or tuple({job["target"]["queue"]["name"] for job in self._schedules.values()})
         event_loop = EventLoop()
         workers = [
-            QueueWorker(self.client, queue, self._functions, self.concurrency, self.ttl, event_loop, self._stop)
+            QueueWorker(
+                self.client, queue, self.namespaces, self._functions, self.concurrency, self.ttl, event_loop, self._stop
+            )
             for queue in queues
         ]
         threads = [threading.Thread(target=worker.run, daemon=True) for worker in workers]

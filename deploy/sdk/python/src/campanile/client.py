@@ -18,12 +18,13 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
+VERSION = "0.1.0"
 CONNECT_TIMEOUT = 3.0
 """Seconds. A running node accepts a connection at once, so the client then tries the next one."""
 RESPONSE_TIMEOUT = 10.0
 """Seconds in which a node answers a write, also if it forwards the write to the leader."""
-FIRST_WAIT, LONGEST_WAIT = 0.1, 5.0
-"""Seconds between two rounds over all nodes. The wait doubles after each round."""
+FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
+"""Seconds between two rounds over all nodes. The wait doubles. After an outage, a lease has only 10 seconds left."""
 
 
 class CampanileError(Exception):
@@ -124,7 +125,8 @@ class Client:
 
     `endpoints` are the URLs of the nodes, such as `["http://node1:7700", "http://node2:7700"]`. The default is the
     environment variable `CAMPANILE_ENDPOINT` with commas between the URLs, or `http://127.0.0.1:7700`. `token` is the
-    API token. The default is the content of the file that `CAMPANILE_TOKEN_FILE` names.
+    API token. The default is the content of the file that `CAMPANILE_TOKEN_FILE` names. The client reads it again
+    if the cluster rejects the token.
 
     For `https`, `CAMPANILE_CA_FILE` names a file with CA certificates that are trusted in addition to those of the
     system. `CAMPANILE_CERT_FILE` and `CAMPANILE_KEY_FILE` name the client certificate, if the cluster requires one.
@@ -139,17 +141,14 @@ class Client:
     ) -> None:
         if endpoints is None:
             endpoints = os.environ.get("CAMPANILE_ENDPOINT", "http://127.0.0.1:7700").split(",")
-        if token is None and (file := os.environ.get("CAMPANILE_TOKEN_FILE")):
-            token = Path(file).read_text()
+        self._token_file = os.environ.get("CAMPANILE_TOKEN_FILE") if token is None else None
+        self._token = (Path(self._token_file).read_text() if self._token_file else token or "").strip()
         self._nodes = [_parse_endpoint(endpoint) for endpoint in endpoints]
         if not self._nodes:
             raise ValueError("the list of endpoints is empty")
         if ssl_context is None and any(node.scheme == "https" for node in self._nodes):
             ssl_context = _context_of_environment()
         self._ssl_context = ssl_context
-        self._headers = {"connection": "close"}
-        if token:
-            self._headers["authorization"] = f"Bearer {token.strip()}"
         self._current = 0
         """The node that answered last. It is tried first."""
 
@@ -182,7 +181,7 @@ class Client:
                     if left >= call.timeout or node.geturl() not in failures:
                         failures[node.geturl()] = str(error)
                 # Another thread may have switched to the next node already.
-                if self._current == place:
+                if self._current == place and not call.aborted.is_set():
                     self._current = (place + 1) % len(self._nodes)
             # A random wait, so that workers do not all retry at the same time.
             pause = wait * random.uniform(0.5, 1.0)
@@ -191,13 +190,21 @@ class Client:
             wait = min(wait * 2, LONGEST_WAIT)
 
     def _try(self, call: Call, node: SplitResult, timeout: float) -> Any:
+        headers = {"connection": "close", "user-agent": f"campanile-python/{VERSION}"}
+        if token := self._token:
+            headers["authorization"] = f"Bearer {token}"
         try:
-            status, body = call.send(node, self._headers, timeout, self._ssl_context)
+            status, body = call.send(node, headers, timeout, self._ssl_context)
         except ssl.SSLCertVerificationError as error:
             hint = "set CAMPANILE_CA_FILE to the CA certificate of the cluster"
             raise _RetryableError(f"{error.verify_message}; {hint}") from None
         except (OSError, http.client.HTTPException) as error:
             raise _RetryableError(str(error) or type(error).__name__) from None
+        if status == 401 and self._token_file:
+            with suppress(OSError, ValueError):
+                self._token = Path(self._token_file).read_text().strip() or token
+            if self._token != token:
+                return self._try(call, node, timeout)
         try:
             answer, is_json = json.loads(body or b"null"), True
         except ValueError:

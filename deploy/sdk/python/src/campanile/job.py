@@ -53,7 +53,7 @@ class Job:
     traceparent: str = ""
     """The W3C trace context of the attempt."""
     cancelled: threading.Event = field(default_factory=threading.Event, repr=False, compare=False)
-    """Set when the job must stop: the run was cancelled, or another worker may have it now."""
+    """Set when the job must stop: the firing was cancelled, its deadline has passed, or another worker may have it."""
     output: JobOutput = field(default_factory=JobOutput, repr=False, compare=False)
 
     def log(self, text: object) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -10,14 +11,20 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Any
 
-from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, is_lease_lost
+from .client import LONGEST_WAIT, RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, is_lease_lost
 from .lease_timer import LeaseTimer
 from .output import JobOutput, OutputUpload
 
 logger = logging.getLogger("campanile")
 
 LAST_REPORT = 10.0
-"""Seconds for the report of a result, even after the end of the lease. A cluster without a leader ends no lease."""
+"""Shortest time in seconds for one request that reports a result. A worker that stops sends no further one."""
+
+WATCH_DELAY = 0.5
+"""Seconds before each request that waits for a cancellation. A shorter job sends none."""
+
+WATCH_WAIT = 20
+"""Seconds for which a node waits for a cancellation before it answers."""
 
 LAST_UPLOAD = 5.0
 """Seconds for the upload of the rest of the output before the report."""
@@ -51,20 +58,23 @@ class Lease:
         self._upload = OutputUpload(client, self._path, output)
         self._stop = stop
         self._closed = threading.Event()
+        wait = f"{self._path}?wait={WATCH_WAIT}s"
+        self._watch_call = Call("GET", wait, timeout=WATCH_WAIT + RESPONSE_TIMEOUT)
         self._lost: str | None = None
         self._expired = False
         """True if the timer ended the lease. The cluster may not have ended it yet."""
 
     def may_start(self) -> bool:
-        """Sends a heartbeat if one is due, which is usual after a long wait for work. Returns false if it failed."""
+        """Sends a heartbeat if one is due, as after a long wait for work. Returns false to drop the job."""
         now = time.monotonic()
         may_start = now < self._timer.next_heartbeat or self._heartbeat(now + RESPONSE_TIMEOUT)
+        may_start = may_start or (self._timer.may_outlive and not self._lost)
         if not may_start:
             logger.warning("%s: not started: %s", self.name, self._lost or "no node has confirmed the lease")
         return may_start
 
     def __enter__(self) -> None:
-        for work in (self._renew, self._watch):
+        for work in (self._renew, self._expire, self._watch):
             threading.Thread(target=work, daemon=True).start()
         self._upload.start()
 
@@ -72,31 +82,47 @@ class Lease:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._closed.set()
+        self._watch_call.abort()
 
     def _renew(self) -> None:
         while not self._closed.wait(max(0.0, self._timer.next_heartbeat - time.monotonic())):
-            self._heartbeat(self._timer.end)
+            now = time.monotonic()
+            self._heartbeat(self._timer.end if now < self._timer.end else now + RESPONSE_TIMEOUT)
 
-    def _watch(self) -> None:
-        """Stops the job at the end of the lease, even while a heartbeat waits for its response."""
-        while not self._closed.wait(max(0.0, self._timer.end - time.monotonic())):
-            if time.monotonic() >= self._timer.end:
+    def _expire(self) -> None:
+        """Stops the job when its time is up, even while a heartbeat waits for its response."""
+        while not self._closed.wait(min(self._timer.stop_at - time.monotonic(), threading.TIMEOUT_MAX)):
+            if time.monotonic() >= self._timer.stop_at:
                 self._expired = True
                 self._lose(self._timer.reason())
 
+    def _watch(self) -> None:
+        """Stops the job as soon as a node knows that it must stop, without waiting for the next heartbeat."""
+        while not self._closed.wait(WATCH_DELAY):
+            try:
+                response = self._client.send(self._watch_call, math.inf)
+            except CampanileError as error:
+                # An old node does not have this route, and answers `not_found`. Heartbeats then stop the job.
+                if isinstance(error, ApiError) and error.code == "lease_lost":
+                    self._lose(str(error))
+                return
+            if response["stop"] and not self._closed.is_set():
+                self._stop()
+                return
+
     def _heartbeat(self, until: float) -> bool:
         """Extends the lease. Returns false if no node has answered until then, or the lease is lost."""
-        # Leave time to try other nodes.
-        timeout = min(max(self._timer.ttl / 6, 0.5), RESPONSE_TIMEOUT)
-        body = {"ttl": duration_text(timedelta(seconds=self._timer.ttl))}
         sent = time.monotonic()
+        # Leave time to try other nodes.
+        timeout = min(max(self._timer.ttl / 6, 0.5), RESPONSE_TIMEOUT if sent < self._timer.end else LONGEST_WAIT)
+        body = {"ttl": duration_text(timedelta(seconds=self._timer.ttl))}
         try:
             response = self._client.send(Call("POST", f"{self._path}/heartbeat", body, timeout, self._closed), until)
         except CampanileError as error:
             if is_lease_lost(error):
                 self._lose(str(error))
             # After any other error the lease is valid until its end, and the error may be temporary.
-            self._timer.next_heartbeat = time.monotonic() + self._timer.ttl / 6
+            self._timer.next_heartbeat = time.monotonic() + min(self._timer.ttl / 6, 1.0)
             return False
         self._timer.renew(sent)
         if response["stop"] and not self._closed.is_set():
@@ -110,28 +136,30 @@ class Lease:
             logger.warning("%s: the lease is lost, stopping the job: %s", self.name, reason)
             self._stop()
 
-    def settle(self, outcome: str, error: str, delay: timedelta | None) -> None:
-        """Reports the result. After the lease was lost, the result does not count, but the output is stored."""
+    def settle(self, outcome: str, error: str, delay: timedelta | None, shutdown: threading.Event) -> None:
+        """Reports the result until a node answers, or the worker stops.
+
+        After the lease was lost, the report only stores the output, and tells readers that it is complete.
+        """
         # Most of the lease must be left for the report.
         left = LAST_UPLOAD if self._lost else (self._timer.end - time.monotonic()) / 4
         self._upload.finish(min(left, LAST_UPLOAD))
-        output = self._output.report()
-        if self._lost and not output:
-            return
-        if self._expired:
-            outcome, error, delay = "timed_out", error or self._lost or "", None
-        report = {"outcome": outcome, "output": output, "error": error}
+        # A function has succeeded only if it ended before it was asked to stop.
+        if self._lost and outcome != "succeeded":
+            outcome, error, delay = "timed_out" if self._expired else "cancelled", error or self._lost, None
+        report = {"outcome": outcome, "output": self._output.report(), "error": error}
         if delay:
             report["retry_after"] = duration_text(delay)
-        until = time.monotonic() + LAST_REPORT
-        if not self._lost:
-            until = max(until, self._timer.end)
-        try:
-            state = self._report(report, until)
-        except CampanileError as rejected:
-            logger.warning("%s: the result %r does not count: %s", self.name, outcome, rejected)
-        else:
-            logger.info("%s: %s%s", self.name, state, f": {error}" if error else "")
+        while True:
+            try:
+                state = self._report(report, max(time.monotonic() + LAST_REPORT, 0 if self._lost else self._timer.end))
+            except CampanileError as failure:
+                if not isinstance(failure, ApiError) and not shutdown.is_set():
+                    continue
+                logger.warning("%s: the result %r does not count: %s", self.name, outcome, failure)
+            else:
+                logger.info("%s: %s%s", self.name, state, f": {error}" if error else "")
+            return
 
     def _report(self, report: dict[str, str], until: float) -> str:
         timeout = min(max((until - time.monotonic()) / 6, 0.5), RESPONSE_TIMEOUT)

@@ -33,6 +33,8 @@ class CatchUp(TypedDict, total=False):
     mode: Literal["all", "latest", "none"]
     window: Duration
     """How late a missed time can still run, or `unlimited`."""
+    in_queue: bool
+    """Applies the rule also to firings that wait for a worker."""
 
 
 def full_name(name: str) -> str:

@@ -7,12 +7,14 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
+from urllib.parse import quote, urlencode
 
-from .client import RESPONSE_TIMEOUT, Call, Client, UnavailableError
+from .client import RESPONSE_TIMEOUT, Call, CampanileError, Client, UnavailableError
 from .job import Failed, Job, Retry, read_job
 from .lease import Lease, duration_text
 from .run_job import EventLoop, JobRun
@@ -27,6 +29,8 @@ IDLE = 1.0
 """Shortest time in seconds between two requests without a result. A node answers at once for a paused queue."""
 SHUTDOWN_GRACE = 0.5
 """Seconds to wait for a pending request when the worker stops. The node may be granting leases at this moment."""
+SIGN_OFF_TIMEOUT = 2.0
+"""Seconds for the request that removes a worker from the list of the cluster."""
 UNKNOWN_DELAY = timedelta(seconds=30)
 """The wait before the next attempt of a job that this process does not know."""
 
@@ -37,6 +41,7 @@ class QueueWorker:
 
     client: Client
     queue: str
+    namespaces: Sequence[str]
     functions: Mapping[str, Callable[[Job], object]]
     """The function of each schedule, by its name with the namespace."""
     concurrency: int
@@ -47,6 +52,7 @@ class QueueWorker:
     """An error that a retry cannot fix, such as a wrong token. It ends all workers of the process."""
 
     def __post_init__(self) -> None:
+        self._name = f"{socket.gethostname()}/{os.getpid()}"
         self._slots = threading.Semaphore(self.concurrency)
         self._request: Call | None = None
 
@@ -63,6 +69,10 @@ class QueueWorker:
         logger.info("queue %s: stopped, waiting for running jobs", self.queue)
         for _ in range(self.concurrency):
             self._slots.acquire()
+        # An old node does not have this route. A worker that does not sign off leaves the list later.
+        with suppress(CampanileError):
+            path = f"/v1/queues/{self.queue}/workers/{quote(self._name, safe='')}"
+            self.client.request("DELETE", path, timeout=SIGN_OFF_TIMEOUT)
 
     def _poll(self) -> None:
         try:
@@ -91,13 +101,14 @@ class QueueWorker:
         # The timer of a lease starts before the wait. At least two thirds of it are then left.
         wait = min(MAX_WAIT, self.ttl / 3)
         body = {
-            "worker": f"{socket.gethostname()}/{os.getpid()}",
+            "worker": self._name,
             "max": free,
             "ttl": duration_text(timedelta(seconds=self.ttl)),
             "wait": duration_text(timedelta(seconds=wait)),
         }
         timeout = wait + RESPONSE_TIMEOUT
-        self._request = Call("POST", f"/v1/queues/{self.queue}/lease", body, timeout)
+        query = "?" + urlencode({"namespace": self.namespaces}, doseq=True) if self.namespaces else ""
+        self._request = Call("POST", f"/v1/queues/{self.queue}/lease{query}", body, timeout)
         try:
             leases: list[dict[str, Any]] = self.client.send(self._request, sent + timeout)
         except UnavailableError as error:
@@ -118,7 +129,7 @@ class QueueWorker:
                 return
             with lease:
                 outcome = run.run()
-            lease.settle(outcome.name, outcome.error, outcome.delay)
+            lease.settle(outcome.name, outcome.error, outcome.delay, self.stop)
         except Exception:
             logger.exception("%s: the result was not reported", leased.get("firing"))
         finally:
