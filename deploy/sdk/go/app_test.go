@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
@@ -215,6 +216,39 @@ func TestApplyChangesOnlyTheSchedulesOfItsApplication(t *testing.T) {
 	if !errors.As(err, &rejected) || rejected.Code != "invalid_schedule" || len(rejected.Fields) != 1 ||
 		rejected.Fields[0].Schedule != "default/bad" || rejected.Fields[0].Pointer != "/specs/0/cron" {
 		t.Error(err)
+	}
+}
+
+func TestWorkerServesItsNamespacesNamesItsSDKAndSignsOff(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	app := &campanile.App{Name: "shop", Client: n.Client, Namespaces: []string{"a", "default"}}
+	for _, name := range []string{"job", "other/job"} {
+		schedule := never(name)
+		schedule.CatchUp.InQueue = true
+		app.Handle(schedule, func(context.Context, *campanile.Job) error { return nil })
+	}
+	workers := func() []struct{ Client string } {
+		return call[struct{ Items []struct{ Client string } }](n, http.MethodGet, "/v1/workers", nil).Items
+	}
+	var other firing
+	// The worker stops before this function runs.
+	t.Cleanup(func() {
+		other = call[firing](n, http.MethodGet, "/v1/firings/"+other.ID, nil)
+		if left := workers(); len(left) > 0 || other.State != "queued" {
+			t.Error(left, other)
+		}
+	})
+	start(t, app)
+	other = call[firing](n, http.MethodPost, "/v1/schedules/other/job/trigger", struct{}{})
+	ended(n, trigger(n, "job", nil).ID)
+	// A release gives the node and the SDKs the same version.
+	printed, err := exec.Command(n.program, "--version").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := workers(); len(got) != 1 || got[0].Client != "campanile-go/"+strings.Fields(string(printed))[1] {
+		t.Error(got)
 	}
 }
 

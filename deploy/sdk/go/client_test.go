@@ -60,6 +60,27 @@ func TestRejectedRequestIsNotRepeated(t *testing.T) {
 	}
 }
 
+func TestTokenFileIsReadAgainAfterA401(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	write := func(token string) {
+		if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
+			t.Error(err)
+		}
+	}
+	write("old\n")
+	t.Setenv("CAMPANILE_TOKEN_FILE", file)
+	var tokens []string
+	client := &Client{Endpoints: []string{serve(t, func(w http.ResponseWriter, r *http.Request) {
+		tokens = append(tokens, r.Header.Get("Authorization"))
+		write("new\n")
+		w.WriteHeader(401)
+	})}}
+	err := client.Do(context.Background(), http.MethodGet, "/v1/x", nil, nil)
+	if err == nil || strings.Join(tokens, ", ") != "Bearer old, Bearer new" {
+		t.Error(err, tokens)
+	}
+}
+
 func TestEnvironmentNamesTheCertificates(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {}))
 	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
@@ -118,10 +139,10 @@ func TestScheduleHasOnlyTheFieldsThatAreSet(t *testing.T) {
 			Schedule{
 				Name: "billing/run", Cron: "0 3 * * *", TimeZone: "Europe/Berlin", Queue: "batch", Priority: 5,
 				Overlap: Skip, Payload: map[string]int{"year": 2026}, Retry: Retry{MaxAttempts: 2}, Deadline: time.Hour,
-				CatchUp: CatchUp{Window: Unlimited}, Labels: map[string]string{"team": "a"},
+				CatchUp: CatchUp{Window: Unlimited, InQueue: true}, Labels: map[string]string{"team": "a"},
 				Extra: map[string]any{"jitter": "auto"},
 			},
-			`{"catch_up":{"window":"unlimited"},"deadline":"3600s0ms","jitter":"auto",` +
+			`{"catch_up":{"in_queue":true,"window":"unlimited"},"deadline":"3600s0ms","jitter":"auto",` +
 				`"labels":{"application":"shop","team":"a"},"name":"run",` +
 				`"namespace":"billing","overlap":"skip","payload":{"year":2026},"retry":{"max_attempts":2},` +
 				`"specs":[{"cron":"0 3 * * *","time_zone":"Europe/Berlin"}],"target":{"queue":{"name":"batch","priority":5}}}`,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -95,7 +96,9 @@ func TestResultDoesNotCountAfterTheLeaseIsLost(t *testing.T) {
 		},
 		TTL: time.Second,
 	}
-	app.Handle(never("job"), func(ctx context.Context, job *campanile.Job) error {
+	schedule := never("job")
+	schedule.Overlap = campanile.Skip
+	app.Handle(schedule, func(ctx context.Context, job *campanile.Job) error {
 		tokens <- job.FencingToken
 		if job.Attempt > 1 {
 			return nil
@@ -115,5 +118,79 @@ func TestResultDoesNotCountAfterTheLeaseIsLost(t *testing.T) {
 	}
 	if first, second := <-tokens, <-tokens; first >= second {
 		t.Errorf("the fencing token %d follows %d", second, first)
+	}
+}
+
+func TestOutageStopsOnlyExclusiveJobsAndLosesNoResult(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	started, isDown, isBack := make(chan string, 10), make(chan struct{}), make(chan struct{})
+	jobs := []struct {
+		name     string
+		overlap  campanile.Overlap
+		end      chan struct{}
+		outcomes []string
+	}{
+		{"short", campanile.Allow, isDown, []string{"succeeded"}},
+		{"long", campanile.Allow, isBack, []string{"succeeded"}},
+		{"exclusive-short", campanile.Skip, isDown, []string{"succeeded"}},
+		{"exclusive-long", campanile.Skip, isBack, []string{"timed_out", "succeeded"}},
+	}
+	app := &campanile.App{Name: "shop", Client: n.Client, TTL: 3 * time.Second}
+	for _, job := range jobs {
+		schedule := never(job.name)
+		schedule.Overlap = job.overlap
+		app.Handle(schedule, func(ctx context.Context, _ *campanile.Job) error {
+			started <- job.name
+			select {
+			case <-job.end:
+			case <-ctx.Done():
+			case <-time.After(patience):
+			}
+			return nil
+		})
+	}
+	start(t, app)
+	var ids []string
+	for _, job := range jobs {
+		ids = append(ids, trigger(n, job.name, nil).ID)
+		receive(t, started)
+	}
+	n.kill()
+	close(isDown)
+	// The length of the outage: more than the TTL, and than one request that reports a result.
+	time.Sleep(11 * time.Second)
+	n.start()
+	ended(n, ids[0])
+	close(isBack)
+	for i, job := range jobs {
+		got := ended(n, ids[i])
+		if !slices.EqualFunc(got.Attempts, job.outcomes, func(a attempt, want string) bool { return a.Outcome == want }) {
+			t.Errorf("%s: %+v", job.name, got)
+		}
+	}
+}
+
+func TestCancellationArrivesBeforeTheNextHeartbeat(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	contexts := make(chan context.Context, 1)
+	app := &campanile.App{Name: "shop", Client: n.Client, TTL: time.Hour}
+	app.Handle(never("job"), func(ctx context.Context, job *campanile.Job) error {
+		contexts <- ctx
+		select {
+		case <-ctx.Done():
+		case <-time.After(patience):
+		}
+		return nil
+	})
+	start(t, app)
+	id := trigger(n, "job", nil).ID
+	ctx := receive(t, contexts)
+	call[any](n, http.MethodPost, "/v1/firings/"+id+"/cancel", struct{}{})
+	cancelled := time.Now()
+	receive(t, ctx.Done())
+	if took, cause := time.Since(cancelled), context.Cause(ctx); took > 5*time.Second || !errors.Is(cause, campanile.ErrLeaseLost) {
+		t.Error(took, cause)
 	}
 }

@@ -36,6 +36,14 @@ func TestDeadlineCountsFromTheResponseAndHeartbeatsDoNotExtendIt(t *testing.T) {
 	}
 }
 
+func TestJobThatMayOutliveItsLeaseStopsAtItsDeadline(t *testing.T) {
+	sent, l := time.Now(), granted(time.Hour)
+	l.MayOutlive = true
+	if timer := newLeaseTimer(l, ttl, sent, sent); !timer.stopAt().Equal(sent.Add(time.Hour)) {
+		t.Errorf("the job stops after %v", timer.stopAt().Sub(sent))
+	}
+}
+
 func TestLeaseWithoutADeadlineEndsAfterItsTTL(t *testing.T) {
 	sent := time.Now()
 	l := granted(0)

@@ -55,6 +55,7 @@ RENEWED = (200, {"until": "2026-01-01T00:00:03Z", "deadline": "9999-12-31T23:59:
 STOP = (200, {"until": "2026-01-01T00:00:03Z", "deadline": "9999-12-31T23:59:59Z", "stop": True})
 SETTLED = (200, {"firing": "frg_a", "attempt": 1, "state": "settled", "retry_at": None})
 LEASE_LOST = (409, {"code": "lease_lost", "detail": "another attempt has started"})
+NO_ROUTE = (404, {"code": "not_found"})
 UNAVAILABLE = (503, {"code": "no_quorum"})
 
 Answer = tuple[int, Any]
@@ -71,9 +72,13 @@ class FakeNode(ThreadingHTTPServer):
             "lease": [(200, [LEASED]), (200, [])],
             "heartbeat": [RENEWED],
             "settle": [SETTLED],
+            # The answers of an old node to a request that waits for a cancellation, and to a sign-off.
+            "GET": [NO_ROUTE],
+            "DELETE": [NO_ROUTE],
             **answers,
         }
         self.requests: list[tuple[str, dict[str, Any], str]] = []
+        self.tokens: list[str | None] = []
         self.hangs = threading.Event()
         """While set, a request for leases gets no answer."""
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
@@ -108,6 +113,16 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.requests.append((kind, body, self.headers["idempotency-key"]))
         while kind == "lease" and self.server.hangs.is_set():
             time.sleep(0.01)
+        self._answer(kind)
+
+    def do_GET(self) -> None:
+        self._answer(self.command)
+
+    def do_DELETE(self) -> None:
+        self._answer(self.command)
+
+    def _answer(self, kind: str) -> None:
+        self.server.tokens.append(self.headers["authorization"])
         answers = self.server.answers[kind]
         status, answer = answers.pop(0) if len(answers) > 1 else answers[0]
         text = json.dumps(answer).encode()

@@ -13,14 +13,17 @@ from contextlib import contextmanager
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 import pytest
 
 from campanile import ApiError, Campanile, Failed, Job, Retry
-from nodes import Node
+from nodes import TTL, Node
 
 README = Path(__file__).parents[1] / "README.md"
 GUIDE = Path(__file__).parents[4] / "docs/guides/sdks.md"
+MANIFEST = Path(__file__).parents[1] / "pyproject.toml"
+NEVER = "0 0 29 2 *"
 TEST_TIMEOUT = 30.0
 SECOND = timedelta(seconds=1)
 
@@ -50,6 +53,84 @@ def firings(app: Campanile, schedule: str) -> list[dict[str, Any]]:
     answer = app.client.request("GET", f"/v1/schedules/default/{schedule}/firings")
     items: list[dict[str, Any]] = answer["items"]
     return items
+
+
+def trigger(app: Campanile, schedule: str) -> str:
+    """Runs a schedule now, and returns the path of the firing."""
+    return "/v1/firings/" + str(app.client.request("POST", f"/v1/schedules/{schedule}/trigger", {})["id"])
+
+
+def outcomes(app: Campanile, firing: str) -> list[str]:
+    """Waits until a firing has succeeded, and returns the outcomes of its attempts."""
+    wait_until(lambda: app.client.request("GET", firing)["state"] == "succeeded")
+    return [attempt["outcome"] for attempt in app.client.request("GET", firing)["attempts"]]
+
+
+def test_an_outage_stops_only_exclusive_jobs_and_loses_no_result(node: Node) -> None:
+    app = Campanile("outage", [node.url], ttl=TTL)
+    started: list[str] = []
+    stopped: list[str] = []
+    is_down, is_back = threading.Event(), threading.Event()
+    ends = {"long": is_back, "short": is_down, "exclusive-short": is_down, "exclusive-long": is_back}
+
+    def work(job: Job) -> None:
+        name = job.schedule.removeprefix("outage/")
+        started.append(name)
+        while not ends[name].is_set():
+            if job.cancelled.wait(0.02):
+                stopped.append(name)
+                return
+
+    for name in ends:
+        app.job(cron=NEVER, name=f"outage/{name}", overlap="skip" if "exclusive" in name else "allow")(work)
+    with running(app):
+        paths = {name: trigger(app, f"outage/{name}") for name in ends}
+        wait_until(lambda: len(started) == len(ends))
+        node.kill()
+        is_down.set()
+        time.sleep(11)  # The length of the outage: more than the ttl, and than one request that reports a result.
+        node.start()
+        outcomes(app, paths["short"])
+        is_back.set()
+        ended = {name: outcomes(app, path) for name, path in paths.items()}
+    assert stopped == ["exclusive-long"]
+    assert ended == {name: ["succeeded"] for name in ends} | {"exclusive-long": ["timed_out", "succeeded"]}
+
+
+def test_a_cancellation_arrives_before_the_next_heartbeat_and_completes_the_output(node: Node) -> None:
+    app = Campanile("cancel", [node.url], ttl=3600)
+    jobs: list[Job] = []
+
+    @app.job(cron=NEVER, name="cancel/job")
+    def work(job: Job) -> None:
+        jobs.append(job)
+        job.cancelled.wait(TEST_TIMEOUT)
+
+    with running(app):
+        firing = trigger(app, "cancel/job")
+        wait_until(lambda: jobs)
+        app.client.request("POST", f"{firing}/cancel", {})
+        assert jobs[0].cancelled.wait(5)
+    assert app.client.request("GET", firing)["state"] == "cancelled"
+    with urlopen(f"{node.url}{firing}/output") as output:
+        assert output.headers["campanile-output-complete"] == "true"
+
+
+def test_a_worker_serves_its_namespaces_names_its_sdk_and_signs_off(node: Node) -> None:
+    app = Campanile("teams", [node.url], namespaces=["a", "b"])
+    for namespace in "abc":
+        app.job(cron=NEVER, name=f"{namespace}/job", catch_up={"mode": "latest", "in_queue": True})(lambda: None)
+
+    def workers() -> list[str]:
+        return [worker["client"] for worker in app.client.request("GET", "/v1/workers?queue=teams")["items"]]
+
+    with running(app):
+        other = trigger(app, "c/job")
+        assert [outcomes(app, trigger(app, name)) for name in ("a/job", "b/job")] == [["succeeded"]] * 2
+        assert workers() == ["campanile-python/" + re.findall('^version = "(.*)"', MANIFEST.read_text(), re.M)[0]]
+    assert workers() == []
+    assert app.client.request("GET", other)["state"] == "queued"
+    assert app.client.request("GET", "/v1/schedules/a/job")["catch_up"]["in_queue"]
 
 
 def test_no_scheduled_time_is_missed_when_the_node_dies(node: Node) -> None:

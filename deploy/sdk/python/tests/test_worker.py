@@ -13,7 +13,7 @@ from unittest.mock import ANY
 import pytest
 
 from campanile import ApiError, Campanile, Client, Failed, Job, Retry, UnavailableError
-from nodes import BINARY, LEASE_LOST, LEASED, RENEWED, STOP, TTL, UNAVAILABLE, FakeNode
+from nodes import BINARY, LEASE_LOST, LEASED, NO_ROUTE, RENEWED, STOP, TTL, UNAVAILABLE, FakeNode
 
 StartNode = Callable[..., FakeNode]
 TEST_TIMEOUT = 30.0
@@ -100,10 +100,26 @@ def wait_for_stop(job: Job) -> None:
     assert job.cancelled.wait(TEST_TIMEOUT)
 
 
-def test_a_job_without_its_lease_stops_and_reports_nothing(fake_node: StartNode) -> None:
+def test_a_job_without_its_lease_stops_and_does_not_succeed(fake_node: StartNode) -> None:
     node = fake_node(heartbeat=[RENEWED, LEASE_LOST])
     run_once(wait_for_stop, node)
-    assert node.bodies("settle") == []
+    assert [report["outcome"] for report in node.bodies("settle")] == ["cancelled"]
+
+
+def test_a_job_that_may_outlive_its_lease_stops_at_its_deadline(fake_node: StartNode) -> None:
+    leased = {**LEASED, "may_outlive_lease": True, "deadline": "2026-01-01T00:00:01.500Z"}
+    node = fake_node(lease=[(200, [leased]), (200, [])], heartbeat=[UNAVAILABLE])
+    run_once(wait_for_stop, node, ttl=1)
+    assert node.bodies("settle") == [{"outcome": "timed_out", "output": "", "error": "the deadline has passed"}]
+
+
+def test_a_short_job_does_not_wait_for_a_cancellation(fake_node: StartNode) -> None:
+    node = fake_node(GET=[STOP, NO_ROUTE])
+    run_once(lambda _: None, node, ttl=60)
+    assert node.answers["GET"] == [STOP, NO_ROUTE]
+    node.answers["lease"] = [(200, [LEASED]), (200, [])]
+    run_once(wait_for_stop, node, ttl=3600)
+    assert [report["outcome"] for report in node.bodies("settle")] == ["succeeded", "cancelled"]
 
 
 def test_a_lease_ends_if_no_node_answers_a_heartbeat(fake_node: StartNode) -> None:
@@ -164,6 +180,20 @@ def test_a_wrong_token_ends_the_worker_with_the_error(fake_node: StartNode) -> N
     with pytest.raises(ApiError, match="no such token") as raised:
         run_once(lambda _: None, node)
     assert (raised.value.status, raised.value.code) == (401, "unauthenticated")
+
+
+def test_the_token_file_is_read_again_after_a_401(
+    fake_node: StartNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = fake_node(GET=[(401, {"code": "unauthenticated"})])
+    file = tmp_path / "token"
+    file.write_text("old\n")
+    monkeypatch.setenv("CAMPANILE_TOKEN_FILE", str(file))
+    client = Client([node.url])
+    file.write_text("new\n")
+    with pytest.raises(ApiError):
+        client.request("GET", "/x")
+    assert node.tokens == ["Bearer old", "Bearer new"]
 
 
 def test_retries_end_at_the_timeout(fake_node: StartNode) -> None:

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo } from "node:net";
@@ -69,6 +69,25 @@ test("retries end at the time limit, with the failure of each node", async (t) =
     assert.match(error.message, /no leader.*no response within/);
     return true;
   });
+});
+
+test("the token file is read again after a 401", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "campanile-sdk-"));
+  const file = join(folder, "token");
+  process.env.CAMPANILE_TOKEN_FILE = file;
+  t.after(() => {
+    delete process.env.CAMPANILE_TOKEN_FILE;
+    rmSync(folder, { recursive: true });
+  });
+  const node = await serve(t, [401, { code: "unauthenticated" }]);
+  writeFileSync(file, "old\n");
+  const client = new Client({ endpoints: [node.url] });
+  writeFileSync(file, "new\n");
+  await assert.rejects(client.request("GET", "/x"), { status: 401 });
+  assert.deepEqual(
+    node.requests.map(({ headers }) => headers.authorization),
+    ["Bearer old", "Bearer new"],
+  );
 });
 
 test("invalid endpoints are rejected", () => {

@@ -24,3 +24,9 @@ test("a deadline is measured from the response, and heartbeats do not extend it"
   lease.renew(25_000);
   assert.equal(lease.end, 30_000);
 });
+
+test("a job that may outlive its lease stops at its deadline", () => {
+  const leased = { started_at: "2026-12-01T03:00:00Z", deadline: "2026-12-01T04:00:00Z", may_outlive_lease: true };
+  const lease = new LeaseTimer(leased, TTL, 0, 0);
+  assert.deepEqual([lease.end, lease.stopAt, lease.endsAtDeadline()], [60_000, 3_600_000, true]);
+});

@@ -1,0 +1,57 @@
+package campanile
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestOutcomeOfAJobThatReturnsNilDependsOnWhyItWasStopped(t *testing.T) {
+	for _, test := range []struct {
+		name string
+		// status and body answer the request that waits for a cancellation.
+		status int
+		body   string
+		// isLate rejects each success, as if no node answered before the end of the lease.
+		isLate bool
+		want   string
+	}{
+		{"old node", 404, `{"code": "not_found"}`, false, "succeeded"},
+		{"lease lost", 409, `{"code": "lease_lost"}`, false, "cancelled"},
+		{"replaced", 200, `{"stop": true}`, false, "succeeded"},
+		{"replaced, and late", 200, `{"stop": true}`, true, "cancelled"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			outcomes := make(chan string, 1)
+			client := &Client{Endpoints: []string{serve(t, func(w http.ResponseWriter, r *http.Request) {
+				var report settleRequest
+				json.NewDecoder(r.Body).Decode(&report)
+				switch {
+				case r.Method == http.MethodGet:
+					w.WriteHeader(test.status)
+					w.Write([]byte(test.body))
+				case test.isLate && report.Outcome == "succeeded":
+					w.WriteHeader(503)
+				case strings.HasSuffix(r.URL.Path, "/settle"):
+					outcomes <- report.Outcome
+				}
+			})}}
+			l := granted(time.Hour)
+			l.MayOutlive = true
+			w := &worker{client: client, ttl: 3 * time.Second, handlers: map[string]Handler{
+				l.Schedule: func(ctx context.Context, _ *Job) error {
+					sleep(ctx, 3*time.Second)
+					return nil
+				},
+			}}
+			w.handle(context.Background(), l, time.Now())
+			if got := <-outcomes; got != test.want {
+				t.Error(got)
+			}
+		})
+	}
+}

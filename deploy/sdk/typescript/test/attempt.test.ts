@@ -1,0 +1,44 @@
+/** Tests the outcome of a function that returns, with a server that has fixed answers. */
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { Attempt } from "../src/attempt.js";
+import { Client, type LeasedFiring } from "../src/index.js";
+
+const LEASED = { started_at: "2026-12-01T03:00:00Z", deadline: "2026-12-01T04:00:00Z", may_outlive_lease: true };
+const QUIET = { info: () => {}, warn: () => {}, error: console.error };
+
+/** `status` and `body` answer the request that waits for a cancellation. With `isLate`, no success is accepted. */
+const CASES = [
+  { name: "with an old node", status: 404, body: { code: "not_found" }, expected: "succeeded" },
+  { name: "after the loss of its lease", status: 409, body: { code: "lease_lost" }, expected: "cancelled" },
+  { name: "after it was replaced", status: 200, body: { stop: true }, expected: "succeeded" },
+  { name: "after it was replaced, too late", status: 200, body: { stop: true }, isLate: true, expected: "cancelled" },
+];
+
+describe("a function that returns", { concurrency: true }, () => {
+  for (const { name, status, body, isLate, expected } of CASES) {
+    test(`${name} has the outcome ${expected}`, { timeout: 50_000 }, async (t) => {
+      const outcomes: string[] = [];
+      const server = createServer(async (request, response) => {
+        if (request.method === "GET") return response.writeHead(status).end(JSON.stringify(body));
+        const { outcome } = JSON.parse(await text(request));
+        if (isLate && outcome === "succeeded") return response.writeHead(503).end();
+        if (outcome) outcomes.push(outcome);
+        return response.end("{}");
+      });
+      await once(server.listen(0, "127.0.0.1"), "listening");
+      t.after(() => server.close().closeAllConnections());
+      const client = new Client({ endpoints: [`127.0.0.1:${(server.address() as AddressInfo).port}`] });
+      const attempt = new Attempt(client, LEASED as LeasedFiring, QUIET, 3_000, performance.now());
+      await attempt.run(({ signal }) => sleep(3_000, undefined, { signal }).catch(() => {}), t.signal);
+      assert.deepEqual(outcomes, [expected]);
+    });
+  }
+});
