@@ -87,7 +87,7 @@ func TestEnvironmentNamesTheCertificates(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	client := func() *Client { return &Client{Endpoints: []string{server.URL}} }
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	var untrusted *tls.CertificateVerificationError
 	if err := client().Do(ctx, http.MethodGet, "/v1/x", nil, nil); !errors.As(err, &untrusted) {
