@@ -25,6 +25,10 @@ tests:
       - {series: 'campanile_dead_letters{instance="node1"}', values: 7x2000}
       - {series: 'campanile_queue_oldest_seconds{instance="node1", queue="default"}', values: 2x2000}
       - {series: 'campanile_queue_depth{instance="node1", queue="default"}', values: 10x2000}
+      - {series: 'campanile_schedules_waiting{instance="node1"}', values: 0x2000}
+      - {series: 'campanile_workers_away{instance="node1", queue="default"}', values: 0x2000}
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="1"}', values: 0+60x2000}
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="+Inf"}', values: 0+60x2000}
       - {series: 'campanile_circuits_open{instance="node1"}', values: 0x2000}
       - {series: 'campanile_notifications_total{instance="node1", outcome="sent"}', values: 0+1x2000}
     promql_expr_test:
@@ -52,6 +56,11 @@ tests:
       - {series: 'campanile_dead_letters{instance="node1"}', values: 0+1x2000}
       - {series: 'campanile_queue_oldest_seconds{instance="node1", queue="default"}', values: 700x2000}
       - {series: 'campanile_queue_depth{instance="node1", queue="default"}', values: 1001x2000}
+      - {series: 'campanile_schedules_waiting{instance="node1"}', values: 1x2000}
+      - {series: 'campanile_workers_away{instance="node1", queue="default"}', values: 1x2000}
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="300"}', values: 0x2000}
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="900"}', values: 0+1x2000}
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="+Inf"}', values: 0+1x2000}
       - {series: 'campanile_circuits_open{instance="node1"}', values: 1x2000}
       - {series: 'campanile_notifications_total{instance="node1", outcome="given_up"}', values: 0+1x2000}
     promql_expr_test:
@@ -69,6 +78,7 @@ tests:
           - {labels: '{alertname="CampanileJobsFailed"}', value: 1}
           - {labels: '{alertname="CampanileJobsLate"}', value: 1}
           - {labels: '{alertname="CampanileJobsSkipped"}', value: 1}
+          - {labels: '{alertname="CampanileJobsStartLate"}', value: 1}
           - {labels: '{alertname="CampanileLeaderChanges"}', value: 1}
           - {labels: '{alertname="CampanileNoLeader"}', value: 1}
           - {labels: '{alertname="CampanileNodeDown"}', value: 1}
@@ -76,6 +86,50 @@ tests:
           - {labels: '{alertname="CampanileQueueLong"}', value: 1}
           - {labels: '{alertname="CampanileQueueWaits"}', value: 1}
           - {labels: '{alertname="CampanileScheduleWithoutSuccess"}', value: 1}
+          - {labels: '{alertname="CampanileSchedulesWait"}', value: 1}
+          - {labels: '{alertname="CampanileWorkerAway"}', value: 1}
+
+  - name: a worker that is away causes one alert, although every node reports it, and only while it lasts
+    interval: 1m
+    input_series:
+      - {series: 'campanile_workers_away{instance="node1", queue="gpu"}', values: 1x10 0x10}
+      - {series: 'campanile_workers_away{instance="node2", queue="gpu"}', values: 1x10 0x10}
+      - {series: 'campanile_workers_away{instance="node1", queue="default"}', values: 0x20}
+      - {series: 'campanile_schedules_waiting{instance="node1"}', values: 2x10 0x10}
+      - {series: 'campanile_schedules_waiting{instance="node2"}', values: 2x10 0x10}
+    alert_rule_test:
+      - {alertname: CampanileWorkerAway, eval_time: 4m, exp_alerts: []}
+      - alertname: CampanileWorkerAway
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: ticket, queue: gpu}
+            exp_annotations:
+              summary: "Workers of queue gpu that are away: 1."
+              description: >-
+                `campanile worker ls` names them. Start the worker again. If its machine is gone for good, run
+                `campanile worker forget NAME`.
+      - {alertname: CampanileWorkerAway, eval_time: 12m, exp_alerts: []}
+      - alertname: CampanileSchedulesWait
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "Schedules with a firing that waits for a worker: 2."
+              description: >-
+                The dashboard lists them first, each with the reason. Start a worker for the queue, or give it a higher concurrency.
+      - {alertname: CampanileSchedulesWait, eval_time: 12m, exp_alerts: []}
+
+  - name: one firing that starts late causes no alert
+    interval: 1m
+    input_series:
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="300"}', values: 0x60}
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="900"}', values: 0x5 1x55}
+      - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="+Inf"}', values: 0x5 1x55}
+    promql_expr_test:
+      - expr: count by (alertstate) (count_over_time(ALERTS{alertname="CampanileJobsStartLate"}[1h]))
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{alertstate="pending"}', value: 1}
 
   - name: alerts of the cluster fire when no node is monitored
     interval: 1m

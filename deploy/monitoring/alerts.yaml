@@ -9,7 +9,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "Jobs start {{ $value | humanizeDuration }} late."
+          summary: "The leader decides firings {{ $value | humanizeDuration }} late."
           description: >-
             Check the CPU load and the disk of the leader, which `campanile cluster status` names.
             `campanile outage ls` lists times without a leader.
@@ -65,6 +65,37 @@ groups:
           summary: "No worker has taken the next run of queue {{ $labels.queue }} for {{ $value | humanizeDuration }}."
           description: >-
             Start a worker for this queue, or more of them. `campanile queue ls` shows if the queue is paused or at its limit.
+
+      - alert: CampanileSchedulesWait
+        expr: max(campanile_schedules_waiting) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Schedules with a firing that waits for a worker: {{ $value }}."
+          description: >-
+            The dashboard lists them first, each with the reason. Start a worker for the queue, or give it a higher concurrency.
+
+      - alert: CampanileWorkerAway
+        expr: max by (queue) (campanile_workers_away) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Workers of queue {{ $labels.queue }} that are away: {{ $value }}."
+          description: >-
+            `campanile worker ls` names them. Start the worker again. If its machine is gone for good, run
+            `campanile worker forget NAME`.
+
+      - alert: CampanileJobsStartLate
+        # Only the node that grants a lease counts it, so take the sum. `for` is longer than the range, so that one late firing
+        # causes no alert.
+        expr: histogram_quantile(0.9, sum by (le) (rate(campanile_firing_start_delay_seconds_bucket[15m]))) > 300
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A tenth of the firings start on a worker more than {{ $value | humanizeDuration }} late."
+          description: >-
+            `campanile queue ls` shows where they wait. Start more workers, or raise the limits of the queue. If schedules have a
+            `jitter` of more than 5 minutes, raise the limit of this rule.
 
       - alert: CampanileQueueLong
         expr: max by (queue) (campanile_queue_depth) > 1000
