@@ -30,7 +30,7 @@ const NAVIGATION: [string, string, boolean][] = [
   ["missed", "Missed", true],
   ["dead-letters", "Dead letters", true],
   ["backfills", "Backfills", true],
-  ["queues", "Queues", false],
+  ["queues", "Queues", true],
   ["cluster", "Cluster", false],
   ["verify", "Verify", true],
   ["audit", "Audit", true],

@@ -31,11 +31,17 @@ export function relative(at: number, now: number): string {
   return at > now ? `in ${wholeSeconds(at - now)}` : `${wholeSeconds(now - at)} ago`;
 }
 
+/** A duration with one unit: `3 h`. */
+export const roughly = (ms: number) => wholeSeconds(ms).split(" ", 2).join(" ");
+
 /** The time since a moment, with one unit: `3 h ago`. */
-export const ago = (at: number, now: number) => (now - at < 1_000 ? "now" : `${wholeSeconds(now - at).split(" ", 2).join(" ")} ago`);
+export const ago = (at: number, now: number) => (now - at < 1_000 ? "now" : `${roughly(now - at)} ago`);
 
 export const count = (number: number) => number.toLocaleString("en-US");
 export const plural = (number: number, one: string, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
+
+/** Splits a list that a user has typed, at commas and spaces. */
+export const words = (text: string) => text.split(/[\s,]+/).filter(Boolean);
 
 /** Returns the zone that the page shows, for a schedule with the zone `own`. `undefined` is the zone of the browser. */
 function zoneName(own?: string): string | undefined {

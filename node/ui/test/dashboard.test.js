@@ -3,4 +3,5 @@
 import "./pages.js";
 import "./access.js";
 import "./actions.js";
+import "./waiting.js";
 import "./failures.js";

@@ -18,16 +18,19 @@ const newest = async (query) => (await cluster.get(`/v1/firings?limit=1&${query}
 
 /** The address of each page, and what it must show: a role and a name, or a text. */
 const PAGES = {
-  schedules: ["schedules", ["link", "billing/collect-payments"], ["link", "shop/resize-images"], /Failed ×\d/],
+  schedules: ["schedules", ["link", "billing/collect-payments"], ["link", "shop/resize-images"], /Failed ×\d/, /^Waiting \d+ \w+, .*gpu/],
   schedule: ["schedules/billing/collect-payments", ["heading", "billing/collect-payments"], "Every 30 minutes", ["heading", "Revisions"]],
   "schedule-paused": ["schedules/ops/rotate-logs", "The disk of log-2 is being replaced", ["button", "Resume"]],
+  "schedule-waiting": ["schedules/ml/train-model", /^Waiting \d+ \w+, .*gpu/],
   firings: ["firings", ["link", "Failed"], ["link", "Running"], ["link", "OK"]],
   "firing-failed": [() => newest("schedule=etl/import-orders&state=failed").then((id) => `firings/${id}`), "Attempt 2 started", /connection refused/],
   "firing-running": [() => newest("schedule=shop/resize-images").then((id) => `firings/${id}`), "Running, new lines appear here", "resized batch 3 of 120"],
+  "firing-waiting": [() => newest("schedule=ml/train-model").then((id) => `firings/${id}`), "Not started for", /^Waiting \d+ \w+, .*gpu/],
+  "missed-paused": ["missed?show=intended", ["heading", "Still paused"], ["link", "ops/rotate-logs"]],
   missed: ["missed", ["link", "shop/sync-inventory"], ["link", /no leader for 4\d min/]],
   "dead-letters": ["dead-letters", ["link", "etl/import-orders"], "HTTP 500"],
   backfills: ["backfills", "Completed", ["progressbar", "Progress"]],
-  queues: ["queues", "worker-berlin-1", "media", ["link", "shop/resize-images"]],
+  queues: ["queues", "worker-berlin-1", "worker-gpu-1", "media", ["link", "shop/resize-images"]],
   cluster: ["cluster", "Node 3", ["heading", "Outages"], /^4\d min/],
   audit: ["audit", ["link", "ops/rotate-logs"]],
   settings: ["settings", "anna", "billing-hook", "holidays-de"],
@@ -65,7 +68,8 @@ async function violations(page, colorScheme) {
 for (const [name, [address, ...contents]] of Object.entries(PAGES)) {
   test(`the page ${name} shows its data and is accessible`, { timeout: 120_000 }, async () => {
     const path = typeof address === "string" ? address : await address();
-    await withPage({ path }, async (page) => {
+    // Lists draw only the visible rows. The number of firings since the last failed one depends on the time of day.
+    await withPage({ path, viewport: { width: 1440, height: 1600 } }, async (page) => {
       for (const content of contents) await (Array.isArray(content) ? find(page, ...content) : page.getByText(content).first()).waitFor();
       await inspect(page, name);
     });

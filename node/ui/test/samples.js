@@ -66,7 +66,11 @@ export async function fill(cluster, { url }) {
   await outage(cluster);
   await pass(cluster, Date.now() - 45 * MINUTE);
   await cluster.api("POST", "/v1/schedules/ops/rotate-logs/pause", { note: "The disk of log-2 is being replaced" });
+  // A worker that asks for work once, and is away from then on.
+  await cluster.api("POST", "/v1/queues/gpu/lease?permanent=true", { worker: "worker-gpu-1", max: 0 });
   await pass(cluster, Date.now());
+  await create({ "ml/train-model": { specs: cron("0 0 1 1 *"), target: command("true", { queue: "gpu" }), labels: { team: "data" } } });
+  await cluster.api("POST", "/v1/schedules/ml/train-model/trigger", {});
   cluster.moveTo(Date.now());
 
   await create(endless(url));

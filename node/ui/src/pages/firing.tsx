@@ -8,7 +8,7 @@ import { dateTime, duration, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, go, href, scheduleHref } from "../router";
 import { Button, Choices, copyText } from "../ui/controls";
-import { type Firing, firingLabel, firingStatus, holderOf, isActive, KINDS, latenessOf, resultOf, RunTime } from "../ui/firing-table";
+import { awaitsStart, type Firing, firingLabel, firingStatus, holderOf, isActive, isLate, KINDS, resultOf, RunTime, startDelay } from "../ui/firing-table";
 import { attemptStatus, FiringTimeline, outcomeOf } from "../ui/firing-timeline";
 import { Icon } from "../ui/icons";
 import { Ago, Card, Facts, Page, Show } from "../ui/layout";
@@ -17,6 +17,7 @@ import { Confirm, Menu } from "../ui/overlays";
 import { RequestCard } from "../ui/request-card";
 import { StatusIcon, StatusText } from "../ui/status";
 import { toast } from "../ui/toasts";
+import { waitingText } from "../ui/waiting";
 import "../styles/firings.css";
 
 /** Data about a firing from other requests. Each part is empty if it cannot be loaded. */
@@ -55,8 +56,11 @@ async function loadSurroundings(firing: Firing, signal: AbortSignal): Promise<Su
 }
 
 export function FiringPage({ id }: { id: string }) {
-  const firing = useLoad(id, (signal) => get<Firing>(`/v1/firings/${id}`, undefined, signal));
+  // The reason for a wait changes without a row in the ledger.
+  const [isWaiting, setWaiting] = useState(false);
+  const firing = useLoad(id, (signal) => get<Firing>(`/v1/firings/${id}`, undefined, signal), isWaiting ? 5_000 : 0);
   const { data } = firing;
+  useEffect(() => setWaiting(data !== undefined && awaitsStart(data)), [data]);
   const around = useLoad(`${id} ${data?.state} ${data?.attempts.length}`, (signal) => (data ? loadSurroundings(data, signal) : Promise.resolve(undefined)));
   const [isCancelling, setCancelling] = useState(false);
   useEffect(() => subscribe((rows) => rows.some((row) => "firing" in row && row.firing === id) && void firing.reload()), [id]);
@@ -148,7 +152,9 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
   const others = explanation?.firings.filter(({ id }) => id !== firing.id) ?? [];
   const definition = firing.kind === "notification" || skipped ? undefined : around?.definition;
   const zone = zoneLabel(firing.scheduled_at);
-  const lateness = skipped ? 0 : latenessOf(firing);
+  const delay = startDelay(firing);
+  const isOverdue = awaitsStart(firing) && isLate(firing);
+  const reason = isOverdue ? waitingText(delay, firing.reason) : ["failed", "missed", "cancelled", "waiting"].includes(status) && resultOf(firing);
   return (
     <>
       <section class="card firing-summary" aria-label="Summary">
@@ -164,8 +170,8 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
             <dd>{dateTime(firing.scheduled_at)}</dd>
           </div>
           <div>
-            <dt>{lateness > 0 ? "Late" : "Decided"}</dt>
-            <dd class={status === "late" ? "late" : ""}>{lateness > 0 ? duration(lateness) : <Ago at={firing.decided.at} />}</dd>
+            <dt>{delay === 0 ? "Decided" : last ? "Started late by" : "Not started for"}</dt>
+            <dd class={isLate(firing) ? "late" : ""}>{delay > 0 ? duration(delay) : <Ago at={firing.decided.at} />}</dd>
           </div>
           {last && (
             <>
@@ -182,7 +188,7 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
             </>
           )}
         </dl>
-        {["failed", "missed", "cancelled", "waiting"].includes(status) && resultOf(firing) && <p class={`reason ${status}`}>{resultOf(firing)}</p>}
+        {reason && <p class={`reason ${status}`}>{reason}</p>}
       </section>
 
       <Card title="Timeline">

@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { type Api, get, getPages, send } from "../api/client";
+import { loadOpenPauses } from "../api/open-pauses";
 import { clock, count, dateTime, day, duration, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
@@ -12,6 +13,7 @@ import { Card, Empty, Page, Show } from "../ui/layout";
 import { Confirm } from "../ui/overlays";
 import { ScheduleFilter, scheduleQuery, TimeFilter, timeQuery } from "../ui/schedule-filter";
 import { toast } from "../ui/toasts";
+import { OpenPausesCard } from "./missed/open-pauses";
 import "../styles/firings.css";
 
 /** Advice for each reason in the API. */
@@ -70,7 +72,10 @@ const outageOf = ({ reason, skipped, scheduled_at }: Missed, outages: Api["Outag
 
 export function MissedPage() {
   const view = params.value.get("show") ?? "";
-  const list = useLoad(params.value.toString().replace(/&?show=\w+/, ""), load, 30_000);
+  const key = params.value.toString().replace(/&?show=\w+/, "");
+  const list = useLoad(key, load, 30_000);
+  const { data: pauses } = useLoad(key, (signal) => loadOpenPauses({ ...scheduleQuery(), ...timeQuery("24h") }, signal), 30_000);
+  const showsPauses = view === "intended" && pauses !== undefined && (pauses.total > 0 || !pauses.isComplete);
   const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
   const [isRunning, setRunning] = useState(false);
 
@@ -112,7 +117,7 @@ export function MissedPage() {
           value={view}
           choices={[
             { value: "", label: "Not intended", count: total(views[""]), status: "missed" },
-            { value: "intended", label: "Paused or skipped by a user", count: total(intended) },
+            { value: "intended", label: "Paused or skipped by a user", count: total(intended) + (pauses?.total ?? 0) },
             { value: "done", label: "Run since", count: total(done) },
           ]}
           onChange={(show) => setParams({ show })}
@@ -121,6 +126,7 @@ export function MissedPage() {
           <TimeFilter initial="24h" />
         </div>
       </div>
+      {showsPauses && <OpenPausesCard {...pauses} />}
       <Card>
         <Show of={list}>
           {({ isComplete }) => (
@@ -141,8 +147,8 @@ export function MissedPage() {
                   }
                 />
               ) : (
-                <Empty title={view ? "None" : "Nothing was missed"}>
-                  <p>{view ? "No scheduled time matches these filters." : "All scheduled times in this range ran, were paused, or were skipped by a user."}</p>
+                <Empty title={showsPauses ? "No others" : view ? "None" : "Nothing was missed"}>
+                  <p>{view ? `No ${showsPauses ? "other " : ""}scheduled time matches these filters.` : "Each scheduled time in this range has a firing, was paused, or was skipped by a user."}</p>
                 </Empty>
               )}
               {!isComplete && <p class="output-note muted">There are more. Select a schedule or a shorter time range to see them.</p>}

@@ -5,6 +5,8 @@ import { type Api, get, send } from "../api/client";
 import { count, plural } from "../format";
 import { useLoad } from "../load";
 import { firingHref } from "../router";
+import { user } from "../state";
+import { Button } from "../ui/controls";
 import { Ago, Card, Empty, Page, Show } from "../ui/layout";
 import { Confirm, Menu } from "../ui/overlays";
 import { type Status, StatusText } from "../ui/status";
@@ -16,20 +18,22 @@ import "../styles/operations.css";
 type Queue = Api["Queue"];
 type Worker = Api["Worker"];
 
+/** Returns true if the token is for some namespaces only. It sees their queues and workers, and cannot change a queue. */
+const isBound = () => Boolean(user.value?.namespaces.length);
+const namespacesText = ({ namespaces }: Queue | Worker) => namespaces?.join(", ") || "All";
+const isAway = ({ state }: Worker) => state === "away";
+
 export function QueuesPage() {
   const queues = useLoad("queues", (signal) => get<Api["Page_Queue"]>("/v1/queues", { limit: 1000 }, signal), 2_000);
   const workers = useLoad("workers", (signal) => get<Api["Page_Worker"]>("/v1/workers", { limit: 1000 }, signal), 3_000);
   const running = useLoad("running", (signal) => get<Api["Page_Firing"]>("/v1/firings", { state: "running", limit: 200 }, signal), 3_000);
-  const hosts = useLoad("hosts", (signal) => get<Api["WebhookHostList"]>("/v1/hosts", {}, signal), 3_000);
   return (
     <Page title="Queues and workers">
       <Queues list={queues} workers={workers.data?.items} />
       <Card title="Workers">
-        <Show of={workers}>{({ items }) => <Workers items={items} running={running.data?.items ?? []} />}</Show>
+        <Show of={workers}>{({ items }) => <Workers items={items} running={running.data?.items ?? []} reload={workers.reload} />}</Show>
       </Card>
-      <Card title="Webhook hosts">
-        <Show of={hosts}>{(list) => <Hosts {...list} />}</Show>
-      </Card>
+      {!isBound() && <HostsCard />}
     </Page>
   );
 }
@@ -46,7 +50,7 @@ type Action = { kind: "pause" | "limits" | "reset"; queue: Queue };
 
 function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Queue"]>>; workers?: Worker[] }) {
   const [action, setAction] = useState<Action>();
-  const workersOf = ({ name }: Queue) => workers?.filter(({ queue }) => queue === name).length;
+  const workersOf = ({ name }: Queue) => workers?.filter((worker) => worker.queue === name && !isAway(worker)).length;
   const done = (text: string) => {
     toast(text);
     return list.reload();
@@ -93,13 +97,14 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
                   return <StatusText status={status}>{label}</StatusText>;
                 },
               },
+              { title: "Namespaces", cell: namespacesText },
               { title: "Waiting", class: "number", cell: ({ depth }) => count(depth) },
               { title: "Oldest", cell: ({ oldest_waiting_since: at }) => <Ago at={at} /> },
               { title: "Running", class: "number", cell: ({ leased, max_in_flight: most }) => (most ? `${count(leased)} of ${count(most)}` : count(leased)) },
               { title: "Per key", class: "number", cell: ({ max_in_flight_per_key: most }) => count(most) },
               { title: "Rate", cell: ({ rate }) => (rate ? `${count(rate.count)} per ${periodText(rate.per)}` : "No limit") },
               { title: "Workers", class: "number", cell: (queue) => workersOf(queue) ?? "–" },
-              { title: "", cell: (queue) => <Menu label={`Actions for ${queue.name}`} items={menu(queue)} /> },
+              { title: "", cell: (queue) => !isBound() && <Menu label={`Actions for ${queue.name}`} items={menu(queue)} /> },
             ]}
           >
             <Empty title="No queues">
@@ -112,7 +117,7 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
       {action?.kind === "limits" && <LimitsDialog queue={action.queue} onDone={done} onClose={close} />}
       {action?.kind === "reset" && (
         <Confirm title={`Reset ${action.queue.name}?`} confirm="Reset" action={() => send("DELETE", `/v1/queues/${action.queue.name}`).then(() => done(`Queue ${action.queue.name} has the default limits`))} onClose={close}>
-          <p>The queue gets the default limits, and a pause ends. Its waiting runs stay.</p>
+          <p>The queue gets the default limits, all namespaces may use it, and a pause ends. Its waiting runs stay.</p>
         </Confirm>
       )}
     </Card>
@@ -120,56 +125,94 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
 }
 
 /** A worker with several queues is one row. */
-function Workers({ items, running }: { items: Worker[]; running: Api["Firing"][] }) {
+function Workers({ items, running, reload }: { items: Worker[]; running: Api["Firing"][]; reload: () => Promise<void> }) {
+  const [forgotten, setForgotten] = useState<string>();
   const byName = new Map<string, Worker[]>();
   for (const worker of items) byName.set(worker.name, [...(byName.get(worker.name) ?? []), worker]);
   const firingsOf = (worker: string) => running.filter(({ attempts }) => (attempts.at(-1)?.holder as { worker?: string } | undefined)?.worker === worker);
+  const forget = async (name: string) => {
+    for (const { queue } of byName.get(name)?.filter(isAway) ?? []) await send("POST", `/v1/queues/${queue}/workers/${encodeURIComponent(name)}/forget`);
+    toast(`Worker ${name} forgotten`);
+    await reload();
+  };
   return (
-    <Table
-      label="Workers"
-      items={[...byName]}
-      keyOf={([name]) => name}
-      columns={[
-        {
-          title: "Worker",
-          cell: ([name, [first]]) => (
-            <>
-              <strong>{name}</strong>
-              <small>{first!.client}</small>
-            </>
-          ),
-        },
-        { title: "Queues", cell: ([, queues]) => queues.map(({ queue }) => queue).join(", ") },
-        {
-          title: "Runs now",
-          class: "wide",
-          cell: ([name, queues]) => {
-            const firings = firingsOf(name).slice(0, 5);
-            const more = queues.reduce((sum, { running }) => sum + running, 0) - firings.length;
-            return (
-              <span class="chips">
-                {firings.map(({ id, schedule, attempts }) => (
-                  <a key={id} class="chip" href={firingHref(id)}>
-                    {schedule ?? id} <span class="muted">started </span>
-                    <Ago at={attempts.at(-1)?.started_at} />
-                  </a>
-                ))}
-                {more > 0 ? <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "run")}</span> : firings.length === 0 && <span class="muted">Nothing</span>}
-              </span>
-            );
+    <>
+      <Table
+        label="Workers"
+        items={[...byName]}
+        keyOf={([name]) => name}
+        columns={[
+          {
+            title: "Worker",
+            cell: ([name, [first]]) => (
+              <>
+                <strong>{name}</strong>
+                <small>{first!.client}</small>
+              </>
+            ),
           },
-        },
-        { title: "Labels", cell: ([, [first]]) => <Labels of={first!.labels} /> },
-        { title: "Last seen", cell: ([, queues]) => <Ago at={queues.map(({ last_seen_at: at }) => at).sort().at(-1)} /> },
-      ]}
-    >
-      <Empty title="No workers in the last 10 minutes">
-        <p>
-          A worker runs the commands of schedules: <code>campanile worker</code>
-        </p>
-      </Empty>
-    </Table>
+          { title: "State", cell: ([, queues]) => <WorkerState queues={queues} /> },
+          { title: "Queues", cell: ([, queues]) => queues.map(({ queue }) => queue).join(", ") },
+          { title: "Namespaces", cell: ([, queues]) => [...new Set(queues.map(namespacesText))].join("; ") },
+          {
+            title: "Runs now",
+            class: "wide",
+            cell: ([name, queues]) => {
+              const firings = firingsOf(name).slice(0, 5);
+              const more = queues.reduce((sum, { running }) => sum + running, 0) - firings.length;
+              return (
+                <span class="chips">
+                  {firings.map(({ id, schedule, attempts }) => (
+                    <a key={id} class="chip" href={firingHref(id)}>
+                      {schedule ?? id} <span class="muted">started </span>
+                      <Ago at={attempts.at(-1)?.started_at} />
+                    </a>
+                  ))}
+                  {more > 0 ? <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "run")}</span> : firings.length === 0 && <span class="muted">Nothing</span>}
+                </span>
+              );
+            },
+          },
+          { title: "Labels", cell: ([, [first]]) => <Labels of={first!.labels} /> },
+          { title: "Last seen", cell: ([, queues]) => <Ago at={queues.map(({ last_seen_at: at }) => at).sort().at(-1)} /> },
+          {
+            title: "",
+            cell: ([name, queues]) =>
+              queues.some(isAway) && (
+                <Button needs="operate" label={`Forget ${name}`} onClick={() => setForgotten(name)}>
+                  Forget
+                </Button>
+              ),
+          },
+        ]}
+      >
+        <Empty title="No workers in the last 10 minutes">
+          <p>
+            A worker runs the commands of schedules: <code>campanile worker</code>
+          </p>
+        </Empty>
+      </Table>
+      {forgotten !== undefined && (
+        <Confirm title={`Forget ${forgotten}?`} confirm="Forget" danger action={() => forget(forgotten)} onClose={() => setForgotten(undefined)}>
+          <p>It is no longer reported as away, and schedules that run on every worker no longer expect it. It appears again when it asks for work.</p>
+        </Confirm>
+      )}
+    </>
   );
+}
+
+/** `queues` has the worker once for each of its queues. */
+function WorkerState({ queues }: { queues: Worker[] }) {
+  const away = queues.filter(isAway).map(({ queue }) => queue);
+  if (away.length > 0) {
+    return (
+      <>
+        <StatusText status="failed">Away</StatusText>
+        {away.length < queues.length && <small>from {away.join(", ")}</small>}
+      </>
+    );
+  }
+  return queues.every(({ state }) => state === "busy") ? <StatusText status="running">Busy</StatusText> : <StatusText status="ok">Ready</StatusText>;
 }
 
 function Labels({ of }: { of: Record<string, string> }) {
@@ -192,6 +235,15 @@ const HOST_STATES: Record<string, [Status, string]> = {
   half_open: ["waiting", "Being tested"],
   open: ["failed", "Does not respond"],
 };
+
+function HostsCard() {
+  const hosts = useLoad("hosts", (signal) => get<Api["WebhookHostList"]>("/v1/hosts", {}, signal), 3_000);
+  return (
+    <Card title="Webhook hosts">
+      <Show of={hosts}>{(list) => <Hosts {...list} />}</Show>
+    </Card>
+  );
+}
 
 function Hosts({ node, items }: Api["WebhookHostList"]) {
   return (

@@ -14,6 +14,7 @@ import { NextTimes } from "../ui/next-times";
 import { Menu } from "../ui/overlays";
 import { isStopped, useScheduleActions } from "../ui/schedule-actions";
 import { lastLateness, LABELS, StatusText, statusOf } from "../ui/status";
+import { workerProblems } from "../ui/waiting";
 import { Calendar, chosenDay } from "./schedule/calendar";
 import { Rules, Target } from "./schedule/definition";
 import { Explain, WithTimes } from "./schedule/explain";
@@ -25,7 +26,8 @@ import "../styles/schedule.css";
 type Schedule = Api["Schedule"];
 
 export function SchedulePage({ name }: { name: string }) {
-  const stored = useLoad(name, (signal) => get<Schedule>(`/v1/schedules/${name}`, {}, signal));
+  // A wait for a worker begins without a row in the ledger.
+  const stored = useLoad(name, (signal) => get<Schedule>(`/v1/schedules/${name}`, {}, signal), 5_000);
   const schedule = stored.data;
   useLive(schedule?.uid, stored.reload);
   const actions = useScheduleActions(stored.reload);
@@ -55,6 +57,7 @@ export function SchedulePage({ name }: { name: string }) {
         {(schedule) => (
           <>
             <Summary schedule={schedule} />
+            <WorkerProblems schedule={schedule} />
             {isPaused && <Stopped schedule={schedule} />}
             <Runs schedule={schedule} />
             <div class="schedule-columns">
@@ -88,6 +91,7 @@ function Summary({ schedule }: { schedule: Schedule }) {
     [status.running, "running"],
     [status.queued, "queued"],
     [status.waiting, "waiting"],
+    [status.held, "of them held"],
   ].flatMap(([number, word]) => (number ? [`${count(Number(number))} ${word}`] : []));
   return (
     <Card class="schedule-figures">
@@ -113,7 +117,7 @@ function Summary({ schedule }: { schedule: Schedule }) {
           {last ? (
             <>
               <Ago at={last.scheduled_at} />
-              {lastLateness(schedule) > 0 && `, ${duration(lastLateness(schedule))} late`}
+              {lastLateness(schedule) > 0 && `, decided ${duration(lastLateness(schedule))} late`}
             </>
           ) : (
             "It has not run yet"
@@ -152,9 +156,26 @@ function Warnings({ warnings }: { warnings: Api["Warning"][] }) {
   );
 }
 
+/** Why a firing has no worker, and which workers are away or fail. */
+function WorkerProblems({ schedule }: { schedule: Schedule }) {
+  const problems = workerProblems(schedule);
+  if (problems.length === 0) return null;
+  return (
+    <section class={`worker-problems ${schedule.status.failing_workers?.length ? "failed" : "late"}`} aria-label="Problems with workers">
+      <Icon name="warning" />
+      <div>
+        {problems.map((text, place) => (
+          <strong key={place}>{text}</strong>
+        ))}
+      </div>
+      <a href={href(["queues"])}>Queues and workers</a>
+    </section>
+  );
+}
+
 /** The user, reason and end of the pause, or the reason why the schedule cannot be evaluated. */
 function Stopped({ schedule }: { schedule: Schedule }) {
-  const { state, note, until } = schedule.status;
+  const { state, note, until, held } = schedule.status;
   const explanation = useLoad(`${schedule.uid} ${state} ${note} ${until}`, (signal) => get<Api["Explanation"]>(`/v1/explain/${schedule.namespace}/${schedule.name}`, {}, signal));
   const { by, since } = explanation.data?.state ?? {};
   return (
@@ -169,6 +190,7 @@ function Stopped({ schedule }: { schedule: Schedule }) {
             <WithTimes text={note} />
           </p>
         )}
+        {held ? <p>{plural(held, "firing is", "firings are")} held until it resumes.</p> : null}
         <p class="muted">{until ? `It resumes ${relative(Date.parse(until), now.value)}, on ${dateTime(until)} ${zoneLabel(until)}.` : "It stays paused until a user resumes it."}</p>
       </div>
     </div>

@@ -1,4 +1,4 @@
-/** All schedules: what runs next, what is late, what failed, and when many runs start together. */
+/** All schedules: what runs next, what waits, what failed, and when many runs start together. */
 
 import { computed, effect, signal } from "@preact/signals";
 import { useEffect, useMemo, useState } from "preact/hooks";
@@ -11,7 +11,7 @@ import { ScheduleEditor } from "../ui/editor";
 import { Empty, Failure, Page } from "../ui/layout";
 import { Figures } from "./schedules/figures";
 import { RANGES, type RangeName } from "./schedules/lanes";
-import { type Query, ScheduleList } from "./schedules/list";
+import { FIRST_PAGE, type Query, ScheduleList } from "./schedules/list";
 import { ScheduleTable } from "./schedules/table";
 import "../styles/schedules.css";
 
@@ -37,7 +37,7 @@ effect(() => {
   // Lists by next time leave out schedules without one. They follow by name.
   const queries: Query[] = sort === "next" ? [{ ...condition, sort }, condition] : [condition];
   // Problems come first, unless the user has chosen another order.
-  if (!status && !sort) queries.unshift({ state: "errored" }, { status: "failing" }, { status: "late" });
+  if (!status && !sort) queries.unshift({ status: "waiting" }, { state: "errored" }, { status: "failing" }, { status: "late" });
   const next = new ScheduleList(queries.map((query) => ({ ...query, ...others })));
   let isWanted = true;
   void next.load(30).then(() => isWanted && (list.value = next));
@@ -54,13 +54,20 @@ export function SchedulesPage() {
   const [isCreating, setCreating] = useState(false);
   const overview = useLoad(`overview ${namespace}`, (signal) => get<Api["Overview"]>("/v1/overview", { namespace, consistency: "stale" }, signal), 3_000);
   const counts = overview.data?.schedules;
+  // A wait for a worker begins without a row in the ledger.
+  const hasWaiting = Boolean(counts?.waiting);
+  const waiting = useLoad(
+    `waiting ${filters.value} ${hasWaiting}`,
+    async (signal) => (hasWaiting ? (await get<Api["Page_Schedule"]>("/v1/schedules", { status: "waiting", label, namespace, q, limit: FIRST_PAGE }, signal)).items : []),
+    3_000,
+  );
   const schedules = list.value;
   const [labels, namespaces] = useChoices(schedules);
 
   const total = q || label || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;
   const isFiltered = Boolean(status || label || namespace || q);
   const clear = () => setParams({ status: null, label: null, namespace: null, q: null });
-  const count = (status: "failing" | "late" | "running" | "paused" | "errored") => ({ value: status, label: status[0]!.toUpperCase() + status.slice(1), count: counts?.[status] });
+  const count = (status: "waiting" | "failing" | "late" | "running" | "paused" | "errored") => ({ value: status, label: status[0]!.toUpperCase() + status.slice(1), count: counts && (counts[status] ?? 0) });
   return (
     <Page title="Schedules">
       <Figures overview={overview.data} namespace={namespace} />
@@ -71,8 +78,9 @@ export function SchedulesPage() {
           value={status ?? ""}
           choices={[
             { value: "", label: "All", count: counts?.total },
+            { ...count("waiting"), status: "late" },
             { ...count("failing"), status: "failed" },
-            { ...count("late"), status: "late" },
+            { ...count("late"), label: "Decided late", status: "late" },
             count("running"),
             count("paused"),
             ...(counts?.errored || status === "errored" ? [{ ...count("errored"), status: "failed" }] : []),
@@ -91,7 +99,7 @@ export function SchedulesPage() {
       {schedules?.error.value && schedules.rows.value.length === 0 ? (
         <Failure error={schedules.error.value} retry={async () => reload()} />
       ) : schedules ? (
-        <ScheduleTable list={schedules} total={total} name={name} namespace={namespace} reload={reload}>
+        <ScheduleTable list={schedules} waiting={waiting.data} total={total} name={name} namespace={namespace} reload={reload}>
           {isFiltered ? (
             <Empty title="No schedule matches the filters">
               <Button onClick={clear}>Show all schedules</Button>

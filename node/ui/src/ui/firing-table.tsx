@@ -8,7 +8,7 @@ import { density, now } from "../state";
 import { useWidth } from "./lane";
 import { plain } from "./output";
 import { Rows } from "./rows";
-import { LABELS, type Status, StatusText, statusOf } from "./status";
+import { LABELS, LATE_MS, type Status, StatusText, statusOf } from "./status";
 
 export type Firing = Api["Firing"];
 
@@ -38,11 +38,24 @@ export const KINDS: Record<string, string> = {
   notification: "Notification",
 };
 
-const STATE_LABELS: Record<string, string> = { timed_out: "Timed out", unknown: "Unknown", queued: "Queued", skipped: "Skipped" };
+const STATE_LABELS: Record<string, string> = { timed_out: "Timed out", unknown: "Unknown", queued: "Queued", waiting: "Waiting", skipped: "Skipped" };
 
-/** Only scheduled runs can be late. The others start when a user or another run wants them. */
-export const latenessOf = ({ kind, lateness_ms }: Firing) => (kind === "scheduled" || kind === "catch_up" ? lateness_ms : 0);
-export const firingStatus = (firing: Firing): Status => statusOf(firing.state, latenessOf(firing));
+/** Scheduled firings are due at their scheduled time. The others are due when a user or another firing requests them. */
+const dueAt = ({ kind, scheduled_at, decided }: Firing) => Date.parse(kind === "scheduled" || kind === "catch_up" ? scheduled_at : decided.at);
+/** Returns how late the firing was decided. */
+export const decisionDelay = (firing: Firing) => Math.max(0, Date.parse(firing.decided.at) - dueAt(firing));
+/** Returns true while the firing waits for its first attempt. */
+export const awaitsStart = (firing: Firing) => isActive(firing) && firing.attempts.length === 0;
+
+/** Returns how late the first attempt started. Counts up until then; 0 if the firing ended without an attempt. */
+export function startDelay(firing: Firing): number {
+  const known = firing.start_delay_ms ?? 0;
+  return awaitsStart(firing) ? Math.max(known, now.value - dueAt(firing)) : known;
+}
+
+/** A firing that waits for the end of its random delay is not late yet. */
+export const isLate = (firing: Firing) => startDelay(firing) > LATE_MS && !(awaitsStart(firing) && firing.waits_until);
+export const firingStatus = (firing: Firing): Status => (awaitsStart(firing) && isLate(firing) ? "late" : statusOf(firing.state, startDelay(firing)));
 export const firingLabel = (firing: Firing) => STATE_LABELS[firing.state] ?? LABELS[firingStatus(firing)];
 export const isActive = ({ state }: Firing) => state === "running" || state === "queued" || state === "waiting";
 
@@ -140,7 +153,7 @@ export function FiringTable({ firings, showSchedule = true, onEnd }: FiringTable
 
 function Row({ firing, showSchedule }: { firing: Firing; showSchedule: boolean }) {
   const status = firingStatus(firing);
-  const lateness = latenessOf(firing);
+  const lateness = startDelay(firing);
   const last = firing.attempts.at(-1);
   const result = resultOf(firing);
   return (
@@ -164,8 +177,8 @@ function Row({ firing, showSchedule }: { firing: Firing; showSchedule: boolean }
       <span role="cell" class="at">
         <Moment at={firing.scheduled_at} />
       </span>
-      <span role="cell" class={`lateness number ${status === "late" ? "late" : "muted"}`}>
-        {firing.skipped || lateness < 1 ? "–" : duration(lateness)}
+      <span role="cell" class={`lateness number ${isLate(firing) ? "late" : "muted"}`}>
+        {lateness < 1 ? "–" : duration(lateness)}
       </span>
       <span role="cell" class="took number">
         <RunTime firing={firing} />

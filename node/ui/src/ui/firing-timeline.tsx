@@ -3,7 +3,7 @@
 import type { Api } from "../api/client";
 import { clock, dateTime, duration, zoneLabel } from "../format";
 import { now } from "../state";
-import { type Firing, holderOf, isActive, latenessOf } from "./firing-table";
+import { decisionDelay, type Firing, holderOf, isActive } from "./firing-table";
 import { LATE_MS, type Status, StatusIcon } from "./status";
 
 /** The outcomes of attempts, by their names in the API. */
@@ -43,12 +43,12 @@ function stepsOf(firing: Firing, latency: Api["LatencyStep"][]): Step[] {
   const { node, term, at } = firing.decided;
   const steps: Step[] = [];
   // A rerun or a backfill is decided long after its scheduled time. Its axis starts with the decision.
-  if (latenessOf(firing) > 0) steps.push({ title: "Scheduled", at: Date.parse(firing.scheduled_at), status: "planned" });
+  if (decisionDelay(firing) > 0) steps.push({ title: "Scheduled", at: Date.parse(firing.scheduled_at), status: "planned" });
   steps.push({
     title: firing.skipped ? "Skipped" : "Decided",
     detail: node ? `by node ${node}${term ? ` in term ${term}` : ""}` : undefined,
     at: Date.parse(at),
-    status: firing.skipped ? "missed" : latenessOf(firing) > LATE_MS ? "late" : "waiting",
+    status: firing.skipped ? "missed" : decisionDelay(firing) > LATE_MS ? "late" : "waiting",
     cause: causeOf("decided", null),
   });
   for (const attempt of firing.attempts) {

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { type Api, send } from "../api/client";
 import { curl, definitionOf, scheduleYaml } from "../copy-as";
-import { fromInput, toInput, zoneLabel } from "../format";
+import { fromInput, plural, toInput, zoneLabel } from "../format";
 import { firingHref, go, path, scheduleHref } from "../router";
 import { now } from "../state";
 import { BackfillDialog } from "./backfill-dialog";
@@ -12,6 +12,7 @@ import { Choices, copyText, Field } from "./controls";
 import { ScheduleEditor } from "./editor";
 import { Confirm, type MenuItem } from "./overlays";
 import { toast } from "./toasts";
+import { waitingFirings } from "./waiting";
 
 type Schedule = Api["Schedule"];
 interface ActionProps {
@@ -76,39 +77,48 @@ const PAUSES = [
   { value: "at", label: "Until …" },
 ];
 
-/** The note and the end of a pause. `until` is `null` if a user must end it. */
-export interface PauseChoice {
-  note: string;
-  until: string | null;
-}
+const FOR_WAITING = [
+  { value: "run", label: "Let them run" },
+  { value: "hold", label: "Hold until resumed" },
+  { value: "cancel", label: "Cancel them" },
+];
 
-/** The fields of a pause. Also for the pause of several schedules. */
-export function PauseFields({ onChange }: { onChange: (choice: PauseChoice) => void }) {
-  const [note, setNote] = useState("");
-  const [length, setLength] = useState("");
-  const [at, setAt] = useState(() => toInput(now.peek() + 24 * HOUR));
-  const change = (note: string, length: string, at: string) => {
-    setNote(note);
-    setLength(length);
-    setAt(at);
+/** The note and the end of a pause, and what it does with firings that wait. `until` is `null` if a user must end it. */
+type PauseChoice = Pick<Api["PauseRequest"], "note" | "until" | "waiting">;
+export const NO_CHOICE: PauseChoice = { note: "", until: null };
+
+/** The fields of a pause. Also for the pause of several schedules. `waiting` is the number of firings that have not started. */
+export function PauseFields({ waiting, onChange }: { waiting: number; onChange: (choice: PauseChoice) => void }) {
+  const [fields, setFields] = useState(() => ({ note: "", length: "", at: toInput(now.peek() + 24 * HOUR), action: "run" }));
+  const change = (changed: Partial<typeof fields>) => {
+    const { note, length, at, action } = { ...fields, ...changed };
+    setFields({ note, length, at, action });
     const end = length === "at" ? fromInput(at) : length ? Date.now() + Number(length) * HOUR : null;
-    onChange({ note, until: end === null ? null : new Date(end).toISOString() });
+    onChange({ note, until: end === null ? null : new Date(end).toISOString(), waiting: action === "run" ? undefined : (action as PauseChoice["waiting"]) });
   };
   return (
     <>
       <Field label="Reason" hint="Others see it on the page of the schedule.">
-        {(ids) => <input {...ids} value={note} maxLength={1_000} onInput={(event) => change(event.currentTarget.value, length, at)} />}
+        {(ids) => <input {...ids} value={fields.note} maxLength={1_000} onInput={(event) => change({ note: event.currentTarget.value })} />}
       </Field>
-      <Choices label="End of the pause" value={length} choices={PAUSES} onChange={(value) => change(note, value, at)} />
-      {length === "at" && (
-        <Field label={`Resume at (${zoneLabel()})`}>{(ids) => <input {...ids} type="datetime-local" value={at} onInput={(event) => change(note, length, event.currentTarget.value)} />}</Field>
+      <Choices label="End of the pause" value={fields.length} choices={PAUSES} onChange={(length) => change({ length })} />
+      {fields.length === "at" && (
+        <Field label={`Resume at (${zoneLabel()})`}>{(ids) => <input {...ids} type="datetime-local" value={fields.at} onInput={(event) => change({ at: event.currentTarget.value })} />}</Field>
+      )}
+      {(waiting > 0 || fields.action !== "run") && (
+        <>
+          <p>
+            <strong>{plural(waiting, "firing waits", "firings wait")} to start.</strong>
+          </p>
+          <Choices label="Firings that wait" value={fields.action} choices={FOR_WAITING} onChange={(action) => change({ action })} />
+        </>
       )}
     </>
   );
 }
 
 function Pause({ schedule, onClose }: ActionProps) {
-  const [choice, setChoice] = useState<PauseChoice>({ note: "", until: null });
+  const [choice, setChoice] = useState(NO_CHOICE);
   const pause = async () => {
     await send("POST", `${pathOf(schedule)}/pause`, { body: choice });
     toast(`Paused ${nameOf(schedule)}`, "info", scheduleHref(nameOf(schedule)));
@@ -116,13 +126,14 @@ function Pause({ schedule, onClose }: ActionProps) {
   return (
     <Confirm title={`Pause ${nameOf(schedule)}`} confirm="Pause" action={pause} onClose={onClose}>
       <p class="muted">Scheduled times in the pause do not run. Active runs continue.</p>
-      <PauseFields onChange={setChoice} />
+      <PauseFields waiting={waitingFirings(schedule)} onChange={setChoice} />
     </Confirm>
   );
 }
 
 function Resume({ schedule, onClose }: ActionProps) {
   const { catch_up: rule } = schedule;
+  const { held } = schedule.status;
   const [catchUp, setCatchUp] = useState(rule?.mode === "all" && rule.window === "unlimited");
   const resume = async () => {
     await send("POST", `${pathOf(schedule)}/resume`, { body: { catch_up: catchUp } });
@@ -131,6 +142,7 @@ function Resume({ schedule, onClose }: ActionProps) {
   return (
     <Confirm title={`Resume ${nameOf(schedule)}`} confirm="Resume" action={resume} onClose={onClose}>
       <p class="muted">The schedule continues with its next scheduled time.</p>
+      {held ? <p>{plural(held, "held firing")} can start again.</p> : null}
       <label class="check">
         <input type="checkbox" checked={catchUp} onChange={(event) => setCatchUp(event.currentTarget.checked)} />
         Also run the times that it missed, as its catch-up rule allows

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren, JSX } from "preact";
 import type { Api } from "../api/client";
+import { lacksWorker } from "./waiting";
 
 /** From the worst to the best. */
 export const STATUSES = ["failed", "missed", "late", "cancelled", "running", "waiting", "paused", "ok", "planned"] as const;
@@ -44,7 +45,7 @@ export function statusOf(state: string, latenessMs = 0): Status {
   }
 }
 
-/** Returns how late the last run was. A backfill of times before the schedule existed is not late. */
+/** Returns how late the last firing was decided. A backfill of times before the schedule existed is not late. */
 export function lastLateness({ created_at, status: { last } }: Api["Schedule"]): number {
   return last && last.scheduled_at > created_at ? last.lateness_ms : 0;
 }
@@ -52,7 +53,8 @@ export function lastLateness({ created_at, status: { last } }: Api["Schedule"]):
 /** Returns the status of a schedule: its state, or that of its last run. */
 export function scheduleStatus(schedule: Api["Schedule"]): Status {
   const { state, running, last, consecutive_failures: failures } = schedule.status;
-  if (state === "errored" || failures > 0) return "failed";
+  if (state === "errored" || failures > 0 || schedule.status.failing_workers?.length) return "failed";
+  if (lacksWorker(schedule)) return "late";
   if (state === "paused") return "paused";
   if (lastLateness(schedule) > LATE_MS) return "late";
   if (running > 0) return "running";

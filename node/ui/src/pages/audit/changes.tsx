@@ -67,6 +67,7 @@ export const OPERATIONS: Record<string, string> = {
   delete_queue: "Reset a queue",
   pause_queue: "Pause a queue",
   resume_queue: "Resume a queue",
+  forget_worker: "Forget a worker",
   put_secret: "Save a secret",
   delete_secret: "Delete a secret",
   create_token: "Create a token",

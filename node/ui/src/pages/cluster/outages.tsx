@@ -69,7 +69,7 @@ function Effect({ of: { late, skipped } }: { of: Api["Outage"] }) {
     <span class="results">
       {late.firings > 0 && (
         <StatusText status={statusOf("succeeded", late.max_ms ?? 0)}>
-          {plural(late.firings, "run")} up to {duration(late.max_ms ?? 0)} late
+          {plural(late.firings, "run")} decided up to {duration(late.max_ms ?? 0)} late
         </StatusText>
       )}
       {missed > 0 && <StatusText status="missed">{plural(missed, "time")} skipped</StatusText>}

@@ -1,7 +1,8 @@
-/** Dialogs that pause a queue and change its limits. */
+/** Dialogs that pause a queue and change its limits and namespaces. */
 
 import { useState } from "preact/hooks";
 import { type Api, send } from "../../api/client";
+import { words } from "../../format";
 import { Field } from "../../ui/controls";
 import { Confirm } from "../../ui/overlays";
 
@@ -41,15 +42,21 @@ export function LimitsDialog({ queue, onDone, onClose }: QueueDialogProps) {
   const [perKey, setPerKey] = useState(String(queue.max_in_flight_per_key));
   const [leases, setLeases] = useState(String(rate?.count ?? ""));
   const [per, setPer] = useState(rate?.per ?? "1s");
+  const allowed = (queue.namespaces ?? []).join(", ");
+  const [namespaces, setNamespaces] = useState(allowed);
   const save = async () => {
     const body = { max_in_flight: Number(most) || null, max_in_flight_per_key: Number(perKey) || 1, rate: Number(leases) ? { count: Number(leases), per } : null };
-    await send("PUT", `/v1/queues/${name}`, { body });
+    // A request without namespaces keeps them.
+    await send("PUT", `/v1/queues/${name}`, { body: namespaces === allowed ? body : { ...body, namespaces: words(namespaces) } });
     await onDone(`Limits of ${name} saved`);
   };
   // Keeps an unusual period, such as `90s`.
   const periods = new Map(PERIODS).set(per, periodText(per));
   return (
     <Confirm title={`Limits of ${name}`} confirm="Save" action={save} onClose={onClose}>
+      <Field label="Namespaces" hint="Only their schedules may use this queue. Separate them with commas.">
+        {(ids) => <input {...ids} value={namespaces} placeholder="All namespaces" spellcheck={false} onInput={(event) => setNamespaces(event.currentTarget.value)} />}
+      </Field>
       <Field label="Runs at the same time" hint="Empty for no limit.">
         {(ids) => <input {...ids} type="number" min={1} value={most} placeholder="No limit" onInput={(event) => setMost(event.currentTarget.value)} />}
       </Field>

@@ -79,6 +79,8 @@ export function Target({ schedule }: { schedule: Schedule }) {
             ["Workers", (command ?? queue)?.deliver === "every_worker" ? "Every worker runs it" : null],
             ["Worker labels", pairs(labels)],
             ["User", command?.user],
+            ["Memory limit", command?.max_memory],
+            ["Processor time limit", command?.max_cpu_time && spoken(command.max_cpu_time)],
             ["Directory", command?.working_dir],
             ["Environment", pairs(command?.env)],
             ["Headers", pairs(webhook?.headers)],
@@ -100,7 +102,7 @@ export function Rules({ schedule }: { schedule: Schedule }) {
         <Facts
           facts={[
             ["If a run is active", `${OVERLAPS[schedule.overlap ?? "allow"]}${schedule.concurrency_key ? `. Shared with all schedules with the key ${schedule.concurrency_key}` : ""}`],
-            ["Missed times", catchUp(schedule)],
+            ["Missed times", `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`],
             ["Retries", retries(schedule)],
             ["Time limit", limits(schedule)],
             ["Delivery", schedule.delivery === "at_most_once" ? "At most once: without an answer, the result is unknown" : "At least once: a receiver can get a run twice"],

@@ -124,7 +124,7 @@ export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
         <div class="tracks">
           {current < to && <i class="future" style={{ left: current < range.from ? 0 : left }} />}
           <Lane lane={lane} after={after} bucketMs={bucketMs} range={range} height={56} onPoint={point} onSelect={({ firing }) => firing && (location.hash = firingHref(firing))} label={`Runs of ${name}. ${summary(visible)}`} />
-          <Chart title="Started late by" marks={visible} value={({ state, lateness_ms }) => (state === "planned" || state === "skipped" ? undefined : lateness_ms)} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
+          <Chart title="Decided late by" marks={visible} value={({ state, lateness_ms }) => (state === "planned" || state === "skipped" ? undefined : lateness_ms)} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
           <Chart title="Took" marks={visible} value={({ duration_ms }) => duration_ms || undefined} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
         </div>
       </div>

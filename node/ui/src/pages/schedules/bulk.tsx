@@ -5,7 +5,7 @@ import { send } from "../../api/client";
 import { plural } from "../../format";
 import { Button } from "../../ui/controls";
 import { Confirm } from "../../ui/overlays";
-import { type PauseChoice, PauseFields } from "../../ui/schedule-actions";
+import { NO_CHOICE, PauseFields } from "../../ui/schedule-actions";
 import { toast } from "../../ui/toasts";
 import { pathOf } from "./list";
 
@@ -21,9 +21,10 @@ const TEXTS: Record<Action, string> = {
 /** The number of requests at the same time. */
 const PARALLEL = 5;
 
-export function Bulk({ names, onDone }: { names: string[]; onDone: () => void }) {
+/** `waiting` is the number of firings of these schedules that have not started. */
+export function Bulk({ names, waiting, onDone }: { names: string[]; waiting: number; onDone: () => void }) {
   const [action, setAction] = useState<Action>();
-  const [pause, setPause] = useState<PauseChoice>({ note: "", until: null });
+  const [pause, setPause] = useState(NO_CHOICE);
   const [done, setDone] = useState(0);
   const what = plural(names.length, "schedule");
 
@@ -34,11 +35,11 @@ export function Bulk({ names, onDone }: { names: string[]; onDone: () => void })
     return send("POST", `${path}/${action === "Resume" ? "resume" : "trigger"}`, { body: {} });
   };
   const run = async () => {
-    const waiting = [...names];
+    const left = [...names];
     const errors: string[] = [];
     setDone(0);
     const work = async () => {
-      for (let name = waiting.shift(); name; name = waiting.shift()) {
+      for (let name = left.shift(); name; name = left.shift()) {
         await act(name).catch((error: Error) => errors.push(`${name}: ${error.message}`));
         setDone((before) => before + 1);
       }
@@ -55,7 +56,7 @@ export function Bulk({ names, onDone }: { names: string[]; onDone: () => void })
         <Button icon="play" needs="operate" onClick={() => setAction("Run now")}>
           Run now
         </Button>
-        <Button icon="pause" needs="operate" onClick={() => setAction("Pause")}>
+        <Button icon="pause" needs="operate" onClick={() => (setPause(NO_CHOICE), setAction("Pause"))}>
           Pause
         </Button>
         <Button icon="refresh" needs="operate" onClick={() => setAction("Resume")}>
@@ -82,7 +83,7 @@ export function Bulk({ names, onDone }: { names: string[]; onDone: () => void })
             ))}
             {names.length > 8 && <li class="muted">and {plural(names.length - 8, "other")}</li>}
           </ul>
-          {action === "Pause" && <PauseFields onChange={setPause} />}
+          {action === "Pause" && <PauseFields waiting={waiting} onChange={setPause} />}
           {done > 0 && <progress value={done} max={names.length} aria-label="Progress" />}
         </Confirm>
       )}

@@ -3,6 +3,7 @@
 import { type Signal, signal } from "@preact/signals";
 import { type Api, ApiError, get } from "../../api/client";
 import type { LedgerRow } from "../../api/live";
+import { lacksWorker } from "../../ui/waiting";
 
 export type Schedule = Api["Schedule"];
 export type Query = Record<string, string | null>;
@@ -16,7 +17,7 @@ export interface Row {
 export const nameOf = ({ namespace, name }: Schedule) => `${namespace}/${name}`;
 export const pathOf = (name: string) => `/v1/schedules/${name.split("/").map(encodeURIComponent).join("/")}`;
 
-const FIRST_PAGE = 100;
+export const FIRST_PAGE = 100;
 const PAGE = 500;
 /** Maximum number of schedules that are loaded again per second. */
 const REFRESHED = 8;
@@ -30,12 +31,15 @@ export class ScheduleList {
   readonly #abort = new AbortController();
   /** The rest of each query, in order. */
   readonly #queries: { query: Query; first?: Promise<Api["Page_Schedule"]>; token?: string }[];
+  /** The uids of the schedules that were waiting when the list was loaded. Only for lists that start with them. */
+  readonly #waiting: Set<string> | undefined;
   #loading: Promise<void> | undefined;
   #wanted = 0;
 
   /** Lists the results of several queries, each schedule once. Their first pages are requested at the same time. */
   constructor(queries: Query[]) {
     this.#queries = queries.map((query) => ({ query, first: this.#page(query, FIRST_PAGE) }));
+    if (queries[0]?.status === "waiting") this.#waiting = new Set();
   }
 
   #page(query: Query, limit: number, token?: string) {
@@ -60,6 +64,7 @@ export class ScheduleList {
         const { items, next_page_token: token } = await page;
         if (token) current.token = token;
         else this.#queries.shift();
+        if (current.query.status === "waiting") for (const { uid } of items) this.#waiting?.add(uid);
         const fresh = items.filter(({ uid }) => !this.#byUid.has(uid)).map((schedule) => ({ name: nameOf(schedule), schedule: signal(schedule) }));
         for (const row of fresh) this.#byUid.set(row.schedule.value.uid, row);
         this.rows.value = [...this.rows.value, ...fresh];
@@ -83,6 +88,17 @@ export class ScheduleList {
     const row = "uid" in event ? this.#byUid.get(event.uid) : undefined;
     if (row) this.#changed.add(row);
     return row;
+  }
+
+  /** Updates the rows with the schedules that wait now. Returns how many of them belong at the top, and are not there. */
+  applyWaiting(schedules: Schedule[]): number {
+    const current = new Map(schedules.map((schedule) => [schedule.uid, schedule]));
+    for (const [uid, row] of this.#byUid) {
+      const schedule = current.get(uid);
+      if (schedule) row.schedule.value = schedule;
+      else if (lacksWorker(row.schedule.peek())) this.#changed.add(row);
+    }
+    return schedules.filter(({ uid }) => this.#waiting?.has(uid) === false).length;
   }
 
   /** Loads changed schedules again. Their place does not change. */

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { ago, clock, dateTime, day, duration, moment, ownZone, plural, zoneLabel } from "../../format";
+import { ago, clock, count, dateTime, day, duration, moment, ownZone, plural, roughly, zoneLabel } from "../../format";
 import { go, scheduleHref } from "../../router";
 import { now } from "../../state";
 import { Button } from "../../ui/controls";
@@ -12,6 +12,7 @@ import { Menu } from "../../ui/overlays";
 import { pointed } from "../../ui/run-card";
 import { isStopped, type ScheduleActions } from "../../ui/schedule-actions";
 import { lastLateness, LABELS, type Status, StatusIcon, scheduleStatus, statusOf, worst } from "../../ui/status";
+import { lacksWorker, workerProblems } from "../../ui/waiting";
 import type { Lanes } from "./lanes";
 import type { Row, Schedule } from "./list";
 
@@ -35,9 +36,10 @@ export function ScheduleRow({ row, lanes, range, width, height, isSelected, onSe
   const isMissed = shown?.lane.marks.findLast((mark) => mark.state !== "planned")?.state === "skipped" && schedule.status.state === "active";
   const status = worst([scheduleStatus(schedule), ...(isMissed ? ["missed" as const] : [])])!;
   const own = ownZone(schedule);
+  const hasProblems = lacksWorker(schedule) || Boolean(schedule.status.failing_workers?.length);
   return (
     <div
-      class={`schedule-row ${isSelected ? "selected" : ""}`}
+      class={`schedule-row ${isSelected ? "selected" : ""} ${hasProblems ? "with-problems" : ""}`}
       role="row"
       onMouseEnter={() => setUsed(true)}
       onFocusIn={() => setUsed(true)}
@@ -48,7 +50,7 @@ export function ScheduleRow({ row, lanes, range, width, height, isSelected, onSe
           <StatusIcon status={status} label={LABELS[status]} />
           <input type="checkbox" checked={isSelected} aria-label={`Select ${row.name}`} onClick={(event) => onSelect(row, event.shiftKey)} />
         </span>
-        <Lines second={schedule.status.text || "Runs on request"}>
+        <Lines second={hasProblems ? <Problems schedule={schedule} status={status} /> : schedule.status.text || "Runs on request"}>
           <a data-row href={scheduleHref(row.name)} title={schedule.description || schedule.display_name || row.name}>
             <ScheduleName name={row.name} />
           </a>
@@ -101,6 +103,15 @@ function Lines({ children, second, status, title }: { children: ComponentChildre
   );
 }
 
+/** Replaces the second lines of all columns before the lane. Only this text is drawn again each second. */
+function Problems({ schedule, status }: { schedule: Schedule; status: Status }) {
+  return (
+    <strong class={status} title={workerProblems(schedule).join("\n")}>
+      {workerProblems(schedule, 3).join(" · ")}
+    </strong>
+  );
+}
+
 const STATES: Record<string, string> = { paused: "Paused", errored: "Error", finished: "Finished", deleted: "Deleted" };
 
 function Next({ schedule: { status }, own }: { schedule: Schedule; own: string }) {
@@ -126,8 +137,9 @@ export function Countdown({ at }: { at: string }) {
 const Age = ({ at }: { at: string }) => <>{ago(Date.parse(at), now.value)}</>;
 
 function Last({ schedule, lane, own, isMissed }: { schedule: Schedule; lane: LaneData | undefined; own: string; isMissed: boolean }) {
-  const { last, running, consecutive_failures: failures } = schedule.status;
+  const { last, running, held, consecutive_failures: failures } = schedule.status;
   const active = running > 1 ? `${running} running` : running > 0 && "Running";
+  if (held && !active) return <Lines status="paused">{count(held)} held</Lines>;
   if (!last) return <Lines status={active ? "running" : "waiting"}>{active || "No runs yet"}</Lines>;
   const result = statusOf(last.state, lastLateness(schedule));
   const took = lane?.marks.find((mark) => mark.firing === last.firing && mark.count === 1)?.duration_ms;
@@ -144,7 +156,7 @@ function Last({ schedule, lane, own, isMissed }: { schedule: Schedule; lane: Lan
         ? ["missed", "Missed"]
         : active
           ? ["running", active]
-          : [result, result === "late" ? `+${duration(lastLateness(schedule))} late` : LABELS[result]];
+          : [result, result === "late" ? `Decided ${roughly(lastLateness(schedule))} late` : LABELS[result]];
   return (
     <Lines status={status === "ok" ? undefined : status} second={when} title={`${dateTime(last.scheduled_at, own)} ${zoneLabel(last.scheduled_at, own)}`}>
       {text}

@@ -12,14 +12,17 @@ import { Axis, type Range, useWidth } from "../../ui/lane";
 import { Rows } from "../../ui/rows";
 import { RunCard } from "../../ui/run-card";
 import { useScheduleActions } from "../../ui/schedule-actions";
+import { waitingFirings } from "../../ui/waiting";
 import { Bulk } from "./bulk";
 import { Lanes, PAST, RANGES, type RangeName, windowAt } from "./lanes";
-import type { Row, ScheduleList } from "./list";
+import type { Row, Schedule, ScheduleList } from "./list";
 import { LoadRow } from "./load-row";
 import { ScheduleRow } from "./row";
 
 interface TableProps {
   list: ScheduleList;
+  /** The schedules that wait for a worker now. */
+  waiting: Schedule[] | undefined;
   /** The number of schedules when all are loaded, if it is known. */
   total: number;
   name: RangeName;
@@ -29,7 +32,7 @@ interface TableProps {
   children: ComponentChildren;
 }
 
-export function ScheduleTable({ list, total, name, namespace, reload, children }: TableProps) {
+export function ScheduleTable({ list, waiting, total, name, namespace, reload, children }: TableProps) {
   const table = useRef<HTMLDivElement>(null);
   const axis = useRef<HTMLDivElement>(null);
   const column = useWidth(axis);
@@ -89,6 +92,17 @@ export function ScheduleTable({ list, total, name, namespace, reload, children }
       clearInterval(timer);
     };
   }, [list, lanes]);
+
+  const misplaced = useSignal(0);
+  useEffect(() => void (misplaced.value = 0), [list]);
+  useEffect(() => {
+    if (!waiting) return;
+    const number = list.applyWaiting(waiting);
+    // Rows do not move while the user has scrolled down, points at the list, or has the focus in it.
+    const isInUse = scrollY > 120 || table.current?.matches(":hover, :focus-within");
+    misplaced.value = isInUse ? number : 0;
+    if (number > 0 && !isInUse) reload();
+  }, [waiting]);
 
   const actions = useScheduleActions();
   const selected = useSignal<ReadonlySet<string>>(new Set());
@@ -155,7 +169,15 @@ export function ScheduleTable({ list, total, name, namespace, reload, children }
       </div>
       {isEmpty && children}
       {selected.value.size > 0 ? (
-        <Bulk names={[...selected.value]} onDone={() => (selected.value = new Set())} />
+        <Bulk
+          names={[...selected.value]}
+          waiting={rows.reduce((sum, row) => sum + (selected.value.has(row.name) ? waitingFirings(row.schedule.value) : 0), 0)}
+          onDone={() => (selected.value = new Set())}
+        />
+      ) : misplaced.value > 0 ? (
+        <Button class="floating" icon="warning" onClick={() => (reload(), scrollTo(0, 0))}>
+          Show {plural(misplaced.value, "waiting schedule")}
+        </Button>
       ) : (
         created.value > 0 && (
           <Button class="floating" icon="refresh" onClick={reload}>

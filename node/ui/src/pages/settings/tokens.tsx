@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { type Api, send, get } from "../../api/client";
+import { words } from "../../format";
 import { useLoad } from "../../load";
 import { href } from "../../router";
 import { Button, CopyButton, Field } from "../../ui/controls";
@@ -134,7 +135,6 @@ const EXPIRY: [string, string][] = [
   ["365d", "In a year"],
   ["", "Never"],
 ];
-const words = (text: string) => text.split(/[\s,]+/).filter(Boolean);
 
 function Create({ onCreated, onClose }: { onCreated: (token: Token) => Promise<void>; onClose: () => void }) {
   const [name, setName] = useState("");
@@ -142,8 +142,8 @@ function Create({ onCreated, onClose }: { onCreated: (token: Token) => Promise<v
   const [queues, setQueues] = useState("");
   const [namespaces, setNamespaces] = useState("");
   const [expiry, setExpiry] = useState("90d");
-  // These scopes concern the whole cluster.
-  const isWide = scopes.includes("admin") || scopes.includes("worker");
+  // This scope concerns the whole cluster.
+  const isWide = scopes.includes("admin");
   const create = async () => {
     const own = scopes.flatMap((scope) => (scope === "worker" && words(queues).length > 0 ? words(queues).map((queue) => `worker:${queue}`) : [scope]));
     const body = { name, scopes: own, namespaces: isWide ? [] : words(namespaces), expires_in: expiry || null };

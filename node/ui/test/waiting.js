@@ -1,0 +1,167 @@
+/** Firings that wait for a worker, workers that are away, pauses that last, and the namespaces of queues. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { waitFor } from "./cluster.js";
+import { cluster, find, press, settle, withPage } from "./session.js";
+
+const LIMIT = { timeout: 180_000 };
+
+/** Creates a command that runs only on request. No worker serves its queue. */
+async function create(name, queue) {
+  await cluster.api("PUT", `/v1/schedules/${name}`, { specs: [], target: { command: { run: "true", queue } } });
+}
+
+const trigger = (name) => cluster.api("POST", `/v1/schedules/${name}/trigger`, {});
+const stateOf = async ({ id }) => (await cluster.get(`/v1/firings/${id}`)).state;
+const dialog = (page) => page.getByRole("dialog");
+
+/** Clicks the button of the open dialog, and waits until it is closed. */
+async function confirm(page, name) {
+  await press(dialog(page), name);
+  await dialog(page).waitFor({ state: "detached" });
+}
+
+test("a schedule without a worker moves to the top, and says why until a worker starts", LIMIT, async () => {
+  await create("render/audio", "render");
+  await create("render/video", "render");
+  const viewport = { width: 1280, height: 800 };
+  await withPage({ path: "schedules?namespace=render", viewport }, async (page, context) => {
+    const names = page.getByRole("table", { name: "Schedules" }).getByRole("link");
+    const allRan = page.getByText("All scheduled times ran");
+    await allRan.waitFor();
+    await waitFor("the order by name", async () => (await names.first().innerText()) === "render/audio");
+
+    const { id } = await trigger("render/video");
+    const sentence = /^Waiting \d[\d.]* \w+, no worker for queue render$/;
+    await page.getByText(sentence).waitFor();
+    await waitFor("the schedule to be first", async () => (await names.first().innerText()) === "render/video");
+    const isCut = ({ parentElement: line }) => line.scrollWidth > line.clientWidth;
+    assert.equal(await page.getByText(sentence).evaluate(isCut), false);
+    assert.equal(await allRan.count(), 0);
+    await find(page, "radio", "Waiting 1").check();
+    await waitFor("the filter", async () => (await names.count()) === 1);
+
+    const other = await context.newPage();
+    await other.goto("/#/schedules/render/video");
+    await other.getByText(sentence).waitFor();
+    assert.equal(await other.getByText("Started late by").count(), 0);
+    await other.goto(`/#/firings/${id}`);
+    await other.getByText("Not started for").waitFor();
+    await other.getByText(/^Waiting \d[\d.]* \w+, no worker .*queue "render"$/).waitFor();
+    assert.equal(await other.getByText("Started late by").count(), 0);
+
+    cluster.startWorker("worker-render", "--queue", "render");
+    await other.getByText("Started late by").waitFor();
+    await find(other, "region", "Summary").getByText("Late", { exact: true }).waitFor();
+    await page.getByText(sentence).waitFor({ state: "detached" });
+    await allRan.waitFor();
+  });
+});
+
+test("a pause holds or cancels the firings that wait", LIMIT, async () => {
+  await create("tests/hold", "hold");
+  const firings = [await trigger("tests/hold"), await trigger("tests/hold")];
+  await withPage({ path: "schedules/tests/hold" }, async (page) => {
+    await press(page, "Pause");
+    await dialog(page).getByText("2 firings wait to start").waitFor();
+    await dialog(page).getByLabel("Hold until resumed").check();
+    await confirm(page, "Pause");
+    await page.getByText("2 firings are held").waitFor();
+    assert.equal((await cluster.get("/v1/schedules/tests/hold")).status.held, 2);
+
+    await press(page, "Resume");
+    await confirm(page, "Resume");
+    await press(page, "Pause");
+    await dialog(page).getByLabel("Cancel them").check();
+    await confirm(page, "Pause");
+    assert.deepEqual(await Promise.all(firings.map(stateOf)), ["cancelled", "cancelled"]);
+  });
+});
+
+test("the times in a pause count before it ends", LIMIT, async () => {
+  const specs = [{ every: "1s" }];
+  await cluster.api("PUT", "/v1/schedules/paused/tick", { specs, target: { command: { run: "true" } } });
+  const { status } = await cluster.api("POST", "/v1/schedules/paused/tick/pause", {});
+  const elapsed = () => Math.floor(Date.now() / 1_000) - Math.floor(Date.parse(status.watermark) / 1_000);
+  await waitFor("three scheduled times", () => elapsed() > 3);
+  const check = async (element) => {
+    const shown = Number((await element.innerText()).match(/\d+/)[0]);
+    assert.ok(shown >= 3 && shown <= elapsed(), `${shown} of ${elapsed()} times`);
+  };
+  await withPage({ path: "schedules?namespace=paused" }, async (page) => {
+    await check(page.getByText(/^\d+\sin\sa\spause$/));
+    await find(page, "link", "Missed, last 24 h").click();
+    await find(page, "radio", /^Paused or skipped by a user [1-9]/).check();
+    await check(find(page, "table", "Still paused").getByRole("cell").nth(1));
+  });
+});
+
+test("a worker that is away is forgotten", LIMIT, async () => {
+  const worker = async () => (await cluster.get("/v1/workers")).items.find(({ name }) => name === "worker-gpu-1");
+  await waitFor("the worker to be away", async () => (await worker()).state === "away", 90_000);
+  await withPage({ path: "queues" }, async (page) => {
+    const row = find(page, "row", "worker-gpu-1");
+    await row.getByText("Away").waitFor();
+    await find(page, "row", /^gpu No worker/).waitFor();
+    await press(row, "Forget worker-gpu-1");
+    await confirm(page, "Forget");
+    await row.waitFor({ state: "detached" });
+    assert.equal(await worker(), undefined);
+  });
+});
+
+test("a team gets a queue and a worker token, and sees its queue", LIMIT, async () => {
+  await create("lab/measure", "lab");
+  await cluster.api("PUT", "/v1/queues/lab", {});
+  await cluster.api("PUT", "/v1/queues/finance", { namespaces: ["billing"] });
+  await withPage({ path: "queues" }, async (page) => {
+    await press(page, "Actions for lab");
+    await find(page, "menuitem", "Edit limits").click();
+    await dialog(page).getByLabel("Namespaces").fill("lab, ml");
+    await confirm(page, "Save");
+    assert.deepEqual((await cluster.get("/v1/queues/lab")).namespaces, ["lab", "ml"]);
+
+    await page.goto("/#/settings");
+    await press(page, "New token");
+    await dialog(page).getByLabel("Name", { exact: true }).fill("lab-worker");
+    await find(dialog(page), "checkbox", /^read/).uncheck();
+    await find(dialog(page), "checkbox", /^worker/).check();
+    await dialog(page).getByLabel("Namespaces").fill("lab");
+    await press(dialog(page), "Create");
+    await page.getByText("Copy the text now").waitFor();
+    const { scopes, namespaces } = (await cluster.get("/v1/tokens")).items.find(({ name }) => name === "lab-worker");
+    assert.deepEqual([scopes, namespaces], [["worker"], ["lab"]]);
+  });
+
+  const { token } = await cluster.api("POST", "/v1/tokens", { name: "lab", scopes: ["write"], namespaces: ["lab"] });
+  await withPage({ token }, async (page) => {
+    await find(page, "link", "Queues").click();
+    await find(page, "row", /^lab /).waitFor();
+    await settle(page);
+    assert.equal(await page.getByText("finance").count(), 0);
+  });
+});
+
+test("the editor and a copy keep the fields that the form does not have", LIMIT, async () => {
+  const command = { run: "true", max_memory: "512MiB", max_cpu_time: "5m" };
+  const catchUp = { mode: "latest", window: "1h", in_queue: true };
+  await cluster.api("PUT", "/v1/schedules/tests/limits", { specs: [], target: { command }, catch_up: catchUp });
+  const permissions = ["clipboard-read", "clipboard-write"];
+  await withPage({ path: "schedules/tests/limits", permissions }, async (page) => {
+    await page.getByText("512MiB").first().waitFor();
+    await press(page, "Edit");
+    await dialog(page).getByLabel("Command line").fill("echo changed");
+    await confirm(page, "Save");
+    const { target, catch_up: saved } = await cluster.get("/v1/schedules/tests/limits");
+    const { run, max_memory, max_cpu_time } = target.command;
+    assert.deepEqual([{ run, max_memory, max_cpu_time }, saved], [{ ...command, run: "echo changed" }, catchUp]);
+
+    await press(page, "More actions");
+    await find(page, "menuitem", "Copy as YAML").click();
+    await page.getByText("Copied").waitFor();
+    const yaml = await page.evaluate(() => navigator.clipboard.readText());
+    for (const line of ['max_memory: "512MiB"', 'max_cpu_time: "5m"', "in_queue: true"])
+      assert.ok(yaml.includes(line), yaml);
+  });
+});
