@@ -82,6 +82,7 @@ fn draft(args: &CreateArgs, io: &mut Io<'_>) -> Result<NewSchedule, CliError> {
         overlap: policy.overlap.clone(),
         concurrency_key: policy.concurrency_key.clone(),
         catch_up: policy.catch_up.as_deref().map(catch_up),
+        delivery: policy.delivery.clone(),
         jitter: policy.jitter.clone(),
         deadline: policy.deadline.clone(),
         retry: policy.retry.map(|max_attempts| RetryFields { max_attempts, ..RetryFields::default() }),
@@ -111,8 +112,6 @@ fn target(args: &TargetArgs) -> Target {
         None => (command_line(&args.words), false),
     };
     let command = Command {
-        max_memory: None,
-        max_cpu_time: None,
         run,
         shell,
         stdin: args.stdin.clone().unwrap_or_default(),
@@ -120,6 +119,8 @@ fn target(args: &TargetArgs) -> Target {
         user: args.user.clone(),
         working_dir: args.working_dir.clone(),
         timeout,
+        max_memory: args.max_memory,
+        max_cpu_time: args.max_cpu_time.map(DurationText),
         queue,
         priority,
         worker_labels,
@@ -145,12 +146,16 @@ fn follow_up(text: &str) -> Action {
 
 /// Returns a command line that is split into the same words again.
 fn command_line(words: &[String]) -> String {
+    words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns a text that a shell reads as this one word.
+pub(super) fn quote(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"%+,-./:=@_".contains(&byte);
-    let quote = |word: &String| match !word.is_empty() && word.bytes().all(is_plain) {
-        true => word.clone(),
+    match !word.is_empty() && word.bytes().all(is_plain) {
+        true => word.to_owned(),
         false => format!("'{}'", word.replace('\'', r"'\''")),
-    };
-    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+    }
 }
 
 #[cfg(test)]
@@ -194,11 +199,11 @@ mod tests {
     #[test]
     fn flags_set_the_fields_of_a_command() {
         let flags = "--command x --user app --working-dir /srv --env A=1 --env B= --stdin hi \
-            --attempt-timeout 2h --priority -5";
+            --attempt-timeout 2h --priority -5 --max-memory 512MiB --max-cpu-time 90s";
         let given = definition(&flags.split_whitespace().collect::<Vec<_>>()).unwrap();
         let expected = json!({
             "run": "x", "stdin": "hi", "env": {"A": "1", "B": ""}, "user": "app", "working_dir": "/srv",
-            "timeout": "2h", "queue": "default", "priority": -5,
+            "timeout": "2h", "queue": "default", "priority": -5, "max_memory": "512MiB", "max_cpu_time": "1m30s",
         });
         assert_eq!(given["target"]["command"], expected);
     }
@@ -221,6 +226,8 @@ mod tests {
             definition(&["--queue", "q", "--on-failure", "https://h/x", "--retry-on", "any"]).unwrap();
         assert_eq!(called["on_failure"], json!({"webhook": {"url": "https://h/x"}}));
         assert_eq!(called["retry_on"], "any");
+        let once = definition(&["--command", "x", "--delivery", "at_most_once"]).unwrap();
+        assert_eq!(once["delivery"], "at_most_once");
     }
 
     #[test]
@@ -235,6 +242,10 @@ mod tests {
             ("--queue q --attempt-timeout 5s", "required arguments were not provided"),
             ("--url http://h --retry-on any", "cannot be used with"),
             ("--command x --retry-on 0", "exit codes between 1 and 255"),
+            ("--url http://h --max-memory 1GB", "required arguments were not provided"),
+            ("--queue q --max-cpu-time 1m", "required arguments were not provided"),
+            ("--command x --max-memory 512", "a whole number with a unit"),
+            ("--command x --delivery once", "at_most_once"),
             ("--command x --deadline never", "or `unlimited`"),
         ] {
             let error = definition(&flags.split_whitespace().collect::<Vec<_>>()).unwrap_err();

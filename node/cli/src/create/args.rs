@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args};
 
 use crate::args::{name, pair, segment, span, timestamp};
 use campanile_api::policy::{AnyCode, RetryOnCodes};
+use campanile_api::size::ByteSize;
 
 const HELP: &str = "\
 Examples:
@@ -109,6 +110,12 @@ pub(crate) struct TargetArgs {
     /// Time limit for one attempt [default: 30s for webhooks, none for commands]
     #[arg(long, value_name = "DURATION", value_parser = span, requires = "timed")]
     pub(super) attempt_timeout: Option<Span>,
+    /// Memory limit for all processes of an attempt together, such as 512MiB [default: no limit]
+    #[arg(long, value_name = "SIZE", requires = "program")]
+    pub(super) max_memory: Option<ByteSize>,
+    /// Limit for the processor time of all processes of an attempt together [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = span, requires = "program")]
+    pub(super) max_cpu_time: Option<Span>,
     /// HTTP method of the webhook [default: POST]
     #[arg(long, value_name = "METHOD", conflicts_with_all = NO_WEBHOOK)]
     pub(super) method: Option<String>,
@@ -120,6 +127,10 @@ pub(crate) struct TargetArgs {
 /// Flags that set the policies of a schedule.
 #[derive(Debug, Args)]
 pub(crate) struct PolicyArgs {
+    /// With at_most_once, a firing never starts again, not after a failure and not if its worker is lost
+    /// [default: at_least_once]
+    #[arg(long, value_name = "MODE", value_parser = ["at_least_once", "at_most_once"])]
+    pub(super) delivery: Option<String>,
     /// Maximum number of attempts. It also retries every failure of a command, unless --retry-on is set
     /// [default: 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
