@@ -20,7 +20,7 @@ root=$(mktemp -d)
 trap 'rm -r "$root"' EXIT
 chmod 0755 "$root"
 install -D -m 0755 "$binary" "$root/usr/bin/campanile"
-install -D -m 0644 -t "$root/usr/lib/systemd/system" deploy/campanile.service deploy/campanile-worker@.service
+install -D -m 0644 -t "$root/usr/lib/systemd/system" deploy/*.service
 install -D -m 0644 -t "$root/usr/share/campanile" deploy/monitoring/alerts.yaml deploy/monitoring/grafana-dashboard.json
 install -d "$root/etc/campanile"
 complete() {

@@ -141,7 +141,8 @@ def main(package):
 
     nodes = list(MACHINES)[1:]
     for node in nodes:
-        run(*on(node, "systemd-analyze verify campanile.service campanile-worker@default.service", "root"))
+        units = "campanile.service campanile-worker@default.service campanile-cron@default.service"
+        run(*on(node, f"systemd-analyze verify {units}", "root"))
         run(*on(node, "systemctl restart campanile && systemctl is-active campanile", "root"))
         run(*on("computer", "set -a; . prod/client.env; set +a; campanile health --wait 60s"))
     for node in nodes:

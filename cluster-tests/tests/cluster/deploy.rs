@@ -66,13 +66,36 @@ fn the_worker_unit_passes_the_queue_command_and_token() {
     let files = ClusterFiles::create();
     let line = line.replace("/etc/campanile/worker.token", files.path("admin.token").to_str().unwrap());
     let line = line.replace("/etc/campanile/ca.pem", files.path("ca.pem").to_str().unwrap());
+    let line = line.replace("%S", files.path("state").to_str().unwrap());
     let line = line.replace("%i", "batch").replace("$WORKER_OPTIONS", "--concurrency 4 --ttl 2m");
     let line = line.replace("$WORKER_COMMAND", "/nowhere/job --full");
     let output = run_to_end(campanile(line.split_whitespace()));
     assert_eq!(output.code, Some(2), "{output}");
     assert!(output.stderr.contains("/nowhere/job does not exist"), "every flag is known: {output}");
-    for line in ["KillMode=mixed", "RestartPreventExitStatus=2"] {
-        assert!(unit.lines().any(|found| found == line), "{line}");
+}
+
+#[test]
+fn the_cron_unit_has_only_flags_that_the_worker_knows() {
+    let unit = deploy("campanile-cron@.service").replace("\\\n", " ");
+    let line = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/campanile ")).unwrap();
+    let options = unit.lines().find_map(|line| line.split_once("WORKER_OPTIONS=")).unwrap().1;
+    let line = format!("campanile {line}").replace("%i", "web-1").replace("$WORKER_OPTIONS", options);
+    campanile_cli::command().try_get_matches_from(line.split_whitespace()).unwrap();
+}
+
+#[test]
+fn a_restart_of_a_worker_unit_leaves_its_commands_running() {
+    for name in ["campanile-worker@.service", "campanile-cron@.service"] {
+        let unit = deploy(name);
+        let has = |start: &str| unit.lines().any(|line| line.starts_with(start));
+        for line in ["KillMode=process", "Delegate=yes", "OOMPolicy=continue", "RestartPreventExitStatus=2"] {
+            assert!(has(line), "{name}: {line}");
+        }
+        assert!(unit.contains(" --detach "), "{name}");
+        // systemd deletes these when the service stops.
+        for line in ["PrivateTmp=", "RemoveIPC=", "RuntimeDirectory="] {
+            assert!(!has(line), "{name}: {line}");
+        }
     }
 }
 
@@ -82,7 +105,7 @@ fn systemd_accepts_the_units() {
         println!("SKIPPED: systemd-analyze is not installed, so the units are NOT verified here");
         return;
     }
-    for name in ["campanile.service", "campanile-worker@.service"] {
+    for name in ["campanile.service", "campanile-worker@.service", "campanile-cron@.service"] {
         let folder = tempfile::tempdir().unwrap();
         let unit = folder.path().join(name);
         // `systemd-analyze verify` requires an existing binary, and ours is not installed here.
