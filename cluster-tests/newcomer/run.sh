@@ -128,7 +128,8 @@ exits 0 campanile verify
 task "a crontab of 42 lines with 28 jobs"
 exits 0 campanile import crontab "$here/crontab" --tz UTC -n shop --queue shop --apply
 lines 28 '^created shop/' output
-start worker.log worker --queue shop --concurrency 28
+suggested=$(grep -o 'worker --queue shop --concurrency [0-9]*' output)
+start worker.log $suggested
 exits 0 campanile schedule trigger shop/cat --wait
 lines 1 'second line' output
 # Cron runs 2,112 commands of this crontab on that day.
@@ -137,6 +138,13 @@ lines 1 '^2,112 runs of 25 schedules' agenda
 campanile import crontab "$here/crontab" --tz UTC -n shop > crontab.yaml 2> notes
 exits 0 campanile agenda --from crontab.yaml --after 2027-01-01 --for 24h --utc
 diff agenda output || fail "the agenda of the file is another one"
+# The same crontab as a part of a machine. Its schedules wait for the switch from cron.
+mkdir -p machine/var/spool/cron/crontabs
+(umask 077; cat "$here/crontab" > machine/var/spool/cron/crontabs/shop)
+exits 0 campanile import machine --root machine --name web-1 --tz UTC -n machines --apply
+lines 28 '^created machines/web-1\.' output
+exits 0 campanile schedule ls -n machines --state paused -o name
+lines 28 . output
 
 task "5 CronJobs and 5 Dkron jobs"
 exits 0 campanile import k8s "$here/cronjobs.yaml" --apply

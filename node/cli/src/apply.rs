@@ -155,9 +155,10 @@ pub(super) async fn run(
 pub(super) async fn apply_all(
     client: &Client,
     documents: Vec<ScheduleManifest>,
+    prune: Option<(String, String)>,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let set = ScheduleSet { documents, prune: None };
+    let set = ScheduleSet { documents, prune };
     let applied = send(client, &set, false, io).await?;
     print(io, Format::Table, &applied)
 }

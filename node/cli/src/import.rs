@@ -7,6 +7,9 @@
 mod crontab;
 mod dkron;
 mod k8s;
+mod machine;
+mod stored;
+mod worker_options;
 
 use std::path::PathBuf;
 
@@ -29,6 +32,7 @@ use campanile_api::time::DurationText;
 use crontab::ImportCrontabArgs;
 use dkron::ImportDkronArgs;
 use k8s::ImportK8sArgs;
+use machine::ImportMachineArgs;
 
 /// Arguments of `campanile import`.
 #[derive(Debug, Args)]
@@ -47,6 +51,9 @@ pub(super) enum ImportCommand {
     /// Convert a crontab to schedules (YAML); problems go to standard error
     #[command(after_help = crontab::HELP)]
     Crontab(ImportCrontabArgs),
+    /// Convert all crontabs of this machine to schedules (YAML); problems go to standard error
+    #[command(after_help = machine::HELP)]
+    Machine(ImportMachineArgs),
     /// Convert Kubernetes CronJobs to schedules (YAML); problems go to standard error
     #[command(after_help = k8s::HELP)]
     K8s(ImportK8sArgs),
@@ -55,12 +62,20 @@ pub(super) enum ImportCommand {
     Dkron(ImportDkronArgs),
 }
 
-/// Arguments that all imports share.
+/// Arguments of an import of one file.
 #[derive(Debug, Args)]
 pub(super) struct ImportFrom {
     /// File to import; `-` reads standard input
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,
+    /// Shared arguments.
+    #[command(flatten)]
+    pub(super) shared: SharedArgs,
+}
+
+/// Arguments that all imports share.
+#[derive(Debug, Args)]
+pub(super) struct SharedArgs {
     /// Namespace of the schedules [default: that of the file, or `default`]
     #[arg(short, long)]
     pub(super) namespace: Option<String>,
@@ -76,6 +91,9 @@ pub(super) struct ImportFrom {
     /// Create or replace the schedules instead of printing them
     #[arg(long)]
     pub(super) apply: bool,
+    /// Also replace schedules of the same name that belong to another queue or machine
+    #[arg(long, requires = "apply")]
+    pub(super) replace: bool,
     /// Exit with code 1 if a job cannot be converted; with --apply, nothing is applied then
     #[arg(long)]
     pub(super) strict: bool,
@@ -89,14 +107,15 @@ pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliErro
             let source = Source { items: "command lines", next_step: crontab::next_step };
             carry(&args.connect, &given.from, &source, read, io).await
         }
+        ImportCommand::Machine(given) => machine::run(&args.connect, given, io).await,
         ImportCommand::K8s(given) => {
-            let options = options(&given.from, &given.queue, given.url.as_ref(), io);
+            let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let read = |text: &[u8]| importers::k8s::read(text, &options);
             let source = Source { items: "CronJobs", next_step: k8s::next_step };
             carry(&args.connect, &given.from, &source, read, io).await
         }
         ImportCommand::Dkron(given) => {
-            let options = options(&given.from, &given.queue, given.url.as_ref(), io);
+            let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let read = |text: &[u8]| importers::dkron::read(text, &options);
             let source = Source { items: "jobs", next_step: dkron::next_step };
             carry(&args.connect, &given.from, &source, read, io).await
@@ -120,38 +139,52 @@ async fn carry(
     read: impl FnOnce(&[u8]) -> Result<Import, Unreadable>,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    check(from)?;
+    let shared = &from.shared;
+    check(shared)?;
     let text = read_file(io, &from.file)?;
     let file = from.file.display().to_string();
     let mut import = read(&text).map_err(|why| unreadable(&file, &why))?;
     if import.schedules.is_empty() && import.diagnostics.is_empty() {
         return Err(CliError::usage(format!("{file}: nothing to import"), ""));
     }
-    bound_attempts(&mut import, from);
-    for remark in &import.diagnostics {
-        print_diagnostic(io, &file, remark);
-    }
-    let (count, lost) = (import.schedules.len(), import.error_count());
-    io.message(&format!("{}: {count} {} carried over, {lost} not", escape_control(&file), source.items));
-    print_attempts(&import, io);
-    let next_step = (source.next_step)(&import, from.apply);
-    let strictly_lost = from.strict && lost > 0;
-    if from.apply && !strictly_lost && count > 0 {
-        apply::apply_all(&connect(connection)?, documents(&file, import.schedules), io).await?;
-    } else if !from.apply {
-        print(io, &import)?;
+    bound_attempts(&mut import, shared);
+    report(io, &file, source.items, &import);
+    let strictly_lost = shared.strict && import.error_count() > 0;
+    if !shared.apply {
+        print(io, import.schedules.iter().map(|found| (format!("line {}", found.line), found)))?;
+    } else if !strictly_lost && !import.schedules.is_empty() {
+        let client = connect(connection)?;
+        let documents: Vec<_> = import.schedules.iter().map(|found| document(&file, found)).collect();
+        if !shared.replace {
+            stored::check_queues(&client, &documents).await?;
+        }
+        apply::apply_all(&client, documents, None, io).await?;
     }
     if strictly_lost {
         return Err(CliError::AlreadyReported(ExitStatus::Failed));
     }
-    if let Some(step) = next_step {
-        let next = io.paint("36", "next:");
-        io.message(&format!("{next} {step}"));
+    if let Some(step) = (source.next_step)(&import, shared.apply) {
+        print_next_step(io, &step);
     }
     Ok(())
 }
 
-fn check(from: &ImportFrom) -> Result<(), CliError> {
+/// Prints the problems of a file, and the number of its jobs.
+fn report(io: &mut Io<'_>, file: &str, items: &str, import: &Import) {
+    for remark in &import.diagnostics {
+        print_diagnostic(io, file, remark);
+    }
+    let (count, lost) = (import.schedules.len(), import.error_count());
+    io.message(&format!("{}: {count} {items} carried over, {lost} not", escape_control(file)));
+    print_attempts(import, io);
+}
+
+fn print_next_step(io: &mut Io<'_>, step: &str) {
+    let next = io.paint("36", "next:");
+    io.message(&format!("{next} {step}"));
+}
+
+fn check(from: &SharedArgs) -> Result<(), CliError> {
     if let Some(Err(bad)) = from.namespace.as_ref().map(|namespace| ScheduleName::new(namespace, "x")) {
         return Err(CliError::usage(format!("--namespace {}", bad.why), ""));
     }
@@ -164,7 +197,7 @@ fn check(from: &ImportFrom) -> Result<(), CliError> {
     Ok(())
 }
 
-fn options(from: &ImportFrom, queue: &str, url: Option<&String>, io: &Io<'_>) -> ImportOptions {
+fn options(from: &SharedArgs, queue: &str, url: Option<&String>, io: &Io<'_>) -> ImportOptions {
     ImportOptions {
         namespace: from.namespace.clone(),
         target: match url {
@@ -185,7 +218,7 @@ fn unreadable(file: &str, why: &Unreadable) -> CliError {
     CliError::usage(format!("{file}:{} {}", place.unwrap_or_default(), why.detail), "")
 }
 
-fn bound_attempts(import: &mut Import, from: &ImportFrom) {
+fn bound_attempts(import: &mut Import, from: &SharedArgs) {
     let Some(limit) = from.attempt_timeout else { return };
     for found in &mut import.schedules {
         let timeout = match &mut found.draft.definition.target {
@@ -213,41 +246,41 @@ fn print_attempts(import: &Import, io: &mut Io<'_>) {
     }
 }
 
-/// Prints the schedules as YAML documents, each below a comment with its source line.
-fn print(io: &mut Io<'_>, import: &Import) -> Result<(), CliError> {
-    for (place, found) in import.schedules.iter().enumerate() {
-        if place > 0 {
+/// Prints schedules as YAML documents, each below a comment with its place and its source line.
+fn print<'a>(
+    io: &mut Io<'_>,
+    schedules: impl Iterator<Item = (String, &'a ImportedSchedule)>,
+) -> Result<(), CliError> {
+    for (number, (place, found)) in schedules.enumerate() {
+        if number > 0 {
             writeln!(io.out, "---")?;
         }
-        writeln!(io.out, "# line {}: {}", found.line, escape_control(&found.source))?;
+        writeln!(io.out, "# {}: {}", escape_control(&place), escape_control(&found.source))?;
         write!(io.out, "{}", ordered::yaml(&found.draft.to_json())?)?;
     }
     Ok(())
 }
 
-fn documents(file: &str, schedules: Vec<ImportedSchedule>) -> Vec<ScheduleManifest> {
-    let document = |found: ImportedSchedule| {
-        let body = found.draft.to_json();
-        ScheduleManifest { source: format!("{file}, line {}", found.line), name: found.draft.name, body }
-    };
-    schedules.into_iter().map(document).collect()
+fn document(file: &str, found: &ImportedSchedule) -> ScheduleManifest {
+    let source = format!("{file}, line {}", found.line);
+    ScheduleManifest { source, name: found.draft.name.clone(), body: found.draft.to_json() }
 }
 
 /// Prints a problem in the format of compilers, `crontab:12:3: left out: …`, so that editors can jump to it.
 fn print_diagnostic(io: &mut Io<'_>, file: &str, remark: &Diagnostic) {
     let column = remark.column.map(|column| format!(":{column}")).unwrap_or_default();
-    let weight = match remark.severity {
+    let place = format!("{file}:{}{column}", remark.line);
+    print_remark(io, &place, remark.severity, &remark.detail, &remark.hint);
+}
+
+fn print_remark(io: &mut Io<'_>, place: &str, severity: Severity, detail: &str, hint: &str) {
+    let weight = match severity {
         Severity::Error => io.paint("1;31", "not carried over:"),
         Severity::Warning => io.paint("33", "left out:"),
         Severity::Info => io.paint("36", "note:"),
     };
-    io.message(&format!(
-        "{}:{}{column}: {weight} {}",
-        escape_control(file),
-        remark.line,
-        escape_control(&remark.detail)
-    ));
-    if !remark.hint.is_empty() {
-        io.message(&format!("  hint: {}", escape_control(&remark.hint)));
+    io.message(&format!("{}: {weight} {}", escape_control(place), escape_control(detail)));
+    if !hint.is_empty() {
+        io.message(&format!("  hint: {}", escape_control(hint)));
     }
 }

@@ -16,11 +16,13 @@ pub mod dkron;
 
 mod go_cron;
 
-mod hash;
+pub(crate) mod hash;
 
 mod labels;
 
 mod names;
+
+pub(crate) mod rhythm;
 
 mod spanned;
 

@@ -33,11 +33,16 @@ fn zone_of_variable(value: &str) -> &str {
 
 /// Returns the time zone of this machine. `None` if it is not configured, as in most containers.
 pub(super) fn machine_zone() -> Option<String> {
-    let link = std::fs::read_link("/etc/localtime").ok();
+    zone_below(Path::new("/"))
+}
+
+/// Returns the time zone of the machine whose files are below `root`.
+pub(super) fn zone_below(root: &Path) -> Option<String> {
+    let link = std::fs::read_link(root.join("etc/localtime")).ok();
     let linked = link.as_deref().and_then(Path::to_str).and_then(|path| path.split_once("/zoneinfo/"));
     let zone = match linked {
         Some((_, zone)) => zone.to_owned(),
-        None => std::fs::read_to_string("/etc/timezone").ok()?.trim().to_owned(),
+        None => std::fs::read_to_string(root.join("etc/timezone")).ok()?.trim().to_owned(),
     };
     known_zone(&zone).then_some(zone)
 }

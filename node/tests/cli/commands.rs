@@ -282,7 +282,7 @@ fn explain_supports_recurrence_rules_and_exclusions() {
 
 #[test]
 fn import_prints_schedules_that_put_accepts_and_can_apply_them() {
-    let node = Node::start(|_| json_response(201, json!({"created": ["ops/sync"]})));
+    let node = Node::start(|_| json_response(201, json!({"created": ["ops/sync"], "items": []})));
     let crontab = "@reboot x\n*/5 * * * * /opt/sync.sh a%b\nMAILTO=me\n";
     let import = |more: &[&str]| {
         let args =
@@ -308,12 +308,12 @@ fn import_prints_schedules_that_put_accepts_and_can_apply_them() {
         applied.err
     );
     let requests = node.requests();
-    assert_eq!(requests[1].line(), "POST /v1/apply");
-    assert_eq!(requests[1].body["schedules"], json!([requests[0].body]));
+    assert_eq!(requests[2].line(), "POST /v1/apply");
+    assert_eq!(requests[2].body["schedules"], json!([requests[0].body]));
     assert_eq!(requests[0].body["payload"], json!({"command": "/opt/sync.sh a", "stdin": "b\n"}));
 
     let strict = import(&["--apply", "--strict", "--endpoint", &node.url()]);
-    assert_eq!((strict.exit, node.requests().len()), (ExitStatus::Failed, 2));
+    assert_eq!((strict.exit, node.requests().len()), (ExitStatus::Failed, 3));
 }
 
 #[test]

@@ -8,14 +8,33 @@ mod dkron;
 mod golden;
 mod invalid_input;
 mod k8s;
+mod machine;
+mod machine_update;
 mod mail;
 mod paused;
+mod real_node;
+mod replace;
+mod rhythm;
 mod run_cronjob;
 
 use campanile_cli::importers::CommandTarget;
 use campanile_cli::importers::{Import, ImportOptions};
 use campanile_core::cron::parse_timestamp;
-use serde_json::Value;
+use serde_json::{Value, json};
+
+use crate::cli_support::{Node, json_response};
+
+/// Starts a node without schedules, which answers an apply with `applied`.
+fn empty_node(applied: Value) -> Node {
+    Node::start(move |request| {
+        json_response(200, if request.method == "GET" { json!({"items": []}) } else { applied.clone() })
+    })
+}
+
+/// Returns the schedules that were applied last.
+fn applied(node: &Node) -> Value {
+    node.requests().last().unwrap().body["schedules"].clone()
+}
 
 /// Returns options for a webhook that runs the jobs.
 fn settings() -> ImportOptions {

@@ -10,6 +10,8 @@ mod delivery;
 mod edit;
 mod import;
 mod past_firings;
+#[path = "../ports/mod.rs"]
+mod ports;
 mod process;
 mod schedule;
 mod tls;

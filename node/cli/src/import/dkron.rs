@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::ImportFrom;
-use super::crontab::start_worker;
+use super::worker_options::WorkerOptions;
 use crate::args;
 use crate::importers::Import;
 use campanile_api::command::DEFAULT_QUEUE;
@@ -33,5 +33,5 @@ pub(crate) struct ImportDkronArgs {
 
 /// Returns how to run the imported commands. `None` if no worker is needed.
 pub(super) fn next_step(import: &Import, is_applied: bool) -> Option<String> {
-    start_worker(import, is_applied, "as the user of the Dkron agent")
+    Some(WorkerOptions::of(&import.schedules)?.start(is_applied, "as the user of the Dkron agent"))
 }

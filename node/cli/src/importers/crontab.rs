@@ -49,10 +49,38 @@ pub struct CrontabOptions {
     pub now: Timestamp,
 }
 
+/// One of the crontabs of a machine.
+#[derive(Debug)]
+pub(crate) struct MachineCrontab {
+    /// Absolute path on the machine.
+    pub(crate) path: String,
+    /// The owner of a user's crontab. `None` if there is a user before each command.
+    pub(crate) user: Option<String>,
+    pub(crate) text: Vec<u8>,
+}
+
 /// Converts a crontab.
 #[must_use]
 pub fn read(text: &[u8], options: &CrontabOptions) -> Import {
-    let mut reader = Reader::new(options);
+    read_lines(text, Reader::new(options, None, &mut UniqueNames::default()))
+}
+
+/// Converts the crontabs of a machine, each to its own import. The name of a schedule starts with `machine`, which
+/// must be a valid name of at most 64 characters. It does not depend on other lines.
+pub(crate) fn read_machine(
+    machine: &str,
+    crontabs: &[MachineCrontab],
+    options: &CrontabOptions,
+) -> Vec<Import> {
+    let mut names = UniqueNames::default();
+    let read = |MachineCrontab { path, user, text }: &MachineCrontab| {
+        let options = CrontabOptions { system: user.is_none(), user: user.clone(), ..options.clone() };
+        read_lines(text, Reader::new(&options, Some(Origin { machine, path }), &mut names))
+    };
+    crontabs.iter().map(read).collect()
+}
+
+fn read_lines(text: &[u8], mut reader: Reader<'_>) -> Import {
     for (place, line) in text.split(|byte| *byte == b'\n').enumerate() {
         reader.line = place + 1;
         let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -65,9 +93,17 @@ pub fn read(text: &[u8], options: &CrontabOptions) -> Import {
     reader.import
 }
 
+/// The place of a crontab that is imported with the others of its machine.
+#[derive(Clone, Copy)]
+struct Origin<'a> {
+    machine: &'a str,
+    path: &'a str,
+}
+
 /// State of the reader at the current line.
 struct Reader<'a> {
     options: &'a CrontabOptions,
+    origin: Option<Origin<'a>>,
     line: usize,
     /// Variables for the commands.
     env: BTreeMap<String, String>,
@@ -85,7 +121,7 @@ struct Reader<'a> {
     name: Option<String>,
     /// Directive from a `# campanile:` comment above, and its line.
     directive: Option<(usize, Directive)>,
-    names: UniqueNames,
+    names: &'a mut UniqueNames,
     import: Import,
 }
 
@@ -98,9 +134,10 @@ enum Directive {
 }
 
 impl<'a> Reader<'a> {
-    fn new(options: &'a CrontabOptions) -> Self {
+    fn new(options: &'a CrontabOptions, origin: Option<Origin<'a>>, names: &'a mut UniqueNames) -> Self {
         Self {
             options,
+            origin,
             line: 0,
             env: BTreeMap::new(),
             zone: None,
@@ -110,7 +147,7 @@ impl<'a> Reader<'a> {
             notify: None,
             name: None,
             directive: None,
-            names: UniqueNames::default(),
+            names,
             import: Import::default(),
         }
     }

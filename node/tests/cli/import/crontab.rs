@@ -9,7 +9,8 @@ use campanile_cli::importers::{Import, Severity};
 use campanile_core::cron::parse_timestamp;
 use serde_json::{Value, json};
 
-use crate::cli_support::{Node, cli_reading, json_response};
+use super::{applied, empty_node};
+use crate::cli_support::cli_reading;
 
 const CRONTAB: &str = include_str!("../../data/crontab");
 const SYSTEM: &str = include_str!("../../data/crontab.system");
@@ -206,6 +207,7 @@ fn variables_that_do_not_work_as_in_cron_are_reported() {
     assert_eq!(
         notes(&import, Severity::Info),
         [
+            "2 MAILTO is empty: nobody gets a message about these jobs, not even if they fail",
             "7 TZ applies to the commands, not to their times",
             "8 PGPASSWORD can be a secret, and everyone who can read a schedule sees it",
         ]
@@ -233,7 +235,7 @@ fn a_line_that_nodes_would_reject_is_not_carried_over() {
 
 #[test]
 fn an_applied_crontab_only_needs_a_worker() {
-    let node = Node::start(|_| json_response(200, json!({"created": ["default/one", "default/two"]})));
+    let node = empty_node(json!({"created": ["default/one", "default/two"]}));
     let url = node.url();
     let args = ["import", "crontab", "-", "--system", "--tz", "UTC", "--apply", "--endpoint", &url];
     let ran = cli_reading(&args, "0 1 * * * root one\n0 2 * * * app two\n");
@@ -243,11 +245,11 @@ fn an_applied_crontab_only_needs_a_worker() {
         "{}",
         ran.err
     );
-    let applied = &node.requests()[0].body["schedules"];
+    let applied = applied(&node);
     let user = |place: usize| &applied[place]["target"]["command"]["user"];
     assert_eq!([user(0), user(1)], ["root", "app"]);
-    let step = "next: start a worker on the machine that ran these jobs, as root:\n  \
-                campanile worker --concurrency 2 --allow-user app --allow-user root\n";
+    let step = "start a worker on the machine that ran these jobs, as root:\n  \
+                campanile worker --concurrency 20 --namespace default --allow-user app --allow-user root\n";
     assert!(ran.err.ends_with(step), "{}", ran.err);
 }
 

@@ -3,7 +3,8 @@
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
-use crate::cli_support::{Node, cli_reading, json_response};
+use super::{applied, empty_node};
+use crate::cli_support::cli_reading;
 
 const JOBS: &str = r#"[
     {"name": "off", "schedule": "@every 5s", "disabled": true, "executor": "http", "executor_config": {"url": "http://a"}},
@@ -11,7 +12,7 @@ const JOBS: &str = r#"[
 
 #[test]
 fn a_disabled_job_becomes_a_paused_schedule() {
-    let node = Node::start(|_| json_response(200, json!({"created": ["default/off", "default/on"]})));
+    let node = empty_node(json!({"created": ["default/off", "default/on"]}));
     let ran = cli_reading(&["import", "dkron", "-", "--apply", "--endpoint", &node.url()], JOBS);
     assert_eq!(
         (ran.exit, ran.out.as_str()),
@@ -19,7 +20,7 @@ fn a_disabled_job_becomes_a_paused_schedule() {
         "{}",
         ran.err
     );
-    let applied = &node.requests()[0].body["schedules"];
+    let applied = applied(&node);
     assert_eq!([&applied[0]["paused"], &applied[1]["paused"]], [&json!(true), &Value::Null]);
     let printed = cli_reading(&["import", "dkron", "-"], JOBS).out;
     assert_eq!(printed.matches("paused: true").count(), 1, "{printed}");

@@ -4,8 +4,8 @@ use campanile_core::definition::ScheduleName;
 use serde_json::{Value, json};
 
 use super::line::{self, Entry};
-use super::{CommandTarget, Reader, name, stdin};
-use crate::importers::{ImportedSchedule, Severity};
+use super::{CommandTarget, Origin, Reader, name, stdin};
+use crate::importers::{ImportedSchedule, Severity, hash, rhythm};
 use campanile_api::command::Command;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::spec::Spec;
@@ -34,10 +34,10 @@ impl Reader<'_> {
                 r"the command keeps `\\`, as in cronie; Debian's cron replaces it with `\`".to_owned();
             self.report(Severity::Info, None, detail, r"to run what Debian's cron runs, write `\` instead");
         }
-        let name = self.name_of(name, &command);
+        let name = self.name_of(name, entry, &command);
         let mut definition = ScheduleDefinition {
+            description: self.origin.map(description).unwrap_or_default(),
             labels: self.options.labels.clone(),
-            specs: vec![spec],
             jitter: self.delay.map(|delay| delay.to_string()),
             notify: self.notify.clone(),
             ..ScheduleDefinition::default()
@@ -47,11 +47,16 @@ impl Reader<'_> {
             CommandTarget::Webhook(url) => {
                 definition.target = Webhook::new(url).into();
                 definition.payload = payload(&command, stdin, user).into();
+                definition.catch_up = rhythm::catch_up_of_webhook(&spec);
             }
             CommandTarget::Queue(queue) => {
                 definition.target = self.command(&command, stdin, user, queue).into();
+                definition.catch_up = Some(rhythm::catch_up_of_command(&spec));
+                // Cron never starts a command again.
+                definition.delivery = Some("at_most_once".to_owned());
             }
         }
+        definition.specs = vec![spec];
         for flag in flags.chars() {
             self.apply_flag(flag, &mut definition);
         }
@@ -94,8 +99,9 @@ impl Reader<'_> {
         }
     }
 
-    fn name_of(&mut self, requested: Option<String>, command: &str) -> ScheduleName {
-        if let Some(requested) = requested {
+    fn name_of(&mut self, requested: Option<String>, entry: &Entry<'_>, command: &str) -> ScheduleName {
+        let prefix = self.origin.map(|origin| format!("{}.", origin.machine)).unwrap_or_default();
+        if let Some(requested) = requested.map(|name| format!("{prefix}{name}")) {
             match ScheduleName::new(&self.options.namespace, &requested) {
                 Ok(_) if self.names.is_free(&self.options.namespace, &requested) => {
                     return self.names.reserve(&self.options.namespace, &requested);
@@ -116,9 +122,27 @@ impl Reader<'_> {
                 }
             }
         }
-        let derived = name::from_command(command).unwrap_or_else(|| format!("line-{}", self.line));
+        let program = name::from_command(command);
+        let derived = match self.origin {
+            Some(origin) => {
+                format!("{prefix}{}-{}", program.as_deref().unwrap_or("line"), fingerprint(origin, entry))
+            }
+            None => program.unwrap_or_else(|| format!("line-{}", self.line)),
+        };
         self.names.reserve(&self.options.namespace, &derived)
     }
+}
+
+fn description(origin: Origin<'_>) -> String {
+    format!("from {} on {}", origin.path, origin.machine)
+}
+
+/// Returns six digits that depend only on the file, the times, the user and the command of a line. A change of this
+/// function renames all schedules at their next import.
+fn fingerprint(origin: Origin<'_>, entry: &Entry<'_>) -> String {
+    let parts = [origin.path, entry.when.text(), entry.user.unwrap_or_default(), entry.command];
+    let hash = hash::fnv1a(&parts.join("\n"));
+    format!("{:06x}", (hash >> 24) ^ (hash & 0x00ff_ffff))
 }
 
 /// Returns the payload for a webhook that runs the command.

@@ -8,7 +8,12 @@ use super::{CommandTarget, Reader};
 use crate::importers::{Severity, SourceLocation};
 
 /// The difference between the mails of cron and Campanile.
-const ONLY_FAILURES: &str = "MAILTO gets a mail if a job fails or recovers, and not for all output";
+const ONLY_FAILURES: &str = "MAILTO gets a mail if a job fails, recovers or does not start, and not for all output; \
+    the recipients of the cluster get nothing about these jobs";
+/// The events that `MAILTO` gets.
+const EVENTS: [&str; 3] = ["failed", "recovered", "missing"];
+/// The effect of an empty `MAILTO`.
+const NO_MESSAGES: &str = "MAILTO is empty: nobody gets a message about these jobs, not even if they fail";
 /// Parts of the names of variables that often contain secrets.
 const SECRETS: [&str; 4] = ["PASS", "SECRET", "TOKEN", "API_KEY"];
 
@@ -38,17 +43,25 @@ impl Reader<'_> {
             let hint = "write it as user@example.com and import the crontab again";
             self.report(Severity::Warning, None, detail, hint);
         }
-        let is_new = || !self.import.diagnostics.iter().any(|note| note.detail == ONLY_FAILURES);
-        if !addresses.is_empty() && is_new() {
-            let hint = "the nodes need a mail server: set host and from in [smtp]";
-            self.report(Severity::Info, None, ONLY_FAILURES.to_owned(), hint);
+        if !addresses.is_empty() {
+            let hint =
+                "the nodes need a mail server in [smtp]; remove MAILTO to use the recipients of the cluster";
+            self.note_once(ONLY_FAILURES, hint);
+        } else if users.is_empty() {
+            self.note_once(NO_MESSAGES, "remove MAILTO to use the recipients of the cluster");
         }
         // If there are only invalid addresses, the recipients of the cluster apply.
         self.notify = (!addresses.is_empty() || users.is_empty()).then(|| Notify {
-            on: (!addresses.is_empty()).then(|| vec!["failed".to_owned(), "recovered".to_owned()]),
+            on: (!addresses.is_empty()).then(|| EVENTS.map(str::to_owned).to_vec()),
             email: addresses.into_iter().map(str::to_owned).collect(),
             ..Notify::default()
         });
+    }
+
+    fn note_once(&mut self, detail: &str, hint: &str) {
+        if !self.import.diagnostics.iter().any(|note| note.detail == detail) {
+            self.report(Severity::Info, None, detail.to_owned(), hint);
+        }
     }
 
     /// Adds a variable to the environment of the commands. Like cron, does not expand `$` in the value.

@@ -1,11 +1,12 @@
 //! Converts the time fields of a command line to a spec.
 
-use campanile_core::cron::{Cron, CronError, CronErrorKind, CronSpec, DayMatch, DstGap, DstOverlap};
+use campanile_core::cron::{Cron, CronError, CronErrorKind};
 use campanile_core::time::Span;
 
 use super::line::{Entry, TimeFields};
 use super::{Reader, random_range};
 use crate::importers::Severity;
+use crate::importers::rhythm::cron_spec;
 use campanile_api::spec::Spec;
 
 impl Reader<'_> {
@@ -19,14 +20,16 @@ impl Reader<'_> {
                 None,
                 "@reboot is not supported: a schedule has times, and does not see when a machine starts"
                     .into(),
-                "keep this line in the crontab of the machine, or start the command with systemd",
+                "start the command with systemd, or keep cron running with only such lines",
             );
             return None;
         }
         let zone = self.current_zone()?;
-        let chosen = random_range::resolve_ranges(entry.when.text(), entry.command);
+        // Machines with the same line get different times, as in cron.
+        let seed = format!("{}{}", self.origin.map_or("", |origin| origin.machine), entry.command);
+        let chosen = random_range::resolve_ranges(entry.when.text(), &seed);
         let text = chosen.as_deref().unwrap_or(entry.when.text());
-        match Cron::parse(&cron_text(text, &zone)) {
+        match Cron::parse(&cron_spec(text, &zone)) {
             Ok(cron) => {
                 self.advise(&cron, entry.when.text(), text);
                 Some(Spec::cron(text, &zone))
@@ -63,15 +66,5 @@ impl Reader<'_> {
             CronErrorKind::Zone | CronErrorKind::Start => None,
         };
         self.report_error(column, error.detail, error.hint);
-    }
-}
-
-fn cron_text(text: &str, time_zone: &str) -> CronSpec {
-    CronSpec {
-        text: text.into(),
-        time_zone: time_zone.into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
     }
 }

@@ -1,0 +1,88 @@
+//! Compares the lines of a machine with the schedules of its last import, and stores them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{ID_LABEL, Machine, NAME_LABEL};
+use crate::apply::apply_all;
+use crate::error::CliError;
+use crate::import::stored::{self, queue_of, refuse};
+use crate::io::Io;
+use crate::manifest::ScheduleManifest;
+use campanile_client::Client;
+
+/// The schedules that a machine has, and those that it gets.
+pub(super) struct Update<'a> {
+    machine: &'a Machine,
+    old: BTreeMap<String, Value>,
+    new: Vec<ScheduleManifest>,
+}
+
+impl<'a> Update<'a> {
+    pub(super) async fn prepare(
+        client: &Client,
+        machine: &'a Machine,
+        new: Vec<ScheduleManifest>,
+    ) -> Result<Self, CliError> {
+        Ok(Self { machine, old: stored::list(client, "label", &machine.selector()).await?, new })
+    }
+
+    /// Fails if the update would replace or delete the schedules of another machine.
+    pub(super) async fn check_owner(&self, client: &Client) -> Result<(), CliError> {
+        let Machine { name, id, namespace, queue } = self.machine;
+        let others = self.old.iter().filter_map(|(schedule, old)| {
+            let ids = old["labels"][ID_LABEL].as_str().zip(id.as_deref());
+            let difference = if ids.is_some_and(|(old, new)| old != new) {
+                "another /etc/machine-id".to_owned()
+            } else if old["namespace"] != **namespace {
+                "another namespace".to_owned()
+            } else if queue_of(old) != Some(queue) {
+                format!("queue {}", queue_of(old).unwrap_or("none"))
+            } else {
+                return None;
+            };
+            Some(format!("{schedule} ({difference})"))
+        });
+        let hint = "if this is another machine, give it its own --name; otherwise use the --namespace and --queue \
+                    of the last import, or add --replace";
+        refuse(&format!("a machine named {name} already has schedules"), &others.collect::<Vec<_>>(), hint)?;
+        stored::check_queues(client, &self.new).await
+    }
+
+    /// Fails if the update would delete more than one schedule, and more than 10 %. That happens if the crontabs
+    /// were removed after the switch.
+    pub(super) fn check_deletions(&self) -> Result<(), CliError> {
+        let kept: BTreeSet<&str> = self.new.iter().map(|document| document.name.as_str()).collect();
+        let gone: Vec<String> =
+            self.old.keys().filter(|name| !kept.contains(name.as_str())).cloned().collect();
+        if gone.len() <= 1 || gone.len() * 10 <= self.old.len() {
+            return Ok(());
+        }
+        let problem = format!("{} of {} schedules no longer have their line", gone.len(), self.old.len());
+        refuse(&problem, &gone, "add --yes to delete them; a line that was changed gets a new schedule")
+    }
+
+    /// Returns true if the schedules run instead of cron.
+    pub(super) fn is_switched(&self) -> bool {
+        self.old.values().any(|old| !is_paused(old))
+    }
+
+    /// Stores the schedules, and deletes those without a line. No pause ends, and before the switch, new schedules are
+    /// paused too.
+    pub(super) async fn apply(mut self, client: &Client, io: &mut Io<'_>) -> Result<(), CliError> {
+        let is_switched = self.is_switched();
+        for document in &mut self.new {
+            let old = self.old.get(document.name.as_str());
+            // A pause by a user continues without the field.
+            if old.map_or(!is_switched, |old| is_paused(old) && old["paused"] == true) {
+                document.body["paused"] = true.into();
+            }
+        }
+        apply_all(client, self.new, Some((NAME_LABEL.to_owned(), self.machine.name.clone())), io).await
+    }
+}
+
+fn is_paused(schedule: &Value) -> bool {
+    schedule["status"]["state"] == "paused"
+}

@@ -1,0 +1,61 @@
+//! The options of a worker that runs imported commands.
+
+use std::collections::BTreeSet;
+
+use crate::importers::{ImportedSchedule, rhythm};
+use campanile_api::command::DEFAULT_QUEUE;
+use campanile_client::worker::MAX_CONCURRENCY;
+
+/// The default of `campanile worker --concurrency`.
+const LEAST_CONCURRENCY: usize = 20;
+
+/// What a worker needs for the commands of an import.
+pub(super) struct WorkerOptions<'a> {
+    queue: &'a str,
+    concurrency: usize,
+    namespaces: BTreeSet<&'a str>,
+    users: BTreeSet<&'a str>,
+}
+
+impl<'a> WorkerOptions<'a> {
+    /// Returns `None` if no schedule has a command.
+    pub(super) fn of(schedules: impl IntoIterator<Item = &'a ImportedSchedule>) -> Option<Self> {
+        let (mut queue, mut places) = (None, 0);
+        let (mut namespaces, mut users) = (BTreeSet::new(), BTreeSet::new());
+        for ImportedSchedule { draft, .. } in schedules {
+            let Some(command) = &draft.definition.target.command else { continue };
+            queue = Some(command.queue.as_str());
+            // In cron, a command never waits for another one.
+            places += rhythm::places(&draft.definition.specs);
+            namespaces.insert(draft.name.namespace());
+            users.extend(command.user.as_deref());
+        }
+        let concurrency = places.clamp(LEAST_CONCURRENCY, MAX_CONCURRENCY);
+        Some(Self { queue: queue?, concurrency, namespaces, users })
+    }
+
+    /// Returns the flags, except `--queue`. A worker that allows users is root, so it names its namespaces.
+    pub(super) fn flags(&self) -> String {
+        let mut flags = vec![format!("--concurrency {}", self.concurrency)];
+        if !self.users.is_empty() {
+            flags.extend(self.namespaces.iter().map(|namespace| format!("--namespace {namespace}")));
+        }
+        flags.extend(self.users.iter().map(|user| format!("--allow-user {user}")));
+        flags.join(" ")
+    }
+
+    /// Returns how to start the worker in a terminal. `owner` is the account that ran the commands without a user.
+    pub(super) fn start(&self, is_applied: bool, owner: &str) -> String {
+        let queue = match self.queue {
+            DEFAULT_QUEUE => String::new(),
+            queue => format!(" --queue {queue}"),
+        };
+        let account = if self.users.is_empty() { owner } else { "as root" };
+        let store =
+            if is_applied { "" } else { "run `campanile schedule apply -f FILE` with this output, then " };
+        format!(
+            "{store}start a worker on the machine that ran these jobs, {account}:\n  campanile worker{queue} {}",
+            self.flags()
+        )
+    }
+}
