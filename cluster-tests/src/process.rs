@@ -1,24 +1,31 @@
-//! A child process that is killed when it is dropped, and signals to it.
+//! A child process that is killed with its descendants when it is dropped, and signals to it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::wait;
 
+/// The variable whose value marks a process and its descendants. Supervisors of commands outlive their worker.
+const MARK: &str = "TEST_PROCESS";
+/// The number of processes that were started.
+static STARTED: AtomicU64 = AtomicU64::new(0);
+
 /// A running process that writes its output to a file.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
     log: PathBuf,
+    mark: String,
 }
 
 impl Process {
-    /// Starts `command` and appends its output to `log`.
+    /// Starts `command` and appends its output to `log`. The spool of a worker is beside that file.
     ///
     /// # Errors
     /// If the process cannot be started or the log cannot be opened.
@@ -26,8 +33,10 @@ impl Process {
         let mut file = OpenOptions::new().create(true).append(true).open(log)?;
         writeln!(file, "--- started")?;
         let same: File = file.try_clone()?;
+        let mark = format!("{}-{}", std::process::id(), STARTED.fetch_add(1, Ordering::Relaxed));
+        command.env(MARK, &mark).env("STATE_DIRECTORY", log.with_extension("state"));
         let child = command.stdin(Stdio::null()).stdout(file).stderr(same).spawn()?;
-        Ok(Self { child, log: log.to_owned() })
+        Ok(Self { child, log: log.to_owned(), mark })
     }
 
     /// Returns the process id.
@@ -58,6 +67,25 @@ impl Process {
         self.signal(Signal::CONT);
     }
 
+    /// Returns the ids of the process and of its descendants, also after their parents have ended.
+    #[must_use]
+    pub fn family(&self) -> Vec<i32> {
+        let mark = format!("{MARK}={}", self.mark);
+        let has_mark = |pid: &i32| {
+            let all = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+            all.split(|byte| *byte == 0).any(|one| one == mark.as_bytes())
+        };
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(has_mark).collect()
+    }
+
+    /// Sends a signal to the process and to its descendants.
+    pub fn signal_family(&self, signal: Signal) {
+        for pid in self.family().into_iter().filter_map(Pid::from_raw) {
+            let _ = kill_process(pid, signal);
+        }
+    }
+
     /// Sends `SIGTERM`.
     pub fn terminate(&self) {
         self.signal(Signal::TERM);
@@ -82,7 +110,10 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        // Stop all first, so that none can react to the end of another.
+        self.signal_family(Signal::STOP);
         self.kill();
+        self.signal_family(Signal::KILL);
     }
 }
 

@@ -1,7 +1,6 @@
 //! `campanile worker` processes, and the journal that their commands write.
 //!
-//! A command writes one line when it begins and one when it ends, with the machine's time. If a worker is killed, its
-//! command keeps running and writes its line.
+//! A command writes one line when it begins and one when it ends, with the machine's time.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,6 +9,7 @@ use std::time::Duration;
 
 use campanile_core::cron::parse_timestamp;
 use campanile_core::time::Timestamp;
+use rustix::process::Signal;
 
 use crate::cluster::Cluster;
 use crate::process::Process;
@@ -96,19 +96,19 @@ impl Workers {
         self.processes[place] = Some(process);
     }
 
-    /// Kills a worker with `SIGKILL`.
+    /// Kills a worker with its supervisors and commands, as the loss of its machine does.
     pub fn kill(&mut self, place: usize) {
         self.processes[place] = None;
     }
 
-    /// Stops a worker with `SIGSTOP`.
+    /// Stops a worker with its supervisors and commands, by `SIGSTOP`.
     pub fn pause(&self, place: usize) {
-        self.processes[place].iter().for_each(Process::pause);
+        self.processes[place].iter().for_each(|worker| worker.signal_family(Signal::STOP));
     }
 
-    /// Continues a worker with `SIGCONT`.
+    /// Continues them with `SIGCONT`.
     pub fn resume(&self, place: usize) {
-        self.processes[place].iter().for_each(Process::resume);
+        self.processes[place].iter().for_each(|worker| worker.signal_family(Signal::CONT));
     }
 
     /// Returns the name of a worker.

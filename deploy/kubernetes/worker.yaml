@@ -40,12 +40,13 @@ spec:
       containers:
         - name: worker
           image: registry.example/campanile-worker
-          args: [--queue, kubernetes, --concurrency, "20"]
+          # Each pod has another name, so one that is gone is not reported as away.
+          args: [--queue, kubernetes, --concurrency, "20", --ephemeral]
           env:
             - {name: CAMPANILE_ENDPOINT, value: "https://campanile.campanile.svc:7700"}
             - {name: CAMPANILE_TOKEN_FILE, value: /etc/campanile/worker.token}
             - {name: CAMPANILE_CA_FILE, value: /etc/campanile/ca.pem}
-            # kubectl keeps a cache there.
+            # kubectl keeps a cache there, and the worker its spool.
             - {name: HOME, value: /tmp}
           # Each running Job needs about 50 MiB, for kubectl.
           resources:

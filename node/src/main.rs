@@ -10,6 +10,9 @@ use campanile_cli::{self as cli, ServerCommand};
 use campanile_server::{config, run};
 
 fn main() -> ExitCode {
+    if let Some(exit) = cli::supervise_if_asked() {
+        return exit;
+    }
     cli::main(|local| match local {
         ServerCommand::Serve(args) => {
             allocator::return_freed_memory();

@@ -9,6 +9,7 @@ mod backfill_failover;
 mod backup_restore;
 mod clock_faults;
 mod cluster_members;
+mod commands;
 mod connections;
 mod delivery_faults;
 mod demo;

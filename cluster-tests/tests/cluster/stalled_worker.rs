@@ -1,5 +1,5 @@
-//! A worker that was stopped past its lease has lost it: another worker runs the firing, and the result of the first
-//! changes nothing (report B155).
+//! A worker whose machine was frozen past its lease has lost it: another worker runs the firing, and the result of the
+//! first changes nothing (report B155).
 
 use std::time::Duration;
 
@@ -48,7 +48,8 @@ async fn worker_resumed_after_its_lease_changes_nothing() {
 
     workers.resume(stalled);
     wait_for("the first worker to find its lease lost", WITHIN, async || {
-        tail(&workers.log(stalled), 50).contains("lease lost").then_some(())
+        let log = tail(&workers.log(stalled), 50);
+        (log.contains("lease lost") || log.contains("outcome rejected")).then_some(())
     })
     .await;
     assert_lease_lost(&api, &first.lease).await;

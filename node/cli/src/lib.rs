@@ -69,7 +69,7 @@ use args::RemoteArgs;
 use error::CliError;
 pub use error::ExitStatus;
 pub use io::Io;
-pub use worker::{DevWorker, WorkerArgs, main as worker};
+pub use worker::{DevWorker, WorkerArgs, main as worker, supervise_if_asked};
 
 use campanile_server::config::{ConfigCheckArgs, ServeArgs};
 

@@ -1,35 +1,45 @@
 //! `campanile worker`: runs the commands of schedules, or one command for each firing of its queues.
 //!
 //! ```text
-//! client::worker (lease, heartbeat) ─▶ program (what to run, and as which user)
-//!        ▲                                  ▼
-//!     Outcome (settle) ◀──────────── process (start, write input, wait, stop)
+//! worker:      queues (lease, signals) ─▶ dispatch ─▶ pool (starts supervisors)        adopt (what others have left)
+//!                                            ▲ messages                                   ▲
+//! supervisor:  supervisor (heartbeats, report) ─▶ spool (result) ─────────────────────────┘
+//!                  └▶ process (start, wait, stop) ─▶ program, output, limits, tree
 //! ```
-//! The worker has no state: if it dies, its leases end and other workers run the firings again. Its commands
-//! can survive it without a lease. The systemd unit in `deploy/` stops them, and the fencing token protects
-//! against the rest.
+//! Each command has its own supervisor process, which does not need the worker after the start.
 
+mod adopt;
 mod archive;
+mod cgroup;
 mod check_command;
 mod dev;
+mod dispatch;
 mod env;
+mod limits;
 mod list;
+mod messages;
 mod output;
+mod pool;
+mod printer;
 mod process;
+mod procfs;
 mod program;
 mod queues;
 mod shutdown;
+mod spool;
+mod supervisor;
+mod tree;
 mod users;
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use campanile_core::time::Span;
 use clap::Args;
 use rustix::process::geteuid;
-use tokio_util::sync::CancellationToken;
 
 use super::args::{self, Connect};
 use super::connection::{connect, duration};
@@ -37,13 +47,16 @@ use super::error::{self, CliError};
 use super::io::Io;
 use archive::OutputArchive;
 use campanile_api::command::DEFAULT_QUEUE;
-use campanile_client::worker::{Options, Worker};
+use campanile_client::worker::Options;
 use campanile_server::telemetry::{self, Log, LogFormat};
 pub use dev::DevWorker;
 pub(super) use list::{WorkerCommand, run as run_command};
-use process::Runner;
+use messages::Settings;
+use printer::Printer;
 use program::Program;
+use queues::Plan;
 use shutdown::ShutdownSignals;
+pub use supervisor::supervise_if_asked;
 use users::AllowedUsers;
 
 /// Maximum number of commands of schedules at the same time, by default.
@@ -58,13 +71,16 @@ With CMD, the worker runs CMD for each firing, without a shell and with the payl
 
 Both get the environment variables CAMPANILE_FIRING (the same in each attempt), _SCHEDULE, _SCHEDULED_AT,
 _ATTEMPT, _FENCING_TOKEN (only grows; reject writes with an older one), _QUEUE, _KIND, _RUN, _LEASE, _DEADLINE,
-_CAUSE and TRACEPARENT.
+_CAUSE, _SUPERVISOR and TRACEPARENT.
 
 Exit codes of a command: 0 succeeded, others failed. The schedule says which failures are retried (`retry` and
 `retry_on`); by default, only exit code 75. If the firing is cancelled, the lease is lost or the command reaches
-its timeout, the process group receives SIGTERM, and SIGKILL after --grace.
+its timeout, all its processes receive SIGTERM, and SIGKILL after --grace.
 
-After SIGTERM or SIGINT, the worker leases no more firings and exits when its commands have ended. A second
+Each command has its own supervisor process, so it continues if the worker is killed. It also continues while
+the cluster cannot be reached, unless it could then run twice at once against its overlap or concurrency key.
+
+After SIGTERM, SIGINT or SIGHUP, the worker leases no more firings and exits when its commands have ended. A second
 signal kills the commands, and other workers retry their firings. A third signal exits at once.";
 
 /// Arguments of `campanile worker`.
@@ -86,7 +102,10 @@ pub struct WorkerArgs {
     /// User that commands can run as; repeat it for several. '*' allows all except root. Needs root
     #[arg(long = "allow-user", value_name = "NAME", conflicts_with = "command")]
     pub(super) allowed_users: Vec<String>,
-    /// Lease duration: if this worker dies, its firings wait this long for another one
+    /// Take only firings of this namespace; repeat it for several [default: all that the token allows]
+    #[arg(long = "namespace", value_name = "NAME", value_parser = args::segment)]
+    pub(super) namespaces: Vec<String>,
+    /// Lease duration: if this machine is lost, its firings wait this long for another one
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = args::span)]
     pub(super) ttl: Span,
     /// Time between SIGTERM and SIGKILL when a command is stopped
@@ -103,6 +122,16 @@ pub struct WorkerArgs {
     /// retry them [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     pub(super) drain_within: Option<Span>,
+    /// After a signal, exit at once and leave the running commands to their supervisors
+    #[arg(long, conflicts_with = "drain_within")]
+    pub(super) detach: bool,
+    /// This worker comes and goes, as a container does: do not report it when it is away
+    #[arg(long)]
+    pub(super) ephemeral: bool,
+    /// Directory that keeps results until the cluster has them [default: spool in $STATE_DIRECTORY, or
+    /// ~/.local/state/campanile/spool]
+    #[arg(long, value_name = "DIR")]
+    pub(super) spool: Option<PathBuf>,
     /// Do not print the output of the commands; `campanile logs` shows it in any case
     #[arg(long)]
     pub(super) quiet: bool,
@@ -133,11 +162,10 @@ fn level(text: &str) -> Result<String, String> {
     telemetry::check_level(text).map(|()| text.to_owned())
 }
 
-/// Maximum delay of the exit while unread output is still being written.
+/// Maximum delay of the exit while files are still being written.
 const LAST_OUTPUT: Duration = Duration::from_secs(1);
 
-/// Runs the worker until it is stopped. It does not use [`Io`], whose stream locks would block the output
-/// of the commands.
+/// Runs the worker until it is stopped.
 #[must_use]
 pub fn main(args: &WorkerArgs) -> ExitCode {
     let done = run(args);
@@ -147,27 +175,40 @@ pub fn main(args: &WorkerArgs) -> ExitCode {
 fn run(args: &WorkerArgs) -> Result<(), CliError> {
     let program = program(args)?;
     let format = if args.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
-    telemetry::start(&Log { level: args.log.clone(), format });
-    let archive = args.output_archive.as_deref().map(OutputArchive::open).transpose()?;
+    let log = Log { level: args.log.clone(), format };
+    // Each supervisor opens the archive again.
+    args.output_archive.as_deref().map(OutputArchive::open).transpose()?;
     let concurrency = args.concurrency.unwrap_or(match &program {
         Program::Fixed { .. } => 1,
         Program::OfSchedule(_) => PARALLEL_COMMANDS,
     });
     let name = args.name.clone().unwrap_or_else(host_name);
-    let labels: BTreeMap<String, String> = args.labels.iter().cloned().collect();
-    let mut workers = Vec::new();
-    for queue in &args.queues {
-        let (ttl, labels) = (duration(args.ttl), labels.clone());
-        let options = Options { concurrency, ttl, labels, ..Options::new(queue, name.clone()) };
-        workers.push(Worker::new(connect(&args.connect)?, options)?);
-    }
-    tracing::info!(queues = args.queues.join(", "), concurrency, "worker started");
-    let runner = Runner { program, grace: duration(args.grace), prints: !args.quiet, archive };
-    let drain_within = args.drain_within.map(duration);
-    let (stop, ends) = (CancellationToken::new(), ShutdownSignals::default());
+    let (ttl, labels): (_, BTreeMap<String, String>) =
+        (duration(args.ttl), args.labels.iter().cloned().collect());
+    let options = |queue| Options { concurrency, ttl, labels: labels.clone(), ..Options::new(queue, &name) };
+    let plan = Plan {
+        client: connect(&args.connect)?,
+        queues: args.queues.iter().map(options).collect(),
+        namespaces: args.namespaces.clone(),
+        is_permanent: !args.ephemeral,
+        detaches: args.detach,
+        drain_within: args.drain_within.map(duration),
+        settings: Settings {
+            worker: name.clone(),
+            program,
+            grace: duration(args.grace),
+            prints: !args.quiet,
+            archive: args.output_archive.clone(),
+            spool: Some(args.spool.clone().unwrap_or_else(spool::default_directory)),
+            log,
+            ends_with_worker: false,
+        },
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = runtime.block_on(queues::work(workers, runner, drain_within, &stop, &ends));
+    let log = Printer::start_log(&plan.settings.log);
+    let done = runtime.block_on(queues::work(plan, &ShutdownSignals::default()));
     runtime.shutdown_timeout(LAST_OUTPUT);
+    log.flush();
     done
 }
 

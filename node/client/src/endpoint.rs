@@ -3,7 +3,8 @@
 //! The token never appears in `Debug` output, errors or addresses.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use reqwest::Url;
 use reqwest::header::HeaderValue;
@@ -67,7 +68,11 @@ impl fmt::Display for Endpoint {
 
 /// A bearer token.
 #[derive(Clone)]
-pub struct Token(HeaderValue);
+pub struct Token {
+    /// Clones share it, so that all of them use a token that was read again.
+    header: Arc<Mutex<HeaderValue>>,
+    file: Option<PathBuf>,
+}
 
 impl Token {
     /// Creates a token. Removes surrounding whitespace.
@@ -82,10 +87,11 @@ impl Token {
                 || Error::InvalidConfig("the token is empty or contains spaces or control characters".into()),
             )?;
         value.set_sensitive(true);
-        Ok(Self(value))
+        Ok(Self { header: Arc::new(Mutex::new(value)), file: None })
     }
 
-    /// Reads a token from a file. A file keeps it out of the process list and the shell history.
+    /// Reads a token from a file. A file keeps it out of the process list and the shell history. A client
+    /// reads the file again when a node rejects the token.
     ///
     /// # Errors
     /// Fails if the file cannot be read or contains no valid token.
@@ -93,11 +99,41 @@ impl Token {
         let text = std::fs::read_to_string(path).map_err(|error| {
             Error::InvalidConfig(format!("cannot read the token file {}: {error}", path.display()))
         })?;
-        Self::new(&text).map_err(|error| Error::InvalidConfig(format!("{}: {error}", path.display())))
+        let token =
+            Self::new(&text).map_err(|error| Error::InvalidConfig(format!("{}: {error}", path.display())))?;
+        // A pipe can be read only once.
+        Ok(token.with_file(path.is_file().then(|| path.to_owned())))
     }
 
     pub(super) fn header(&self) -> HeaderValue {
-        self.0.clone()
+        self.lock().clone()
+    }
+
+    /// Returns the text of the token.
+    pub(super) fn expose(&self) -> String {
+        let header = self.header();
+        header.to_str().ok().and_then(|text| text.strip_prefix("Bearer ")).unwrap_or_default().to_owned()
+    }
+
+    /// Returns the file that can have a newer token.
+    pub(super) fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
+    }
+
+    pub(super) fn with_file(self, file: Option<PathBuf>) -> Self {
+        Self { file, ..self }
+    }
+
+    /// Reads the file again. Returns true if the token is now another one than `rejected`.
+    pub(super) fn replace(&self, rejected: &HeaderValue) -> bool {
+        if let Some(Ok(newer)) = self.file().map(Self::from_file) {
+            *self.lock() = newer.header();
+        }
+        *self.lock() != *rejected
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HeaderValue> {
+        self.header.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -62,6 +62,24 @@ impl Error {
     pub fn is_lease_lost(&self) -> bool {
         matches!(self, Self::Problem(problem) if matches!(problem.code.as_str(), "lease_lost" | "not_found"))
     }
+
+    /// Returns the HTTP status if a node has rejected the request.
+    pub(super) fn status(&self) -> Option<u16> {
+        match self {
+            Self::Problem(problem) => Some(problem.status),
+            _ => None,
+        }
+    }
+}
+
+/// Formats an error with the failure of each endpoint.
+pub(super) fn describe(error: &Error) -> String {
+    let tried = match error {
+        Error::Unreachable { tried } | Error::TimedOut { tried, .. } => tried.as_slice(),
+        _ => &[],
+    };
+    let tried: Vec<String> = tried.iter().map(|tried| format!("{}: {}", tried.endpoint, tried.why)).collect();
+    if tried.is_empty() { error.to_string() } else { format!("{error} ({})", tried.join("; ")) }
 }
 
 /// The failure of one endpoint.

@@ -67,11 +67,10 @@ impl Client {
         request: &SettleRequest,
         until: Instant,
     ) -> Result<SettleResponse, Error> {
-        let call = ApiRequest::post(format!("/v1/leases/{}/settle", segment(lease)?), body(request)?).raw();
         // Leave time for other nodes if this one hangs.
         let left = until.saturating_duration_since(Instant::now());
         let timeout = (left / 6).max(Duration::from_millis(500)).min(self.rpc_timeout());
-        read(&self.send_with_retry(&self.with_key(&call.attempt_timeout(timeout))?, until).await?)
+        read(&self.send_with_retry(&self.settle_call(lease, request)?.attempt_timeout(timeout), until).await?)
     }
 
     /// Uploads a part of the output of an attempt to the first node that responds. If the node does not have all bytes
@@ -99,6 +98,13 @@ impl Client {
         RPC_TIMEOUT.min(self.options.timeout)
     }
 
+    /// Returns a report that can be retried.
+    pub(super) fn settle_call(&self, lease: &str, request: &SettleRequest) -> Result<ApiRequest, Error> {
+        self.with_key(
+            &ApiRequest::post(format!("/v1/leases/{}/settle", segment(lease)?), body(request)?).raw(),
+        )
+    }
+
     /// Returns a lease request that can be retried.
     pub(super) fn lease_call(&self, queue: &str, request: &LeaseRequest) -> Result<ApiRequest, Error> {
         let wait = Duration::from_millis(request.wait.0.as_millis());
@@ -112,6 +118,25 @@ impl Client {
 /// Returns a heartbeat request that can be retried.
 pub(super) fn heartbeat_call(lease: &str, request: &HeartbeatRequest) -> Result<ApiRequest, Error> {
     Ok(ApiRequest::post(format!("/v1/leases/{}/heartbeat", segment(lease)?), body(request)?).raw())
+}
+
+/// Returns the request that waits until the holder of a lease must stop.
+pub(super) fn watch_call(lease: &str, wait: Duration) -> Result<ApiRequest, Error> {
+    let call = ApiRequest::get(format!("/v1/leases/{}", segment(lease)?));
+    Ok(call.query("wait", &format!("{}ms", wait.as_millis())).raw().attempt_timeout(wait + RPC_TIMEOUT))
+}
+
+/// Returns the request that takes a worker off the list of a queue.
+pub(super) fn sign_off_call(queue: &str, worker: &str) -> Result<ApiRequest, Error> {
+    let encoded = worker.bytes().map(|byte| match byte {
+        b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'.' | b'_' | b'-' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    });
+    let encoded: String = encoded.collect();
+    if matches!(worker, "." | "..") {
+        return Err(Error::InvalidConfig(format!("{worker:?} cannot be part of a path")));
+    }
+    Ok(ApiRequest::delete(format!("/v1/queues/{}/workers/{encoded}", segment(queue)?)))
 }
 
 /// Parses a response.

@@ -19,6 +19,8 @@ pub struct ApiRequest {
     pub(super) is_raw: bool,
     pub(super) accept: Option<&'static str>,
     pub(super) last_event: Option<String>,
+    /// Replaces the `User-Agent` of the client.
+    pub(super) user_agent: Option<&'static str>,
 }
 
 /// Body of a request.
@@ -100,6 +102,7 @@ impl ApiRequest {
             is_raw: false,
             accept: None,
             last_event: None,
+            user_agent: None,
         }
     }
 

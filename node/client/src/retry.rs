@@ -8,8 +8,8 @@ use super::{ApiRequest, ApiResponse, Client, Error, FailureLog};
 
 /// First wait between two rounds over the endpoints. A planned leadership transfer takes less.
 const FIRST_WAIT: Duration = Duration::from_millis(100);
-/// Maximum wait between two rounds.
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+/// Maximum wait between two rounds. After an outage, the holder of a lease has 10 s to reach the cluster.
+const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Sends a request unchanged to all endpoints, round after round, until one responds.
@@ -55,7 +55,7 @@ impl Client {
     }
 }
 
-/// Computes the waits between retries. They grow from 100 ms to 5 s. Each is a random time in the upper
+/// Computes the waits between retries. They grow from 100 ms to 2 s. Each is a random time in the upper
 /// half of its range, so that many workers do not retry at the same moment.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use reqwest::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderMap, IF_MATCH, IF_NONE_MATCH, LOCATION,
+    ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderMap, IF_MATCH, IF_NONE_MATCH, LOCATION, USER_AGENT,
 };
 use reqwest::{RequestBuilder, Response, StatusCode};
 use serde_json::Value;
@@ -47,7 +47,7 @@ pub(super) async fn send_once(
     call: &ApiRequest,
     limit: Duration,
 ) -> Result<ApiResponse, TryError> {
-    match build_request(http, endpoint, token, call).timeout(limit).send().await {
+    match send(token, || build_request(http, endpoint, call).timeout(limit)).await {
         Ok(response) => read(endpoint, response, call.is_raw).await,
         Err(error) => Err(transport_error(error, limit)),
     }
@@ -62,7 +62,7 @@ pub(super) async fn open_stream(
     call: &ApiRequest,
     limit: Duration,
 ) -> Result<Response, TryError> {
-    match tokio::time::timeout(limit, build_request(http, endpoint, token, call).send()).await {
+    match tokio::time::timeout(limit, send(token, || build_request(http, endpoint, call))).await {
         Err(_) => Err(TryError::NoResponse(format!("no response within {:.1}s", limit.as_secs_f32()))),
         Ok(Err(error)) => Err(transport_error(error, limit)),
         Ok(Ok(response)) if response.status().is_success() => Ok(response),
@@ -72,6 +72,17 @@ pub(super) async fn open_stream(
             Err(refused(endpoint, status, &headers, &json(&bytes)))
         }
     }
+}
+
+/// Sends a request with the token. If the token is rejected and its file has another one, sends it again.
+async fn send(token: Option<&Token>, request: impl Fn() -> RequestBuilder) -> reqwest::Result<Response> {
+    let Some(token) = token else { return request().send().await };
+    let header = token.header();
+    let response = request().header(AUTHORIZATION, header.clone()).send().await?;
+    if response.status() == StatusCode::UNAUTHORIZED && token.replace(&header) {
+        return request().header(AUTHORIZATION, token.header()).send().await;
+    }
+    Ok(response)
 }
 
 /// Classifies an error without a response.
@@ -88,15 +99,10 @@ fn transport_error(error: reqwest::Error, limit: Duration) -> TryError {
 }
 
 /// Builds the HTTP request.
-fn build_request(
-    http: &reqwest::Client,
-    endpoint: &Endpoint,
-    token: Option<&Token>,
-    call: &ApiRequest,
-) -> RequestBuilder {
+fn build_request(http: &reqwest::Client, endpoint: &Endpoint, call: &ApiRequest) -> RequestBuilder {
     let mut request = http.request(call.method.clone(), endpoint.join(&call.path, &call.query));
-    if let Some(token) = token {
-        request = request.header(AUTHORIZATION, token.header());
+    if let Some(user_agent) = call.user_agent {
+        request = request.header(USER_AGENT, user_agent);
     }
     if let Some(key) = &call.key {
         request = request.header("Idempotency-Key", key);

@@ -4,12 +4,17 @@
 //! stop? ─▶ poll: leases for the free places ─▶ one task per lease ─▶ handler(Job) ─▶ Outcome ─▶ settle
 //!                                                  └─ heartbeat every third of the ttl; cancels the job if the lease is lost
 //! ```
-//! The worker measures each lease with its monotonic clock, starting before the request was sent. Its timer
-//! therefore never ends after the real lease, and no wall clock has to be correct. When the timer ends, the
-//! worker cancels the job and its outcome does not count. If the whole process stalls,
-//! [`LeasedFiring::fencing_token`] protects the data: everything that the job writes to should compare it.
+//! A job with [`LeasedFiring::may_outlive_lease`] continues while the cluster cannot be reached, and its outcome is
+//! reported later. Any other job is cancelled shortly before its lease can end. The worker measures each lease with
+//! its monotonic clock, starting before the request was sent, so no wall clock has to be correct. If the whole
+//! process stalls, [`LeasedFiring::fencing_token`] protects the data: everything that the job writes to should
+//! compare it.
 //!
-//! Jobs run at least once. The same firing can come again as another attempt, with a greater fencing token.
+//! Jobs run at least once. The same firing can come again as another attempt, with a greater fencing token. A worker
+//! does not run it beside its own earlier attempt, nor after its own success.
+//!
+//! [`LeasedFiring::may_outlive_lease`]: campanile_api::lease::LeasedFiring::may_outlive_lease
+//! [`LeasedFiring::fencing_token`]: campanile_api::lease::LeasedFiring::fencing_token
 //!
 //! ```no_run
 //! use campanile_client::worker::{Job, Options, Outcome, Worker};
@@ -46,16 +51,30 @@
 //! # }
 //! ```
 
+mod attempts;
+mod handover;
+mod holder;
 mod job;
 mod lease_timer;
 mod output;
 mod poll;
 mod renew;
+mod report;
 mod run_job;
+
+/// The parts of a worker, for `campanile worker`, which holds each lease in another process. They can change in any
+/// release.
+#[doc(hidden)]
+pub mod parts {
+    pub use super::attempts::{Attempts, Entry};
+    pub use super::handover::ClientSettings;
+    pub use super::holder::Holder;
+    pub use super::lease_timer::Grant;
+    pub use super::report::{Attempt, JobResult, deliver};
+}
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::definition::ScheduleName;
@@ -64,18 +83,26 @@ use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::{Client, Error};
-use campanile_api::lease::{DEFAULT_TTL, LeasedFiring, MAX_TTL, MAX_WAIT, MAX_WORKER, MIN_TTL};
+use campanile_api::lease::{DEFAULT_TTL, MAX_TTL, MAX_WAIT, MAX_WORKER, MIN_TTL};
 use campanile_api::suggest::check_printable;
 
+use attempts::{Attempts, Entry};
+use holder::Holder;
 pub use job::{Job, Outcome, StopReason};
+use lease_timer::Grant;
 pub use output::JobOutput;
-use poll::PollResult;
-use run_job::JobResult;
+use poll::Poller;
+use report::JobResult;
+use run_job::Shutdown;
 
 /// Maximum number of jobs that one worker runs at the same time.
 pub const MAX_CONCURRENCY: usize = 1000;
 
 const WAIT: Duration = Duration::from_secs(20);
+/// The time that a handler gets for stopping before its lease ends.
+const GRACE: Duration = Duration::from_secs(10);
+/// Identifies programs that run handlers in the list of workers.
+const USER_AGENT: &str = concat!("campanile-rust/", env!("CARGO_PKG_VERSION"));
 
 /// Configuration of a [`Worker`].
 #[derive(Debug, Clone)]
@@ -149,8 +176,7 @@ impl WorkerStats {
 /// A worker for one queue.
 #[derive(Debug)]
 pub struct Worker {
-    client: Arc<Client>,
-    options: Options,
+    poller: Poller,
 }
 
 impl Worker {
@@ -160,76 +186,101 @@ impl Worker {
     /// [`Error::InvalidConfig`] if an option is out of range.
     pub fn new(client: Client, options: Options) -> Result<Self, Error> {
         options.check().map_err(Error::InvalidConfig)?;
-        Ok(Self { client: Arc::new(client), options })
+        Ok(Self { poller: Poller::new(client, options) })
+    }
+
+    /// Takes only firings of these namespaces. With an empty list, which is the default, it takes all.
+    #[must_use]
+    pub fn with_namespaces(mut self, namespaces: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.poller.namespaces = namespaces.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Says whether the name of the worker is a machine that should stay. The cluster reports a permanent worker
+    /// that is away for a minute. The default is false.
+    #[must_use]
+    pub fn with_permanence(mut self, is_permanent: bool) -> Self {
+        self.poller.is_permanent = is_permanent;
+        self
     }
 
     /// Runs jobs until `stop` is cancelled, then waits for the running jobs. Their heartbeats continue.
     ///
-    /// Retries while no node responds. A handler that panics counts as failed. A handler must end after
-    /// [`Job::cancelled`] returns; until then it occupies its place. If this future is dropped, the
-    /// handlers are dropped too and their leases end by themselves.
+    /// Retries while no node responds. A success is reported until the cluster accepts or rejects it, also after
+    /// `stop`. A handler that panics counts as failed. A handler must end after [`Job::cancelled`] returns; until
+    /// then it occupies its place. If this future is dropped, the handlers are dropped too and their leases end by
+    /// themselves.
     ///
     /// # Errors
     /// Returns errors that a retry cannot fix, such as a missing permission or queue, after the running
     /// jobs have ended.
-    pub async fn run<H, F>(self, handler: H, stop: CancellationToken) -> Result<WorkerStats, Error>
+    pub async fn run<H, F>(mut self, handler: H, stop: CancellationToken) -> Result<WorkerStats, Error>
     where
         H: Fn(Job) -> F,
         F: Future<Output = Outcome> + Send + 'static,
     {
-        let mut totals = WorkerStats::default();
-        let mut jobs = JoinSet::new();
+        self.poller.user_agent = Some(USER_AGENT);
+        let (client, ending) = (self.poller.client.clone(), stop.child_token());
+        let shutdown = Shutdown { requested: stop, ending: ending.clone() };
+        let start = move |grant: Grant, entry| {
+            let holder = Holder::new(client.clone(), &grant, GRACE);
+            // The future does not run before `run_job` has checked the lease.
+            let handling = handler(holder.job().clone());
+            run_job::run(holder, entry, handling, shutdown.clone())
+        };
+        let done = self.serve(start, &ending).await;
+        self.sign_off().await;
+        done
+    }
+
+    /// Calls `start` for each lease until `stop`, then waits for its futures. Cancels `stop` after an error.
+    #[doc(hidden)]
+    pub async fn serve<S, F>(&self, start: S, stop: &CancellationToken) -> Result<WorkerStats, Error>
+    where
+        S: Fn(Grant, Entry) -> F,
+        F: Future<Output = JobResult> + Send + 'static,
+    {
+        let Poller { options, attempts, .. } = &self.poller;
+        let (mut totals, mut jobs) = (WorkerStats::default(), JoinSet::new());
         let end = loop {
             while let Some(ended) = jobs.try_join_next() {
                 totals.count(&ended);
             }
-            let free = self.options.concurrency - jobs.len();
-            if free == 0 {
-                tokio::select! {
-                    biased;
-                    () = stop.cancelled() => break Ok(()),
-                    Some(ended) = jobs.join_next() => totals.count(&ended),
-                }
-                continue;
-            }
-            match self.poll(free, &stop).await {
-                PollResult::Leased { leases, sent } => {
-                    let times = (sent, tokio::time::Instant::now());
-                    for leased in leases {
-                        self.start(&mut jobs, leased, times, &handler);
+            match self.poller.poll(stop).await {
+                Ok(Some(grants)) => {
+                    for grant in grants {
+                        let entry = attempts.enter(&grant.leased.firing, grant.leased.attempt, true);
+                        jobs.spawn(start(grant, entry));
                     }
                 }
-                PollResult::Stopped => break Ok(()),
-                PollResult::Refused(error) => break Err(error),
+                end => break end,
             }
         };
+        stop.cancel();
         while let Some(ended) = jobs.try_join_next() {
             totals.count(&ended);
         }
-        tracing::info!(queue = self.options.queue, running = jobs.len(), "draining, no new leases requested");
-        while let Some(ended) = jobs.join_next().await {
-            totals.count(&ended);
-        }
-        end.map(|()| totals)
+        tracing::info!(queue = options.queue, running = jobs.len(), "draining, no new leases requested");
+        let drained = async {
+            while let Some(ended) = jobs.join_next().await {
+                totals.count(&ended);
+            }
+        };
+        self.poller.keep_alive_during(drained).await;
+        end.map(|_| totals)
     }
 
-    fn start<H, F>(
-        &self,
-        jobs: &mut JoinSet<JobResult>,
-        leased: LeasedFiring,
-        times: (tokio::time::Instant, tokio::time::Instant),
-        handler: &H,
-    ) where
-        H: Fn(Job) -> F,
-        F: Future<Output = Outcome> + Send + 'static,
-    {
-        let leased = Arc::new(leased);
-        let (job, stop_sender) = Job::new(leased.clone());
-        let output = job.output().clone();
-        // The future does not run before `run_job` has checked the lease.
-        let handling = handler(job);
-        let (client, ttl) = (self.client.clone(), self.options.ttl);
-        jobs.spawn(run_job::run(client, leased, times, ttl, stop_sender, output, handling));
+    /// Takes the worker off the list of its queue. Ignores errors.
+    #[doc(hidden)]
+    pub async fn sign_off(&self) {
+        self.poller.sign_off().await;
+    }
+
+    /// Returns the attempts that the worker knows of.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn attempts(&self) -> &Attempts {
+        &self.poller.attempts
     }
 }
 

@@ -27,8 +27,13 @@ pub enum LogFormat {
 
 /// Starts logging for the whole process. A second call changes nothing.
 pub fn start(log: &Log) {
+    start_with(log, std::io::stderr);
+}
+
+/// As [`start`], but writes each line to a writer from `writer`.
+pub fn start_with<W: std::io::Write>(log: &Log, writer: impl Fn() -> W + Send + Sync + 'static) {
     let filter = filter(&log.level).unwrap_or_else(|_| EnvFilter::new("info"));
-    let builder = fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let builder = fmt().with_env_filter(filter).with_writer(writer);
     // This fails if a subscriber is already set, for example by a test or by another node in the same process.
     let _ = match log.format {
         LogFormat::Text => builder.with_ansi(false).try_init().map_err(|_| ()),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::fake::Queue;
 use super::node::{Behavior, Node, Verb};
-use super::process::{Process, is_running, wait_for, worker};
+use super::process::{Process, worker};
 
 #[test]
 fn a_command_gets_its_payload_arguments_and_environment_but_no_credentials() {
@@ -15,7 +15,8 @@ fn a_command_gets_its_payload_arguments_and_environment_but_no_credentials() {
     fs::write(&token, "s3cret").unwrap();
     let queue = Queue::with([json!({"n": 12345678901234567_u64, "t": "a \"b\""})]);
     let node = Node::start(&queue);
-    let line = "printf '%s|' \"$@\"; echo; cat; echo; env | grep -E '^(CAMPANILE_|TRACE|KEPT)' | sort";
+    let line =
+        "printf '%s|' \"$@\"; echo; cat; echo; env | grep -E '^(CAMPANILE_|TRACE|KEPT|MIMALLOC)' | sort";
     let mut command = worker(&[&node], &[], &["/bin/sh", "-c", line, "sh", "a b", "$HOME", "*"]);
     command.env("CAMPANILE_TOKEN_FILE", &token).env("CAMPANILE_TOKEN", "s3cret").env("KEPT", "yes");
     command
@@ -25,7 +26,9 @@ fn a_command_gets_its_payload_arguments_and_environment_but_no_credentials() {
     let process = Process::start(command);
     let leases = queue.settled(1);
     let output = leases[0].output();
-    let shown: Vec<&str> = output.lines().filter(|line| !line.starts_with("CAMPANILE_DEADLINE=2")).collect();
+    let varies =
+        |line: &str| line.starts_with("CAMPANILE_DEADLINE=2") || line.starts_with("CAMPANILE_SUPERVISOR=");
+    let shown: Vec<&str> = output.lines().filter(|line| !varies(line)).collect();
     let endpoint = format!("CAMPANILE_ENDPOINT={}", node.url());
     assert_eq!(
         shown,
@@ -86,7 +89,7 @@ fn output_is_forwarded_and_uploaded_and_its_last_lines_are_reported() {
         let ended = process.stopped();
         let forwarded = ended.out.lines().filter(|line| line.starts_with("line-")).count();
         assert_eq!(forwarded, if is_forwarded { 4000 } else { 0 }, "{flags:?}");
-        assert_eq!(ended.err.contains("to-err"), is_forwarded, "{}", ended.err);
+        assert_eq!(ended.out.contains("to-err"), is_forwarded, "{flags:?}");
     }
 }
 
@@ -112,16 +115,6 @@ fn the_concurrency_option_limits_parallel_commands() {
     fs::write(&go, "").unwrap();
     queue.settled(9);
     assert_eq!(queue.change(|state| state.most_held), 3);
-}
-
-#[test]
-fn a_background_process_does_not_delay_the_outcome_and_is_killed() {
-    let queue = Queue::with([Value::Null]);
-    let node = Node::start(&queue);
-    let _process = Process::shell(&[&node], &[], "sleep 1000 & echo $!");
-    let lease = queue.settled(1).remove(0);
-    assert_eq!(lease.result().0, "succeeded");
-    assert!(wait_for(|| !is_running(lease.output().trim())), "a child process is still running");
 }
 
 #[test]

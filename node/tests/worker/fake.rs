@@ -33,6 +33,8 @@ pub(crate) struct State {
     pub(crate) polls: Vec<Value>,
     /// Their idempotency keys.
     pub(crate) poll_keys: Vec<String>,
+    /// The method, the path with the query, and the `User-Agent` of all requests.
+    pub(crate) requests: Vec<(String, String, String)>,
     /// The highest number of leases that were held at the same time.
     pub(crate) most_held: usize,
 }
@@ -51,6 +53,8 @@ pub(crate) struct Lease {
     pub(crate) id: String,
     pub(crate) until: Instant,
     deadline: Instant,
+    /// True if requests count also after `until`.
+    may_outlive: bool,
     pub(crate) beats: usize,
     /// True if another worker has the firing. All requests of this holder are rejected.
     pub(crate) lost: bool,
@@ -67,7 +71,7 @@ pub(crate) struct Lease {
 
 impl Lease {
     fn is_held(&self) -> bool {
-        self.settled.is_none() && !self.lost && Instant::now() < self.until
+        self.settled.is_none() && !self.lost && (self.may_outlive || Instant::now() < self.until)
     }
 
     /// Returns the settled outcome and error.
@@ -220,6 +224,7 @@ impl State {
             id: id.clone(),
             until,
             deadline,
+            may_outlive: firing.fields["may_outlive_lease"] == true,
             beats: 0,
             lost: false,
             stop: false,

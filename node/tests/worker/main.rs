@@ -1,19 +1,25 @@
 //! Tests workers against a simulated queue: `campanile worker` as a process, and the client library. Only the test in
 //! `dev` starts a server; the others check the requests and the behavior of the worker.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, clippy::print_stderr)]
 
 mod archive;
+mod as_in_cron;
 mod commands;
 mod dev;
 mod fake;
 mod lease_expiry;
 mod library;
+mod limits;
 mod node;
 mod node_failures;
 mod output;
 #[path = "../ports/mod.rs"]
 mod ports;
+mod presence;
 mod process;
 mod scheduled;
+mod spool;
+mod supervisor;
 mod termination;
+mod unreachable_cluster;

@@ -37,6 +37,8 @@ pub(crate) enum Behavior {
     DelayResponse(Duration),
     /// Responds with this problem, and does not execute the request.
     Problem(u16, &'static str),
+    /// Rejects query parameters, as a node of the first release does.
+    RejectQuery,
 }
 
 /// The uploaded outputs of a node, by lease.
@@ -105,6 +107,8 @@ async fn handle(
     let body: Value = serde_json::from_slice(&bytes).unwrap_or_default();
     let key =
         parts.headers.get("idempotency-key").map(|key| key.to_str().unwrap().to_owned()).unwrap_or_default();
+    let user_agent = parts.headers["user-agent"].to_str().unwrap().to_owned();
+    queue.change(|state| state.requests.push((parts.method.to_string(), parts.uri.to_string(), user_agent)));
     let path: Vec<&str> = parts.uri.path().split('/').skip(1).collect();
     let (verb, id) = match path.as_slice() {
         ["v1", "queues", name, "lease"] => (Verb::Lease, *name),
@@ -126,7 +130,13 @@ async fn handle(
             );
         }
         Behavior::DelayRequest(wait) => tokio::time::sleep(wait).await,
-        Behavior::Normal | Behavior::LoseResponse | Behavior::DelayResponse(_) => {}
+        Behavior::RejectQuery if parts.uri.query().is_some() => {
+            return respond(
+                400,
+                &json!({"code": "bad_request", "status": 400, "detail": "unknown parameter"}),
+            );
+        }
+        Behavior::Normal | Behavior::RejectQuery | Behavior::LoseResponse | Behavior::DelayResponse(_) => {}
     }
     let (status, body) = match verb {
         Verb::Lease => queue.lease(id, &body, &key).await,

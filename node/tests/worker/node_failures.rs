@@ -83,7 +83,7 @@ fn an_outcome_is_sent_again_after_a_lost_response_and_counts_once() {
     queue.wait("two requests", |state| (state.leases[0].settle_keys.len() >= 2).then_some(()));
     node.set(Verb::Settle, Behavior::Normal);
     let ended = process.stopped();
-    assert!(ended.err.contains("settled") && !ended.err.contains("dropped"), "{}", ended.err);
+    assert!(ended.err.contains("settled") && !ended.err.contains("rejected"), "{}", ended.err);
     assert_eq!(ended.code, Some(0));
 }
 

@@ -1,16 +1,24 @@
-//! Runs `campanile worker` as a process. It is killed when it is dropped.
+//! Runs `campanile worker` as a process. It is killed when it is dropped, with its supervisors and commands.
 
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::fake::TIMEOUT;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::fake::{Queue, TIMEOUT};
 use super::node::Node;
+
+/// The variable with the directory of the default spool.
+const STATE: &str = "STATE_DIRECTORY";
 
 pub(crate) struct Process {
     child: Child,
+    /// Has the default spool. Its name in the environment marks all processes of this worker.
+    state: TempDir,
     out: Option<JoinHandle<String>>,
     err: Option<JoinHandle<String>>,
 }
@@ -53,17 +61,57 @@ impl Process {
         Self::start(worker(nodes, flags, &["/bin/sh", "-c", line]))
     }
 
-    pub(crate) fn start(mut line: Command) -> Self {
-        let mut child =
-            line.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let out = child.stdout.take().map(drain);
-        let err = child.stderr.take().map(drain);
-        Self { child, out, err }
+    pub(crate) fn start(line: Command) -> Self {
+        let mut process = Self::unread(line);
+        process.read_output();
+        process
     }
 
-    pub(crate) fn signal(&self, signal: &str) {
-        let sent = Command::new("kill").args(["-s", signal, &self.child.id().to_string()]).status().unwrap();
-        assert!(sent.success(), "kill -s {signal}");
+    /// Starts a worker whose standard output and standard error nobody reads.
+    pub(crate) fn unread(mut line: Command) -> Self {
+        let state = tempfile::tempdir().unwrap();
+        line.env(STATE, state.path()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Self { child: line.spawn().unwrap(), state, out: None, err: None }
+    }
+
+    pub(crate) fn read_output(&mut self) {
+        self.out = self.child.stdout.take().map(drain);
+        self.err = self.child.stderr.take().map(drain);
+    }
+
+    pub(crate) fn pid(&self) -> String {
+        self.child.id().to_string()
+    }
+
+    pub(crate) fn signal(&self, name: &str) {
+        assert!(signal(&self.pid(), name), "kill -s {name}");
+    }
+
+    /// Waits until the worker has ended, but not for its supervisors. Returns its exit code.
+    #[track_caller]
+    pub(crate) fn exited(&mut self) -> Option<i32> {
+        assert!(wait_for(|| self.child.try_wait().unwrap().is_some()), "the worker does not end");
+        self.child.wait().unwrap().code()
+    }
+
+    /// Returns the ids of the worker and of all processes that it has started.
+    pub(crate) fn all(&self) -> Vec<String> {
+        let mark = format!("{STATE}={}", self.state.path().display());
+        let has_mark = |pid: &String| {
+            let all = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+            all.split(|byte| *byte == 0).any(|one| one == mark.as_bytes())
+        };
+        processes().filter(has_mark).collect()
+    }
+
+    /// Kills the worker with all its processes, as the loss of a machine does.
+    pub(crate) fn kill_all(&mut self) {
+        // Stop them first, so that none can react to the end of another.
+        for name in ["STOP", "KILL", "KILL"] {
+            let _ = Command::new("kill").args(["-s", name]).args(self.all()).output();
+        }
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 
     /// Waits until the process has ended.
@@ -72,7 +120,7 @@ impl Process {
         let mut code = None;
         let ended = wait_for(|| self.child.try_wait().unwrap().map(|status| code = status.code()).is_some());
         if !ended {
-            let _ = self.child.kill();
+            self.kill_all();
         }
         let read = |stream: Option<JoinHandle<String>>| stream.map(|all| all.join().unwrap()).unwrap();
         let (out, err) = (read(self.out.take()), read(self.err.take()));
@@ -90,9 +138,68 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.kill_all();
     }
+}
+
+/// A command that writes its process id and that of its supervisor, and runs until it is released.
+pub(crate) struct Held(TempDir);
+
+impl Held {
+    pub(crate) fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    pub(crate) fn line(&self) -> String {
+        let (starts, go) = (self.file("starts"), self.file("go"));
+        format!("echo $$ $PPID >> {}; until [ -e {} ]; do sleep 0.05; done", starts.display(), go.display())
+    }
+
+    /// Waits for start number `count`. Returns the ids of the command and of its supervisor.
+    #[track_caller]
+    pub(crate) fn started(&self, count: usize) -> (String, String) {
+        let line = lines(&self.file("starts"), count).remove(count - 1);
+        line.split_once(' ').map(|(command, supervisor)| (command.to_owned(), supervisor.to_owned())).unwrap()
+    }
+
+    pub(crate) fn starts(&self) -> usize {
+        lines(&self.file("starts"), 0).len()
+    }
+
+    pub(crate) fn release(&self) {
+        std::fs::write(self.file("go"), "").unwrap();
+    }
+}
+
+/// Starts a node and a worker for one firing, whose lease has these fields.
+pub(crate) fn run_one(flags: &[&str], fields: Value) -> (Queue, Node, Process) {
+    let queue = Queue::default();
+    queue.push_fields(fields);
+    let node = Node::start(&queue);
+    let process = Process::start(worker(&[&node], flags, &[]));
+    (queue, node, process)
+}
+
+/// Sends a signal. Returns false if the process does not exist.
+pub(crate) fn signal(pid: &str, name: &str) -> bool {
+    Command::new("kill").args(["-s", name, pid]).output().unwrap().status.success()
+}
+
+/// Returns the ids of all processes.
+pub(crate) fn processes() -> impl Iterator<Item = String> {
+    let names = std::fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| name.parse::<u32>().is_ok())
+}
+
+pub(crate) fn is_root() -> bool {
+    Command::new("id").arg("-u").output().unwrap().stdout == b"0\n"
 }
 
 fn drain(mut stream: impl Read + Send + 'static) -> JoinHandle<String> {

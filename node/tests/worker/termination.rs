@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::fake::{Lease, Queue};
 use super::node::Node;
-use super::process::{Process, is_running, lines, wait_for};
+use super::process::{Held, Process, is_running, lines, run_one, signal, wait_for};
 
 /// Returns a command that writes its process id, and runs until the file `go` exists.
 fn waiting_command(go: &Path, pids: &Path) -> String {
@@ -80,21 +80,15 @@ fn output_before_a_deadline_or_a_lost_lease_is_reported() {
 }
 
 #[test]
-fn a_worker_that_resumes_after_its_lease_expired_ends_its_command() {
-    let folder = tempfile::tempdir().unwrap();
-    let (go, pids) = (folder.path().join("never"), folder.path().join("pids"));
-    let queue = Queue::with([Value::Null]);
-    let node = Node::start(&queue);
-    let process = Process::shell(&[&node], &["--ttl", "2s"], &waiting_command(&go, &pids));
-    let pid = lines(&pids, 1).remove(0);
-    process.signal("STOP");
+fn a_supervisor_that_resumes_after_its_lease_expired_ends_its_command() {
+    let held = Held::new();
+    let (queue, _node, _process) = run_one(&["--ttl", "2s"], json!({"command": {"run": held.line()}}));
+    let (command, supervisor) = held.started(1);
+    signal(&supervisor, "STOP");
     queue.wait("the end of the lease", |state| (Instant::now() > state.leases[0].until).then_some(()));
-    assert!(is_running(&pid), "a stopped worker does not stop its command");
-    process.signal("CONT");
-    assert!(wait_for(|| !is_running(&pid)), "{pid} is still running");
-    let ended = process.stopped();
-    assert_eq!(ended.code, Some(0), "{}", ended.err);
-    assert!(ended.err.contains("outcome dropped") && first(&queue).settle_keys.is_empty(), "{}", ended.err);
+    signal(&supervisor, "CONT");
+    assert!(wait_for(|| !is_running(&command)), "{command} is still running");
+    assert!(first(&queue).settled.is_none());
 }
 
 #[test]

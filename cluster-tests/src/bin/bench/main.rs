@@ -10,6 +10,7 @@
 
 mod catch_up;
 mod cluster_fixture;
+mod commands;
 mod commit;
 mod deliver;
 mod drain;
@@ -32,7 +33,8 @@ use report::Report;
 use steal::CpuTimes;
 
 /// The phases in the order in which they run.
-const PHASES: [&str; 8] = ["catch_up", "week", "size", "commit", "deliver", "drain", "lateness", "failover"];
+const PHASES: [&str; 9] =
+    ["catch_up", "week", "size", "commit", "deliver", "drain", "commands", "lateness", "failover"];
 
 /// The options of the benchmark.
 #[derive(Debug, Clone)]
@@ -90,6 +92,7 @@ async fn main() -> Result<()> {
             "commit" => commit::measure(&plan, &mut report).await?,
             "deliver" => deliver::measure(&plan, &mut report).await?,
             "drain" => drain::measure(&plan, &mut report).await?,
+            "commands" => commands::measure(&plan, &mut report).await?,
             "lateness" => lateness::measure(&plan, &mut report).await?,
             _ => failover::measure(&plan, &mut report).await?,
         }

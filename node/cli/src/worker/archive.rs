@@ -1,8 +1,8 @@
 //! Keeps the whole output of each attempt in a directory or in a bucket (`--output-archive`).
 //!
 //! ```text
-//! stdout, stderr ─▶ queue of chunks ─▶ file in the directory
-//!                                   └▶ temporary file ─▶ bucket, after the command has ended
+//! output ─▶ queue of chunks ─▶ file in the directory
+//!                           └▶ temporary file ─▶ bucket, after the command has ended
 //! ```
 //! An error is logged once for each attempt, and does not change the result of the command.
 
@@ -19,7 +19,7 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -37,8 +37,6 @@ const DISK_LIMIT: Duration = Duration::from_secs(10);
 const UPLOAD_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// Maximum delay of the report of an outcome. The upload continues after it.
 const REPORT_DELAY: Duration = Duration::from_secs(30);
-/// Maximum time for the remaining uploads when the worker stops.
-const LAST_UPLOADS: Duration = Duration::from_secs(60);
 
 /// Where a worker keeps the whole outputs.
 #[derive(Debug)]
@@ -116,18 +114,10 @@ impl OutputArchive {
         ArchivedOutput { chunks, writer, started: Instant::now(), time_limit }
     }
 
-    /// Waits until all outputs are stored, for at most a minute or until `kill`. Call it after the last
-    /// attempt.
-    pub(super) async fn finish(&self, kill: &CancellationToken) {
+    /// Waits until all outputs are stored or given up.
+    pub(super) async fn finish(&self) {
         self.writers.close();
-        tokio::select! {
-            biased;
-            () = self.writers.wait() => {}
-            () = kill.cancelled() => {}
-            () = sleep(LAST_UPLOADS) => {
-                tracing::warn!(outputs = self.writers.len(), "the last outputs were not archived in time");
-            }
-        }
+        self.writers.wait().await;
     }
 }
 

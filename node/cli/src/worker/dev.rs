@@ -7,17 +7,18 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::process::Runner;
+use super::messages::Settings;
 use super::program::Program;
-use super::queues::work;
+use super::queues::{Plan, work};
 use super::shutdown::ShutdownSignals;
 use super::users::AllowedUsers;
 use super::{LAST_OUTPUT, PARALLEL_COMMANDS, host_name};
 use crate::error::CliError;
 use crate::io::Io;
 use campanile_api::command::DEFAULT_QUEUE;
-use campanile_client::worker::{Options, Worker};
+use campanile_client::worker::Options;
 use campanile_client::{ApiRequest, Client};
+use campanile_server::telemetry::{Log, LogFormat};
 
 /// Duration of a lease. If the node is killed, it retries its commands this long after they started.
 const TTL: Duration = Duration::from_secs(10);
@@ -71,20 +72,37 @@ async fn run_commands(client: Client, node_ended: &CancellationToken) -> Result<
         () = node_ended.cancelled() => return Ok(()),
         () = node_is_ready(&client) => {}
     }
+    let worker = host_name();
     let options =
-        Options { concurrency: PARALLEL_COMMANDS, ttl: TTL, ..Options::new(DEFAULT_QUEUE, host_name()) };
-    let workers = vec![Worker::new(client, options)?];
-    let program = Program::OfSchedule(AllowedUsers(Vec::new()));
-    let runner = Runner { program, grace: GRACE, prints: true, archive: None };
-    let (stop, ends) = (node_ended.child_token(), ShutdownSignals::default());
-    tracing::info!(queue = DEFAULT_QUEUE, "worker started");
+        Options { concurrency: PARALLEL_COMMANDS, ttl: TTL, ..Options::new(DEFAULT_QUEUE, &worker) };
+    let settings = Settings {
+        worker,
+        program: Program::OfSchedule(AllowedUsers(Vec::new())),
+        grace: GRACE,
+        prints: true,
+        archive: None,
+        spool: None,
+        log: Log { level: "info".into(), format: LogFormat::Text },
+        ends_with_worker: true,
+    };
+    let plan = Plan {
+        client,
+        queues: vec![options],
+        namespaces: Vec::new(),
+        is_permanent: false,
+        detaches: false,
+        drain_within: Some(Duration::ZERO),
+        settings,
+    };
+    let ends = ShutdownSignals::default();
     // Without the node no outcome can be reported, so wait only until the commands have ended.
     let commands_ended = async {
         node_ended.cancelled().await;
+        ends.stop.cancel();
         ends.commands_ended().await;
     };
     tokio::select! {
-        done = work(workers, runner, Some(Duration::ZERO), &stop, &ends) => done,
+        done = work(plan, &ends) => done,
         () = commands_ended => Ok(()),
     }
 }

@@ -4,8 +4,7 @@
 //! the CA stay. A command with a user inherits only a few variables, as in cron.
 
 use std::ffi::OsStr;
-
-use tokio::process::Command;
+use std::process::Command;
 
 use campanile_api::lease::LeasedFiring;
 

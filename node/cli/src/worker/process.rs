@@ -1,240 +1,271 @@
-//! Runs one process for one firing: starts it, writes its input, waits for it, and stops it if necessary.
+//! Runs the command of a supervisor: starts it, writes its input, waits for it, and stops it if necessary.
 //!
-//! Each process has its own process group. Signals then also reach its child processes, and Ctrl-C in a
-//! terminal reaches only the worker.
+//! As in cron, a command has ended when its first process has ended and no process has its output open any more. So
+//! background processes finish, and daemons that have closed their streams survive.
 
-use std::io;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitStatus, Stdio};
+use std::io::{self, PipeReader, PipeWriter};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use campanile_core::definition::RetryOn;
 use campanile_core::time::Span;
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use rustix::thread::disable_transparent_huge_pages;
 use tokio::io::AsyncWriteExt;
-use tokio::process::{Child, ChildStdin};
-use tokio::task::JoinSet;
+use tokio::net::unix::pipe;
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::archive::{ArchivedOutput, OutputArchive};
+use super::cgroup::Cgroup;
+use super::limits::{Limit, Limits};
+use super::messages::{ALLOW_HUGE_PAGES, Ending, Settings};
 use super::output::forward_output;
+use super::printer::Printer;
+use super::procfs::{Process, ProcessId};
 use super::program::Program;
-use super::shutdown::ShutdownSignals;
+use super::shutdown::StopOrders;
+use super::tree::{MARK, Reaper, Tree, still_running};
+use super::users::Account;
 use crate::connection::duration;
 use campanile_api::lease::LeasedFiring;
 use campanile_api::policy::RetryOnCodes;
-use campanile_client::worker::{Job, JobOutput, Outcome};
+use campanile_client::worker::parts::Holder;
+use campanile_client::worker::{Outcome, StopReason};
 
 /// The exit code of a shell for a command that it cannot start.
 const NOT_STARTED: i32 = 127;
 /// A command that ended by signal `n` has the code `SIGNALS + n`, as in a shell.
 const SIGNALS: i32 = 128;
-/// Time that leftover child processes may still write output. A pipe into a logger ends by itself within it.
-const OUTPUT_GRACE: Duration = Duration::from_secs(1);
-/// Polling interval for the end of a process group. There is no notification for it.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The exit code of a command that has exceeded a limit: that of SIGKILL.
+const OVER_LIMIT: i32 = SIGNALS + 9;
+/// Time for reading the rest of the output of a stopped command. It can have passed the pipe to another process.
+const LAST_OUTPUT: Duration = Duration::from_secs(2);
 
-/// How a worker runs its commands.
+/// Runs one command.
 #[derive(Debug)]
 pub(super) struct Runner {
-    /// What to run.
-    pub(super) program: Program,
-    /// Time between SIGTERM and SIGKILL.
-    pub(super) grace: Duration,
-    /// True if the output of the commands is printed.
-    pub(super) prints: bool,
-    /// Keeps the whole output of the commands.
-    pub(super) archive: Option<OutputArchive>,
+    pub(super) settings: Settings,
+    /// The id of the supervisor.
+    pub(super) id: String,
+    /// The supervisor is in it until the command has started.
+    pub(super) cgroup: Option<Cgroup>,
+    pub(super) restores_huge_pages: bool,
+    pub(super) stdout: Printer,
+    pub(super) orders: StopOrders,
 }
 
-impl Runner {
-    /// Runs the command for `job` and returns the outcome to report.
-    pub(super) async fn run(&self, job: &Job, ends: &ShutdownSignals) -> Outcome {
-        let _running = ends.running.token();
-        let leased = job.leased();
-        let mut child = match self.start(leased, ends).await {
-            Ok(child) => child,
-            Err(outcome) => return outcome,
-        };
-        let group = ProcessGroup::of(&child);
-        let _feeding = child.stdin.take().map(|stdin| write_stdin(stdin, self.program.stdin(leased)));
-        let archived = self.archive.as_ref().map(|archive| archive.start(leased, &ends.kill));
-        let mut readers = read(&mut child, self.prints, job.output(), archived.as_ref());
-        let limit = leased.command.as_ref().and_then(|command| command.timeout).map(|limit| limit.0);
-        let (status, cut) = tokio::select! {
-            biased;
-            status = child.wait() => (status, None),
-            cut = has_to_end(job, ends, limit) => {
-                (end(&mut child, group, self.grace, ends, job).await, Some(cut))
-            }
-        };
-        drain_output(&mut readers, group).await;
-        // A process that has left the group can hold a stream open. Without its reader, the output has ended.
-        drop(readers);
-        if let Some(archived) = archived
-            && let Some(line) = archived.finish().await
-        {
-            job.output().write(line.as_bytes());
-        }
-        if matches!(cut, Some(StopCause::Worker)) {
-            ends.mark_interrupted();
-        }
-        outcome(status, cut, leased.retry_on.as_ref())
-    }
-
-    async fn start(&self, leased: &LeasedFiring, ends: &ShutdownSignals) -> Result<Child, Outcome> {
-        let retry_on = leased.retry_on.as_ref();
-        let command = self.program.command(leased).await;
-        let mut command = command.map_err(|why| failure(NOT_STARTED, why, retry_on))?;
-        command.process_group(0).kill_on_drop(true);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        command.spawn().map_err(|error| {
-            let why = format!("{} cannot be started: {error}", command.as_std().get_program().display());
-            match (&self.program, error.kind()) {
-                // The reason can be temporary, such as a lack of processes.
-                (_, io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory) => Outcome::retry(why),
-                (Program::OfSchedule(_), _) => failure(NOT_STARTED, why, retry_on),
-                // This ends the worker, and another one can run the command.
-                (Program::Fixed { .. }, _) => {
-                    ends.set_spawn_error(why.clone());
-                    Outcome::retry(why)
-                }
-            }
-        })
-    }
-}
-
-/// Writes the input and closes the stream. Ignores errors: a command does not have to read its input.
-fn write_stdin(mut stdin: ChildStdin, input: Vec<u8>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(async move {
-        let _ = stdin.write_all(&input).await;
-    }))
-}
-
-fn read(
-    child: &mut Child,
-    prints: bool,
-    output: &JobOutput,
-    archived: Option<&ArchivedOutput>,
-) -> JoinSet<()> {
-    let mut readers = JoinSet::new();
-    // A read error ends the stream. The output until then is kept.
-    if let Some(out) = child.stdout.take() {
-        let (kept, chunks) = (output.clone(), archived.map(ArchivedOutput::chunks));
-        readers.spawn(async move {
-            drop(forward_output(out, prints.then(tokio::io::stdout), &kept, chunks).await);
-        });
-    }
-    if let Some(err) = child.stderr.take() {
-        let (kept, chunks) = (output.clone(), archived.map(ArchivedOutput::chunks));
-        readers.spawn(async move {
-            drop(forward_output(err, prints.then(tokio::io::stderr), &kept, chunks).await);
-        });
-    }
-    readers
+/// A command that has started.
+#[derive(Debug)]
+pub(super) struct Running {
+    pub(super) first: Option<ProcessId>,
+    tree: Tree,
+    input: pipe::Sender,
+    output: pipe::Receiver,
+    /// The processor time that the cgroup had before.
+    cpu_before: Duration,
 }
 
 /// Reasons to stop a command before its end.
 #[derive(Debug, Clone, Copy)]
 enum StopCause {
     /// The firing was cancelled or the lease is lost.
-    Job,
+    Job(StopReason),
     /// The worker is shutting down.
     Worker,
     /// The command has run for this long, its time limit.
     Timeout(Span),
+    Limit(Limit),
 }
 
-async fn has_to_end(job: &Job, ends: &ShutdownSignals, limit: Option<Span>) -> StopCause {
-    let timed_out = async {
-        match limit {
-            Some(limit) => {
-                sleep(duration(limit)).await;
-                StopCause::Timeout(limit)
+impl Runner {
+    /// Starts the command of a firing.
+    ///
+    /// # Errors
+    /// Returns what to report if it cannot be started.
+    pub(super) async fn start(&self, leased: &LeasedFiring) -> Result<Running, Ending> {
+        let (program, retry_on) = (&self.settings.program, leased.retry_on.as_ref());
+        if let Some(why) = program.refusal(leased) {
+            return Err(Outcome::failed(why).into());
+        }
+        let (command, account) =
+            program.command(leased).await.map_err(|why| failure(NOT_STARTED, why, retry_on))?;
+        let name = command.get_program().to_owned();
+        self.spawn(command, account.as_ref()).map_err(|error| {
+            let why = format!("{} cannot be started: {error}", name.display());
+            match (program, error.kind()) {
+                // The reason can be temporary, such as a lack of processes.
+                (_, io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory) => Outcome::retry(why).into(),
+                (Program::OfSchedule(_), _) => failure(NOT_STARTED, why, retry_on).into(),
+                // This ends the worker, and another one can run the command.
+                (Program::Fixed { .. }, _) => {
+                    Ending { spawn_error: Some(why.clone()), ..Outcome::retry(why).into() }
+                }
             }
-            None => std::future::pending().await,
+        })
+    }
+
+    fn spawn(&self, mut command: Command, account: Option<&Account>) -> io::Result<Running> {
+        let ((stdin, input), (output, stdout)) = (pipe_of(account)?, pipe_of(account)?);
+        let (input, output) =
+            (pipe::Sender::from_owned_fd(input.into())?, pipe::Receiver::from_owned_fd(output.into())?);
+        // One pipe for both streams keeps the order of the writes. The group keeps `kill 0` away from the supervisor.
+        command.stdin(stdin).stderr(stdout.try_clone()?).stdout(stdout).process_group(0).env(MARK, &self.id);
+        let (reaper, cpu_before) =
+            (Reaper::new()?, self.cgroup.as_ref().and_then(Cgroup::cpu_time).unwrap_or_default());
+        if self.restores_huge_pages {
+            command.env_remove(ALLOW_HUGE_PAGES);
+            let _ = disable_transparent_huge_pages(false);
         }
+        let child = command.spawn();
+        if self.restores_huge_pages {
+            let _ = disable_transparent_huge_pages(true);
+        }
+        let pid = child?.id().cast_signed();
+        let first = Process::read(pid).map(|first| first.id);
+        Ok(Running { first, tree: Tree::new(pid, reaper), input, output, cpu_before })
+    }
+
+    /// Waits until the command has ended, or stops it. Also returns the reason if the holder has stopped it.
+    pub(super) async fn finish(
+        &self,
+        running: Running,
+        holder: &Holder,
+        archive: Option<mpsc::Sender<Vec<u8>>>,
+    ) -> (Ending, Option<StopReason>) {
+        let Running { mut tree, input, output, cpu_before, .. } = running;
+        let (job, leased) = (holder.job(), holder.job().leased());
+        // With the supervisor in it, the cgroup must be neither limited nor killed.
+        let cgroup = self.cgroup.as_ref().filter(|cgroup| cgroup.release(0).is_ok());
+        let limits = Limits::new(leased.command.as_ref(), cgroup, cpu_before);
+        let _feeding = write_stdin(input, self.settings.program.stdin(leased));
+        let stdout = self.stdout.clone();
+        let print = self.settings.prints.then_some(move |lines: &[u8]| stdout.print(lines));
+        let mut reader = AbortOnDropHandle::new(tokio::spawn(forward_output(
+            output,
+            print,
+            job.output().clone(),
+            archive,
+        )));
+        let ended = tokio::select! {
+            biased;
+            status = ended(&mut tree, &mut reader) => limits.hit_in_kernel().map(StopCause::Limit).map_or(Ok(status), Err),
+            cause = self.has_to_end(holder, &limits) => Err(cause),
+        };
+        let cause = match ended {
+            Ok(status) => return (outcome(status, leased.retry_on.as_ref()).into(), None),
+            Err(cause) => cause,
+        };
+        let left = self.stop(&mut tree, cgroup, holder, cause).await;
+        if !reader.is_finished() {
+            let _ = timeout(LAST_OUTPUT, reader).await;
+        }
+        let outcome = stopped(cause, left, leased.retry_on.as_ref());
+        let ending = Ending { is_interrupted: matches!(cause, StopCause::Worker), ..outcome.into() };
+        (ending, if let StopCause::Job(reason) = cause { Some(reason) } else { None })
+    }
+
+    async fn has_to_end(&self, holder: &Holder, limits: &Limits<'_>) -> StopCause {
+        let timed_out = async {
+            match holder.job().leased().command.as_ref().and_then(|command| command.timeout) {
+                Some(limit) => {
+                    sleep(duration(limit.0)).await;
+                    StopCause::Timeout(limit.0)
+                }
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            reason = holder.job().cancelled() => StopCause::Job(reason),
+            () = self.orders.requested() => StopCause::Worker,
+            cause = timed_out => cause,
+            limit = limits.exceeded() => StopCause::Limit(limit),
+        }
+    }
+
+    /// Sends SIGTERM to all processes. Sends SIGKILL after the grace period, before the end of an exclusive lease, or
+    /// on the order of the worker. Returns how many processes are left.
+    async fn stop(
+        &self,
+        tree: &mut Tree,
+        cgroup: Option<&Cgroup>,
+        holder: &Holder,
+        cause: StopCause,
+    ) -> usize {
+        let firing = &holder.job().leased().firing;
+        tracing::debug!(firing, ?cause, "stopping the command");
+        // During a grace period, the memory would continue to grow.
+        if !self.orders.kill.is_cancelled() && !matches!(cause, StopCause::Limit(Limit::Memory(_))) {
+            tree.terminate();
+            tokio::select! {
+                biased;
+                () = tree.ended() => return 0,
+                () = self.orders.kill.cancelled() => {}
+                () = holder.last_moment() => {}
+                () = sleep(self.settings.grace) => {}
+            }
+            tracing::warn!(firing, "the command did not stop, killing it");
+        }
+        tree.kill(cgroup).await
+    }
+}
+
+/// Returns a pipe that the user of the command can open again.
+fn pipe_of(account: Option<&Account>) -> io::Result<(PipeReader, PipeWriter)> {
+    let (reader, writer) = io::pipe()?;
+    if let Some(Err(error)) = account.map(|account| account.give(&reader)) {
+        tracing::warn!(%error, "the command cannot open /dev/stdin, /dev/stdout and /dev/stderr");
+    }
+    Ok((reader, writer))
+}
+
+/// Writes the input and closes the stream. Ignores errors: a command does not have to read its input.
+fn write_stdin(mut stdin: pipe::Sender, input: Vec<u8>) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        let _ = stdin.write_all(&input).await;
+    }))
+}
+
+/// Waits for the end of the first process and of the output.
+async fn ended(tree: &mut Tree, reader: &mut AbortOnDropHandle<()>) -> ExitStatus {
+    let status = tree.status().await;
+    // Meanwhile, collect the background processes that end.
+    let collect = async {
+        tree.ended().await;
+        std::future::pending().await
     };
     tokio::select! {
         biased;
-        _ = job.cancelled() => StopCause::Job,
-        () = ends.requested() => StopCause::Worker,
-        cause = timed_out => cause,
+        _ = reader => status,
+        never = collect => never,
     }
 }
 
-/// Sends SIGTERM to the process group. Sends SIGKILL if it has not ended after `grace`, or at once on a
-/// second signal.
-async fn end(
-    child: &mut Child,
-    group: ProcessGroup,
-    grace: Duration,
-    ends: &ShutdownSignals,
-    job: &Job,
-) -> io::Result<ExitStatus> {
-    tracing::debug!(firing = job.leased().firing, "stopping the command");
-    let ended = match ends.kill.is_cancelled() {
-        true => false,
-        false => {
-            group.signal(Signal::TERM);
-            // A suspended process handles SIGTERM only after it continues.
-            group.signal(Signal::CONT);
-            within(grace, &ends.kill, group.wait_until_ended(child)).await
-        }
-    };
-    if !ended {
-        tracing::warn!(firing = job.leased().firing, "the command did not stop, killing it");
-        group.signal(Signal::KILL);
-    }
-    child.wait().await
-}
-
-/// Returns true if `work` completes before the limit and before `hurry` is cancelled.
-async fn within(limit: Duration, hurry: &CancellationToken, work: impl Future<Output = ()>) -> bool {
-    tokio::select! {
-        biased;
-        () = work => true,
-        () = hurry.cancelled() => false,
-        () = sleep(limit) => false,
-    }
-}
-
-/// Reads the remaining output. Kills leftover processes that still hold the streams, so that nothing of a
-/// firing runs after it is settled. Daemons that have closed the streams survive.
-async fn drain_output(readers: &mut JoinSet<()>, group: ProcessGroup) {
-    let mut all = async || while readers.join_next().await.is_some() {};
-    if timeout(OUTPUT_GRACE, all()).await.is_err() {
-        group.signal(Signal::KILL);
-        // A process that has left the group is not killed. Do not wait for it.
-        let _ = timeout(OUTPUT_GRACE, all()).await;
-    }
-}
-
-fn outcome(
-    status: io::Result<ExitStatus>,
-    cut: Option<StopCause>,
-    retry_on: Option<&RetryOnCodes>,
-) -> Outcome {
-    let status = match (status, cut) {
-        (_, Some(StopCause::Job)) => return Outcome::cancelled(),
-        (_, Some(StopCause::Worker)) => {
-            return Outcome::retry("the worker was stopped before the command ended");
-        }
-        (_, Some(StopCause::Timeout(limit))) => {
-            return Outcome::timed_out(format!("stopped after {limit}, its timeout"));
-        }
-        (Err(error), None) => {
-            return Outcome::retry(format!("the exit status of the command is unknown: {error}"));
-        }
-        (Ok(status), None) => status,
-    };
+fn outcome(status: ExitStatus, retry_on: Option<&RetryOnCodes>) -> Outcome {
     match (status.code(), status.signal()) {
         (Some(0), _) => Outcome::succeeded(),
         (Some(code), _) => failure(code, format!("exit code {code}"), retry_on),
         (None, Some(signal)) => failure(SIGNALS + signal, format!("killed by signal {signal}"), retry_on),
         (None, None) => Outcome::failed(status.to_string()),
+    }
+}
+
+/// Returns the outcome of a command that was stopped, whatever its exit code is. `left` of its processes still run.
+fn stopped(cause: StopCause, left: usize, retry_on: Option<&RetryOnCodes>) -> Outcome {
+    let error =
+        |why: &str| if left == 0 { why.to_owned() } else { format!("{why}; {}", still_running(left)) };
+    if left > 0 {
+        tracing::error!(left, "processes of the command could not be stopped");
+    }
+    match cause {
+        StopCause::Job(StopReason::Cancelled) => Outcome::cancelled(),
+        StopCause::Job(reason) => Outcome::timed_out(error(reason.as_str())),
+        StopCause::Worker => Outcome::retry(error("the worker was stopped before the command ended")),
+        StopCause::Timeout(limit) => {
+            Outcome::timed_out(error(&format!("stopped after {limit}, its timeout")))
+        }
+        StopCause::Limit(limit) => failure(OVER_LIMIT, error(&limit.describe()), retry_on),
     }
 }
 
@@ -246,32 +277,6 @@ fn failure(code: i32, why: String, retry_on: Option<&RetryOnCodes>) -> Outcome {
     if is_retried { Outcome::retry(why) } else { Outcome::failed(why) }
 }
 
-/// The process group of a command.
-#[derive(Debug, Clone, Copy)]
-struct ProcessGroup(Option<Pid>);
-
-impl ProcessGroup {
-    fn of(child: &Child) -> Self {
-        // The id of the group is that of its first process. It is not reused while the group has members.
-        Self(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)))
-    }
-
-    /// Sends a signal to the group. Ignores errors, because the group may have ended.
-    fn signal(self, signal: Signal) {
-        if let Some(group) = self.0 {
-            let _ = kill_process_group(group, signal);
-        }
-    }
-
-    /// Waits until all processes of the group have ended.
-    async fn wait_until_ended(self, child: &mut Child) {
-        let _ = child.wait().await;
-        while self.0.is_some_and(|group| test_kill_process_group(group).is_ok()) {
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -279,9 +284,8 @@ mod tests {
 
     #[test]
     fn exit_codes_and_signals_determine_the_outcome() {
-        let ended = |status: i32, retry_on: Option<&RetryOnCodes>| {
-            outcome(Ok(ExitStatus::from_raw(status)), None, retry_on)
-        };
+        let ended =
+            |status: i32, retry_on: Option<&RetryOnCodes>| outcome(ExitStatus::from_raw(status), retry_on);
         let failed = |why: &str, is_retried: bool| match is_retried {
             true => Outcome::retry(why),
             false => Outcome::failed(why),
@@ -302,8 +306,8 @@ mod tests {
 
     #[test]
     fn the_reason_for_a_stop_determines_the_outcome() {
-        let stopped_by = |cut| outcome(Ok(ExitStatus::from_raw(0)), Some(cut), None);
-        assert_eq!(stopped_by(StopCause::Job), Outcome::cancelled());
+        let stopped_by = |cut| stopped(cut, 0, None);
+        assert_eq!(stopped_by(StopCause::Job(StopReason::Cancelled)), Outcome::cancelled());
         assert_eq!(
             stopped_by(StopCause::Worker),
             Outcome::retry("the worker was stopped before the command ended")

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::process::Command;
 
-use tokio::process::Command;
+use serde::{Deserialize, Serialize};
 
 use super::env;
 use super::users::{Account, AllowedUsers};
@@ -24,7 +25,7 @@ const IN_HOME: &str = r#"cd "$1" 2> /dev/null; shift; exec "$@""#;
 const PREFIX: &str = "CAMPANILE_SET_";
 
 /// What a worker runs for each firing.
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Program {
     /// The same command for all firings.
     Fixed {
@@ -38,17 +39,29 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// Returns the process to start for a firing.
+    /// Returns why this worker must not run the command of a firing, if a token for some namespaces wrote it.
+    pub(super) fn refusal(&self, leased: &LeasedFiring) -> Option<String> {
+        let is_privileged = matches!(self, Self::OfSchedule(users) if users.is_privileged());
+        let namespace = leased.schedule.split('/').next().unwrap_or_default();
+        (leased.untrusted && is_privileged).then(|| {
+            format!(
+                "a token that is limited to namespaces wrote this command, and this worker runs as root: \
+                 start the worker with --namespace {namespace} to allow it"
+            )
+        })
+    }
+
+    /// Returns the process to start for a firing, and its user if the command names one.
     ///
     /// # Errors
     /// Returns the reason if this worker cannot run the command.
-    pub(super) async fn command(&self, leased: &LeasedFiring) -> Result<Command, String> {
+    pub(super) async fn command(&self, leased: &LeasedFiring) -> Result<(Command, Option<Account>), String> {
         match self {
             Self::Fixed { name, arguments } => {
                 let mut command = Command::new(name);
                 command.args(arguments);
                 env::set_variables(&mut command, leased);
-                Ok(command)
+                Ok((command, None))
             }
             Self::OfSchedule(users) => scheduled(leased, users).await,
         }
@@ -64,7 +77,10 @@ impl Program {
     }
 }
 
-async fn scheduled(leased: &LeasedFiring, users: &AllowedUsers) -> Result<Command, String> {
+async fn scheduled(
+    leased: &LeasedFiring,
+    users: &AllowedUsers,
+) -> Result<(Command, Option<Account>), String> {
     let Some(given) = &leased.command else {
         return Err(format!(
             "the schedule has no command: set `target.command`, or work on its queue with \
@@ -90,7 +106,7 @@ async fn scheduled(leased: &LeasedFiring, users: &AllowedUsers) -> Result<Comman
             command.envs(given.env.iter().map(|(name, value)| (format!("{PREFIX}{name}"), value)));
         }
     }
-    Ok(command)
+    Ok((command, account))
 }
 
 /// Returns the program and its arguments, without a change of the user or directory.

@@ -2,117 +2,186 @@
 //!
 //! The first signal drains, the second kills the commands, the third exits.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep_until};
-use tokio_util::sync::CancellationToken;
+use rustix::process::Signal;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
 
-use super::process::Runner;
+use super::adopt::Adopter;
+use super::dispatch::Dispatcher;
+use super::messages::Settings;
+use super::pool::Pool;
 use super::shutdown::ShutdownSignals;
+use super::tree::Reaper;
+use super::{procfs, spool};
 use crate::error::{CliError, ExitStatus};
-use campanile_client::Error;
-use campanile_client::worker::{Job, Outcome, Worker, WorkerStats};
+use campanile_client::worker::{Options, Worker, WorkerStats};
+use campanile_client::{Client, Error};
 use campanile_server::signals::Signals;
 
-/// Runs the jobs of all `workers` until a signal or `stop`. Commands that still run after `drain_within` are
-/// stopped.
+/// Maximum delay of the exit while supervisors store and print the last outputs. They may end with the worker.
+const LAST_OUTPUTS: Duration = Duration::from_secs(60);
+
+/// What a worker does.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) client: Client,
+    /// The options for each queue.
+    pub(super) queues: Vec<Options>,
+    pub(super) namespaces: Vec<String>,
+    pub(super) is_permanent: bool,
+    /// True if a signal leaves the commands to their supervisors.
+    pub(super) detaches: bool,
+    /// Commands that still run this long after the start of the shutdown are stopped.
+    pub(super) drain_within: Option<Duration>,
+    pub(super) settings: Settings,
+}
+
+/// Runs the firings of all queues until a signal, or until `ends` says so.
 ///
 /// # Errors
 /// Returns the error of a queue that cannot be used, or of a command that cannot be started. Fails without a
 /// message if a command was stopped before its end.
-pub(super) async fn work(
-    workers: Vec<Worker>,
-    runner: Runner,
-    drain_within: Option<Duration>,
-    stop: &CancellationToken,
-    ends: &ShutdownSignals,
-) -> Result<(), CliError> {
-    let mut signals = Signals::listen()?;
-    let shared = Arc::new((runner, ends.clone()));
+pub(super) async fn work(plan: Plan, ends: &ShutdownSignals) -> Result<(), CliError> {
+    let workers = workers(&plan)?;
+    if !procfs::is_usable() {
+        let hint = "mount /proc for the process namespace of the worker";
+        return Err(CliError::failed("the worker cannot find its processes in /proc", hint));
+    }
+    if let Some(directory) = &plan.settings.spool
+        && let Err(error) = spool::prepare(directory)
+    {
+        let spool = directory.display();
+        tracing::warn!(%spool, %error, "results are kept only in memory: set --spool to a writable directory");
+    }
+    let places = plan.queues.iter().map(|options| options.concurrency).sum();
+    let pool = Arc::new(Pool::new(&plan.client, plan.settings.clone(), places)?);
+    let (reaper, signals) = (Reaper::new()?, obey_signals(&plan, ends)?);
+    let queues: Vec<&str> = plan.queues.iter().map(|options| options.queue.as_str()).collect();
+    let concurrency = places / queues.len();
+    tracing::info!(queues = queues.join(", "), concurrency, cgroups = pool.has_cgroups(), "worker started");
     let running = async {
-        let queues = workers.into_iter().map(|worker| run(worker, shared.clone(), stop.clone()));
-        let done = join_all(queues).await;
-        if let Some(archive) = &shared.0.archive {
-            archive.finish(&ends.kill).await;
+        let done =
+            join_all(workers.iter().zip(queues).map(|(worker, queue)| run(worker, queue, &pool, ends))).await;
+        ends.finishing.close();
+        if !ends.detach.is_cancelled() && timeout(LAST_OUTPUTS, ends.finishing.wait()).await.is_err() {
+            tracing::warn!(outputs = ends.finishing.len(), "the last outputs are not archived yet");
         }
         done
     };
-    tokio::pin!(running);
-    let (mut signal_count, mut drained_at) = (0, None);
-    let done = loop {
-        tokio::select! {
-            biased;
-            done = &mut running => break done,
-            signal = signals.received() => {
-                signal_count += 1;
-                tracing::info!(signal, "{}", describe_shutdown(signal_count));
-                match signal_count {
-                    1 => stop.cancel(),
-                    2 => ends.kill.cancel(),
-                    _ => return Err(CliError::AlreadyReported(ExitStatus::Failed)),
-                }
-            }
-            () = stop.cancelled(), if drained_at.is_none() && drain_within.is_some() => {
-                drained_at = drain_within.map(|limit| Instant::now() + limit);
-            }
-            () = at(drained_at), if !ends.terminate.is_cancelled() => {
-                tracing::warn!("drain timeout reached: stopping the commands, other workers retry them");
-                ends.terminate.cancel();
-            }
-        }
+    let done = tokio::select! {
+        biased;
+        () = signals => return Err(CliError::AlreadyReported(ExitStatus::Failed)),
+        done = running => done,
+        never = prepare_and_drain(&pool, plan.drain_within, ends) => match never {},
+        never = reap(reaper) => match never {},
     };
-    let (mut settled, mut lost) = (0, 0);
+    let (mut settled, mut unsettled) = (0, 0);
     for totals in done {
         let totals = totals?;
         settled += totals.settled;
-        lost += totals.lost;
+        unsettled += totals.lost;
     }
-    tracing::info!(settled, lost, "worker stopped");
+    tracing::info!(settled, unsettled, "worker stopped");
     if let Some(why) = ends.spawn_error() {
         return Err(CliError::failed(why, "fix the command, then start the worker again"));
     }
     if ends.has_interrupted() { Err(CliError::AlreadyReported(ExitStatus::Failed)) } else { Ok(()) }
 }
 
-/// Runs the jobs of one queue. If the queue cannot be used, stops the others too.
-async fn run(
-    worker: Worker,
-    shared: Arc<(Runner, ShutdownSignals)>,
-    stop: CancellationToken,
-) -> Result<WorkerStats, Error> {
-    let handler = {
-        let stop = stop.clone();
-        move |job: Job| handle(job, shared.clone(), stop.clone())
+fn workers(plan: &Plan) -> Result<Vec<Worker>, Error> {
+    let worker = |options: &Options| {
+        let worker = Worker::new(plan.client.with_timeout(plan.client.timeout()), options.clone())?;
+        Ok(worker.with_namespaces(&plan.namespaces).with_permanence(plan.is_permanent))
     };
-    let done = worker.run(handler, stop.clone()).await;
-    stop.cancel();
+    plan.queues.iter().map(worker).collect()
+}
+
+/// Runs the firings of one queue. If the queue cannot be used, stops the others too.
+async fn run(
+    worker: &Worker,
+    queue: &str,
+    pool: &Arc<Pool>,
+    ends: &ShutdownSignals,
+) -> Result<WorkerStats, Error> {
+    let adopter = Arc::new(Adopter::new(pool.clone(), queue.to_owned(), worker.attempts().clone()));
+    adopter.look(true).await;
+    let dispatcher =
+        Arc::new(Dispatcher { pool: pool.clone(), adopter: adopter.clone(), ends: ends.clone() });
+    let done = tokio::select! {
+        biased;
+        done = worker.serve(|grant, entry| Box::pin(dispatcher.clone().run(grant, entry)), &ends.stop) => done,
+        never = adopter.watch() => match never {},
+    };
+    // A worker that detaches is about to be replaced, and should get the firings for its name meanwhile.
+    if !ends.detach.is_cancelled() {
+        worker.sign_off().await;
+    }
     done
 }
 
-/// Runs the command for one firing. If the command of the worker cannot be started, stops the worker: more
-/// firings would only lose their attempts.
-async fn handle(job: Job, shared: Arc<(Runner, ShutdownSignals)>, stop: CancellationToken) -> Outcome {
-    let (runner, ends) = &*shared;
-    let outcome = runner.run(&job, ends).await;
-    if ends.spawn_error().is_some() {
-        stop.cancel();
-    }
-    outcome
+/// Listens for signals. The future follows them, and returns after the third.
+fn obey_signals(plan: &Plan, ends: &ShutdownSignals) -> std::io::Result<impl Future<Output = ()>> {
+    // SIGHUP keeps its effect under `nohup`, and on a node in the same process.
+    let drains_on_hangup = !procfs::is_ignored(Signal::HUP) && !plan.settings.ends_with_worker;
+    let mut hangup = drains_on_hangup.then(|| signal(SignalKind::hangup())).transpose()?;
+    let mut signals = Signals::listen()?;
+    Ok(async move {
+        let mut count = 0;
+        loop {
+            let signal = tokio::select! {
+                signal = signals.received() => signal,
+                // A terminal that closes can send it twice, and must not kill commands.
+                Some(()) = async { hangup.as_mut()?.recv().await }, if count == 0 => "SIGHUP",
+            };
+            count += 1;
+            ends.stop.cancel();
+            match count {
+                _ if plan.detaches => {
+                    tracing::info!(signal, "detaching: no new firings, running commands continue");
+                    ends.detach.cancel();
+                }
+                1 => tracing::info!(
+                    signal,
+                    "draining: no new firings, waiting for running commands (a second signal kills them)"
+                ),
+                2 => {
+                    tracing::info!(signal, "killing the commands, other workers retry their firings");
+                    ends.orders.kill.cancel();
+                }
+                _ => return tracing::info!(signal, "exiting"),
+            }
+        }
+    })
 }
 
-fn describe_shutdown(signal_count: u32) -> &'static str {
-    match signal_count {
-        1 => "draining: no new firings, waiting for running commands (a second signal kills them)",
-        2 => "killing the commands, other workers retry their firings",
-        _ => "exiting",
+/// Keeps idle supervisors until the shutdown begins, and stops the commands `drain_within` after that.
+async fn prepare_and_drain(
+    pool: &Pool,
+    drain_within: Option<Duration>,
+    ends: &ShutdownSignals,
+) -> Infallible {
+    tokio::select! {
+        biased;
+        () = ends.stop.cancelled() => pool.close(),
+        never = pool.fill() => match never {},
     }
+    if let Some(limit) = drain_within {
+        sleep(limit).await;
+        tracing::warn!("drain timeout reached: stopping the commands, other workers retry them");
+        ends.orders.terminate.cancel();
+    }
+    std::future::pending().await
 }
 
-async fn at(instant: Option<Instant>) {
-    match instant {
-        Some(instant) => sleep_until(instant).await,
-        None => std::future::pending().await,
+/// Collects supervisors that have ended. As process 1 of a container, the worker also gets all orphans.
+async fn reap(mut reaper: Reaper) -> Infallible {
+    loop {
+        Reaper::reap(|_, _| {});
+        reaper.changed().await;
     }
 }

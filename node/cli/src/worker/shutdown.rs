@@ -1,4 +1,4 @@
-//! Signals between the worker and its running commands during shutdown.
+//! Signals between the worker and the tasks that follow its commands during shutdown.
 
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -10,17 +10,30 @@ use tokio_util::task::TaskTracker;
 /// Shared shutdown state of the worker and all its commands.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ShutdownSignals {
-    /// Stops the commands: SIGTERM, then SIGKILL after the grace period.
-    pub(super) terminate: CancellationToken,
-    /// Kills the commands with SIGKILL.
-    pub(super) kill: CancellationToken,
+    /// Ends the requests for leases.
+    pub(super) stop: CancellationToken,
+    /// Leaves the commands to their supervisors.
+    pub(super) detach: CancellationToken,
+    /// Stops the commands.
+    pub(super) orders: StopOrders,
+    /// Has a task for each supervisor that has reported, and still stores or prints output.
+    pub(super) finishing: TaskTracker,
     /// Has a token for each running command.
     pub(super) running: TaskTracker,
     cut_short: Arc<AtomicBool>,
     broken: Arc<OnceLock<String>>,
 }
 
-impl ShutdownSignals {
+/// The orders to stop commands, in the worker and in a supervisor.
+#[derive(Debug, Clone, Default)]
+pub(super) struct StopOrders {
+    /// SIGTERM, then SIGKILL after the grace period.
+    pub(super) terminate: CancellationToken,
+    /// SIGKILL.
+    pub(super) kill: CancellationToken,
+}
+
+impl StopOrders {
     /// Waits until the worker wants its commands to stop.
     pub(super) async fn requested(&self) {
         tokio::select! {
@@ -28,26 +41,28 @@ impl ShutdownSignals {
             () = self.kill.cancelled() => {}
         }
     }
+}
 
+impl ShutdownSignals {
     /// Waits until no command is running.
     pub(super) async fn commands_ended(&self) {
         self.running.close();
         self.running.wait().await;
     }
 
-    /// Records that the worker has stopped a command before its end.
-    pub(super) fn mark_interrupted(&self) {
-        self.cut_short.store(true, Ordering::Relaxed);
+    /// Records how a command has ended. If the one command of the worker cannot be started, stops the worker: more
+    /// firings would only lose their attempts.
+    pub(super) fn note(&self, is_interrupted: bool, spawn_error: Option<String>) {
+        self.cut_short.fetch_or(is_interrupted, Ordering::Relaxed);
+        if let Some(why) = spawn_error {
+            let _ = self.broken.set(why);
+            self.stop.cancel();
+        }
     }
 
     /// Returns true if a command was stopped before its end.
     pub(super) fn has_interrupted(&self) -> bool {
         self.cut_short.load(Ordering::Relaxed)
-    }
-
-    /// Records why the command cannot be started. Keeps the first reason.
-    pub(super) fn set_spawn_error(&self, why: String) {
-        let _ = self.broken.set(why);
     }
 
     /// Returns why the command cannot be started.

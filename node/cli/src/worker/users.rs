@@ -1,9 +1,13 @@
 //! Decides which users the commands of schedules can run as, and looks them up.
 
+use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::fs::fchown;
 use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::geteuid;
+use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -13,7 +17,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const ANY: &str = "*";
 
 /// The users from `--allow-user`. If it is empty, commands run only as the user of the worker.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct AllowedUsers(pub(super) Vec<String>);
 
 /// A user of this machine.
@@ -26,6 +30,11 @@ pub(super) struct Account {
 }
 
 impl AllowedUsers {
+    /// Returns true if commands can run as root, or as other users than that of the worker.
+    pub(super) fn is_privileged(&self) -> bool {
+        geteuid().is_root() || !self.0.is_empty()
+    }
+
     /// Returns the account of the user that a command names. Returns `None` if it names none, and runs as the
     /// user of the worker.
     ///
@@ -66,6 +75,11 @@ impl Account {
         let gid = self.gid.to_string();
         let words = ["setpriv", "--reuid", &self.name, "--regid", &gid, "--init-groups", "--"];
         words.map(str::to_owned).to_vec()
+    }
+
+    /// Makes this user the owner of a pipe. Only the owner can open it again, as `/dev/stderr` for example.
+    pub(super) fn give(&self, pipe: impl AsFd) -> io::Result<()> {
+        fchown(pipe, Some(self.uid), None)
     }
 
     /// Parses a line of `/etc/passwd`.

@@ -1,8 +1,10 @@
 //! The input and the result of a job handler.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::{JobOutput, span};
@@ -18,9 +20,10 @@ pub enum StopReason {
     /// The cluster rejected a heartbeat: the firing was cancelled, or another worker has the lease. The
     /// outcome does not count; the output is kept.
     LeaseLost,
-    /// No heartbeat succeeded in time. The outcome does not count; the output is kept.
+    /// No heartbeat succeeded in time, and the job must not run beside another attempt. It has 10 s to end, or less
+    /// with a `ttl` below 44 s. The outcome does not count; the output is kept.
     Expired,
-    /// The deadline of the firing has passed. The outcome does not count; the output is kept.
+    /// The deadline of the firing is reached. The outcome does not count; the output is kept.
     Deadline,
 }
 
@@ -48,13 +51,14 @@ impl StopReason {
 pub struct Job {
     leased: Arc<LeasedFiring>,
     stop: watch::Receiver<Option<StopReason>>,
+    /// True after the handler has learned that it must stop.
+    was_told: Arc<AtomicBool>,
     output: JobOutput,
 }
 
 impl Job {
-    pub(super) fn new(leased: Arc<LeasedFiring>) -> (Self, watch::Sender<Option<StopReason>>) {
-        let (stop_sender, stop) = watch::channel(None);
-        (Self { leased, stop, output: JobOutput::default() }, stop_sender)
+    pub(super) fn new(leased: Arc<LeasedFiring>, stop: watch::Receiver<Option<StopReason>>) -> Self {
+        Self { leased, stop, was_told: Arc::default(), output: JobOutput::default() }
     }
 
     /// Returns the leased firing, with its payload.
@@ -72,7 +76,14 @@ impl Job {
     /// Returns why the job must stop, or `None` if it can continue.
     #[must_use]
     pub fn stop(&self) -> Option<StopReason> {
-        *self.stop.borrow()
+        let reason = *self.stop.borrow();
+        self.was_told.fetch_or(reason.is_some(), Ordering::Relaxed);
+        reason
+    }
+
+    /// Returns the reason to stop, if the handler knows of one. Otherwise it has done all its work.
+    pub(super) fn known_stop(&self) -> Option<StopReason> {
+        self.stop.borrow().filter(|_| self.was_told.load(Ordering::Relaxed))
     }
 
     /// Waits until the job must stop. Can be dropped and called again.
@@ -82,7 +93,10 @@ impl Job {
         let mut stop = self.stop.clone();
         let reason = stop.wait_for(Option::is_some).await.ok().and_then(|reason| *reason);
         match reason {
-            Some(reason) => reason,
+            Some(reason) => {
+                self.was_told.store(true, Ordering::Relaxed);
+                reason
+            }
             // The sender is gone: the job has ended, and this is a clone that still exists.
             None => std::future::pending().await,
         }
@@ -90,8 +104,18 @@ impl Job {
 }
 
 /// Result of a job.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Outcome(SettleRequest);
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome(#[serde(with = "StoredReport")] SettleRequest);
+
+/// Reads and writes a report, which the API crate reads only as a request.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "SettleRequest")]
+struct StoredReport {
+    outcome: SettleOutcome,
+    output: String,
+    error: String,
+    retry_after: Option<DurationText>,
+}
 
 impl Outcome {
     /// The job succeeded.
@@ -157,22 +181,20 @@ impl Outcome {
         self
     }
 
-    /// Returns the report for a job whose lease was lost, or `None` if it has no output.
-    pub(super) fn late_report(&self, stop: StopReason) -> Option<SettleRequest> {
-        let Self(SettleRequest { outcome, output, error, .. }) = self;
-        let (outcome, why) = match stop {
-            // The attempt has already ended in the log. This report only adds the output.
-            StopReason::Cancelled | StopReason::LeaseLost => (*outcome, ""),
-            // The attempt may not have ended in the log yet.
-            StopReason::Expired | StopReason::Deadline => (SettleOutcome::TimedOut, stop.as_str()),
-        };
-        let error = if error.is_empty() { why.to_owned() } else { error.clone() };
-        (!output.is_empty()).then(|| SettleRequest {
-            outcome,
-            output: output.clone(),
-            error,
-            retry_after: None,
-        })
+    /// Returns the outcome of a job that was stopped for this reason. After the loss of its lease, it is `timed_out`,
+    /// because the cluster would accept a late success.
+    pub(super) fn after(mut self, stop: StopReason) -> Self {
+        if stop.is_lost() {
+            (self.0.outcome, self.0.retry_after) = (SettleOutcome::TimedOut, None);
+            if self.0.error.is_empty() {
+                stop.as_str().clone_into(&mut self.0.error);
+            }
+        }
+        self
+    }
+
+    pub(super) fn is_success(&self) -> bool {
+        self.0.outcome == SettleOutcome::Succeeded
     }
 
     /// Returns the report without output and error. Sent if a node rejects the full report.

@@ -4,6 +4,7 @@
 //! heartbeat counts from before the request, so the timer never ends after the real lease. The deadline counts
 //! from the response: no other attempt follows it, and a long poll can last longer than the time until it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::time::Timestamp;
@@ -12,25 +13,47 @@ use tokio::time::Instant;
 use super::StopReason;
 use campanile_api::lease::{HeartbeatResponse, LeasedFiring};
 
+/// A lease as the worker got it.
+#[derive(Debug, Clone)]
+pub struct Grant {
+    /// The leased firing.
+    pub leased: Arc<LeasedFiring>,
+    /// The duration that the worker asked for.
+    pub ttl: Duration,
+    /// The time of the request.
+    pub sent: Instant,
+    /// The time of the response.
+    pub received: Instant,
+}
+
 /// Longer than any lease or deadline, and small enough to add to any `Instant`.
 const AGES: Duration = Duration::from_secs(366 * 86_400);
+/// Maximum time by which exclusive work ends before its lease.
+const MARGIN: Duration = Duration::from_secs(1);
 
-/// Tracks the end of a lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Tracks the end of a lease, and when its work must stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LeaseTimer {
     ttl: Duration,
     end: Instant,
     deadline: Instant,
+    /// Time from the start to the deadline.
+    time_limit: Duration,
+    /// The time that exclusive work would like to have for stopping. `None` if the work may outlive its lease.
+    grace: Option<Duration>,
     next_heartbeat: Instant,
     /// The job can start until then. Later, it could be cancelled before it has done anything.
     latest_start: Instant,
 }
 
 impl LeaseTimer {
-    /// Creates the timer of a lease that was requested for `ttl` at the time `sent`, and received at `received`.
-    pub(super) fn new(leased: &LeasedFiring, ttl: Duration, sent: Instant, received: Instant) -> Self {
-        let deadline = received + between(leased.started_at.0, leased.deadline.0);
-        let mut timer = Self { ttl, end: deadline, deadline, next_heartbeat: sent, latest_start: received };
+    /// Creates the timer of a lease, for work that needs `grace` to stop.
+    pub(super) fn new(grant: &Grant, grace: Duration) -> Self {
+        let Grant { ref leased, ttl, sent, received } = *grant;
+        let time_limit = between(leased.started_at.0, leased.deadline.0);
+        let (deadline, grace) = (received + time_limit, (!leased.may_outlive_lease).then_some(grace));
+        let (end, next_heartbeat, latest_start) = (deadline, sent, received);
+        let mut timer = Self { ttl, end, deadline, time_limit, grace, next_heartbeat, latest_start };
         timer.extend(leased.until.0 < leased.deadline.0, sent, received);
         timer
     }
@@ -59,9 +82,30 @@ impl LeaseTimer {
         now >= self.next_heartbeat || !self.can_start(now)
     }
 
-    /// Returns the time at which the lease is lost without another heartbeat.
+    /// Returns the time at which the lease can end without another heartbeat.
     pub(super) fn end(&self) -> Instant {
         self.end
+    }
+
+    /// Returns the time at which the work is told to stop without another heartbeat.
+    pub(super) fn stop_at(&self) -> Instant {
+        self.notice().map_or(self.deadline, |notice| self.before_end(notice))
+    }
+
+    /// Returns the time at which the work must have ended without another heartbeat. Only exclusive work has one.
+    pub(super) fn kill_at(&self) -> Instant {
+        self.notice().map_or(self.deadline + AGES, |notice| self.before_end(MARGIN.min(notice / 4)))
+    }
+
+    /// Returns how long before the end exclusive work is told to stop. It takes at most a quarter of a lease, or a
+    /// tenth of the time to the deadline.
+    fn notice(&self) -> Option<Duration> {
+        let notice = self.grace?.saturating_add(MARGIN).min(self.ttl / 4);
+        Some(if self.end == self.deadline { notice.min(self.time_limit / 10) } else { notice })
+    }
+
+    fn before_end(&self, time: Duration) -> Instant {
+        self.end.checked_sub(time).unwrap_or(self.end)
     }
 
     /// Returns the time of the next heartbeat.
@@ -71,17 +115,26 @@ impl LeaseTimer {
 
     /// Returns the time limit for one node to respond to a heartbeat. It leaves time to try other nodes.
     pub(super) fn attempt_timeout(&self) -> Duration {
-        (self.ttl / 6).max(Duration::from_millis(500))
+        (self.ttl / 6).clamp(Duration::from_millis(500), Duration::from_secs(5))
     }
 
     /// Returns true if at least a quarter of the lease is left.
     pub(super) fn can_start(&self, now: Instant) -> bool {
-        now < self.end && now <= self.latest_start
+        now < self.stop_at() && now <= self.latest_start
     }
 
-    /// Returns why the lease is lost at its end.
+    /// Returns true if another attempt can follow the end of the lease.
+    pub(super) fn ends_before_deadline(&self) -> bool {
+        self.end < self.deadline
+    }
+
+    /// Returns why the work stops at [`LeaseTimer::stop_at`].
     pub(super) fn reason(&self) -> StopReason {
-        if self.end == self.deadline { StopReason::Deadline } else { StopReason::Expired }
+        if self.grace.is_some() && self.ends_before_deadline() {
+            StopReason::Expired
+        } else {
+            StopReason::Deadline
+        }
     }
 }
 
@@ -112,6 +165,10 @@ mod tests {
         .unwrap()
     }
 
+    fn timer(leased: &LeasedFiring, ttl: Duration, sent: Instant, received: Instant) -> LeaseTimer {
+        LeaseTimer::new(&Grant { leased: Arc::new(leased.clone()), ttl, sent, received }, 10 * SECOND)
+    }
+
     fn heartbeat(until: &str, deadline: &str) -> HeartbeatResponse {
         HeartbeatResponse { until: at(until), deadline: at(deadline), stop: false }
     }
@@ -121,7 +178,7 @@ mod tests {
     #[test]
     fn the_timer_starts_when_the_lease_is_requested_and_ignores_the_wall_clock() {
         let sent = Instant::now();
-        let timer = LeaseTimer::new(&leased("03:00:00", "03:01:00", "04:00:00"), TTL, sent, sent + SECOND);
+        let timer = timer(&leased("03:00:00", "03:01:00", "04:00:00"), TTL, sent, sent + SECOND);
         assert_eq!(
             (timer.end(), timer.next_heartbeat(), timer.reason()),
             (sent + TTL, sent + TTL / 3, StopReason::Expired)
@@ -131,9 +188,21 @@ mod tests {
     }
 
     #[test]
+    fn only_exclusive_work_stops_before_its_lease_ends() {
+        let (sent, mut leased) = (Instant::now(), leased("03:00:00", "03:01:00", "04:00:00"));
+        let times = |timer: LeaseTimer| (timer.stop_at() - sent, timer.kill_at() - sent);
+        assert_eq!(times(timer(&leased, TTL, sent, sent)), (49 * SECOND, 59 * SECOND));
+        assert_eq!(times(timer(&leased, 16 * SECOND, sent, sent)), (12 * SECOND, 15 * SECOND));
+        leased.may_outlive_lease = true;
+        let free = timer(&leased, TTL, sent, sent);
+        assert_eq!((free.stop_at() - sent, free.reason()), (3600 * SECOND, StopReason::Deadline));
+        assert!(free.kill_at() > sent + AGES);
+    }
+
+    #[test]
     fn heartbeats_do_not_extend_a_lease_beyond_its_deadline() {
         let sent = Instant::now();
-        let mut timer = LeaseTimer::new(&leased("03:00:00", "03:01:00", "03:01:30"), TTL, sent, sent);
+        let mut timer = timer(&leased("03:00:00", "03:01:00", "03:01:30"), TTL, sent, sent);
         assert_eq!(timer.end(), sent + TTL);
         timer.renew(&heartbeat("03:01:20", "03:01:30"), sent + 20 * SECOND);
         assert_eq!((timer.end(), timer.reason()), (sent + 80 * SECOND, StopReason::Expired));
@@ -146,7 +215,7 @@ mod tests {
         let sent = Instant::now();
         let received = sent + 19 * SECOND;
         // A lease of 10 s, granted after a wait of 19 s.
-        let timer = LeaseTimer::new(&leased("03:00:19", "03:00:29", "03:00:29"), TTL, sent, received);
+        let timer = timer(&leased("03:00:19", "03:00:29", "03:00:29"), TTL, sent, received);
         assert_eq!((timer.end(), timer.reason()), (received + 10 * SECOND, StopReason::Deadline));
         assert!(timer.can_start(received) && !timer.needs_heartbeat(received));
         assert!(!timer.can_start(received + 8 * SECOND));
@@ -156,7 +225,7 @@ mod tests {
     fn a_response_that_comes_after_the_end_of_the_lease_needs_a_heartbeat() {
         let sent = Instant::now();
         let late = sent + TTL + SECOND;
-        let mut timer = LeaseTimer::new(&leased("03:00:00", "03:01:00", "04:00:00"), TTL, sent, late);
+        let mut timer = timer(&leased("03:00:00", "03:01:00", "04:00:00"), TTL, sent, late);
         assert!(timer.needs_heartbeat(late) && !timer.can_start(late));
         timer.renew(&heartbeat("03:02:01", "04:00:00"), late);
         assert!(timer.can_start(late));
@@ -167,8 +236,8 @@ mod tests {
         let sent = Instant::now();
         let mut endless = leased("03:00:00", "03:01:00", "03:01:00");
         endless.deadline = At(Timestamp::NEVER);
-        assert_eq!(LeaseTimer::new(&endless, TTL, sent, sent).end(), sent + TTL);
-        let over = LeaseTimer::new(&leased("03:00:00", "02:59:00", "02:59:00"), TTL, sent, sent);
+        assert_eq!(timer(&endless, TTL, sent, sent).end(), sent + TTL);
+        let over = timer(&leased("03:00:00", "02:59:00", "02:59:00"), TTL, sent, sent);
         assert_eq!(over.end(), sent);
     }
 }

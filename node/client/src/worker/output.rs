@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::poll::describe;
+use crate::error::describe;
 use crate::retry::Backoff;
 use crate::{Client, Error};
 use campanile_api::lease::LeasedFiring;
@@ -72,6 +72,7 @@ impl fmt::Debug for JobOutput {
 pub(super) struct OutputUpload {
     output: JobOutput,
     job_ended: CancellationToken,
+    done: CancellationToken,
     task: AbortOnDropHandle<()>,
 }
 
@@ -85,21 +86,25 @@ impl OutputUpload {
             output: output.clone(),
             next: 0,
         };
-        let task = AbortOnDropHandle::new(tokio::spawn(uploader.run(job_ended.clone())));
-        Self { output: output.clone(), job_ended, task }
+        let done = CancellationToken::new();
+        let (upload, running) = (uploader.run(job_ended.clone()), done.clone().drop_guard());
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            upload.await;
+            drop(running);
+        }));
+        Self { output: output.clone(), job_ended, done, task }
     }
 
-    /// Uploads the rest after the job has ended, for at most `within`. Uploads nothing if `report`, which
-    /// follows, contains the whole output.
-    pub(super) async fn finish(self, report: &str, within: Duration) {
+    /// Uploads the rest after the job has ended, and returns false if that takes longer than `within`. Uploads
+    /// nothing if `report`, which follows, contains the whole output.
+    pub(super) async fn finish(&self, report: &str, within: Duration) -> bool {
         let is_uploaded = self.output.0.is_uploaded.load(Ordering::Relaxed);
         if !is_uploaded && self.output.buffer().is_in(report) {
-            return;
+            self.task.abort();
+            return true;
         }
         self.job_ended.cancel();
-        if timeout(within, self.task).await.is_err() {
-            tracing::warn!("the end of the output was not uploaded in time");
-        }
+        timeout(within, self.done.cancelled()).await.is_ok()
     }
 }
 
@@ -131,7 +136,10 @@ impl Uploader {
                         }
                     }
                 }
-                Err(error) if error.is_retryable() => sleep(waits.next()).await,
+                // The file of a rejected token can get a new one.
+                Err(error) if error.is_retryable() || error.status() == Some(401) => {
+                    sleep(waits.next()).await
+                }
                 Err(error) => {
                     // If the lease is lost, the report of the outcome says so.
                     if !error.is_lease_lost() {

@@ -1,15 +1,20 @@
-//! Requests leases, and retries through elections and node failures.
+//! Requests leases, retries through elections and node failures, and tells the cluster that the worker is there.
 
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Worker, span};
-use crate::lease::read;
+use super::attempts::Attempts;
+use super::lease_timer::Grant;
+use super::{Options, span};
+use crate::error::describe;
+use crate::lease::{read, sign_off_call};
 use crate::retry::Backoff;
-use crate::{ApiRequest, Error};
+use crate::{ApiRequest, Client, Error};
 use campanile_api::lease::{LeaseRequest, LeasedFiring, MAX_LEASES};
 use campanile_api::time::DurationText;
 
@@ -18,65 +23,159 @@ use campanile_api::time::DurationText;
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// Minimum time between two requests without a result. A node responds at once for a paused queue.
 const IDLE: Duration = Duration::from_secs(1);
-
 /// Maximum duration of one round over all nodes.
 const MAX_ROUND: Duration = Duration::from_secs(600);
+/// Time between two requests of a permanent worker that takes no firings.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// Maximum time that overdue attempts get to reach a cluster that responds again.
+const OVERDUE_REPORTS: Duration = Duration::from_secs(15);
+/// How long a worker waits for a new token in its file, after the cluster has accepted the old one before.
+const NEW_TOKEN: Duration = Duration::from_secs(60);
+/// How long a worker leaves out `permanent` after a node of an older release has rejected it.
+const OLD_NODE: Duration = Duration::from_secs(60);
+/// Maximum time for signing off.
+const SIGN_OFF: Duration = Duration::from_secs(2);
 
-/// Result of a poll.
-pub(super) enum PollResult {
-    /// A node responded. The list is empty if there was no work.
-    Leased {
-        /// The leased firings.
-        leases: Vec<LeasedFiring>,
-        /// Start of the lease timers.
-        sent: Instant,
-    },
-    /// The worker was stopped.
-    Stopped,
-    /// An error that a retry cannot fix.
-    Refused(Error),
+/// Sends the requests of a worker that concern its queue.
+#[derive(Debug)]
+pub(super) struct Poller {
+    pub(super) client: Arc<Client>,
+    pub(super) options: Options,
+    pub(super) attempts: Attempts,
+    pub(super) namespaces: Vec<String>,
+    pub(super) is_permanent: bool,
+    pub(super) user_agent: Option<&'static str>,
+    /// True after a node has responded to a lease request.
+    was_accepted: AtomicBool,
+    /// When a node last rejected `permanent`.
+    met_old_node: Mutex<Option<Instant>>,
 }
 
 /// A lease request that can be repeated. It keeps its key, so that a node whose response was lost returns
 /// the same leases.
 struct Request {
     call: ApiRequest,
+    is_permanent: bool,
     /// Time of the first try, and start of the lease timers.
     sent: Instant,
 }
 
-impl Worker {
-    /// Requests at most `free` leases, and retries until a node responds.
-    pub(super) async fn poll(&self, free: usize, stop: &CancellationToken) -> PollResult {
-        let (mut waits, mut unanswered) = (Backoff::default(), None::<Request>);
+impl Poller {
+    pub(super) fn new(client: Client, options: Options) -> Self {
+        Self {
+            client: Arc::new(client),
+            options,
+            attempts: Attempts::default(),
+            namespaces: Vec::new(),
+            is_permanent: false,
+            user_agent: None,
+            was_accepted: AtomicBool::new(false),
+            met_old_node: Mutex::new(None),
+        }
+    }
+
+    /// Requests leases for the free places, and retries until a node responds. The list is empty if there was no
+    /// work. Returns `None` after `stop`.
+    ///
+    /// # Errors
+    /// Returns errors that a retry cannot fix.
+    pub(super) async fn poll(&self, stop: &CancellationToken) -> Result<Option<Vec<Grant>>, Error> {
+        let free = self.keep_alive_during(self.attempts.free(self.options.concurrency));
+        let Some(free) = until_stopped(stop, free).await else { return Ok(None) };
+        let (mut waits, mut unanswered, mut rejected_at) = (Backoff::default(), None::<Request>, None);
         loop {
+            if until_stopped(stop, self.wait_for_overdue()).await.is_none() {
+                return Ok(None);
+            }
             // Repeat the last request only while it is recent: its leases are as old as the request.
             let recent = unanswered.take().filter(|request| request.sent.elapsed() < self.options.ttl / 3);
-            let request = match recent.map_or_else(|| self.request(free), Ok) {
-                Ok(request) => request,
-                Err(error) => return PollResult::Refused(error),
+            let request = recent.map_or_else(|| self.request(free, self.wait()), Ok)?;
+            let response = tokio::select! {
+                biased;
+                response = self.send_request(&request, stop) => response,
+                () = self.attempts.overdue(true) => {
+                    unanswered = Some(request);
+                    continue;
+                }
             };
-            match self.send_request(&request, stop).await {
-                None => return PollResult::Stopped,
+            let error = match response {
+                None => return Ok(None),
                 Some(Ok(leases)) => {
                     if waits.has_waited() {
                         tracing::info!(queue = self.options.queue, "the cluster responds again");
                     }
-                    return poll_result(leases, free, request.sent, stop).await;
+                    return Ok(self.grants(leases, free, request.sent, stop).await);
                 }
-                Some(Err(error)) if !error.is_retryable() => return PollResult::Refused(error),
-                Some(Err(error)) => {
-                    // Log only the first failure of a series.
-                    if !waits.has_waited() {
-                        let error = describe(&error);
-                        tracing::warn!(queue = self.options.queue, error, "lease request failed, retrying");
-                    }
-                    unanswered = Some(request);
-                    if until_stopped(stop, sleep(waits.next())).await.is_none() {
-                        return PollResult::Stopped;
-                    }
-                }
+                Some(Err(error)) => error,
+            };
+            if error.status() == Some(400) && request.is_permanent {
+                *self.met_old_node.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+                continue;
             }
+            if !error.is_retryable() && !self.awaits_token(&error, &mut rejected_at) {
+                return Err(self.explain(error));
+            }
+            // Log only the first failure of a series.
+            if !waits.has_waited() {
+                let error = describe(&error);
+                tracing::warn!(queue = self.options.queue, error, "lease request failed, retrying");
+            }
+            unanswered = Some(request);
+            if until_stopped(stop, sleep(waits.next())).await.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Waits for `work`. Meanwhile, a permanent worker tells the cluster that it is not away.
+    pub(super) async fn keep_alive_during<T>(&self, work: impl Future<Output = T>) -> T {
+        tokio::pin!(work);
+        loop {
+            let keep_alive = async {
+                sleep(KEEP_ALIVE).await;
+                self.ask_for_nothing().await;
+            };
+            tokio::select! {
+                biased;
+                done = &mut work => return done,
+                () = keep_alive, if self.is_permanent => {}
+            }
+        }
+    }
+
+    /// Takes the worker off the list of its queue. Ignores errors.
+    pub(super) async fn sign_off(&self) {
+        if let Ok(call) = sign_off_call(&self.options.queue, &self.options.name) {
+            let _ = self.client.with_timeout(SIGN_OFF).try_once(&call).await;
+        }
+    }
+
+    /// Waits until no attempt is overdue, or until they have had their time since the cluster responds again.
+    async fn wait_for_overdue(&self) {
+        let had_their_time = async {
+            tracing::info!(
+                queue = self.options.queue,
+                "taking no firings until earlier attempts have reported"
+            );
+            let mut waits = Backoff::default();
+            while !self.ask_for_nothing().await {
+                sleep(waits.next()).await;
+            }
+            sleep(OVERDUE_REPORTS).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.attempts.overdue(false) => {}
+            () = had_their_time => self.attempts.ignore_overdue(),
+        }
+    }
+
+    /// Sends a request for no leases. Returns true if a node responds; those of older releases reject it.
+    async fn ask_for_nothing(&self) -> bool {
+        let Ok(request) = self.request(0, Duration::ZERO) else { return true };
+        match self.client.send_to_each(&request.call, (Instant::now() + MAX_ROUND).into_std()).await {
+            Ok(_) => true,
+            Err(error) => !error.is_retryable(),
         }
     }
 
@@ -101,32 +200,62 @@ impl Worker {
         Some(response.and_then(|response| read(&response)))
     }
 
-    fn request(&self, free: usize) -> Result<Request, Error> {
+    fn request(&self, free: usize, wait: Duration) -> Result<Request, Error> {
         let max = u32::try_from(free).unwrap_or(MAX_LEASES).min(MAX_LEASES);
-        let (ttl, wait) = (DurationText(span(self.options.ttl)), DurationText(span(self.wait())));
+        let (ttl, wait) = (DurationText(span(self.options.ttl)), DurationText(span(wait)));
         let (worker, labels) = (self.options.name.clone(), self.options.labels.clone());
-        let request = LeaseRequest { worker, max, ttl, wait, labels };
-        let sent = Instant::now();
-        Ok(Request { call: self.client.lease_call(&self.options.queue, &request)?, sent })
+        let met_old_node = *self.met_old_node.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_permanent = self.is_permanent && met_old_node.is_none_or(|at| at.elapsed() > OLD_NODE);
+        let mut call =
+            self.client.lease_call(&self.options.queue, &LeaseRequest { worker, max, ttl, wait, labels })?;
+        call.user_agent = self.user_agent;
+        let call = self.namespaces.iter().fold(call, |call, namespace| call.query("namespace", namespace));
+        let call = call.query_if("permanent", is_permanent.then_some(true));
+        Ok(Request { call, is_permanent, sent: Instant::now() })
     }
 
     fn wait(&self) -> Duration {
         self.options.wait.min(self.options.ttl / 3)
     }
-}
 
-async fn poll_result(
-    mut leases: Vec<LeasedFiring>,
-    free: usize,
-    sent: Instant,
-    stop: &CancellationToken,
-) -> PollResult {
-    // A node must not return more leases than requested. Extra leases expire.
-    leases.truncate(free);
-    if leases.is_empty() && until_stopped(stop, sleep(IDLE.saturating_sub(sent.elapsed()))).await.is_none() {
-        return PollResult::Stopped;
+    /// Returns true if the token was rejected a short time ago, and its file may still get a new one.
+    fn awaits_token(&self, error: &Error, rejected_at: &mut Option<Instant>) -> bool {
+        let has_file = self.client.options.token.as_ref().is_some_and(|token| token.file().is_some());
+        let may_change = error.status() == Some(401) && has_file && self.was_accepted.load(Ordering::Relaxed);
+        may_change && rejected_at.get_or_insert_with(Instant::now).elapsed() < NEW_TOKEN
     }
-    PollResult::Leased { leases, sent }
+
+    /// Adds the remedy to the error of a node that does not know namespaces of workers.
+    fn explain(&self, error: Error) -> Error {
+        if error.status() != Some(400) || self.namespaces.is_empty() {
+            return error;
+        }
+        Error::InvalidConfig(format!(
+            "{error}; a worker with namespaces needs nodes that know them: upgrade the nodes"
+        ))
+    }
+
+    async fn grants(
+        &self,
+        leases: Vec<LeasedFiring>,
+        free: usize,
+        sent: Instant,
+        stop: &CancellationToken,
+    ) -> Option<Vec<Grant>> {
+        self.was_accepted.store(true, Ordering::Relaxed);
+        if leases.is_empty() {
+            until_stopped(stop, sleep(IDLE.saturating_sub(sent.elapsed()))).await?;
+        }
+        let (ttl, received) = (self.options.ttl, Instant::now());
+        // A node must not return more leases than requested. Extra leases expire.
+        Some(
+            leases
+                .into_iter()
+                .take(free)
+                .map(|leased| Grant { leased: Arc::new(leased), ttl, sent, received })
+                .collect(),
+        )
+    }
 }
 
 /// Returns the result of `work`, or `None` if `stop` comes first.
@@ -136,14 +265,4 @@ async fn until_stopped<T>(stop: &CancellationToken, work: impl Future<Output = T
         () = stop.cancelled() => None,
         done = work => Some(done),
     }
-}
-
-/// Formats an error with the failure of each endpoint.
-pub(super) fn describe(error: &Error) -> String {
-    let tried = match error {
-        Error::Unreachable { tried } | Error::TimedOut { tried, .. } => tried.as_slice(),
-        _ => &[],
-    };
-    let tried: Vec<String> = tried.iter().map(|tried| format!("{}: {}", tried.endpoint, tried.why)).collect();
-    if tried.is_empty() { error.to_string() } else { format!("{error} ({})", tried.join("; ")) }
 }

@@ -1,116 +1,155 @@
-//! Renews a lease with heartbeats, and cancels the job if the lease is lost.
+//! Renews a lease with heartbeats, and says when its work must stop.
 
-use std::sync::OnceLock;
+use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::lease_timer::LeaseTimer;
-use super::poll::describe;
+use super::lease_timer::{Grant, LeaseTimer};
 use super::{StopReason, span};
-use crate::lease::{RPC_TIMEOUT, heartbeat_call, read};
+use crate::error::describe;
+use crate::lease::{heartbeat_call, read, watch_call};
 use crate::retry::Backoff;
 use crate::{Client, Error};
 use campanile_api::lease::{HeartbeatRequest, HeartbeatResponse, LeasedFiring};
 use campanile_api::time::DurationText;
 
+/// Time between two requests that wait for a cancellation, and before the first one. Short jobs send none.
+const WATCH_DELAY: Duration = Duration::from_millis(400);
+/// How long a node holds such a request.
+const WATCH_WAIT: Duration = Duration::from_secs(30);
+/// Time until the next such request after a node has rejected one. Nodes of older releases do not know it.
+const WATCH_PAUSE: Duration = Duration::from_secs(60);
+/// Maximum duration of one round over all nodes.
+const MAX_ROUND: Duration = Duration::from_secs(60);
+
 /// Sends the heartbeats of one lease.
-pub(super) struct LeaseRenewer<'a> {
-    client: &'a Client,
-    leased: &'a LeasedFiring,
-    /// The reason why the cluster rejected a heartbeat.
-    refusal: OnceLock<String>,
+#[derive(Debug)]
+pub(super) struct LeaseRenewer {
+    pub(super) client: Arc<Client>,
+    pub(super) leased: Arc<LeasedFiring>,
+    pub(super) timer: watch::Sender<LeaseTimer>,
+    pub(super) stop: watch::Sender<Option<StopReason>>,
 }
 
-impl<'a> LeaseRenewer<'a> {
-    /// Creates the renewer of a lease.
-    pub(super) fn new(client: &'a Client, leased: &'a LeasedFiring) -> Self {
-        Self { client, leased, refusal: OnceLock::new() }
+impl LeaseRenewer {
+    /// Creates the renewer of a lease, for work that needs `grace` to stop.
+    pub(super) fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
+        let timer = watch::Sender::new(LeaseTimer::new(grant, grace));
+        Self { client, leased: grant.leased.clone(), timer, stop: watch::Sender::new(None) }
     }
 
-    /// Sends one heartbeat before the job starts.
-    pub(super) async fn confirm(&self, timer: &mut LeaseTimer) -> Result<HeartbeatResponse, StopReason> {
-        let over = timer.reason();
-        timeout(RPC_TIMEOUT, self.heartbeat_until(timer, Instant::now() + RPC_TIMEOUT))
-            .await
-            .unwrap_or(Err(over))
+    pub(super) fn timer(&self) -> LeaseTimer {
+        *self.timer.borrow()
     }
 
-    /// Renews the lease until it is lost. Then cancels the job and returns.
-    pub(super) async fn run(&self, timer: &mut LeaseTimer, stop_sender: &watch::Sender<Option<StopReason>>) {
-        let lost = loop {
-            // If the lease ends before the next heartbeat, its deadline is reached and a heartbeat cannot extend it.
-            sleep_until(timer.next_heartbeat().min(timer.end())).await;
-            if Instant::now() >= timer.end() {
-                break timer.reason();
+    /// Renews the lease until it is lost, also while the work stops.
+    pub(super) async fn run(&self) -> Infallible {
+        tokio::join!(self.heartbeats(), self.stop_in_time());
+        std::future::pending().await
+    }
+
+    /// Waits for a time of the timer, which heartbeats can postpone.
+    pub(super) async fn reached(&self, time: fn(&LeaseTimer) -> Instant) {
+        while Instant::now() < time(&self.timer()) {
+            sleep_until(time(&self.timer())).await;
+        }
+    }
+
+    /// Enforces the end with the local clock, so that a heartbeat that hangs cannot keep a lost lease.
+    async fn stop_in_time(&self) {
+        self.reached(LeaseTimer::stop_at).await;
+        let reason = self.timer().reason();
+        self.stop_for(reason, reason.as_str());
+    }
+
+    async fn heartbeats(&self) {
+        let watching = self.watch();
+        tokio::pin!(watching);
+        loop {
+            tokio::select! {
+                () = sleep_until(self.timer().next_heartbeat()) => {}
+                () = &mut watching => watching.set(self.watch()),
             }
-            match self.heartbeat(timer).await {
-                Ok(response) if response.stop => {
-                    if stop_sender.send_replace(Some(StopReason::Cancelled)).is_none() {
-                        tracing::info!(
-                            firing = self.leased.firing,
-                            attempt = self.leased.attempt,
-                            "cancellation requested"
-                        );
-                    }
-                }
-                Ok(_) => {}
-                Err(lost) => break lost,
+            if !self.heartbeat().await {
+                return;
             }
-        };
-        stop_sender.send_replace(Some(lost));
-        let LeasedFiring { firing, schedule, attempt, fencing_token, .. } = self.leased;
-        let why = self.refusal.get().map_or(lost.as_str(), String::as_str);
-        tracing::warn!(firing, schedule, attempt, fencing_token, why, "lease lost, cancelling the job");
+        }
     }
 
-    /// Sends a heartbeat, and retries until a node responds or the lease is lost.
-    async fn heartbeat(&self, timer: &mut LeaseTimer) -> Result<HeartbeatResponse, StopReason> {
-        let (end, over) = (timer.end(), timer.reason());
-        // Enforce the end with the local clock, so that a heartbeat that hangs cannot keep a lost lease.
-        timeout_at(end, self.heartbeat_until(timer, end)).await.unwrap_or(Err(over))
-    }
-
-    async fn heartbeat_until(
-        &self,
-        timer: &mut LeaseTimer,
-        until: Instant,
-    ) -> Result<HeartbeatResponse, StopReason> {
+    /// Waits until a node says that the work must stop. A heartbeat then decides, because that node may lag behind.
+    async fn watch(&self) {
         let mut waits = Backoff::default();
+        while self.stop.borrow().is_none() {
+            sleep(WATCH_DELAY).await;
+            let Ok(call) = watch_call(&self.leased.lease, WATCH_WAIT) else { break };
+            let response = self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await;
+            match response.and_then(|response| read::<HeartbeatResponse>(&response)) {
+                Ok(response) if response.stop => return,
+                Ok(_) => waits = Backoff::default(),
+                Err(error) if error.status() == Some(409) => return,
+                Err(error) if error.is_retryable() || error.status() == Some(401) => {
+                    sleep(waits.next()).await
+                }
+                Err(_) => sleep(WATCH_PAUSE).await,
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Renews the lease, and tells the work to stop if the response says so. Returns false if the lease is lost.
+    pub(super) async fn heartbeat(&self) -> bool {
+        let response = self.renew().await;
+        match &response {
+            Ok(response) if response.stop => self.stop_for(StopReason::Cancelled, ""),
+            Ok(_) => {}
+            Err(error) => self.stop_for(StopReason::LeaseLost, &error.to_string()),
+        }
+        response.is_ok()
+    }
+
+    /// Sends a heartbeat, and retries until a node responds. Fails if the lease is lost.
+    pub(super) async fn renew(&self) -> Result<HeartbeatResponse, Error> {
+        let (firing, mut waits) = (&self.leased.firing, Backoff::default());
         loop {
             let sent = Instant::now();
-            let error = match self.send_heartbeat(timer.ttl(), timer.attempt_timeout(), until).await {
+            match self.send_heartbeat().await {
                 Ok(response) => {
-                    timer.renew(&response, sent);
+                    self.timer.send_modify(|timer| timer.renew(&response, sent));
                     return Ok(response);
                 }
-                Err(error) if error.is_lease_lost() => {
-                    self.refusal.get_or_init(|| error.to_string());
-                    return Err(StopReason::LeaseLost);
-                }
-                Err(error) => error,
-            };
-            // Retry after every error, even a missing permission: the lease is valid until its end, and the
-            // error may be temporary.
-            tracing::debug!(
-                firing = self.leased.firing,
-                error = describe(&error),
-                "heartbeat failed, retrying"
-            );
+                Err(error) if error.is_lease_lost() => return Err(error),
+                // Retry after every error, even a missing permission: the error may be temporary.
+                Err(error) => tracing::debug!(firing, error = describe(&error), "heartbeat failed, retrying"),
+            }
             sleep(waits.next()).await;
         }
     }
 
-    async fn send_heartbeat(
-        &self,
-        ttl: Duration,
-        attempt_timeout: Duration,
-        until: Instant,
-    ) -> Result<HeartbeatResponse, Error> {
-        let request = HeartbeatRequest { ttl: Some(DurationText(span(ttl))) };
+    async fn send_heartbeat(&self) -> Result<HeartbeatResponse, Error> {
+        let timer = self.timer();
+        let request = HeartbeatRequest { ttl: Some(DurationText(span(timer.ttl()))) };
         let call = heartbeat_call(&self.leased.lease, &request)?
-            .attempt_timeout(attempt_timeout.min(self.client.rpc_timeout()));
-        read(&self.client.send_to_each(&call, until.into_std()).await?)
+            .attempt_timeout(timer.attempt_timeout().min(self.client.rpc_timeout()));
+        read(&self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await?)
+    }
+
+    /// Tells the work to stop. Only the loss of the lease replaces an earlier reason, and only a cancellation.
+    fn stop_for(&self, reason: StopReason, why: &str) {
+        let is_new = self.stop.send_if_modified(|stop| {
+            let is_new = stop.is_none_or(|earlier| reason.is_lost() && !earlier.is_lost());
+            if is_new {
+                *stop = Some(reason);
+            }
+            is_new
+        });
+        let LeasedFiring { firing, schedule, attempt, fencing_token, .. } = &*self.leased;
+        if is_new && reason.is_lost() {
+            tracing::warn!(firing, schedule, attempt, fencing_token, why, "lease lost, cancelling the job");
+        } else if is_new {
+            tracing::info!(firing, attempt, "cancellation requested");
+        }
     }
 }

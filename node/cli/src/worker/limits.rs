@@ -1,0 +1,97 @@
+//! Enforces `max_memory` and `max_cpu_time` for all processes of a command together.
+
+use std::time::Duration;
+
+use campanile_core::time::Span;
+use rustix::process::getpid;
+use tokio::time::{Instant, sleep};
+
+use super::cgroup::Cgroup;
+use super::procfs::Process;
+use super::tree::descendants;
+use crate::connection::duration;
+use campanile_api::command::Command;
+use campanile_api::size::ByteSize;
+
+/// Minimum and maximum time between two samples.
+const INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+/// Between these limits, the pause after a sample is this many times as long as the sample.
+const PAUSE_FACTOR: u32 = 50;
+
+/// A limit that a command has exceeded.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Limit {
+    Memory(ByteSize),
+    CpuTime(Span),
+}
+
+impl Limit {
+    /// Returns the error of the attempt.
+    pub(super) fn describe(self) -> String {
+        match self {
+            Self::Memory(size) => format!("stopped for using more than {size} of memory, its max_memory"),
+            Self::CpuTime(time) => format!("stopped after {time} of processor time, its max_cpu_time"),
+        }
+    }
+}
+
+/// The limits of a command.
+#[derive(Debug)]
+pub(super) struct Limits<'a> {
+    memory: Option<ByteSize>,
+    cpu_time: Option<Span>,
+    cgroup: Option<&'a Cgroup>,
+    /// True if the kernel enforces the limit of the memory.
+    has_controller: bool,
+    /// The processor time that the cgroup had before the command.
+    cpu_before: Duration,
+}
+
+impl<'a> Limits<'a> {
+    /// Starts to count. The supervisor must have left the cgroup.
+    pub(super) fn new(command: Option<&Command>, cgroup: Option<&'a Cgroup>, cpu_before: Duration) -> Self {
+        let memory = command.and_then(|command| command.max_memory);
+        let cpu_time = command.and_then(|command| command.max_cpu_time).map(|time| time.0);
+        let has_controller = memory.zip(cgroup).is_some_and(|(size, cgroup)| cgroup.limit_memory(size.0));
+        Self { memory, cpu_time, cgroup, has_controller, cpu_before }
+    }
+
+    /// Waits until the command has exceeded a limit.
+    pub(super) async fn exceeded(&self) -> Limit {
+        let mut pause = INTERVAL.0;
+        while self.memory.is_some() || self.cpu_time.is_some() {
+            sleep(pause).await;
+            let started = Instant::now();
+            if let Some(limit) = self.hit_in_kernel().or_else(|| self.sample()) {
+                return limit;
+            }
+            pause = (started.elapsed() * PAUSE_FACTOR).clamp(INTERVAL.0, INTERVAL.1);
+        }
+        std::future::pending().await
+    }
+
+    /// Returns the limit for which the kernel has killed a process.
+    pub(super) fn hit_in_kernel(&self) -> Option<Limit> {
+        let is_hit = self.has_controller && self.cgroup.is_some_and(Cgroup::ran_out_of_memory);
+        self.memory.filter(|_| is_hit).map(Limit::Memory)
+    }
+
+    fn sample(&self) -> Option<Limit> {
+        // Read this first: a process that ends meanwhile must not count twice.
+        let ended = Process::read(getpid().as_raw_pid()).map_or(Duration::ZERO, |own| own.children_cpu);
+        let all = match self.cgroup {
+            Some(cgroup) => cgroup.members().into_iter().filter_map(Process::read).collect(),
+            None => descendants(),
+        };
+        let is_above =
+            |size: &ByteSize, bytes: fn(&Process) -> u64| all.iter().map(bytes).sum::<u64>() > size.0;
+        let memory = self.memory.filter(|size| {
+            !self.has_controller && is_above(size, Process::resident) && is_above(size, Process::proportional)
+        });
+        let used = match self.cgroup.and_then(Cgroup::cpu_time) {
+            Some(time) => time.saturating_sub(self.cpu_before),
+            None => ended + all.iter().map(|one| one.cpu + one.children_cpu).sum::<Duration>(),
+        };
+        memory.map(Limit::Memory).or(self.cpu_time.filter(|time| used > duration(*time)).map(Limit::CpuTime))
+    }
+}

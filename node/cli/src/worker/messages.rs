@@ -1,0 +1,174 @@
+//! What a worker and a supervisor tell each other: lines of JSON on a socket, which is standard input of the supervisor.
+//!
+//! Both run the same program file, so these types can change in any release.
+
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::time::Instant;
+
+use super::procfs::ProcessId;
+use super::program::Program;
+use campanile_api::lease::LeasedFiring;
+use campanile_client::worker::Outcome;
+use campanile_client::worker::parts::{ClientSettings, Grant, JobResult};
+use campanile_server::telemetry::Log;
+
+/// The only argument of a supervisor.
+pub(super) const SUPERVISE: &str = "supervise-command";
+/// With the value 0, the allocator uses no huge pages, and turns them off for its process. One such page is more than
+/// all other memory of a supervisor.
+pub(super) const ALLOW_HUGE_PAGES: &str = "MIMALLOC_ALLOW_THP";
+
+/// How a worker runs its commands.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Settings {
+    /// The name of the worker.
+    pub(super) worker: String,
+    /// What to run.
+    pub(super) program: Program,
+    /// Time between SIGTERM and SIGKILL.
+    pub(super) grace: Duration,
+    /// True if the output of the commands is printed.
+    pub(super) prints: bool,
+    /// The directory or bucket that keeps the whole output of the commands.
+    pub(super) archive: Option<String>,
+    /// The directory for results.
+    pub(super) spool: Option<PathBuf>,
+    pub(super) log: Log,
+    /// True if a command is stopped when the worker is gone, because the node is gone with it.
+    pub(super) ends_with_worker: bool,
+}
+
+/// The first message to a supervisor.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Setup {
+    pub(super) settings: Settings,
+    pub(super) client: ClientSettings,
+    /// The id of the supervisor.
+    pub(super) id: String,
+    /// The cgroup that the supervisor creates for its command.
+    pub(super) cgroup: Option<PathBuf>,
+    /// True if the worker has set [`ALLOW_HUGE_PAGES`], which must not affect the command.
+    pub(super) restores_huge_pages: bool,
+}
+
+/// The second message to a supervisor: its lease.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Assignment {
+    leased: Arc<LeasedFiring>,
+    ttl: Duration,
+    /// The times of the request and the response, by the monotonic clock of the machine.
+    sent: Duration,
+    received: Duration,
+}
+
+/// The further messages to a supervisor.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) enum Order {
+    Terminate,
+    Kill,
+}
+
+/// The messages of a supervisor.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Event {
+    /// It waits for its lease.
+    Ready,
+    /// It cannot run a command, for this reason.
+    Unusable(String),
+    /// The command has this process.
+    Started(Option<ProcessId>),
+    /// The attempt is overdue, or no longer.
+    Overdue(bool),
+    /// The command has ended.
+    Ended(Ending),
+    /// The lease has ended.
+    Reported(JobResult),
+}
+
+/// How a command has ended.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Ending {
+    pub(super) outcome: Outcome,
+    /// True if the worker has stopped it.
+    pub(super) is_interrupted: bool,
+    /// Why the one command of the worker cannot be started.
+    pub(super) spawn_error: Option<String>,
+}
+
+impl From<Outcome> for Ending {
+    fn from(outcome: Outcome) -> Self {
+        Self { outcome, is_interrupted: false, spawn_error: None }
+    }
+}
+
+impl From<&Grant> for Assignment {
+    fn from(grant: &Grant) -> Self {
+        // In this order, a pause between two readings makes the lease older, never younger.
+        let now = monotonic();
+        let reading = |at: Instant| now.saturating_sub(at.elapsed());
+        Self {
+            leased: grant.leased.clone(),
+            ttl: grant.ttl,
+            sent: reading(grant.sent),
+            received: reading(grant.received),
+        }
+    }
+}
+
+impl From<Assignment> for Grant {
+    fn from(Assignment { leased, ttl, sent, received }: Assignment) -> Self {
+        let now = Instant::now();
+        let instant = |at: Duration| now.checked_sub(monotonic().saturating_sub(at)).unwrap_or(now);
+        Self { leased, ttl, sent: instant(sent), received: instant(received) }
+    }
+}
+
+fn monotonic() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
+}
+
+/// One end of the socket.
+#[derive(Debug)]
+pub(super) struct Channel {
+    lines: Lines<BufReader<OwnedReadHalf>>,
+    out: OwnedWriteHalf,
+}
+
+impl Channel {
+    pub(super) fn new(socket: UnixStream) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        let (from, out) = tokio::net::UnixStream::from_std(socket)?.into_split();
+        Ok(Self { lines: BufReader::new(from).lines(), out })
+    }
+
+    pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+        self.out.write_all(&line(message)).await
+    }
+
+    /// Returns the next message, or `None` if the other process is gone. Can be dropped and called again.
+    pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> Option<T> {
+        loop {
+            // A supervisor does not wait for a frozen worker, so it can have written half a line.
+            if let Ok(message) = serde_json::from_str(&self.lines.next_line().await.ok()??) {
+                return Some(message);
+            }
+        }
+    }
+}
+
+/// Returns a value as a line of JSON.
+pub(super) fn line(value: &impl Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(value).unwrap_or_default();
+    line.push(b'\n');
+    line
+}

@@ -1,0 +1,153 @@
+//! Writes lines to standard output or standard error on a thread of its own, so that a slow reader delays nothing.
+
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::io::Errno;
+
+use campanile_api::output::grouped;
+use campanile_server::telemetry::{self, Log};
+
+/// Maximum number of bytes that wait for the reader. Further lines are dropped until it has caught up.
+const MAX_WAITING: usize = 1024 * 1024;
+/// A pipe does not mix a write of this size with those of other processes.
+const ATOMIC: usize = 4096;
+/// At the end, the reader gets this much time for each write, and for all of them.
+const LAST_WRITES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// Time until the next try if another process has made the stream non-blocking.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// Prints lines to a stream. Clones share it.
+#[derive(Debug, Clone)]
+pub(super) struct Printer(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    is_stderr: bool,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Whole lines. They stay here until they are written.
+    waiting: VecDeque<u8>,
+    /// The number of dropped lines that follow them.
+    dropped: u64,
+    has_thread: bool,
+}
+
+impl Printer {
+    pub(super) fn stdout() -> Self {
+        Self::new(false)
+    }
+
+    /// Starts the log of the process on standard error.
+    pub(super) fn start_log(log: &Log) -> Self {
+        let printer = Self::new(true);
+        let writer = printer.clone();
+        telemetry::start_with(log, move || writer.clone());
+        printer
+    }
+
+    fn new(is_stderr: bool) -> Self {
+        Self(Arc::new(Shared { is_stderr, state: Mutex::default(), changed: Condvar::new() }))
+    }
+
+    /// Prints whole lines, or drops them. Never waits for the reader.
+    pub(super) fn print(&self, lines: &[u8]) {
+        let mut state = self.0.lock();
+        if state.dropped > 0 || state.waiting.len() >= MAX_WAITING {
+            state.dropped += count_lines(lines.iter());
+            return;
+        }
+        state.waiting.extend(lines);
+        if !state.has_thread {
+            let shared = self.0.clone();
+            state.has_thread = thread::Builder::new().spawn(move || shared.write_lines()).is_ok();
+        }
+        self.0.changed.notify_all();
+    }
+
+    /// Waits while the reader takes lines. Returns the number of lines that it did not get.
+    pub(super) fn flush(&self) -> u64 {
+        let (mut state, started) = (self.0.lock(), Instant::now());
+        while !state.waiting.is_empty() && started.elapsed() < LAST_WRITES.1 {
+            let (next, wait) =
+                self.0.changed.wait_timeout(state, LAST_WRITES.0).unwrap_or_else(PoisonError::into_inner);
+            state = next;
+            if wait.timed_out() {
+                break;
+            }
+        }
+        count_lines(state.waiting.iter()) + state.dropped
+    }
+}
+
+impl Write for Printer {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        self.print(lines);
+        Ok(lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Shared {
+    fn write_lines(&self) {
+        let (stdout, stderr) = (io::stdout(), io::stderr());
+        let stream = if self.is_stderr { stderr.as_fd() } else { stdout.as_fd() };
+        loop {
+            let state = self.changed.wait_while(self.lock(), |state| state.waiting.is_empty());
+            let batch = state.unwrap_or_else(PoisonError::into_inner).batch();
+            write_all(stream, &batch);
+            self.lock().advance(batch.len());
+            self.changed.notify_all();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Returns the first lines, up to [`ATOMIC`] bytes, or one longer line.
+    fn batch(&self) -> Vec<u8> {
+        let is_end = |byte: &u8| *byte == b'\n';
+        let last = self.waiting.range(..ATOMIC.min(self.waiting.len())).rposition(is_end);
+        let length =
+            last.or_else(|| self.waiting.iter().position(is_end)).map_or(self.waiting.len(), |end| end + 1);
+        self.waiting.range(..length).copied().collect()
+    }
+
+    fn advance(&mut self, written: usize) {
+        self.waiting.drain(..written);
+        if self.waiting.is_empty() && self.dropped > 0 {
+            let dropped = grouped(std::mem::take(&mut self.dropped));
+            self.waiting =
+                format!("[{dropped} lines not printed: the reader is too slow]\n").into_bytes().into();
+        }
+    }
+}
+
+/// Discards the bytes after an error: a command must not fail because the output of the worker is closed.
+fn write_all(stream: BorrowedFd<'_>, mut bytes: &[u8]) {
+    while !bytes.is_empty() {
+        match rustix::io::write(stream, bytes) {
+            Ok(written) if written > 0 => bytes = &bytes[written..],
+            Err(Errno::INTR | Errno::AGAIN) => thread::sleep(RETRY),
+            _ => return,
+        }
+    }
+}
+
+fn count_lines<'a>(bytes: impl Iterator<Item = &'a u8>) -> u64 {
+    bytes.filter(|byte| **byte == b'\n').count() as u64
+}

@@ -1,0 +1,151 @@
+//! Reads the processes of this machine from `/proc`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, getpid, kill_process};
+use serde::{Deserialize, Serialize};
+
+/// The unit of the times in `/proc`.
+const TICK: Duration = Duration::from_millis(10);
+
+/// Identifies a process until the machine is restarted. A process id alone is used again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ProcessId {
+    pub(super) pid: i32,
+    /// Ticks from the start of the machine to that of the process.
+    pub(super) started: u64,
+}
+
+/// The state of a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Process {
+    pub(super) id: ProcessId,
+    pub(super) parent: i32,
+    pub(super) group: i32,
+    pub(super) session: i32,
+    /// True if all its threads have ended, and only its parent has not noticed.
+    pub(super) has_ended: bool,
+    /// Its own processor time.
+    pub(super) cpu: Duration,
+    /// The processor time of its children that have ended.
+    pub(super) children_cpu: Duration,
+}
+
+impl Process {
+    pub(super) fn read(pid: i32) -> Option<Self> {
+        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+    }
+
+    fn parse(pid: i32, stat: &str) -> Option<Self> {
+        // The name before the fields can contain anything. The numbers are those of proc(5).
+        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
+        let number = |place: usize| fields.get(place - 3)?.parse::<u64>().ok();
+        let id = |place: usize| i32::try_from(number(place)?).ok();
+        let time = |place: usize| {
+            Some(TICK * u32::try_from(number(place)? + number(place + 1)?).unwrap_or(u32::MAX))
+        };
+        Some(Self {
+            id: ProcessId { pid, started: number(22)? },
+            parent: id(4)?,
+            group: id(5)?,
+            session: id(6)?,
+            has_ended: matches!(fields[0], "Z" | "X") && number(20)? <= 1,
+            cpu: time(14)?,
+            children_cpu: time(16)?,
+        })
+    }
+
+    /// Sends a signal. Ignores errors, because the process may have ended.
+    pub(super) fn signal(&self, signal: Signal) {
+        if let Some(pid) = Pid::from_raw(self.id.pid) {
+            let _ = kill_process(pid, signal);
+        }
+    }
+
+    /// Returns true if the process was started with this `NAME=value`.
+    pub(super) fn has_variable(&self, variable: &str) -> bool {
+        let all = fs::read(format!("/proc/{}/environ", self.id.pid)).unwrap_or_default();
+        all.split(|byte| *byte == 0).any(|one| one == variable.as_bytes())
+    }
+
+    /// Returns the bytes of its resident memory, including what it shares with others.
+    pub(super) fn resident(&self) -> u64 {
+        self.bytes("status", "VmRSS:").unwrap_or(0)
+    }
+
+    /// Returns the bytes of its resident memory, with its part of what it shares. This is slow for large processes.
+    pub(super) fn proportional(&self) -> u64 {
+        self.bytes("smaps_rollup", "Pss:").unwrap_or_else(|| self.resident())
+    }
+
+    fn bytes(&self, file: &str, name: &str) -> Option<u64> {
+        let text = fs::read(format!("/proc/{}/{file}", self.id.pid)).ok()?;
+        Some(field(&String::from_utf8_lossy(&text), name)? * 1024)
+    }
+}
+
+/// Returns the number after `name` in a text with one name and number in each line.
+pub(super) fn field(text: &str, name: &str) -> Option<u64> {
+    let value = |line: &str| {
+        let mut words = line.split_whitespace();
+        words.next().filter(|word| *word == name).and(words.next())?.parse().ok()
+    };
+    text.lines().find_map(value)
+}
+
+/// Returns false if `/proc` is missing, or has the process ids of another namespace.
+pub(super) fn is_usable() -> bool {
+    fs::read_link("/proc/self").is_ok_and(|own| own == Path::new(&getpid().as_raw_pid().to_string()))
+}
+
+/// Returns true if this process ignores a signal.
+pub(super) fn is_ignored(signal: Signal) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
+}
+
+/// Returns a text that changes when the machine is restarted.
+pub(super) fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+}
+
+/// Returns all processes.
+pub(super) fn all() -> Vec<Process> {
+    let Some(entries) = is_usable().then(|| fs::read_dir("/proc").ok()).flatten() else { return Vec::new() };
+    entries.filter_map(|entry| Process::read(entry.ok()?.file_name().to_str()?.parse().ok()?)).collect()
+}
+
+/// Returns the processes for which `is_root` is true, and all their descendants.
+pub(super) fn trees(all: &[Process], is_root: impl Fn(&Process) -> bool) -> Vec<Process> {
+    let mut found: BTreeSet<i32> = all.iter().filter(|one| is_root(one)).map(|one| one.id.pid).collect();
+    let mut known = 0;
+    while known < found.len() {
+        known = found.len();
+        for one in all {
+            if found.contains(&one.parent) {
+                found.insert(one.id.pid);
+            }
+        }
+    }
+    all.iter().filter(|one| found.contains(&one.id.pid)).copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_process_cannot_change_its_fields() {
+        let stat = "7 (a) Z 1 (b) S 3 4 5 0 -1 4194304 1 0 0 0 10 20 100 200 20 0 1 0 999 5 6";
+        let (cpu, children_cpu) = (Duration::from_millis(300), Duration::from_secs(3));
+        let id = ProcessId { pid: 7, started: 999 };
+        let expected = Process { id, parent: 3, group: 4, session: 5, has_ended: false, cpu, children_cpu };
+        assert_eq!(Process::parse(7, stat), Some(expected));
+        assert_eq!(Process::parse(7, "7 (a) S 3"), None);
+    }
+}

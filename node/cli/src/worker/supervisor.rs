@@ -1,0 +1,317 @@
+//! The process that supervises one command. It holds the lease, keeps the result in the spool, and reports it.
+//!
+//! It never waits for the worker, a reader of its output or the disk of the spool while the command runs.
+
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::process::{getpid, set_child_subreaper, setsid};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::archive::OutputArchive;
+use super::cgroup::Cgroup;
+use super::messages::{Assignment, Channel, Ending, Event, Order, SUPERVISE, Setup, line};
+use super::printer::Printer;
+use super::process::Runner;
+use super::procfs::{self, ProcessId};
+use super::shutdown::StopOrders;
+use super::spool::{FORMAT, OwnFile, Progress, Record};
+use super::tree::Traces;
+use campanile_client::Client;
+use campanile_client::worker::Outcome;
+use campanile_client::worker::parts::{Attempt, Holder, JobResult};
+use campanile_server::signals::Signals;
+
+/// Maximum delay of the report by a slow spool.
+const SPOOL_LIMIT: Duration = Duration::from_secs(1);
+/// Time until a failed write to the spool is tried again.
+const SPOOL_RETRY: Duration = Duration::from_secs(5);
+/// How long a supervisor that has got a signal tries to report. A later worker finds the result in the spool.
+const LAST_REPORT: Duration = Duration::from_secs(10);
+/// How long a supervisor without a worker tries to report a result that is in the spool.
+const LONGEST_REPORT: Duration = Duration::from_secs(24 * 3600);
+/// How long a thread for files waits for more work.
+const IDLE_THREAD: Duration = Duration::from_millis(100);
+
+/// Runs a supervisor if a worker has started this process as one. Call it before anything else.
+#[must_use]
+pub fn supervise_if_asked() -> Option<ExitCode> {
+    std::env::args_os().nth(1).filter(|first| first == SUPERVISE)?;
+    Some(supervise().map_or_else(
+        |error| {
+            let _ = writeln!(io::stderr(), "error: {error}; only `campanile worker` starts supervisors");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    ))
+}
+
+fn supervise() -> io::Result<()> {
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.local_addr()?;
+    // Signals of the terminal and of the process group of the worker do not reach another session.
+    setsid()?;
+    set_child_subreaper(Some(getpid()))?;
+    // Otherwise its name is `exe`.
+    let _ = rustix::thread::set_name(c"supervisor");
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().thread_keep_alive(IDLE_THREAD).build()?;
+    let done = runtime.block_on(Box::pin(serve(socket)));
+    runtime.shutdown_background();
+    done
+}
+
+/// Prepares everything that needs no lease, then waits for one and runs its command.
+async fn serve(socket: UnixStream) -> io::Result<()> {
+    let (mut channel, events) = (Channel::new(socket.try_clone()?)?, Events(socket));
+    let (mut signals, _ignored) = (Signals::listen()?, signal(SignalKind::hangup())?);
+    let Some(setup) = channel.receive::<Setup>().await else { return Ok(()) };
+    let log = Printer::start_log(&setup.settings.log);
+    let supervisor = match Supervisor::new(setup, &events) {
+        Ok(supervisor) => supervisor,
+        Err(why) => {
+            events.send(&Event::Unusable(why));
+            return Ok(());
+        }
+    };
+    events.send(&Event::Ready);
+    let assignment = tokio::select! {
+        biased;
+        assignment = channel.receive::<Assignment>() => assignment,
+        _ = signals.received() => None,
+    };
+    if let Some(assignment) = assignment {
+        let holder =
+            Holder::new(supervisor.client.clone(), &assignment.into(), supervisor.runner.settings.grace);
+        tokio::select! {
+            biased;
+            () = supervisor.run(&holder) => {}
+            () = supervisor.obey(channel, signals) => {}
+            never = holder.track_overdue(|is_overdue| supervisor.set_overdue(is_overdue)) => match never {},
+        }
+    }
+    supervisor.runner.cgroup.iter().for_each(Cgroup::remove);
+    let lines = supervisor.runner.stdout.flush();
+    if lines > 0 {
+        tracing::warn!(lines, "lines not printed: the reader of standard output is too slow");
+    }
+    log.flush();
+    Ok(())
+}
+
+/// Sends events to the worker.
+struct Events(UnixStream);
+
+impl Events {
+    /// Never waits, and ignores errors: the worker can be frozen or gone.
+    fn send(&self, event: &Event) {
+        let _ = (&self.0).write_all(&line(event));
+    }
+}
+
+struct Supervisor<'a> {
+    runner: Runner,
+    client: Arc<Client>,
+    archive: Option<OutputArchive>,
+    events: &'a Events,
+    /// What the spool should have. `None` removes the file.
+    progress: watch::Sender<Option<Progress>>,
+    /// Cancelled when the outcome is durable in the spool.
+    is_stored: CancellationToken,
+    got_signal: CancellationToken,
+    worker_is_gone: CancellationToken,
+}
+
+impl<'a> Supervisor<'a> {
+    fn new(setup: Setup, events: &'a Events) -> Result<Self, String> {
+        let Setup { settings, client, id, cgroup, restores_huge_pages } = setup;
+        let client = Arc::new(client.connect().map_err(|error| error.to_string())?);
+        let archive = settings.archive.as_deref().and_then(|target| {
+            OutputArchive::open(target)
+                .inspect_err(|error| tracing::warn!(?error, "the whole output is not archived"))
+                .ok()
+        });
+        let cgroup = cgroup.and_then(|path| {
+            Cgroup::enter(path)
+                .inspect_err(|error| tracing::debug!(%error, "the command gets no cgroup"))
+                .ok()
+        });
+        let (stdout, orders) = (Printer::stdout(), StopOrders::default());
+        Ok(Self {
+            runner: Runner { settings, id, cgroup, restores_huge_pages, stdout, orders },
+            client,
+            archive,
+            events,
+            progress: watch::Sender::new(Some(Progress::default())),
+            is_stored: CancellationToken::new(),
+            got_signal: CancellationToken::new(),
+            worker_is_gone: CancellationToken::new(),
+        })
+    }
+
+    /// Runs the command and reports its outcome.
+    async fn run(&self, holder: &Holder) {
+        let (leased, orders) = (holder.job().leased(), &self.runner.orders);
+        let started = tokio::select! {
+            biased;
+            may_start = holder.start() => may_start,
+            () = orders.requested() => false,
+        };
+        if !started {
+            return self.events.send(&Event::Reported(JobResult::Lost));
+        }
+        let running = holder.hold(self.runner.start(leased)).await;
+        let first = running.as_ref().ok().and_then(|running| running.first);
+        self.events.send(&Event::Started(first));
+        let spooling = self.runner.settings.spool.clone().map(|directory| {
+            let record = self.record(holder, first);
+            tokio::spawn(keep_in_spool(directory, record, self.progress.subscribe(), self.is_stored.clone()))
+        });
+        let archived = self.archive.as_ref().map(|archive| archive.start(leased, &orders.kill));
+        let (ending, stopped_for) = match running {
+            Ok(running) => {
+                let chunks = archived.as_ref().map(|archived| archived.chunks());
+                holder.hold(self.runner.finish(running, holder, chunks)).await
+            }
+            Err(ending) => (ending, None),
+        };
+        let conclude = || holder.conclude(ending.outcome.clone(), stopped_for);
+        holder.hold(self.store(Ending { outcome: conclude(), ..ending.clone() }, spooling.is_some())).await;
+        if let Some(archived) = archived
+            && let Some(line) = holder.hold(archived.finish()).await
+        {
+            holder.job().output().write(line.as_bytes());
+        }
+        let Some(result) = self.report(holder, &conclude()).await else { return };
+        self.progress.send_replace(None);
+        if let Some(spooling) = spooling {
+            let _ = timeout(SPOOL_LIMIT, spooling).await;
+        }
+        self.events.send(&Event::Reported(result));
+        if let Some(archive) = &self.archive {
+            archive.finish().await;
+        }
+    }
+
+    fn record(&self, holder: &Holder, first: Option<ProcessId>) -> Record {
+        let (leased, Runner { settings, id, cgroup, .. }) = (holder.job().leased(), &self.runner);
+        let (session, cgroup) = (getpid().as_raw_pid(), cgroup.as_ref().map(|cgroup| cgroup.0.clone()));
+        Record {
+            format: FORMAT.into(),
+            endpoints: self.client.endpoints().iter().map(ToString::to_string).collect(),
+            queue: leased.queue.clone(),
+            worker: settings.worker.clone(),
+            attempt: Attempt::from(leased),
+            traces: Traces { id: id.clone(), boot_id: procfs::boot_id(), session, first, cgroup },
+        }
+    }
+
+    /// Passes the outcome to the worker and the spool.
+    async fn store(&self, ending: Ending, has_spool: bool) {
+        let outcome = Some(ending.outcome.clone());
+        self.events.send(&Event::Ended(ending));
+        self.change(|progress| progress.outcome = outcome);
+        if has_spool {
+            let _ = timeout(SPOOL_LIMIT, self.is_stored.cancelled()).await;
+        }
+    }
+
+    /// Reports the outcome. Returns `None` if that is left to a later worker.
+    async fn report(&self, holder: &Holder, outcome: &Outcome) -> Option<JobResult> {
+        let after_signal = async {
+            self.got_signal.cancelled().await;
+            sleep(LAST_REPORT).await;
+        };
+        let without_worker = async {
+            self.worker_is_gone.cancelled().await;
+            if !self.runner.settings.ends_with_worker {
+                tokio::join!(self.is_stored.cancelled(), sleep(LONGEST_REPORT));
+            }
+        };
+        tokio::select! {
+            biased;
+            result = holder.report(outcome) => return Some(result),
+            () = after_signal => {}
+            () = without_worker => {}
+        }
+        let (firing, is_in_spool) = (&holder.job().leased().firing, self.is_stored.is_cancelled());
+        tracing::warn!(firing, outcome = ?outcome.request().outcome, is_in_spool, "outcome not reported");
+        None
+    }
+
+    /// Follows the orders of the worker, and signals. Never returns.
+    async fn obey(&self, mut channel: Channel, mut signals: Signals) {
+        let StopOrders { terminate, kill } = &self.runner.orders;
+        loop {
+            tokio::select! {
+                order = channel.receive(), if !self.worker_is_gone.is_cancelled() => match order {
+                    Some(Order::Terminate) => terminate.cancel(),
+                    Some(Order::Kill) => kill.cancel(),
+                    None => {
+                        self.worker_is_gone.cancel();
+                        if self.runner.settings.ends_with_worker {
+                            terminate.cancel();
+                        }
+                    }
+                },
+                _ = signals.received() => {
+                    if self.got_signal.is_cancelled() { kill } else { terminate }.cancel();
+                    self.got_signal.cancel();
+                }
+            }
+        }
+    }
+
+    fn set_overdue(&self, is_overdue: bool) {
+        self.events.send(&Event::Overdue(is_overdue));
+        // A file with an outcome is not written again: a crash could damage it.
+        if self.progress.borrow().as_ref().is_some_and(|progress| progress.outcome.is_none()) {
+            self.change(|progress| progress.is_overdue = is_overdue);
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Progress)) {
+        self.progress.send_modify(|progress| progress.as_mut().map_or((), change));
+    }
+}
+
+/// Writes each change to the spool, and removes the file at the end. Retries after errors, and logs the first.
+async fn keep_in_spool(
+    directory: PathBuf,
+    record: Record,
+    mut changes: watch::Receiver<Option<Progress>>,
+    is_stored: CancellationToken,
+) {
+    let (firing, spool) = (record.attempt.firing.clone(), directory.display().to_string());
+    let (mut file, mut has_warned) = (OwnFile::new(directory, record), false);
+    loop {
+        let Some(progress) = changes.borrow_and_update().clone() else { break };
+        let has_outcome = progress.outcome.is_some();
+        let Ok((written, same)) = spawn_blocking(move || (file.write(&progress), file)).await else { return };
+        file = same;
+        match written {
+            Ok(()) if has_outcome => is_stored.cancel(),
+            Ok(()) => {}
+            Err(error) => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(firing, spool, %error, "the spool cannot be written, keeping the result in memory");
+                }
+                let _ = timeout(SPOOL_RETRY, changes.changed()).await;
+                continue;
+            }
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+    let _ = spawn_blocking(move || file.remove()).await;
+}

@@ -1,0 +1,155 @@
+//! The attempts that a worker has, from their lease to the end of their report.
+//!
+//! They decide how many firings the worker asks for, whether it asks at all, and whether it runs a firing again.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use tokio::sync::watch;
+
+use super::Outcome;
+
+/// Maximum number of rejected successes that are remembered. The oldest is forgotten first.
+const MAX_SUCCESSES: usize = 1000;
+
+/// The attempts of one worker. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct Attempts(watch::Sender<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    next_key: u64,
+    open: BTreeMap<u64, Open>,
+    /// Successes that the cluster has not accepted, with their firings.
+    successes: VecDeque<(String, Outcome)>,
+}
+
+#[derive(Debug)]
+struct Open {
+    firing: String,
+    attempt: u32,
+    takes_place: bool,
+    is_overdue: bool,
+}
+
+/// One attempt in the list. It leaves the list when this is dropped.
+#[derive(Debug)]
+pub struct Entry {
+    attempts: Attempts,
+    key: u64,
+    firing: String,
+    attempt: u32,
+}
+
+impl Attempts {
+    /// Adds an attempt. With `takes_place`, it counts for the concurrency of the worker.
+    #[must_use]
+    pub fn enter(&self, firing: &str, attempt: u32, takes_place: bool) -> Entry {
+        let mut key = 0;
+        self.0.send_modify(|state| {
+            key = state.next_key;
+            state.next_key += 1;
+            state
+                .open
+                .insert(key, Open { firing: firing.to_owned(), attempt, takes_place, is_overdue: false });
+        });
+        Entry { attempts: self.clone(), key, firing: firing.to_owned(), attempt }
+    }
+
+    /// Waits until at least one of `places` is free, and returns how many are.
+    pub(super) async fn free(&self, places: usize) -> usize {
+        self.wait(|state| {
+            let taken = state.open.values().filter(|open| open.takes_place).count();
+            places.checked_sub(taken).filter(|free| *free > 0)
+        })
+        .await
+    }
+
+    /// Waits until there is an overdue attempt, or with `false` until there is none.
+    pub(super) async fn overdue(&self, any: bool) {
+        self.wait(|state| (state.open.values().any(|open| open.is_overdue) == any).then_some(())).await;
+    }
+
+    /// Stops waiting for the attempts that are overdue now.
+    pub(super) fn ignore_overdue(&self) {
+        self.0.send_modify(|state| state.open.values_mut().for_each(|open| open.is_overdue = false));
+    }
+
+    async fn wait<T>(&self, find: impl Fn(&State) -> Option<T>) -> T {
+        let mut changes = self.0.subscribe();
+        loop {
+            if let Some(found) = find(&changes.borrow_and_update()) {
+                return found;
+            }
+            // This cannot fail, because `self` is a sender.
+            let _ = changes.changed().await;
+        }
+    }
+}
+
+impl Entry {
+    /// Records whether the attempt is overdue: its lease may have ended, and it has not reached the cluster since.
+    /// A request for leases could then start the next attempt, and make the work of this one worthless.
+    pub fn set_overdue(&self, is_overdue: bool) {
+        self.attempts.0.send_if_modified(|state| {
+            let open = state.open.get_mut(&self.key);
+            open.is_some_and(|open| std::mem::replace(&mut open.is_overdue, is_overdue) != is_overdue)
+        });
+    }
+
+    /// Records the outcome, before it is reported.
+    pub fn set_outcome(&self, outcome: &Outcome) {
+        if outcome.is_success() {
+            self.attempts.0.send_modify(|state| {
+                state.successes.retain(|(firing, _)| *firing != self.firing);
+                if state.successes.len() == MAX_SUCCESSES {
+                    state.successes.pop_front();
+                }
+                state.successes.push_back((self.firing.clone(), outcome.clone()));
+            });
+        }
+    }
+
+    /// Records that the cluster has accepted the outcome.
+    pub fn set_accepted(&self) {
+        self.attempts.0.send_modify(|state| state.successes.retain(|(firing, _)| *firing != self.firing));
+    }
+
+    /// Returns true if an earlier attempt of the firing is still in the list, or has succeeded.
+    pub(super) fn has_earlier(&self) -> bool {
+        self.end_of_earlier(&self.attempts.0.borrow()) != Earlier::Ended
+    }
+
+    /// Waits until the earlier attempts of the firing have ended. Returns the success of one.
+    pub(super) async fn earlier_success(&self) -> Option<Outcome> {
+        let find = |state: &State| match self.end_of_earlier(state) {
+            Earlier::Open => None,
+            Earlier::Succeeded(outcome) => Some(Some(outcome.clone())),
+            Earlier::Ended => Some(None),
+        };
+        self.attempts.wait(find).await
+    }
+
+    fn end_of_earlier<'a>(&self, state: &'a State) -> Earlier<'a> {
+        if let Some((_, outcome)) = state.successes.iter().find(|(firing, _)| *firing == self.firing) {
+            return Earlier::Succeeded(outcome);
+        }
+        let is_open =
+            state.open.values().any(|open| open.firing == self.firing && open.attempt < self.attempt);
+        if is_open { Earlier::Open } else { Earlier::Ended }
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        self.attempts.0.send_modify(|state| drop(state.open.remove(&self.key)));
+    }
+}
+
+/// The state of the earlier attempts of a firing.
+#[derive(Debug, PartialEq, Eq)]
+enum Earlier<'a> {
+    Open,
+    Succeeded(&'a Outcome),
+    /// None of them runs or has succeeded.
+    Ended,
+}

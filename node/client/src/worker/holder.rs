@@ -1,0 +1,163 @@
+//! Holds one lease, from its check to the report of its outcome. Handlers and commands share these rules.
+
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::attempts::Entry;
+use super::lease_timer::{Grant, LeaseTimer};
+use super::output::OutputUpload;
+use super::renew::LeaseRenewer;
+use super::report::{Attempt, JobResult, deliver};
+use super::{Job, Outcome, StopReason};
+use crate::Client;
+use crate::lease::RPC_TIMEOUT;
+use campanile_api::lease::LeasedFiring;
+
+/// Maximum time for uploading the rest of the output before the outcome is reported.
+const LAST_UPLOAD: Duration = Duration::from_secs(5);
+
+/// The holder of a lease.
+pub struct Holder {
+    renewer: LeaseRenewer,
+    job: Job,
+    /// Exists after the start.
+    upload: OnceLock<OutputUpload>,
+}
+
+impl Holder {
+    /// Creates the holder of a lease, for work that needs `grace` to stop. Sends no request.
+    #[must_use]
+    pub fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
+        let renewer = LeaseRenewer::new(client, grant, grace);
+        let job = Job::new(grant.leased.clone(), renewer.stop.subscribe());
+        Self { renewer, job, upload: OnceLock::new() }
+    }
+
+    /// Returns the job, with its output and its reason to stop.
+    #[must_use]
+    pub fn job(&self) -> &Job {
+        &self.job
+    }
+
+    /// Waits until the worker has no earlier attempt of the firing. Returns the result of the lease if the firing must
+    /// not run: an earlier attempt has succeeded, or the lease is lost.
+    pub async fn after_earlier(&self, entry: &Entry) -> Option<JobResult> {
+        if !entry.has_earlier() {
+            return None;
+        }
+        let LeasedFiring { firing, attempt, .. } = self.job.leased();
+        tracing::info!(firing, attempt, "waiting for the end of an earlier attempt");
+        let outcome = tokio::select! {
+            biased;
+            success = self.hold(entry.earlier_success()) => success?,
+            stop = self.job.cancelled() => Outcome::cancelled().after(stop),
+        };
+        let result = self.report(&outcome).await;
+        if result == JobResult::Settled {
+            entry.set_accepted();
+        }
+        Some(result)
+    }
+
+    /// Returns true if enough of the lease is left to start. Sends a heartbeat first if one is due.
+    pub async fn start(&self) -> bool {
+        let LeasedFiring { firing, schedule, scheduled_at, attempt, fencing_token, .. } = self.job.leased();
+        if let Err(why) = self.confirm().await {
+            tracing::warn!(firing, schedule, attempt, fencing_token, why, "job not started");
+            return false;
+        }
+        tracing::info!(firing, schedule, %scheduled_at, attempt, fencing_token, "job started");
+        let LeaseRenewer { client, leased, .. } = &self.renewer;
+        self.upload.get_or_init(|| OutputUpload::start(client, leased, self.job.output()));
+        true
+    }
+
+    async fn confirm(&self) -> Result<(), &'static str> {
+        let (timer, now) = (self.renewer.timer(), Instant::now());
+        if timer.needs_heartbeat(now) {
+            match timeout_at(timer.stop_at().max(now + RPC_TIMEOUT), self.renewer.heartbeat()).await {
+                Ok(true) => {}
+                Ok(false) => return Err(StopReason::LeaseLost.as_str()),
+                Err(_) => return Err(timer.reason().as_str()),
+            }
+        }
+        self.renewer.timer().can_start(Instant::now()).then_some(()).ok_or("too little of the lease is left")
+    }
+
+    /// Renews the lease until `work` has ended, and cancels the job when the work must stop.
+    pub async fn hold<T>(&self, work: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = self.renewer.run() => match never {},
+        }
+    }
+
+    /// Waits until the work must have ended, because another attempt could start. That never happens to work that may
+    /// outlive its lease.
+    pub async fn last_moment(&self) {
+        self.renewer.reached(LeaseTimer::kill_at).await;
+    }
+
+    /// Waits until the lease can have ended.
+    pub(super) async fn lease_end(&self) {
+        self.renewer.reached(LeaseTimer::end).await;
+    }
+
+    /// Tells `set` when the attempt becomes overdue, and when that ends. See [`Entry::set_overdue`].
+    pub async fn track_overdue(&self, set: impl Fn(bool)) -> Infallible {
+        let (mut timer, mut stop) = (self.renewer.timer.subscribe(), self.renewer.stop.subscribe());
+        loop {
+            self.lease_end().await;
+            // Work that was stopped, or that no attempt can follow, has nothing to lose.
+            if stop.borrow().is_some() || !self.renewer.timer().ends_before_deadline() {
+                return std::future::pending().await;
+            }
+            set(true);
+            tokio::select! {
+                _ = timer.wait_for(|timer| timer.end() > Instant::now()) => {}
+                _ = stop.wait_for(Option::is_some) => {}
+            }
+            set(false);
+        }
+    }
+
+    /// Returns what is reported for the outcome of the work: with the last lines of the output, and as `timed_out` if
+    /// the work was stopped for the loss of its lease.
+    #[must_use]
+    pub fn conclude(&self, outcome: Outcome, stopped_for: Option<StopReason>) -> Outcome {
+        let outcome = outcome.with_last_lines(self.job.output());
+        match stopped_for {
+            Some(stop) => outcome.after(stop),
+            None => outcome,
+        }
+    }
+
+    /// Uploads the rest of the output, and reports the outcome until the cluster accepts or rejects it.
+    pub async fn report(&self, outcome: &Outcome) -> JobResult {
+        let last_lines = &outcome.request().output;
+        let is_lost = *self.renewer.stop.borrow() == Some(StopReason::LeaseLost);
+        if is_lost && last_lines.is_empty() && !outcome.is_success() {
+            // The attempt has ended in the log, and the report would add no output to it.
+            return JobResult::Lost;
+        }
+        // Most of the lease must be left for the report.
+        let left = || self.renewer.timer().end().saturating_duration_since(Instant::now());
+        if let Some(upload) = self.upload.get()
+            && !upload.finish(last_lines, LAST_UPLOAD.min(left() / 4)).await
+        {
+            // Nodes accept no output after the report. So wait until one responds, and try once more.
+            let within = self.renewer.renew().await.map_or(LAST_UPLOAD, |_| LAST_UPLOAD.min(left() * 3 / 4));
+            if !upload.finish(last_lines, within).await {
+                tracing::warn!(
+                    firing = self.job.leased().firing,
+                    "the end of the output was not uploaded in time"
+                );
+            }
+        }
+        deliver(&self.renewer.client, &Attempt::from(self.job.leased()), outcome).await
+    }
+}

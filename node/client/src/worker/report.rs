@@ -1,0 +1,95 @@
+//! Reports the outcome of an attempt until the cluster accepts or rejects it.
+
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::Outcome;
+use crate::error::describe;
+use crate::lease::read;
+use crate::retry::Backoff;
+use crate::{Client, Error};
+use campanile_api::lease::{LeasedFiring, SettleRequest, SettleResponse};
+
+/// Time for a node to respond to the first try. It leaves time for other nodes, and doubles after each round.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum duration of one round over all nodes.
+const MAX_ROUND: Duration = Duration::from_secs(60);
+
+/// Identifies an attempt.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// The id of its lease.
+    pub lease: String,
+    /// The id of its firing.
+    pub firing: String,
+    /// The name of its schedule.
+    pub schedule: String,
+    /// Its number.
+    pub attempt: u32,
+}
+
+impl From<&LeasedFiring> for Attempt {
+    fn from(leased: &LeasedFiring) -> Self {
+        let LeasedFiring { lease, firing, schedule, attempt, .. } = leased;
+        Self { lease: lease.clone(), firing: firing.clone(), schedule: schedule.clone(), attempt: *attempt }
+    }
+}
+
+/// Result of a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobResult {
+    /// The cluster accepted the outcome.
+    Settled,
+    /// The lease was lost before that.
+    Lost,
+}
+
+/// Reports an outcome, and retries without a time limit: it counts as long as no later attempt has started.
+pub async fn deliver(client: &Client, of: &Attempt, outcome: &Outcome) -> JobResult {
+    let (Attempt { firing, schedule, attempt, .. }, request) = (of, outcome.request());
+    let mut result = settle(client, of, request).await;
+    if let Err(error) = &result
+        && !error.is_lease_lost()
+    {
+        // The node may not understand the full report. Send at least the outcome.
+        tracing::error!(firing, error = describe(error), "report rejected, sending only the outcome");
+        result = settle(client, of, &outcome.without_output()).await;
+    }
+    let SettleRequest { outcome, error, .. } = request;
+    match result {
+        Ok(SettleResponse { state, .. }) => {
+            tracing::info!(firing, schedule, attempt, ?outcome, error, state, "settled");
+            JobResult::Settled
+        }
+        Err(why) => {
+            let why = describe(&why);
+            tracing::warn!(firing, schedule, attempt, ?outcome, error, why, "outcome rejected");
+            JobResult::Lost
+        }
+    }
+}
+
+/// Sends a report with one idempotency key until a node responds to it.
+async fn settle(client: &Client, of: &Attempt, request: &SettleRequest) -> Result<SettleResponse, Error> {
+    let mut call = client.settle_call(&of.lease, request)?;
+    let (mut waits, mut limit) = (Backoff::default(), FIRST_TIMEOUT);
+    loop {
+        limit = limit.min(client.rpc_timeout());
+        call = call.attempt_timeout(limit);
+        let error = match client.send_to_each(&call, Instant::now() + MAX_ROUND).await {
+            Ok(response) => return read(&response),
+            Err(error) => error,
+        };
+        // A token can be replaced or get its permission back, and a proxy can respond in place of a node.
+        if !error.is_retryable() && error.status().is_some_and(|status| !matches!(status, 401 | 403)) {
+            return Err(error);
+        }
+        if !waits.has_waited() {
+            tracing::warn!(firing = of.firing, error = describe(&error), "report failed, retrying");
+        }
+        limit *= 2;
+        sleep(waits.next()).await;
+    }
+}
