@@ -57,7 +57,7 @@ async fn drain_within_stops_a_command_and_detach_lets_it_finish() {
     assert_eq!(impatient.wait_for_exit(WITHIN).await.unwrap().code(), Some(1));
     let _other = site.worker("other", &["-q", "one", "-q", "two"]);
     stopped.release();
-    assert_eq!(site.attempts(&stopped, "succeeded").await, ["impatient retry", "other succeeded"]);
+    assert_eq!(site.attempts(&stopped, "succeeded").await, ["impatient failed", "other succeeded"]);
     assert_eq!(stopped.journal(), ["start 1", "term 1", "start 2", "end 2"]);
     site.assert_ran_once(&left, "detaching").await;
 }
