@@ -28,6 +28,7 @@ mod tls;
 mod transport;
 pub mod worker;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -43,6 +44,7 @@ pub use tls::ClientTls;
 pub use transport::ApiResponse;
 
 use campanile_api::ledger::hex;
+use tls::Pems;
 use transport::TryError;
 
 /// Number of rounds over all endpoints while the cluster is unavailable. The waits between them (250, 500
@@ -70,6 +72,7 @@ pub struct Options {
 pub struct Client {
     http: reqwest::Client,
     options: Options,
+    pems: Arc<Pems>,
     /// The endpoint that responded last. It is tried first, so that a dead endpoint does not delay every request.
     preferred: AtomicUsize,
 }
@@ -80,14 +83,20 @@ impl Client {
     /// # Errors
     /// [`Error::InvalidConfig`] if there is no endpoint, or a certificate file cannot be used.
     pub fn new(options: Options) -> Result<Self, Error> {
+        let pems = options.tls.read()?;
+        Self::with_pems(options, pems)
+    }
+
+    /// Creates a client whose certificate files were read before.
+    fn with_pems(options: Options, pems: Pems) -> Result<Self, Error> {
         if options.endpoints.is_empty() {
             return Err(Error::InvalidConfig("the list of endpoints is empty".into()));
         }
         let is_encrypted = options.tls.is_set() || options.endpoints.iter().any(Endpoint::is_encrypted);
         // With HTTP/2, all requests to a node would wait for one connection, also after the node has lost its power.
         let builder = http_client(is_encrypted).no_proxy().http1_only();
-        let http = options.tls.add_to(builder)?.build().map_err(client_error)?;
-        Ok(Self { http, options, preferred: AtomicUsize::new(0) })
+        let http = options.tls.add_to(&pems, builder)?.build().map_err(client_error)?;
+        Ok(Self { http, options, pems: Arc::new(pems), preferred: AtomicUsize::new(0) })
     }
 
     /// Returns a client that uses only the endpoint at index `place`.
@@ -103,7 +112,7 @@ impl Client {
     #[must_use]
     pub fn at(&self, endpoint: Endpoint) -> Self {
         let options = Options { endpoints: vec![endpoint], ..self.options.clone() };
-        Self { http: self.http.clone(), options, preferred: AtomicUsize::new(0) }
+        Self { http: self.http.clone(), options, pems: self.pems.clone(), preferred: AtomicUsize::new(0) }
     }
 
     /// Returns a client for the same endpoints with another time limit.
@@ -117,7 +126,7 @@ impl Client {
     /// Returns a client for the same endpoints that keeps its own record of the endpoint that responded last.
     fn with_own_preference(&self) -> Self {
         let preferred = AtomicUsize::new(self.preferred.load(Ordering::Relaxed));
-        Self { http: self.http.clone(), options: self.options.clone(), preferred }
+        Self { http: self.http.clone(), options: self.options.clone(), pems: self.pems.clone(), preferred }
     }
 
     /// Returns the time limit of a request, including its retries.

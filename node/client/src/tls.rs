@@ -1,6 +1,7 @@
 //! Certificates of a client, and the errors of encrypted connections.
 
 use std::error::Error as StdError;
+use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{AlertDescription, CertificateError, InvalidMessage, RootCertStore};
+use serde::{Deserialize, Serialize};
 
 use super::{Error, client_error};
 
@@ -24,23 +26,50 @@ pub struct ClientTls {
     pub key_file: Option<PathBuf>,
 }
 
+/// The content of these files. It is empty for a file that is not set.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Pems {
+    ca: Vec<u8>,
+    cert: Vec<u8>,
+    key: Vec<u8>,
+}
+
+impl fmt::Debug for Pems {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("Pems(…)")
+    }
+}
+
 impl ClientTls {
     /// Returns true if there is a file.
     pub(super) fn is_set(&self) -> bool {
         *self != Self::default()
     }
 
-    /// Reads the files and adds their certificates to an HTTP client.
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// [`Error::InvalidConfig`] with the name of the file that cannot be read.
+    pub(super) fn read(&self) -> Result<Pems, Error> {
+        let content = |file: &Option<PathBuf>| file.as_deref().map_or(Ok(Vec::new()), read);
+        Ok(Pems {
+            ca: content(&self.ca_file)?,
+            cert: content(&self.cert_file)?,
+            key: content(&self.key_file)?,
+        })
+    }
+
+    /// Adds the certificates of the files to an HTTP client.
     ///
     /// # Errors
     /// [`Error::InvalidConfig`] with the name of the file that cannot be used.
-    pub(super) fn add_to(&self, mut builder: ClientBuilder) -> Result<ClientBuilder, Error> {
+    pub(super) fn add_to(&self, pems: &Pems, mut builder: ClientBuilder) -> Result<ClientBuilder, Error> {
         if let Some(file) = &self.ca_file {
-            builder = builder.tls_certs_merge(ca_certificates(file)?);
+            builder = builder.tls_certs_merge(ca_certificates(file, &pems.ca)?);
         }
         match (&self.cert_file, &self.key_file) {
             (None, None) => Ok(builder),
-            (Some(cert), Some(key)) => Ok(builder.identity(identity(cert, key)?)),
+            (Some(cert), Some(key)) => Ok(builder.identity(identity(cert, key, pems)?)),
             (Some(cert), None) => Err(invalid(cert, "needs its key: set --key-file or CAMPANILE_KEY_FILE")),
             (None, Some(key)) => {
                 Err(invalid(key, "needs its certificate: set --cert-file or CAMPANILE_CERT_FILE"))
@@ -49,10 +78,10 @@ impl ClientTls {
     }
 }
 
-fn ca_certificates(file: &Path) -> Result<Vec<Certificate>, Error> {
+fn ca_certificates(file: &Path, pem: &[u8]) -> Result<Vec<Certificate>, Error> {
     let mut roots = RootCertStore::empty();
     let mut trusted = Vec::new();
-    for certificate in certificates(file, &read(file)?)? {
+    for certificate in certificates(file, pem)? {
         trusted.push(Certificate::from_der(&certificate).map_err(client_error)?);
         // The HTTP client would report a damaged certificate without the name of the file.
         roots.add(certificate).map_err(|error| invalid(file, &format!("cannot be used: {error}")))?;
@@ -60,10 +89,10 @@ fn ca_certificates(file: &Path) -> Result<Vec<Certificate>, Error> {
     Ok(trusted)
 }
 
-fn identity(cert_file: &Path, key_file: &Path) -> Result<Identity, Error> {
-    let (cert, key) = (read(cert_file)?, read(key_file)?);
-    let chain = certificates(cert_file, &cert)?;
-    let private = PrivateKeyDer::from_pem_slice(&key)
+fn identity(cert_file: &Path, key_file: &Path, pems: &Pems) -> Result<Identity, Error> {
+    let (cert, key) = (pems.cert.as_slice(), pems.key.as_slice());
+    let chain = certificates(cert_file, cert)?;
+    let private = PrivateKeyDer::from_pem_slice(key)
         .map_err(|_| invalid(key_file, "contains no private key in PEM format"))?;
     CertifiedKey::from_der(chain, private, &rustls::crypto::ring::default_provider())
         .map_err(|_| invalid(key_file, &format!("is not the key of {}", cert_file.display())))?;

@@ -67,6 +67,28 @@ fn a_worker_whose_program_was_replaced_still_starts_commands() {
 }
 
 #[test]
+fn supervisors_do_not_need_the_files_of_the_token_and_the_certificates() {
+    let (folder, queue) = (tempfile::tempdir().unwrap(), Queue::default());
+    let node = Node::start(&queue);
+    let own = rcgen::generate_simple_self_signed(["worker".to_owned()]).unwrap();
+    let mut line = worker(&[&node], &[], &["true"]);
+    for (variable, content) in [
+        ("CAMPANILE_TOKEN_FILE", "s3cret".to_owned()),
+        ("CAMPANILE_CA_FILE", own.cert.pem()),
+        ("CAMPANILE_CERT_FILE", own.cert.pem()),
+        ("CAMPANILE_KEY_FILE", own.signing_key.serialize_pem()),
+    ] {
+        fs::write(folder.path().join(variable), content).unwrap();
+        line.env(variable, folder.path().join(variable));
+    }
+    let _process = Process::start(line);
+    queue.wait("a request", |state| state.polls.first().map(drop));
+    drop(folder);
+    (0..3).for_each(|number| queue.push(json!(number)));
+    assert!(queue.settled(3).iter().all(|lease| lease.result().0 == "succeeded"));
+}
+
+#[test]
 fn the_processes_of_a_killed_supervisor_are_stopped_by_its_worker_or_the_next_one() {
     for kills_worker in [false, true] {
         let held = Held::new();

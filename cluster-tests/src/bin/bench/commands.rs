@@ -8,12 +8,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use campanile_cluster_tests::api::Api;
+use anyhow::{Context, Result, bail, ensure};
+use campanile_cluster_tests::api::{Api, ApiResponse};
 use campanile_cluster_tests::process::Process;
 use campanile_cluster_tests::wait::wait_for;
 use campanile_core::cron::parse_timestamp;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::Plan;
 use crate::cluster_fixture::ClusterFixture;
@@ -106,7 +106,7 @@ async fn round(fixture: &mut ClusterFixture, binary: &Path, queue: &str, count: 
     let (mut times, mut private_kb) = (Vec::new(), 0.0_f64);
     for line in wait_for("all commands", WITHIN, read).await.lines() {
         let words: Vec<&str> = line.split(' ').collect();
-        let [firing, started, parent] = words[..] else { anyhow::bail!("no start of a command: {line}") };
+        let [firing, started, parent] = words[..] else { bail!("no start of a command: {line}") };
         times.push((started.parse::<i64>()? - leased_at(&api, firing).await?) as f64);
         private_kb = private_kb.max(private(parent)?);
     }
@@ -114,7 +114,7 @@ async fn round(fixture: &mut ClusterFixture, binary: &Path, queue: &str, count: 
     Ok(Round { start_ms: median(&times), private_kb })
 }
 
-fn expect(response: campanile_cluster_tests::api::ApiResponse) -> Result<serde_json::Value> {
+fn expect(response: ApiResponse) -> Result<Value> {
     ensure!(response.is_success(), "{}: {}", response.status, response.body);
     Ok(response.body)
 }

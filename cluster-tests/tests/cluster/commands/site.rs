@@ -148,9 +148,10 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        // Keep the logs of the workers.
-        self.folder.disable_cleanup(std::thread::panicking());
-        eprintln!("workers: {}", self.folder.path().display());
+        if std::thread::panicking() {
+            self.folder.disable_cleanup(true);
+            eprintln!("the logs of the workers are in {}", self.folder.path().display());
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The settings of a client, for another process of the same worker. They contain the token.
+//! The settings of a client, for another process of the same worker. They contain the token and the key.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::tls::Pems;
 use crate::{Client, ClientTls, Endpoint, Error, Options, Token};
 
 /// What another process needs to create the same client. It has no `Debug`, because of the token.
@@ -16,6 +17,8 @@ pub struct ClientSettings {
     timeout: Duration,
     /// The files with the CA, the certificate and the key.
     tls: [Option<OsString>; 3],
+    /// Their content. The files can be gone by now, or be pipes.
+    pems: Pems,
 }
 
 impl ClientSettings {
@@ -28,6 +31,7 @@ impl ClientSettings {
             token: token.as_ref().map(|token| (token.expose(), token.file().map(OsString::from))),
             timeout: *timeout,
             tls: [&tls.ca_file, &tls.cert_file, &tls.key_file].map(|file| file.clone().map(OsString::from)),
+            pems: Pems::clone(&client.pems),
         }
     }
 
@@ -43,6 +47,6 @@ impl ClientSettings {
         };
         let [ca_file, cert_file, key_file] = self.tls.map(|file| file.map(PathBuf::from));
         let tls = ClientTls { ca_file, cert_file, key_file };
-        Client::new(Options { endpoints, token, timeout: self.timeout, tls })
+        Client::with_pems(Options { endpoints, token, timeout: self.timeout, tls }, self.pems)
     }
 }
