@@ -34,8 +34,10 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Whole lines. They stay here until they are written.
-    waiting: VecDeque<u8>,
+    /// Whole lines, in pieces for one write each. They stay here until they are written.
+    waiting: VecDeque<Vec<u8>>,
+    /// Their length.
+    bytes: usize,
     /// The number of dropped lines that follow them.
     dropped: u64,
     has_thread: bool,
@@ -61,11 +63,11 @@ impl Printer {
     /// Prints whole lines, or drops them. Never waits for the reader.
     pub(super) fn print(&self, lines: &[u8]) {
         let mut state = self.0.lock();
-        if state.dropped > 0 || state.waiting.len() >= MAX_WAITING {
-            state.dropped += count_lines(lines.iter());
+        if state.dropped > 0 || state.bytes >= MAX_WAITING {
+            state.dropped += count_lines(lines);
             return;
         }
-        state.waiting.extend(lines);
+        state.push(lines);
         if !state.has_thread {
             let shared = self.0.clone();
             state.has_thread = thread::Builder::new().spawn(move || shared.write_lines()).is_ok();
@@ -84,7 +86,7 @@ impl Printer {
                 break;
             }
         }
-        count_lines(state.waiting.iter()) + state.dropped
+        state.waiting.iter().map(|piece| count_lines(piece)).sum::<u64>() + state.dropped
     }
 }
 
@@ -105,9 +107,9 @@ impl Shared {
         let stream = if self.is_stderr { stderr.as_fd() } else { stdout.as_fd() };
         loop {
             let state = self.changed.wait_while(self.lock(), |state| state.waiting.is_empty());
-            let batch = state.unwrap_or_else(PoisonError::into_inner).batch();
-            write_all(stream, &batch);
-            self.lock().advance(batch.len());
+            let piece = state.unwrap_or_else(PoisonError::into_inner).waiting[0].clone();
+            write_all(stream, &piece);
+            self.lock().pop();
             self.changed.notify_all();
         }
     }
@@ -118,21 +120,29 @@ impl Shared {
 }
 
 impl State {
-    /// Returns the first lines, up to [`ATOMIC`] bytes, or one longer line.
-    fn batch(&self) -> Vec<u8> {
-        let is_end = |byte: &u8| *byte == b'\n';
-        let last = self.waiting.range(..ATOMIC.min(self.waiting.len())).rposition(is_end);
-        let length =
-            last.or_else(|| self.waiting.iter().position(is_end)).map_or(self.waiting.len(), |end| end + 1);
-        self.waiting.range(..length).copied().collect()
+    /// Adds lines in pieces of at most [`ATOMIC`] bytes. A longer line is a piece of its own.
+    fn push(&mut self, mut lines: &[u8]) {
+        self.bytes += lines.len();
+        while !lines.is_empty() {
+            let is_end = |byte: &u8| *byte == b'\n';
+            let last = lines[..ATOMIC.min(lines.len())].iter().rposition(is_end);
+            let length = last.or_else(|| lines.iter().position(is_end)).map_or(lines.len(), |end| end + 1);
+            let (piece, rest) = lines.split_at(length);
+            // The first piece is being written.
+            match self.waiting.iter_mut().skip(1).next_back() {
+                Some(last) if last.len() + length <= ATOMIC => last.extend_from_slice(piece),
+                _ => self.waiting.push_back(piece.to_vec()),
+            }
+            lines = rest;
+        }
     }
 
-    fn advance(&mut self, written: usize) {
-        self.waiting.drain(..written);
+    /// Removes the piece that was written. After the last one, marks the dropped lines.
+    fn pop(&mut self) {
+        self.bytes -= self.waiting.pop_front().map_or(0, |piece| piece.len());
         if self.waiting.is_empty() && self.dropped > 0 {
             let dropped = grouped(std::mem::take(&mut self.dropped));
-            self.waiting =
-                format!("[{dropped} lines not printed: the reader is too slow]\n").into_bytes().into();
+            self.push(format!("[{dropped} lines not printed: the reader is too slow]\n").as_bytes());
         }
     }
 }
@@ -148,6 +158,6 @@ fn write_all(stream: BorrowedFd<'_>, mut bytes: &[u8]) {
     }
 }
 
-fn count_lines<'a>(bytes: impl Iterator<Item = &'a u8>) -> u64 {
-    bytes.filter(|byte| **byte == b'\n').count() as u64
+fn count_lines(bytes: &[u8]) -> u64 {
+    bytes.iter().map(|byte| u64::from(*byte == b'\n')).sum()
 }
