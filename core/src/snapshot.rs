@@ -66,6 +66,7 @@ pub struct MachineSnapshot {
     tokens: Vec<(Arc<str>, Arc<Token>)>,
     lost: Since<5, Vec<LostFiring>>,
     roster: Since<5, RosterSnapshot>,
+    version_4_until: Since<5, LogIndex>,
 }
 
 /// An unfinished firing. The definition is included only if it differs from the current one of the schedule.
@@ -137,6 +138,7 @@ impl MachineSnapshot {
             tokens: named(&state.tokens),
             lost: Since(state.lost.0.iter().cloned().collect()),
             roster: Since(state.roster.snapshot()),
+            version_4_until: Since(state.version_4_until),
         }
     }
 
@@ -177,6 +179,7 @@ impl MachineSnapshot {
             tokens: self.tokens.into_iter().collect(),
             lost: LostFirings(self.lost.0.into()),
             roster: Roster::restore(self.roster.0),
+            version_4_until: self.version_4_until.0,
             ..MachineState::default()
         };
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));

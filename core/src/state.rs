@@ -93,6 +93,8 @@ pub struct MachineState {
     /// The retention state of the ledger.
     pub(crate) keeping: RetentionState,
     pub(crate) format_level: FormatVersion,
+    /// The last log entry that format version 4 has applied, once a newer version writes.
+    pub(crate) version_4_until: LogIndex,
     /// Derived: when schedules, leases and firings are due.
     pub(crate) due: DueIndex,
     /// Derived: the number of schedules that use each calendar.
@@ -150,6 +152,7 @@ impl Default for MachineState {
             rules: CalendarState::default(),
             keeping: RetentionState::default(),
             format_level: FormatVersion::OLDEST,
+            version_4_until: LogIndex(0),
             due: DueIndex::default(),
             calendar_users: RefCounts::default(),
             secret_users: RefCounts::default(),
@@ -248,6 +251,12 @@ impl MachineState {
     #[must_use]
     pub fn roster(&self) -> &Roster {
         &self.roster
+    }
+
+    /// Returns true if format version 4 has applied this log entry.
+    #[must_use]
+    pub fn is_of_version_4(&self, index: LogIndex) -> bool {
+        self.format_level == FormatVersion::OLDEST || index <= self.version_4_until
     }
 
     /// Returns the cached replies.

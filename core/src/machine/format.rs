@@ -17,6 +17,9 @@ pub(super) fn set_level(cx: &mut ApplyContext<'_>, level: &FormatVersion) -> Rep
     if level <= from {
         return Reply::Changed(false);
     }
+    if from == FormatVersion::OLDEST {
+        cx.state.version_4_until = cx.commit.index;
+    }
     cx.state.format_level = level;
     cx.emit(Event::FormatVersionSet { from, level });
     Reply::Changed(true)

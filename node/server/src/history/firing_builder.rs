@@ -7,7 +7,7 @@ use campanile_core::definition::Target;
 use campanile_core::event::{AfterAttempt, BY_CATCH_UP, Event, EventRow, SkipReason};
 use campanile_core::firing::{Firing as Live, FiringId, FiringKind, FiringResult, Phase};
 use campanile_core::format::Since;
-use campanile_core::id::Revision;
+use campanile_core::id::{LogIndex, Revision};
 use campanile_core::machine::Machine;
 use campanile_core::reply::DecidedFiring;
 use campanile_core::time::Timestamp;
@@ -38,8 +38,8 @@ pub(super) struct FiringBuilder {
     cancelled_by: Option<Box<str>>,
     /// It ended at its deadline while no attempt was running.
     overdue: bool,
-    /// It ended in the log entry of its decision.
-    ended_at_once: bool,
+    /// The log entry in which it, or its last attempt, ended.
+    ended_in: Option<LogIndex>,
     not_followed: Option<FollowUpSkipped>,
     discarded: Option<Discarded>,
 }
@@ -77,6 +77,7 @@ impl FiringBuilder {
             Event::CancelRequested { .. } => self.cancel_requested_at = Some(row.at),
             Event::Cancelled { by, .. } => self.cancelled_by = Some(by.clone()),
             Event::AttemptEnded { attempt, report, outcome, .. } => {
+                self.ended_in = Some(LogIndex(position.index));
                 let ran = self.end_attempt(attempt.0, |running, was_cancelled| match report {
                     None if was_cancelled => running.cancelled(row.at),
                     report => running.ended(row.at, report.as_ref()),
@@ -85,7 +86,6 @@ impl FiringBuilder {
                     self.count_late_report(attempt.0, row.at, report);
                 }
                 if let AfterAttempt::End { state, .. } = outcome {
-                    self.ended_at_once = self.decided.is_some_and(|decided| decided.index == position.index);
                     self.end = Some(end_state_name(*state));
                     self.overdue = !ran && report.is_none() && *state == FiringResult::TimedOut;
                 }
@@ -205,10 +205,16 @@ impl FiringBuilder {
         }
     }
 
-    fn deadline_reason(&self) -> String {
-        match &self.worker {
+    /// Returns true if the reason can name a worker. Those of format version 4 stay as that release has shown them.
+    fn names_workers(&self, machine: &Machine) -> bool {
+        self.ended_in.is_some_and(|index| !machine.is_of_version_4(index))
+    }
+
+    fn deadline_reason(&self, machine: &Machine) -> String {
+        let ended_at_once = self.ended_in == self.decided.map(|decided| LogIndex(decided.index));
+        match self.worker.as_ref().filter(|_| self.names_workers(machine)) {
             _ if !self.attempts.is_empty() => "no further attempt started in time".to_owned(),
-            Some(worker) if self.ended_at_once => format!("worker {worker} was away"),
+            Some(worker) if ended_at_once => format!("worker {worker} was away"),
             Some(worker) => format!("worker {worker} did not take it in time"),
             None => "no attempt started in time".to_owned(),
         }
@@ -244,7 +250,7 @@ impl FiringBuilder {
             return Some(pending::held(machine, held));
         }
         if self.overdue {
-            return Some(self.deadline_reason());
+            return Some(self.deadline_reason(machine));
         }
         let word = match (state, &self.cancelled_by) {
             ("cancelled", Some(by)) if &**by == RULE => Some("replaced by a newer firing".to_owned()),
@@ -267,7 +273,7 @@ impl FiringBuilder {
             ("succeeded", _) => return None,
             // The deadline ends a lease too.
             ("timed_out", _) => None,
-            _ => self.lost_worker(),
+            _ => self.lost_worker().filter(|_| self.names_workers(machine)),
         };
         word.or_else(|| self.attempts.iter().rev().find_map(|attempt| attempt.error.clone()))
     }
