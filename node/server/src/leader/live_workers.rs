@@ -105,7 +105,11 @@ impl<O: LeaderHandle> LiveWorkersTask<O> {
             .seen
             .entry(group.clone())
             .or_insert_with(|| listed.map(|name| (name.clone(), now)).collect());
-        for worker in found.into_iter().filter(|worker| !worker.said.has_left) {
+        for worker in found {
+            if worker.said.has_left {
+                seen.remove(&worker.name);
+                continue;
+            }
             let at = now.checked_sub(Duration::from_millis(worker.idle_ms)).unwrap_or(now);
             let known = seen.entry(worker.name).or_insert(at);
             *known = at.max(*known);
