@@ -84,6 +84,9 @@ pub struct ScheduleStatus {
     /// Definitions that are valid, but often a mistake. Left out in lists of schedules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<Warning>>,
+    /// The queues of the schedule of which the cluster knows no worker. Only in the response to a write.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queue_warnings: Vec<Warning>,
 }
 
 /// The result of a firing.

@@ -44,6 +44,7 @@ pub(super) async fn run(
         Ok(())
     })?;
     print_warnings(io, args.name.as_str(), response.body.pointer("/status/warnings"));
+    print_warnings(io, args.name.as_str(), response.body.pointer("/status/queue_warnings"));
     Ok(())
 }
 

@@ -55,7 +55,8 @@ pub(super) async fn put_each(
             Ok(response) => {
                 print_result(document, &response, mode, format, io)?;
                 let pointer = if mode == PutMode::Dry { "/warnings" } else { "/status/warnings" };
-                let found = response.body.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+                let list = |pointer| response.body.pointer(pointer).and_then(Value::as_array);
+                let found = [pointer, "/status/queue_warnings"].into_iter().filter_map(list).flatten();
                 warnings.extend(found.map(|warning| (document.name.to_string(), warning.clone())));
             }
             Err(error) => {

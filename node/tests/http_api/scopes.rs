@@ -119,7 +119,7 @@ async fn status(api: &Api, method: &str, path: &str, user: &str) -> u16 {
         .method(method)
         .uri(path)
         .header("authorization", format!("Bearer {user}"))
-        .header("content-type", "application/json");
+        .header("content-type", if path.ends_with("/output") { "text/plain" } else { "application/json" });
     let body = if ["GET", "DELETE"].contains(&method) { "" } else { "[]" };
     let response = api.router.clone().oneshot(request.body(Body::from(body)).unwrap()).await.unwrap();
     // Some bodies are endless, so none is read.

@@ -67,15 +67,14 @@ async fn a_full_worker_is_named_with_the_jobs_that_the_reader_can_see() {
 #[tokio::test]
 async fn a_queue_without_a_known_worker_gets_a_warning_and_a_worker_can_sign_off() {
     let api = Api::leader();
-    let codes = |schedule: Value| {
-        schedule["status"]["warnings"].as_array().unwrap().iter().any(|it| it["code"] == "no_worker")
-    };
+    let codes = |schedule: Value| schedule["status"]["queue_warnings"][0]["code"] == "no_worker";
     assert!(codes(put(&api, "a/b").await));
     let follower = Api::follower_of(&api);
-    lease(&follower, 1).await;
-    assert!(!codes(put(&api, "a/c").await));
-    assert_eq!(follower.send("DELETE", "/v1/queues/gpu/workers/w", &[], "").await.status, 204);
-    assert_eq!(api.get("/v1/workers").await.body["items"], json!([]));
+    lease(&api, 1).await;
+    assert!(!codes(put(&follower, "a/c").await));
+    assert_eq!(follower.get("/v1/workers").await.body["items"][0]["name"], "w");
+    assert_eq!(api.send("DELETE", "/v1/queues/gpu/workers/w", &[], "").await.status, 204);
+    assert_eq!(follower.get("/v1/workers").await.body["items"], json!([]));
 }
 
 #[tokio::test]

@@ -97,6 +97,7 @@ impl Service {
                 .collect(),
             consecutive_failures: schedule.consecutive_failures,
             warnings,
+            queue_warnings: Vec::new(),
         };
         Shown::of(schedule, status)
     }
@@ -119,9 +120,8 @@ impl Service {
         let shown =
             self.run_for_write(is_short, move |service| Ok(service.view(&machine, &schedule, Detail::Full)));
         let mut shown = tokio::time::timeout(WITHIN, shown).await.ok()?.ok()?;
-        let unserved =
+        shown.status.queue_warnings =
             self.unserved_queues(written.definition.queues().filter(|_| written.is_active()).collect()).await;
-        shown.status.warnings.get_or_insert_default().extend(unserved);
         Some(shown)
     }
 
