@@ -152,6 +152,9 @@ pub enum SettleOutcome {
     /// The worker stopped because its lease or deadline ended. The work is tried again while attempts and time are
     /// left.
     TimedOut,
+    /// The worker does not know how the work ended, for example after a restart of its machine. With `at_most_once`,
+    /// the firing ends as `unknown`. Otherwise it is tried again.
+    Unknown,
 }
 
 /// Reports the result of an attempt.
@@ -221,6 +224,7 @@ impl FromJson for SettleOutcome {
             ("retry", Self::Retry),
             ("cancelled", Self::Cancelled),
             ("timed_out", Self::TimedOut),
+            ("unknown", Self::Unknown),
         ])
     }
 }

@@ -12,3 +12,5 @@ mod log;
 mod delivery;
 
 mod client_calls;
+
+mod workers;

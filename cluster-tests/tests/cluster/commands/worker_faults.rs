@@ -78,3 +78,19 @@ async fn after_the_loss_of_a_machine_another_worker_takes_over_unless_the_firing
     assert_eq!(site.attempts(&once, "unknown").await, ["lost lease_ended"]);
     assert_eq!(once.journal(), ["start 1"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_returns_leaves_the_result_of_an_interrupted_command_unknown() {
+    let site = Site::start(1).await;
+    let (spool, ttl) = (site.folder.path().join("spool"), "10m");
+    let flags = ["--spool", spool.to_str().unwrap(), "--ttl", ttl];
+    let lost = site.worker("a", &flags);
+    let (once, repeated) =
+        (site.run("once", Rule::AtMostOnce).await, site.run("skip", Rule::Exclusive).await);
+    drop(lost);
+    let _back = site.worker("a", &flags);
+    repeated.release();
+    assert_eq!(site.attempts(&repeated, "succeeded").await, ["a broken", "a succeeded"]);
+    assert_eq!(site.attempts(&once, "unknown").await, ["a broken"]);
+    assert_eq!(once.journal(), ["start 1"]);
+}

@@ -14,7 +14,6 @@ use tokio::time::{sleep, timeout};
 use super::pool::Pool;
 use super::spool::{self, Found, FoundFile, Record};
 use campanile_client::Client;
-use campanile_client::worker::Outcome;
 use campanile_client::worker::parts::{Attempts, Entry, JobResult, deliver};
 
 /// Time between two searches for new files.
@@ -166,7 +165,7 @@ async fn follow(client: Arc<Client>, adopted: Adopted, entry: Entry) {
     );
     let outcome = match found.progress.outcome {
         Some(outcome) => outcome,
-        None => Outcome::timed_out(record.traces.stop().await),
+        None => record.traces.stop().await,
     };
     if deliver(&client, &record.attempt, &outcome).await == JobResult::Settled {
         entry.set_accepted();

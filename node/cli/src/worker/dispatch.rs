@@ -119,7 +119,7 @@ impl Dispatcher {
             return Left::Unreported(outcome);
         }
         tracing::error!(firing = grant.leased.firing, "the supervisor has ended, stopping its command");
-        Left::Unreported(Outcome::timed_out(traces.stop().await))
+        Left::Unreported(traces.stop().await)
     }
 
     /// Waits until the worker shuts down and has waited long enough for the cluster.

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::cgroup::Cgroup;
 use super::procfs::{self, Process, ProcessId};
+use campanile_client::worker::Outcome;
 
 /// The variable that has the id of the supervisor in each process of its command.
 pub(super) const MARK: &str = "CAMPANILE_SUPERVISOR";
@@ -146,10 +147,10 @@ pub(super) struct Traces {
 }
 
 impl Traces {
-    /// Stops the processes, and returns the error of their attempt.
-    pub(super) async fn stop(&self) -> String {
+    /// Stops the processes, and returns the outcome of their attempt.
+    pub(super) async fn stop(&self) -> Outcome {
         if self.boot_id != procfs::boot_id() {
-            return "the machine was restarted while the command ran".into();
+            return Outcome::unknown("the machine was restarted while the command ran");
         }
         let (cgroup, until) = (self.cgroup.clone().map(Cgroup), Instant::now() + KILL_LIMIT);
         let mut left = self.find(&[], cgroup.as_ref());
@@ -164,9 +165,13 @@ impl Traces {
         }
         cgroup.iter().for_each(Cgroup::remove);
         match (count, left.len()) {
-            (0, _) => "the supervisor of the command was killed, and the result is unknown".into(),
-            (_, 0) => "the supervisor of the command was killed, so the command was stopped".into(),
-            (_, left) => format!("the supervisor of the command was killed; {}", still_running(left)),
+            (0, _) => Outcome::unknown("the supervisor of the command was killed, and the result is unknown"),
+            (_, 0) => {
+                Outcome::timed_out("the supervisor of the command was killed, so the command was stopped")
+            }
+            (_, left) => {
+                Outcome::unknown(format!("the supervisor of the command was killed; {}", still_running(left)))
+            }
         }
     }
 

@@ -142,6 +142,12 @@ impl Outcome {
         Self::new(SettleOutcome::TimedOut, error.into())
     }
 
+    /// Nobody knows how the job ended. It can be retried, unless its schedule is `at_most_once`.
+    #[must_use]
+    pub fn unknown(error: impl Into<String>) -> Self {
+        Self::new(SettleOutcome::Unknown, error.into())
+    }
+
     /// The job stopped on request.
     #[must_use]
     pub fn cancelled() -> Self {

@@ -31,12 +31,12 @@ impl HistoryStore {
                 Event::AttemptStarted { lease, .. } if lease.attempt == number => {
                     history.started = Some(lease)
                 }
-                Event::AttemptEnded { attempt, report, outcome, .. } if attempt == number => {
-                    // If a firing ends while it waits, that row repeats the number of an attempt that has already ended.
-                    // It has a report only if that came late.
-                    if history.settled.is_none() || report.is_some() {
-                        history.settled = Some((report, outcome));
-                    }
+                // If a firing ends while it waits, that row repeats the number of an attempt that has already ended.
+                // It has a report only if that came late.
+                Event::AttemptEnded { attempt, report, outcome, .. }
+                    if attempt == number && (history.settled.is_none() || report.is_some()) =>
+                {
+                    history.settled = Some((report, outcome));
                 }
                 Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. }
                     if attempt == number =>

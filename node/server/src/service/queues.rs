@@ -30,7 +30,7 @@ impl Service {
         let now = self.now().max(machine.clock());
         let names = match namespaces.is_all() {
             true => machine.queue_names_after(after.as_deref(), limit + 1),
-            false => machine.queues().into_iter().map(|(name, _)| name.clone()).collect(),
+            false => machine.queues().map(|(name, _)| name.clone()).collect(),
         };
         let is_listed = |name: &Arc<str>| {
             after.as_deref().is_none_or(|after| **name > *after) && namespaces.owns_queue(machine, name)

@@ -167,6 +167,7 @@ fn verdict_of(order: &SettleRequest, now: Timestamp) -> AttemptResult {
         SettleOutcome::Failed => AttemptResult::Refused,
         SettleOutcome::Cancelled => AttemptResult::Stopped,
         SettleOutcome::TimedOut => AttemptResult::TimedOut,
+        SettleOutcome::Unknown => AttemptResult::Broken,
         // Shorten a longer wait. A rejection would lose the result.
         SettleOutcome::Retry => AttemptResult::Retry {
             not_before: order.retry_after.map(|after| now + after.0.min(MAX_RETRY_AFTER)),
