@@ -1,10 +1,11 @@
 //! The follow-up of a firing (`on_failure`, `on_success`) is decided once: it fires, is dropped with a reason, or still
-//! waits. No other follow-up occurs.
+//! waits. No other follow-up occurs, except `on_success` after a late report has corrected a failure.
 
 use std::collections::BTreeSet;
 
 use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringResult};
+use campanile_core::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::format::Since;
 
 use super::{Findings, Invariant};
 use crate::sim::history::{CommittedEntry, FinalState};
@@ -13,6 +14,10 @@ use crate::sim::history::{CommittedEntry, FinalState};
 #[derive(Debug, Default)]
 pub(super) struct ChainedFirings {
     open: BTreeSet<FiringId>,
+    /// Those that a late success gave another follow-up.
+    corrected: BTreeSet<FiringId>,
+    /// Notifications, which have no follow-ups.
+    notifications: BTreeSet<FiringId>,
 }
 
 /// Returns whether the definition has a follow-up for this final state. A firing that ended in its first entry was
@@ -46,12 +51,28 @@ impl Invariant for ChainedFirings {
                     }
                     continue;
                 }
-                Event::Fired { kind, .. } => kind.cause(),
+                Event::ReportedLate { firing, correction: Since(Some(correction)), .. } => {
+                    let schedule = step.before.schedule(firing.uid);
+                    if correction.to == FiringResult::Succeeded
+                        && schedule.is_some_and(|schedule| schedule.definition.on_success.is_some())
+                        && !self.notifications.contains(firing)
+                    {
+                        self.corrected.insert(*firing);
+                    }
+                    continue;
+                }
+                Event::Fired { firing, kind, .. } => {
+                    if matches!(kind, FiringKind::Notification(_)) {
+                        self.notifications.insert(*firing);
+                    }
+                    kind.cause()
+                }
                 Event::FollowUpDropped { cause, .. } => Some(*cause),
                 _ => None,
             };
             if let Some(cause) = cause
                 && !self.open.remove(&cause)
+                && !self.corrected.remove(&cause)
             {
                 found.add(self.name(), || {
                     format!(
@@ -65,6 +86,7 @@ impl Invariant for ChainedFirings {
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         let waiting: BTreeSet<FiringId> = end.machine.follow_ups().map(|chain| chain.cause.firing).collect();
+        self.open.append(&mut self.corrected);
         for firing in self.open.symmetric_difference(&waiting) {
             found.add(self.name(), || {
                 let known = if waiting.contains(firing) {

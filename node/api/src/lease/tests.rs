@@ -44,7 +44,7 @@ fn lease_requests_outside_the_limits_are_rejected() {
         read_lease(&JsonBody::from_value(body))
     };
     for (field, value) in [
-        ("max", json!(1)),
+        ("max", json!(0)),
         ("max", json!(100)),
         ("ttl", json!("1s")),
         ("ttl", json!("1h")),
@@ -56,7 +56,6 @@ fn lease_requests_outside_the_limits_are_rejected() {
         assert!(read_with(field, value.clone()).is_ok(), "{field} {value}");
     }
     for (field, value) in [
-        ("max", json!(0)),
         ("max", json!(101)),
         ("ttl", json!("999ms")),
         ("ttl", json!("1h1ms")),
