@@ -11,13 +11,14 @@ pub mod time;
 
 pub mod id;
 
+pub mod hash;
+
 mod lru;
 
 pub mod mutant;
 
 pub mod cron;
 
-pub mod roster;
 pub mod rrule;
 
 pub mod calendar;
@@ -49,6 +50,8 @@ pub mod dead_letter;
 pub mod notice;
 
 pub mod unreported;
+
+pub mod roster;
 
 pub mod schedule;
 

@@ -3,6 +3,7 @@
 
 use crate::definition::RetryPolicy;
 use crate::firing::FiringId;
+use crate::hash::mix;
 use crate::id::AttemptNumber;
 use crate::time::Span;
 
@@ -23,15 +24,6 @@ pub fn wait_after(policy: &RetryPolicy, firing: FiringId, attempt: AttemptNumber
     let seed =
         firing.uid.0 ^ (firing.scheduled_at.as_millis() as u64).rotate_left(32) ^ u64::from(firing.run.0);
     Span::from_millis(1 + mix(seed.wrapping_add(u64::from(attempt.0))) % ceiling)
-}
-
-/// The finalizer of SplitMix64 (Steele, Lea, Flood 2014): every input bit affects every output bit.
-#[must_use]
-pub const fn mix(seed: u64) -> u64 {
-    let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use super::Mutant;
+use crate::hash::mix;
 use crate::id::{LogIndex, ScheduleUid};
-use crate::retry::mix;
 use crate::time::Timestamp;
 
 thread_local! {

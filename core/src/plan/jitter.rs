@@ -1,8 +1,8 @@
 //! Jitter: delays the start of a firing after its scheduled time. The scheduled time itself does not change.
 
 use crate::definition::Jitter;
+use crate::hash::mix;
 use crate::occurrences::Occurrences;
-use crate::retry::mix;
 use crate::schedule::Schedule;
 use crate::time::{Span, Timestamp};
 

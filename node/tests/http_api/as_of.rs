@@ -30,7 +30,7 @@ struct Dice(u64);
 
 impl Dice {
     fn below(&mut self, end: u64) -> u64 {
-        self.0 = campanile_core::retry::mix(self.0);
+        self.0 = campanile_core::hash::mix(self.0);
         self.0 % end
     }
 }

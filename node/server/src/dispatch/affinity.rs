@@ -4,8 +4,8 @@
 //! preferred node is unreachable or busy, others take over. The leader does it after 200 ms, or at once if the node is
 //! unreachable. All other nodes do it after 400 ms.
 
+use campanile_core::hash::mix;
 use campanile_core::id::{NodeId, ScheduleUid};
-use campanile_core::retry::mix;
 use campanile_core::time::Span;
 
 use crate::cluster_handle::ClusterStatus;

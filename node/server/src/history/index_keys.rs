@@ -6,8 +6,8 @@
 
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::Event;
+use campanile_core::hash::mix;
 use campanile_core::id::ScheduleUid;
-use campanile_core::retry::mix;
 use campanile_storage::history::Key;
 use campanile_storage::ledger::Position;
 
