@@ -20,12 +20,13 @@
 #   make operate      grow, restart, renew, lose and restore a cluster with TLS while 100 schedules run; also needs Python 3
 #   make fuzz-api     send random requests to the API for five minutes; installs schemathesis from PyPI
 #   make crash-tests  kill nodes KILLS times, cut the power of the log CUTS times; the latter needs root and loop devices
+#   make network-faults  cut, delay and lose packets between real nodes, and start them with wrong disks; needs root
 
 SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks compat test-deploy bench sim determinism soak model mutants newcomer operate fuzz-api crash-tests audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks compat test-deploy bench sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -188,6 +189,14 @@ fuzz-api:
 crash-tests:
 	KILLS=$(KILLS) CUTS=$(CUTS) $(CARGO) test --locked -p campanile-storage --test log_faults -- --nocapture
 	KILLS=$(KILLS) $(CARGO) test --locked -p campanile-cluster-tests --test cluster at_most_once -- --nocapture
+
+# SCENARIOS="delay stop" runs those whose names begin so. The scenarios with wrong disks need no namespaces, and are also
+# part of `make test`.
+network-faults:
+	@.ci/setup cc ip
+	@$(CARGO) test --workspace --locked --quiet --no-run
+	CAMPANILE_BINARY=$(abspath $(or $(BINARY),target/debug/campanile)) target/debug/examples/network-faults $(SCENARIOS)
+	$(if $(SCENARIOS),,$(CARGO) test --workspace --locked --quiet --test cluster wrong_disks)
 
 # Known vulnerabilities. Not part of `check`, because it downloads the advisory database.
 audit:

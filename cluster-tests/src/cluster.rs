@@ -7,9 +7,11 @@
 mod clocks;
 mod config_files;
 mod disk_full;
+mod disks;
 pub mod members;
 mod signals;
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, LazyLock};
@@ -35,6 +37,23 @@ const ENDED_WITHIN: Duration = Duration::from_secs(60);
 /// How many log lines of each node a failed test prints.
 const LAST_LINES: usize = 40;
 
+/// A network namespace for a node.
+#[derive(Debug, Clone, Copy)]
+pub struct Host {
+    /// Its address.
+    pub ip: Ipv4Addr,
+    /// The id of a process in it.
+    pub pid: u32,
+}
+
+impl Host {
+    /// Returns a command that runs a program in this namespace.
+    #[must_use]
+    pub fn command(self, program: &str) -> Command {
+        binary::command(Path::new("nsenter"), ["--net", "--target", &self.pid.to_string(), program])
+    }
+}
+
 /// How to start a cluster.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -46,8 +65,10 @@ pub struct Options {
     pub binary: PathBuf,
     /// The directory in which the cluster creates its temporary folder.
     pub parent_dir: PathBuf,
-    /// Heartbeat interval, minimum and maximum election timeout.
-    pub raft: [&'static str; 3],
+    /// Heartbeat interval, minimum and maximum election timeout. `None` leaves them to the product.
+    pub raft: Option<[&'static str; 3]>,
+    /// The host of each node. Without hosts, the nodes use free ports on loopback.
+    pub hosts: Vec<Host>,
     /// Configuration values that are merged over the defaults of the tests.
     pub extra: toml::Table,
     /// Whether [`Cluster::set_clock`] can move the clocks of the nodes.
@@ -67,7 +88,8 @@ impl Options {
             seed,
             binary: binary::path().to_owned(),
             parent_dir: std::env::temp_dir(),
-            raft: ["50ms", "150ms", "300ms"],
+            raft: None,
+            hosts: Vec::new(),
             extra: toml::Table::new(),
             movable_clocks: false,
             segment_bytes: None,
@@ -228,7 +250,7 @@ impl Cluster {
     /// If it cannot be started.
     pub fn spawn(&mut self, node: usize) {
         let Node { place, binary, process } = &mut self.nodes[node - 1];
-        let mut command = disk_full::with_file_size_limit(binary, self.options.open_files);
+        let mut command = disk_full::with_file_size_limit(binary, self.options.open_files, place.host);
         command.args(["serve", "--config"]).arg(&place.configuration);
         if let Some(bytes) = self.options.segment_bytes {
             command.env("CAMPANILE_TEST_SEGMENT_BYTES", bytes.to_string());

@@ -17,6 +17,8 @@ pub mod wait;
 
 pub mod binary;
 
+pub mod files;
+
 pub mod ports;
 
 pub mod process;

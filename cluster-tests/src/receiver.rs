@@ -7,7 +7,7 @@ mod behavior;
 mod broken_server;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -98,7 +98,15 @@ impl Receiver {
     /// # Panics
     /// If there is no free port.
     pub async fn start() -> Self {
-        let (listener, address) = listen().await;
+        Self::start_at(Ipv4Addr::LOCALHOST).await
+    }
+
+    /// Starts a receiver on a free port of this address.
+    ///
+    /// # Panics
+    /// If there is no free port.
+    pub async fn start_at(ip: Ipv4Addr) -> Self {
+        let (listener, address) = listen(ip).await;
         let record = Record::default();
         let router = Router::new().fallback(receive).with_state(record.clone());
         let server = tokio::spawn(async move {
@@ -124,7 +132,7 @@ impl Receiver {
     /// # Panics
     /// If there is no free port.
     pub async fn open(&mut self, rough: ConnectionFault) -> String {
-        let (listener, address) = listen().await;
+        let (listener, address) = listen(Ipv4Addr::LOCALHOST).await;
         self.servers.push(tokio::spawn(broken_server::serve(listener, rough, self.record.clone())));
         format!("http://{address}")
     }
@@ -189,8 +197,8 @@ pub fn now() -> Timestamp {
     Timestamp::from_millis(since.as_millis() as i64)
 }
 
-async fn listen() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+async fn listen(ip: Ipv4Addr) -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind((ip, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("a bound socket has an address");
     (listener, address)
 }

@@ -53,6 +53,8 @@ pub mod unreported;
 
 pub mod roster;
 
+pub mod identities;
+
 pub mod schedule;
 
 pub mod retry;

@@ -16,6 +16,7 @@ mod decide;
 mod finish;
 mod follow_up;
 mod format;
+mod identities;
 mod late;
 mod leader;
 mod lease;

@@ -17,6 +17,7 @@ use crate::follow_up::FollowUp;
 use crate::format::{FormatVersion, Since};
 use crate::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid};
 use crate::idempotency::CachedReply;
+use crate::identities::Identities;
 use crate::intern;
 use crate::invariant;
 use crate::machine::Machine;
@@ -67,6 +68,7 @@ pub struct MachineSnapshot {
     lost: Since<5, Vec<LostFiring>>,
     roster: Since<5, RosterSnapshot>,
     version_4_until: Since<5, LogIndex>,
+    identities: Since<5, Identities>,
 }
 
 /// An unfinished firing. The definition is included only if it differs from the current one of the schedule.
@@ -139,6 +141,7 @@ impl MachineSnapshot {
             lost: Since(state.lost.0.iter().cloned().collect()),
             roster: Since(state.roster.snapshot()),
             version_4_until: Since(state.version_4_until),
+            identities: Since(state.identities.clone()),
         }
     }
 
@@ -148,9 +151,10 @@ impl MachineSnapshot {
         self.applied
     }
 
-    /// Allocates the next node id, for a node that starts a new cluster from this snapshot. Nodes of the old
-    /// cluster that still run do not mistake it for one of their own.
-    pub fn allocate_node_id(&mut self) -> NodeId {
+    /// Allocates the next node id, for a node that starts a new cluster from this snapshot. Forgets the ids of
+    /// the old cluster and its disks. So nodes of it that still run do not mistake the new one for their own.
+    pub fn begin_new_cluster(&mut self) -> NodeId {
+        self.identities = Since::default();
         let node = self.next_node;
         self.next_node = NodeId(node.0 + 1);
         node
@@ -180,6 +184,7 @@ impl MachineSnapshot {
             lost: LostFirings(self.lost.0.into()),
             roster: Roster::restore(self.roster.0),
             version_4_until: self.version_4_until.0,
+            identities: self.identities.0,
             ..MachineState::default()
         };
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));

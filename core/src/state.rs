@@ -26,6 +26,7 @@ use crate::follow_up::{FollowUp, FollowUpId};
 use crate::format::FormatVersion;
 use crate::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
 use crate::idempotency::IdempotencyCache;
+use crate::identities::Identities;
 use crate::intern::Interner;
 use crate::notice::Notices;
 use crate::queue::Queue;
@@ -59,6 +60,7 @@ pub struct MachineState {
     pub(crate) current_leader: Leader,
     /// The id for the next node that joins.
     pub(crate) next_node: NodeId,
+    pub(crate) identities: Identities,
     pub(crate) names: OrdMap<ScheduleName, ScheduleUid>,
     pub(crate) schedules: OrdMap<ScheduleUid, Arc<Schedule>>,
     pub(crate) firings: OrdMap<FiringId, Arc<Firing>>,
@@ -129,6 +131,7 @@ impl Default for MachineState {
             clock: Timestamp::EPOCH,
             current_leader: Leader::default(),
             next_node: NodeId(FIRST_JOINED_NODE),
+            identities: Identities::default(),
             names: OrdMap::new(),
             schedules: OrdMap::new(),
             firings: OrdMap::new(),
@@ -251,6 +254,12 @@ impl MachineState {
     #[must_use]
     pub fn roster(&self) -> &Roster {
         &self.roster
+    }
+
+    /// Returns the ids of the cluster and of its disks.
+    #[must_use]
+    pub const fn identities(&self) -> &Identities {
+        &self.identities
     }
 
     /// Returns true if format version 4 has applied this log entry.

@@ -5,6 +5,8 @@
 pub(crate) mod backup;
 pub(crate) mod change;
 mod forward;
+pub(crate) mod identities;
+pub(crate) mod monitor;
 pub(crate) mod status;
 pub(crate) mod steps;
 pub(crate) mod transfer;
@@ -25,13 +27,12 @@ use tokio_util::task::TaskTracker;
 use crate::fatal::Fatal;
 use crate::peer_service::{self, ForwardHandler, PeerService};
 use crate::proposer::{Proposer, ProposerContext};
-use crate::runtime::{self, watch};
+use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
 use crate::snapshot::SnapshotStore;
 use crate::state_machine::Node;
 use crate::transport::Purpose;
 use crate::transport::dialer::{PeerClient, Target};
-use crate::transport::hello;
 use crate::transport::message::{self, ReadIndexResponse};
 use crate::transport::path;
 use crate::transport::peer_info::{PeerClock, Peers};
@@ -97,6 +98,7 @@ pub(crate) struct Inner {
     pub(crate) site: SnapshotStore,
     pub(crate) view: Arc<AppliedState>,
     pub(crate) fatal: Fatal,
+    pub(crate) pace: Pace,
     pub(crate) alarms: Arc<WatchdogState>,
     pub(crate) proposers: watch::Sender<Option<Proposer>>,
     pub(crate) dialer: Arc<PeerClient>,
@@ -106,6 +108,13 @@ pub(crate) struct Inner {
     pub(crate) is_removed: AtomicBool,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
+}
+
+impl Inner {
+    /// Returns the timeout of a request that needs a majority.
+    pub(crate) fn quorum_timeout(&self) -> Duration {
+        self.pace.stretch(self.options.quorum_timeout())
+    }
 }
 
 impl Drop for Inner {
@@ -164,7 +173,7 @@ impl Consensus {
 
     /// Runs a function as part of this node. If an essential task that it starts fails, this node stops.
     pub fn enter<T>(&self, run: impl FnOnce() -> T) -> T {
-        runtime::enter_node(self.0.fatal.clone(), run)
+        runtime::enter_node(CurrentNode { fatal: self.0.fatal.clone(), pace: self.0.pace.clone() }, run)
     }
 
     /// Returns a receiver of the reason why this node must stop.
@@ -178,6 +187,12 @@ impl Consensus {
     #[must_use]
     pub fn is_removed(&self) -> bool {
         self.0.is_removed.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if this node must stop, and a restart does not help.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        self.is_removed() || self.0.fatal.needs_operator()
     }
 
     /// Returns a receiver of this node's proposer. It is `Some` while this node leads and its epoch is committed.
@@ -194,14 +209,10 @@ impl Consensus {
         self.0.context.stamps.others(metrics.membership_config.membership().voter_ids())
     }
 
-    /// Asks every other member for its status, which includes its clock and its version. A leader gets both with each
-    /// heartbeat; other nodes get them only here. Ignores members that do not answer within `within`.
+    /// Probes every other member now, so that [`Consensus::status`] is current. A member that does not answer within
+    /// `within` counts as down.
     pub async fn poll_peers(&self, within: Duration) {
-        let inner = &self.0;
-        let metrics = inner.raft.server_metrics().borrow_watched().clone();
-        let members = metrics.membership_config.membership();
-        // A missing answer shows in the age of the last reading.
-        let _ = hello::request_from_others(&inner.dialer, inner.node.0, members, within).await;
+        monitor::probe_all(&self.0, Purpose::Forward, within).await;
     }
 
     /// Returns the leader that this node knows of. It may be outdated.
@@ -231,7 +242,7 @@ impl Consensus {
     /// # Errors
     /// See [`ReadError`]. The caller may retry after each of them.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
-        let timeout = self.0.options.quorum_timeout();
+        let timeout = self.0.quorum_timeout();
         let index = match peer_service::read_index(&self.0.raft).await {
             ReadIndexResponse::At(index) => LogIndex(index),
             ReadIndexResponse::NoQuorum(why) => return Err(ReadError::NoQuorum(why)),

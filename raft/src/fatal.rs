@@ -2,17 +2,23 @@
 //!
 //! Only the first reason is kept. Nothing is retried or restarted here: the node logs the reason and exits.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use campanile_storage::StorageError;
 
 use crate::runtime::watch;
 
 /// The reason why this node must stop, if there is one. Clones share it.
 #[derive(Debug, Clone)]
-pub struct Fatal(watch::Sender<Option<String>>);
+pub struct Fatal {
+    reason: watch::Sender<Option<String>>,
+    needs_operator: Arc<AtomicBool>,
+}
 
 impl Default for Fatal {
     fn default() -> Self {
-        Self(watch::Sender::new(None))
+        Self { reason: watch::Sender::new(None), needs_operator: Arc::default() }
     }
 }
 
@@ -20,7 +26,7 @@ impl Fatal {
     /// Records that the node must stop.
     pub fn stop(&self, reason: impl Into<String>) {
         let reason = reason.into();
-        self.0.send_if_modified(|first| {
+        self.reason.send_if_modified(|first| {
             if first.is_none() {
                 tracing::error!(%reason, "this node must stop");
                 *first = Some(reason);
@@ -30,16 +36,28 @@ impl Fatal {
         });
     }
 
+    /// Records that the node must stop, and that a restart does not help.
+    pub fn stop_for_operator(&self, reason: impl Into<String>) {
+        self.needs_operator.store(true, Ordering::Relaxed);
+        self.stop(reason);
+    }
+
+    /// Returns true if a restart does not help.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        self.needs_operator.load(Ordering::Relaxed)
+    }
+
     /// Returns the reason, if there is one.
     #[must_use]
     pub fn reason(&self) -> Option<String> {
-        self.0.borrow().clone()
+        self.reason.borrow().clone()
     }
 
     /// Returns a receiver of the reason.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Option<String>> {
-        self.0.subscribe()
+        self.reason.subscribe()
     }
 }
 

@@ -4,6 +4,8 @@
 //! synced and renamed, so it is never incomplete. This module does not choose ids: founders derive theirs from the
 //! configuration, and all others get a new one from the leader.
 
+pub(crate) mod disk_ids;
+
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;

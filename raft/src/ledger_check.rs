@@ -2,14 +2,15 @@
 //!
 //! ```text
 //!   entry with the leader's digest -> own digest is equal: continue
-//!                                  \-> differs: ask all voters -> most agree with this node: log an error
-//!                                                             \-> else: find the first difference -> mark -> stop
+//!                                  \-> differs: ask all voters -> most have another one: find the difference, mark, stop
+//!                                                             \-> else: log an error
 //! ```
 //! Equal machines write equal rows. If the rows of a node differ, nothing that it reports can be trusted, and a
-//! snapshot would spread the difference. The leader's digest counts unless most voters agree with this node. A node
-//! that differs is not repaired: it is marked ([`crate::divergence`]) and starts empty.
+//! snapshot would spread the difference. Only a majority of the voters can show that, so one node cannot make the
+//! others give up their data. A node that differs is not repaired: it is marked ([`crate::divergence`]) and starts empty.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use campanile_core::event::LedgerDigest;
 use campanile_storage::StorageError;
@@ -19,6 +20,11 @@ use futures_util::future::join_all;
 use crate::divergence::Divergence;
 use crate::transport::digest::{DigestResponse, FetchDigest};
 use crate::types::{Membership, Peer};
+
+/// How often the voters are asked while no majority agrees. Some may not have applied the entry yet.
+const ROUNDS: u32 = 5;
+/// The pause between two of these rounds.
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Compares this node's ledger with those of other nodes.
 pub struct LedgerChecker {
@@ -49,7 +55,7 @@ impl LedgerChecker {
     /// Compares this node's ledger with a digest from the leader. `agreed` is the last digest that was compared.
     ///
     /// # Errors
-    /// Fails if this node's ledger differs. Its data directory is marked then, and it must stop.
+    /// Fails if most voters agree on another digest. Its data directory is marked then, and it must stop.
     pub(crate) async fn compare(
         &self,
         stated: LedgerDigest,
@@ -64,14 +70,20 @@ impl LedgerChecker {
         if own == theirs {
             return Ok(());
         }
-        let digests = self.fetch_from_voters(stated.index.0, members).await;
-        let equal = digests.iter().filter(|(_, digest)| *digest == own).count();
-        if self.is_most(equal, members) {
-            tracing::error!(index = %stated.index, "the leader's ledger differs from that of most nodes, including this one");
-            return Ok(());
+        for _ in 0..ROUNDS {
+            let digests = self.fetch_from_voters(stated.index.0, members).await;
+            if self.is_most(digests.iter().filter(|(_, digest)| *digest == own).count(), members) {
+                tracing::error!(index = %stated.index, "the leader's ledger differs from that of most nodes, including this one");
+                return Ok(());
+            }
+            self.check_digests(stated.index.0, own, &digests, agreed, members).await?;
+            if digests.iter().all(|(_, digest)| *digest != DigestResponse::NotYet) {
+                break;
+            }
+            tokio::time::sleep(PAUSE).await;
         }
-        let witness = digests.into_iter().find(|(_, digest)| *digest == theirs).map(|(witness, _)| witness);
-        Err(self.found(stated.index.0, own, theirs, agreed, witness).await)
+        tracing::error!(index = %stated.index, "the leader's ledger differs from that of this node, and no majority confirms either");
+        Ok(())
     }
 
     /// Compares a digest of this node with those of the other voters. A leader calls this before it proposes its
@@ -85,13 +97,23 @@ impl LedgerChecker {
         agreed: Option<LedgerDigest>,
         members: &Membership,
     ) -> Result<(), LedgerCheckError> {
-        let own = response_of(end);
         let digests = self.fetch_from_voters(end.index.0, members).await;
-        for (witness, theirs) in &digests {
+        self.check_digests(end.index.0, response_of(end), &digests, agreed, members).await
+    }
+
+    /// Fails if most voters have one digest that is not `own`.
+    async fn check_digests(
+        &self,
+        index: u64,
+        own: DigestResponse,
+        digests: &[((u64, Peer), DigestResponse)],
+        agreed: Option<LedgerDigest>,
+        members: &Membership,
+    ) -> Result<(), LedgerCheckError> {
+        for (witness, theirs) in digests {
             let alike = digests.iter().filter(|(_, digest)| digest == theirs).count();
             if is_end(*theirs) && *theirs != own && 2 * alike > members.voter_ids().count() {
-                let (theirs, witness) = (*theirs, Some(witness.clone()));
-                return Err(self.found(end.index.0, own, theirs, agreed, witness).await);
+                return Err(self.found(index, own, *theirs, agreed, witness.clone()).await);
             }
         }
         Ok(())
@@ -117,21 +139,18 @@ impl LedgerChecker {
         digests.await.into_iter().flatten().collect()
     }
 
-    /// Finds where the difference begins, by asking a node that has the leader's digest, and marks the data directory.
+    /// Finds where the difference begins, by asking a node of the majority, and marks the data directory.
     async fn found(
         &self,
         index: u64,
         own: DigestResponse,
         stated: DigestResponse,
         agreed: Option<LedgerDigest>,
-        witness: Option<(u64, Peer)>,
+        witness: (u64, Peer),
     ) -> LedgerCheckError {
         let from = agreed.filter(|agreed| self.own(agreed.index.0) == Some(response_of(*agreed)));
         let from = from.map_or_else(|| self.reader.base().index(), |agreed| agreed.index.0).min(index);
-        let (after, first) = match witness {
-            Some(witness) => self.bisect(witness, from, index).await,
-            None => (Some(from), index),
-        };
+        let (after, first) = self.bisect(witness, from, index).await;
         let differs = Divergence { index, own, stated, after, first };
         match differs.write(&self.data) {
             Ok(()) => differs.into(),

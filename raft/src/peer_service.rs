@@ -4,17 +4,19 @@
 //! Until Raft runs, every request except `hello` returns 503. `hello` also returns 503 until the data
 //! directory has been read. An earlier response could let an empty peer bootstrap a second cluster.
 
+mod history;
 mod identity;
 
 use std::future::Future;
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
 use bytes::Bytes;
 use campanile_core::format::FormatVersion;
-use campanile_core::id::Term;
+use campanile_core::id::{NodeId, Term};
 use campanile_storage::CodecError;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
@@ -31,12 +33,12 @@ use crate::runtime;
 use crate::snapshot::{SnapshotData, SnapshotStore};
 use crate::state_machine::Node;
 use crate::tls::CertificateStore;
-use crate::transport::auth::{AuthError, PeerAuth};
+use crate::transport::auth::{ANY_NODE, AuthError, PeerAuth};
 use crate::transport::certificate::PeerCertificate;
 use crate::transport::digest::{self, DigestRequest};
 use crate::transport::message::{self, JoinRequest, JoinResponse, ReadIndexResponse};
 use crate::transport::network::{Body, FullResponse};
-use crate::transport::peer_info::WallClock;
+use crate::transport::peer_info::{Peers, WallClock};
 use crate::transport::{body_limit, path, snapshot_stream};
 use crate::types::{Peer, TypeConfig};
 use crate::view::AppliedState;
@@ -64,16 +66,21 @@ pub struct PeerService {
     last_leader_contact: std::sync::Mutex<Option<Instant>>,
     speaks: FormatVersion,
     certificates: Option<Arc<CertificateStore>>,
+    /// When a stranger was last logged.
+    warned_at: std::sync::Mutex<Option<Instant>>,
 }
 
 /// The parts that exist once openraft runs.
-struct Services {
-    raft: Node,
-    site: SnapshotStore,
-    leader_contact: Arc<LeaderContact>,
-    view: Arc<AppliedState>,
-    join: JoinHandler,
-    fatal: Fatal,
+pub(crate) struct Services {
+    pub(crate) raft: Node,
+    pub(crate) site: SnapshotStore,
+    pub(crate) leader_contact: Arc<LeaderContact>,
+    pub(crate) view: Arc<AppliedState>,
+    pub(crate) join: JoinHandler,
+    pub(crate) fatal: Fatal,
+    pub(crate) peers: Arc<Peers>,
+    /// The data directory.
+    pub(crate) data: PathBuf,
 }
 
 /// An error response: its status and text.
@@ -112,6 +119,7 @@ impl PeerService {
             last_leader_contact: std::sync::Mutex::default(),
             speaks: FormatVersion::NEWEST,
             certificates: None,
+            warned_at: std::sync::Mutex::default(),
         }
     }
 
@@ -141,16 +149,8 @@ impl PeerService {
     }
 
     /// Accepts all requests, because openraft runs now.
-    pub fn open(
-        &self,
-        raft: Node,
-        site: SnapshotStore,
-        leader_contact: Arc<LeaderContact>,
-        view: Arc<AppliedState>,
-        join: JoinHandler,
-        fatal: Fatal,
-    ) {
-        let first = self.services.set(Services { raft, site, leader_contact, view, join, fatal });
+    pub(crate) fn open(&self, services: Services) {
+        let first = self.services.set(services);
         assert!(first.is_ok(), "a node starts only once");
     }
 
@@ -182,9 +182,14 @@ impl PeerService {
     fn authenticate(&self, request: &Request<Body>) -> Result<(), RpcError> {
         let from = self.guard.authenticate(request.headers());
         if matches!(request.uri().path(), path::APPEND | path::SNAPSHOT)
-            && matches!(from, Ok(_) | Err(AuthError::OtherNode))
+            && matches!(from, Ok(_) | Err(AuthError::OtherNode | AuthError::Foreign(_)))
         {
             self.check_only_leader()?;
+        }
+        self.log_stranger(from, request.headers());
+        // "Another node" would mean that the data is lost, and this node has not read it yet.
+        if from == Err(AuthError::OtherNode) && self.guard.node() == ANY_NODE {
+            self.has_no_identity.get().ok_or_else(RpcError::not_yet)?;
         }
         let from = from.map_err(|refusal| RpcError(refusal.status(), refusal.to_string()))?;
         let Some(certificate) = request.extensions().get::<Arc<PeerCertificate>>() else { return Ok(()) };
@@ -222,6 +227,7 @@ impl PeerService {
             path::READ_INDEX => Ok(message::encode(&read_index(self.raft()?).await)),
             path::LEDGER_END => self.ledger_end(message::decode(&body)?).await,
             path::APPEND => self.append(body).await,
+            path::REVERTED => self.reverted(message::decode(&body)?).await,
             path::VOTE => self.vote(&body).await,
             path::PRE_VOTE => self.pre_vote(&body).await,
             path::TRANSFER => self.transfer(&body).await,
@@ -255,6 +261,11 @@ impl PeerService {
         let request = message::append(body)?;
         let (services, received, term) =
             (self.services()?, Instant::now(), Term(request.vote.leader_id.term));
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        services.check_history(
+            &request.vote,
+            request.prev_log_id.into_iter().chain(request.leader_commit).chain(entries),
+        )?;
         let response = call_raft(services.raft.append_entries(request)).await?;
         // A rejected append came from a deposed leader.
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
@@ -271,6 +282,17 @@ impl PeerService {
 
     async fn pre_vote(&self, body: &[u8]) -> Result<Bytes, RpcError> {
         let request = message::vote(body)?;
+        // If two nodes ask each other at the same moment, both would become candidates, and neither would win. That is
+        // likely over a long distance. The lower id goes first.
+        let rival = request.vote.leader_id.voted_for;
+        let contact = self.services()?.peers.of(NodeId(rival)).contact;
+        if let Some(((sent, own_log), round_trip)) = contact.pre_vote.zip(contact.round_trip())
+            && sent.elapsed() < round_trip
+            && self.guard.node() < rival
+            && own_log >= request.last_log_id
+        {
+            return Err(RpcError(StatusCode::SERVICE_UNAVAILABLE, "this node asks for votes too".into()));
+        }
         Ok(message::vote_response_bytes(&call_raft(self.raft()?.pre_vote(request)).await?))
     }
 
@@ -287,6 +309,7 @@ impl PeerService {
             .map_err(|_| RpcError(StatusCode::SERVICE_UNAVAILABLE, "another snapshot arrives".into()))?;
         let received: io::Result<_> = snapshot_stream::receive(body, services.site.clone(), alone).await;
         let (vote, incoming) = received.map_err(|error| RpcError::failed(&error))?;
+        services.check_history(&vote, incoming.covered.last)?;
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
             meta: incoming.covered.meta(),
             snapshot: SnapshotData::Incoming(Box::new(incoming)),

@@ -20,6 +20,8 @@ use crate::settings::Options;
 pub const LEDGER_DIFFERS: &str = "ledger-differs";
 /// The ledger cannot be read.
 pub const LEDGER_DAMAGED: &str = "ledger-damaged";
+/// The log lacks entries that the node has acknowledged.
+pub const REVERTED: &str = "log-went-back";
 /// The node was removed from its cluster.
 pub const REMOVED: &str = "removed";
 
@@ -40,7 +42,11 @@ pub fn mark_damaged(data: &Path, name: &str, reason: &str) -> Result<(), Storage
 /// # Errors
 /// [`StorageError::Corrupt`] with the text of the marker file.
 pub fn check(data: &Path) -> Result<(), StorageError> {
-    match [LEDGER_DIFFERS, LEDGER_DAMAGED].map(|name| data.join(name)).iter().find(|path| path.exists()) {
+    match [LEDGER_DIFFERS, LEDGER_DAMAGED, REVERTED]
+        .map(|name| data.join(name))
+        .iter()
+        .find(|path| path.exists())
+    {
         None => Ok(()),
         Some(path) => {
             // The text is for users. The existence of the file decides.

@@ -9,9 +9,10 @@
 //! in this crate must take tasks, random numbers, blocking calls and watched values from this module. Then a
 //! simulation is reproducible from its seed, and a simulated process can be killed at once (decision 0023).
 //!
-//! Time comes from tokio in both. A simulation pauses it.
+//! Time comes from tokio in both. A simulation pauses it, and [`Pace`] can slow it for openraft.
 
 mod essential;
+mod pace;
 mod process;
 mod random;
 pub mod watch;
@@ -24,14 +25,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend};
-use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
+use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use essential::{enter_node, in_node};
+pub(crate) use essential::{CurrentNode, enter_node, in_node};
 pub use essential::{essential, guarded, panic_text};
+pub use pace::{Pace, PacedInstant};
 pub use process::SimProcess;
 pub use random::{Random, fill};
 
@@ -146,11 +148,15 @@ pub fn poll_interval(wait: Duration) -> Duration {
     SimProcess::current().map_or(wait, |process| wait * process.poll_slowdown())
 }
 
+fn real(deadline: PacedInstant) -> Instant {
+    essential::with_pace(|pace| pace.real(deadline)).unwrap_or(deadline.real)
+}
+
 impl AsyncRuntime for Runtime {
     type JoinError = JoinError;
     type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
     type Sleep = tokio::time::Sleep;
-    type Instant = TokioInstant;
+    type Instant = PacedInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
     type ThreadLocalRng = Random;
@@ -170,25 +176,29 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
+        tokio::time::sleep(essential::with_pace(|pace| pace.stretch(duration)).unwrap_or(duration))
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        TokioRuntime::sleep_until(deadline)
+        tokio::time::sleep_until(real(deadline))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        // openraft uses this only for its requests to peers, and to wait for its own end.
+        tokio::time::timeout(
+            essential::with_pace(|pace| pace.request_limit(duration)).unwrap_or(duration),
+            future,
+        )
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
+        tokio::time::timeout_at(real(deadline), future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {

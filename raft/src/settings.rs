@@ -26,6 +26,9 @@ pub type LogOpener = Arc<dyn Fn(&Path) -> Result<Box<dyn LogStore>, StorageError
 /// Starts a log over its store, with a writer thread or with the writer of a simulation.
 pub type LogStarter = Arc<dyn Fn(Box<dyn LogStore>) -> Result<Log, StorageError> + Send + Sync>;
 
+/// Receives the reason why a node that starts still waits.
+pub type WaitListener = Arc<dyn Fn(&str) + Send + Sync>;
+
 /// When the watchdogs of a node act ([`crate::watchdog`]). `None` disables a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WatchdogLimits {
@@ -80,6 +83,10 @@ pub struct Options {
     pub election_min: Duration,
     /// The maximum of that time.
     pub election_max: Duration,
+    /// Whether these times become longer while the round trips to the peers need it. See [`crate::runtime::Pace`].
+    pub adapts_timeouts: bool,
+    /// Receives the reason why the start waits.
+    pub on_wait: WaitListener,
     /// A snapshot is made after this many entries.
     pub image_every_entries: u64,
     /// A snapshot is made after this many bytes of commands, if that is earlier.
@@ -126,6 +133,8 @@ impl Options {
             heartbeat: Duration::from_millis(50),
             election_min: Duration::from_millis(150),
             election_max: Duration::from_millis(300),
+            adapts_timeouts: true,
+            on_wait: Arc::new(|_| ()),
             image_every_entries: 20_000,
             image_every_bytes: 64 << 20,
             keep_entries: 5_000,
@@ -192,8 +201,8 @@ impl Options {
             backoff: format!("200ms 400ms ...{}ms", 2 * max + 200),
             // The target of a planned transfer is reachable, so its earlier backoff does not apply.
             reset_backoff_on_transfer_leader: Some(true),
-            // A follower whose log went back has lost entries that it acknowledged. This must be detected, never
-            // allowed.
+            // A follower whose log went back has lost entries that it acknowledged. This is never allowed. openraft
+            // only asserts it in debug builds, so `transport::link` detects it first.
             allow_log_reversion: None,
             // A removed leader first waits, so that the commit of its removal reaches the followers.
             removed_leader_step_down: StepDownPolicy::After(max),

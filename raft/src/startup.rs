@@ -4,6 +4,7 @@
 //!   a staged backup on disk: make the data of a founder from it ------> start under its id
 //!   identity on disk ------------------------------------------------> start under it
 //!   no identity: send "hello" to all peers, and to a member that still sends requests to this address
+//!     they name two clusters -----------------------> wait, and log both
 //!     one of them belongs to an initialised cluster --> join: a new id from the leader -> start, learn, vote
 //!     all answer and none does ---------------------> bootstrap: the id is the position in the sorted list of peers
 //!     some do not answer ---------------------------> wait, and log it: they may know of a cluster
@@ -13,11 +14,13 @@
 //! the node starts like a wiped one. A node that was removed stops and does not start again.
 
 mod bootstrap;
+mod copy;
 mod data_dir;
 mod error;
 mod join;
 mod member;
 mod restore;
+mod wait;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -29,20 +32,21 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::error::{REMOVED, StartError};
-use crate::consensus::{Consensus, Inner, change, transfer};
+use crate::consensus::{Consensus, Inner, change, identities, monitor, transfer};
 use crate::erase;
 use crate::fatal::Fatal;
+use crate::identity::disk_ids::{DiskIds, random_id};
 use crate::identity::{Identity, Origin};
 use crate::leader_contact::LeaderContact;
 use crate::leadership::LeadershipTask;
 use crate::ledger_check::LedgerChecker;
 use crate::local::Local;
 use crate::log::LogAdapter;
-use crate::peer_service::PeerService;
+use crate::peer_service::{PeerService, Services};
 use crate::prerelease;
 use crate::proposer::ProposerContext;
 use crate::quarantine;
-use crate::runtime::{self, watch};
+use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
 use crate::snapshot_trigger::SnapshotTrigger;
 use crate::state_machine::{Node, StateMachine};
@@ -70,6 +74,7 @@ struct Startup {
     dialer: Arc<PeerClient>,
     peers: Arc<Peers>,
     fatal: Fatal,
+    pace: Pace,
 }
 
 impl Consensus {
@@ -82,9 +87,10 @@ impl Consensus {
     pub async fn start(options: Options, listener: impl Listener) -> Result<Self, StartError> {
         let fatal = Fatal::default();
         let mut failed = fatal.watch();
-        let starting = Self::begin(options, Box::new(listener), fatal.clone());
+        let pace = Pace::new(options.heartbeat, options.election_max, options.adapts_timeouts);
+        let starting = Self::begin(options, Box::new(listener), fatal.clone(), pace.clone());
         // Boxed, because openraft's start is a future of 16 KiB, which callers should not have to carry.
-        let mut starting = Box::pin(runtime::in_node(fatal, starting));
+        let mut starting = Box::pin(runtime::in_node(CurrentNode { fatal, pace }, starting));
         tokio::select! {
             biased;
             started = &mut starting => started,
@@ -94,7 +100,12 @@ impl Consensus {
         }
     }
 
-    async fn begin(options: Options, listener: Box<dyn Listener>, fatal: Fatal) -> Result<Self, StartError> {
+    async fn begin(
+        options: Options,
+        listener: Box<dyn Listener>,
+        fatal: Fatal,
+        pace: Pace,
+    ) -> Result<Self, StartError> {
         let place = founder_index(&options)?;
         if prerelease::is_data_directory(&options.data) {
             return Err(StartError::Prerelease(options.data));
@@ -103,7 +114,7 @@ impl Consensus {
             check_own(tls, &options.peer_address).map_err(StartError::Configuration)?;
         }
         let config = options.config().map_err(|error| StartError::Configuration(error.to_string()))?;
-        let (startup, stop, tasks) = start_peer_server(options, listener, fatal);
+        let (startup, stop, tasks) = start_peer_server(options, listener, fatal, pace);
         let ends_with_this = stop.clone().drop_guard();
         let (identity, stores) = load_or_join(&startup, place).await?;
         let consensus = Box::pin(run(startup, config, &identity, stores, stop, tasks)).await?;
@@ -133,6 +144,7 @@ fn start_peer_server(
     options: Options,
     listener: Box<dyn Listener>,
     fatal: Fatal,
+    pace: Pace,
 ) -> (Startup, CancellationToken, TaskTracker) {
     let guard = Arc::new(PeerAuth::new(options.cluster.clone()).with_address(&options.peer_address));
     let (clock, tz) = (Arc::clone(&options.clock), options.tzdb_version.as_deref());
@@ -162,12 +174,13 @@ fn start_peer_server(
         let reloading = tls::watch(vec![Arc::clone(&tls.certificates)], stop.clone());
         spawn(&tasks, &stop, "the task that reads new certificates", reloading);
     }
-    (Startup { options, guard, peer_service, dialer, peers, fatal }, stop, tasks)
+    (Startup { options, guard, peer_service, dialer, peers, fatal, pace }, stop, tasks)
 }
 
 /// Reads or requests the id of this node, and opens its storage.
 async fn load_or_join(startup: &Startup, place: usize) -> Result<(Identity, NodeStorage), StartError> {
     restore::restore_staged(&startup.dialer, &startup.options).await?;
+    copy::wait_while_needed(&startup.dialer, &startup.options).await;
     if let Some(known) = data_dir::open_existing(&startup.options).await? {
         return Ok(known);
     }
@@ -185,6 +198,8 @@ async fn load_or_join(startup: &Startup, place: usize) -> Result<(Identity, Node
         }
     };
     let identity = Identity::new(&startup.options.cluster, node, origin);
+    let cluster = startup.guard.ids().heard().into_keys().next().filter(|_| origin == Origin::Joined);
+    DiskIds { node, disk: random_id(), cluster }.write(&startup.options.data)?;
     identity.write(&startup.options.data)?;
     tracing::info!(node, ?origin, "this node has an id");
     data_dir::open_and_count(identity, &startup.options).await
@@ -199,19 +214,29 @@ async fn run(
     stop: CancellationToken,
     tasks: TaskTracker,
 ) -> Result<Consensus, StartError> {
-    let Startup { options, guard, peer_service, dialer, peers, fatal } = startup;
+    let Startup { options, guard, peer_service, dialer, peers, fatal, pace } = startup;
     let NodeStorage { log, ledger, site, machine, covered } = stores;
     let node = identity.node;
-    guard.become_node(node);
     let view = Arc::new(AppliedState::new(machine.clone()));
+    // A node that answers under its id must name its disk. Without the file, it learns the disk from its log.
+    let identify = |ids: DiskIds| {
+        guard.ids().set(ids.disk, ids.cluster, Arc::clone(&view));
+        guard.become_node(node);
+        ids
+    };
+    let stored_ids = DiskIds::read(&options.data, node)?.map(identify);
     let policy = Arc::new(SnapshotTrigger::new(options.image_every_entries, options.image_every_bytes));
     let alarms = WatchdogState::new();
     let leader_contact = Arc::new(LeaderContact::new(Arc::clone(&view)));
     quarantine::stop_on_corruption(&ledger, &options, &fatal);
     let fetch = digest::over(Arc::clone(&dialer));
     let comparer = || LedgerChecker::new(node, options.data.clone(), site.reader(), Arc::clone(&fetch));
-    let links =
-        PeerNetworkFactory { dialer: Arc::clone(&dialer), node, append_timeout: options.append_timeout() };
+    let links = PeerNetworkFactory {
+        dialer: Arc::clone(&dialer),
+        node,
+        append_timeout: options.append_timeout(),
+        pace: pace.clone(),
+    };
     let applier = StateMachine::new(
         machine,
         covered,
@@ -231,6 +256,10 @@ async fn run(
     // openraft publishes the membership before it handles the first request. Until then, this node would tell a peer with
     // an empty disk that there is no cluster, and the peer would become a founder.
     raft.is_initialized().await.map_err(|error| StartError::Consensus(error.to_string()))?;
+    let ids = match stored_ids {
+        Some(ids) => ids,
+        None => identify(data_dir::create_ids(node, &view.machine(), &options)?),
+    };
     let context = Arc::new(ProposerContext {
         raft: raft.clone(),
         view: Arc::clone(&view),
@@ -254,7 +283,6 @@ async fn run(
         leader_contact: Arc::clone(&leader_contact),
         alarms: Arc::clone(&alarms),
     };
-    let level_view = Arc::clone(&view);
     let inner = Arc::new(Inner {
         options,
         node: NodeId(node),
@@ -264,6 +292,7 @@ async fn run(
         site: site.clone(),
         view,
         fatal: fatal.clone(),
+        pace: pace.clone(),
         alarms,
         proposers: proposers.clone(),
         dialer,
@@ -286,14 +315,19 @@ async fn run(
             spawn(&tasks, &stop, "the bootstrap task", founding.initialise());
         }
     }
-    peer_service.open(
-        raft.clone(),
+    peer_service.open(Services {
+        raft: raft.clone(),
         site,
-        Arc::clone(&leader_contact),
-        level_view,
-        join::handler(&inner),
-        fatal.clone(),
-    );
+        leader_contact: Arc::clone(&leader_contact),
+        view: Arc::clone(&inner.view),
+        join: join::handler(&inner),
+        fatal: fatal.clone(),
+        peers: Arc::clone(&inner.peers),
+        data: inner.options.data.clone(),
+    });
+    spawn(&tasks, &stop, "the peer monitor", monitor::run(Arc::downgrade(&inner)));
+    spawn(&tasks, &stop, "the heartbeat task", monitor::keep_heartbeats(Arc::downgrade(&inner)));
+    spawn(&tasks, &stop, "the task that records ids", identities::run(Arc::downgrade(&inner), ids));
     let membership = member::run(Arc::downgrade(&inner), identity.origin);
     spawn(&tasks, &stop, "the membership task", membership);
     let changes = change::finish_abandoned_change(Arc::downgrade(&inner), proposers.subscribe());
@@ -313,6 +347,7 @@ async fn run(
         peer_service,
         dialer: Arc::clone(&inner.dialer),
         options: inner.options.clone(),
+        pace,
         alarms: Arc::clone(&inner.alarms),
         fatal: fatal.clone(),
     };

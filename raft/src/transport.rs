@@ -8,15 +8,17 @@
 //! This module makes no decisions about the cluster. It carries requests and responses, authenticates the
 //! sender, and enforces timeouts.
 //!
-//! Every request contains its wire version, its cluster, its sender and its receiver; see [`auth`]. Every
+//! Every request contains its wire version, its cluster, its sender and its receiver; see [`auth`] and [`ids`]. Every
 //! response reports the wall clock, the tz data and the format versions of its sender; see [`peer_info`].
 
 pub mod auth;
 pub(crate) mod certificate;
+pub mod contact;
 pub mod dialer;
 pub mod digest;
 pub mod handshake;
 pub mod hello;
+pub mod ids;
 pub mod lanes;
 pub mod link;
 pub mod message;
@@ -74,6 +76,8 @@ pub mod path {
     pub const TRANSFER: &str = "/raft/transfer";
     /// Sends a snapshot with its ledger.
     pub const SNAPSHOT: &str = "/raft/snapshot";
+    /// Tells a node that its log lacks an entry that it has acknowledged.
+    pub const REVERTED: &str = "/raft/reverted";
     /// Returns the identity of a node.
     pub const HELLO: &str = "/peer/hello";
     /// Requests to join the cluster.

@@ -44,6 +44,7 @@ pub(crate) async fn wait_for_new(cluster: &Cluster) {
         .await;
     }
     assert_written(cluster, &[1, 2, 3], NEW).await;
+    println!("the cluster has the id {}", cluster.id().await);
 }
 
 /// Checks that the other nodes have each row of the first one, with the same hash.

@@ -46,7 +46,7 @@ async fn main() {
     // The timeouts allow for unoptimized binaries on a busy machine.
     let options = Options {
         binary: old.clone(),
-        raft: ["100ms", "1s", "2s"],
+        raft: Some(["100ms", "1s", "2s"]),
         ..Options::new(Seed::from_environment())
     };
     let cluster = Cluster::start(options).await;

@@ -101,6 +101,7 @@ const FENCES: &[CrateUsage] = &[
     },
     CrateUsage { krate: "regex", inside: &["node/server/src/schedule_lookup.rs"] },
     CrateUsage { krate: "sd_notify", inside: &["node/server/src/run"] },
+    CrateUsage { krate: "tun_tap", inside: &["cluster-tests/network-faults/network.rs"] },
     CrateUsage { krate: "campanile_cluster_tests", inside: &["cluster-tests/"] },
 ];
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
-use super::Options;
+use super::{Host, Options};
 use crate::ports::Reserved;
 
 /// File name of the admin token.
@@ -23,13 +23,15 @@ pub(super) struct Place {
     pub(super) log: PathBuf,
     /// The file with the clock offset, if the clock can be changed.
     pub(super) clock: PathBuf,
-    _ports: [Reserved; 2],
+    pub(super) host: Option<Host>,
+    _ports: Option<[Reserved; 2]>,
 }
 
 pub(super) fn write(folder: &Path, options: &Options, token: &str) -> Vec<Place> {
     put(&folder.join(TOKEN), token);
     put(&folder.join(SECRET), &format!("secret-of-the-cluster-{}", options.seed.0));
-    let places: Vec<Place> = (1..=options.nodes).map(|node| place(folder, node)).collect();
+    let places: Vec<Place> =
+        (1..=options.nodes).map(|node| place(folder, node, options.hosts.get(node - 1).copied())).collect();
     let peers: Vec<String> = places.iter().map(|place| place.peer.to_string()).collect();
     for place in &places {
         let mut table = configuration(folder, place, &peers, options);
@@ -39,11 +41,19 @@ pub(super) fn write(folder: &Path, options: &Options, token: &str) -> Vec<Place>
     places
 }
 
-fn place(folder: &Path, node: usize) -> Place {
-    let ports = [Reserved::take(), Reserved::take()];
+fn place(folder: &Path, node: usize, host: Option<Host>) -> Place {
+    let (ports, [api, peer]) = match host {
+        Some(host) => (None, [7700, 7701].map(|port| SocketAddr::from((host.ip, port)))),
+        None => {
+            let ports = [Reserved::take(), Reserved::take()];
+            let addresses = [ports[0].address, ports[1].address];
+            (Some(ports), addresses)
+        }
+    };
     Place {
-        api: ports[0].address,
-        peer: ports[1].address,
+        api,
+        peer,
+        host,
         configuration: folder.join(format!("node-{node}.toml")),
         data: folder.join(format!("node-{node}.data")),
         log: folder.join(format!("node-{node}.log")),
@@ -55,13 +65,14 @@ fn place(folder: &Path, node: usize) -> Place {
 fn configuration(folder: &Path, place: &Place, peers: &[String], options: &Options) -> Table {
     let Place { api, peer, data, .. } = place;
     let (token, secret) = (folder.join(TOKEN), folder.join(SECRET));
-    let [heartbeat, election_min, election_max] = options.raft;
+    let raft =
+        ["heartbeat", "election_min", "election_max"].into_iter().zip(options.raft.into_iter().flatten());
     let table = serde_json::json!({
         "data_dir": data,
         "api": { "listen": api, "advertise": format!("http://{api}"), "token_file": token },
         "peer": { "listen": peer, "advertise": peer, "secret_file": secret },
         "cluster": { "name": "tested", "peers": peers },
-        "raft": { "heartbeat": heartbeat, "election_min": election_min, "election_max": election_max },
+        "raft": raft.collect::<std::collections::BTreeMap<_, _>>(),
         // The test receivers listen on loopback, which is blocked by default.
         "egress": { "allow": ["127.0.0.0/8"] },
     });

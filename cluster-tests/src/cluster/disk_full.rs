@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
-use super::Cluster;
+use super::{Cluster, Host};
 use crate::binary;
 
 /// Returns a command that runs the binary so that a write over the limit fails. By default the kernel would kill the
 /// process. `open_files` limits the number of open files.
-pub(super) fn with_file_size_limit(campanile: &Path, open_files: Option<u32>) -> Command {
+pub(super) fn with_file_size_limit(campanile: &Path, open_files: Option<u32>, host: Option<Host>) -> Command {
     let limit = open_files.map(|files| format!("ulimit -n {files};")).unwrap_or_default();
     let script = format!("trap '' XFSZ; {limit} exec \"$0\" \"$@\"");
-    let mut command = binary::command(Path::new("sh"), ["-c", &script]);
-    command.arg(campanile);
+    let mut command =
+        host.map_or_else(|| binary::command(Path::new("sh"), [""; 0]), |host| host.command("sh"));
+    command.args(["-c", &script]).arg(campanile);
     command
 }
 

@@ -4,7 +4,8 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::Cluster;
+use super::{Cluster, READY_WITHIN};
+use crate::wait::wait_for;
 
 /// The cluster assigns ids from here on, and never reuses one.
 pub const FIRST_GIVEN: u64 = 1000;
@@ -17,6 +18,24 @@ impl Cluster {
     pub async fn id_of(&self, node: usize) -> u64 {
         let view = self.status(node).await.expect("a ready node responds");
         view["node"].as_u64().expect("a node has an id")
+    }
+
+    /// Waits until a node knows the id of its cluster, and returns it.
+    pub async fn cluster_id_at(&self, node: usize) -> String {
+        let known = async || Some(self.status(node).await?["id"].as_str()?.to_owned());
+        wait_for("the id of the cluster", READY_WITHIN, known).await
+    }
+
+    /// Waits until all nodes know the id of their cluster, and returns it.
+    ///
+    /// # Panics
+    /// If they name different ones.
+    pub async fn id(&self) -> String {
+        let id = self.cluster_id_at(1).await;
+        for node in self.node_numbers() {
+            assert_eq!(self.cluster_id_at(node).await, id, "node {node}");
+        }
+        id
     }
 
     /// Returns the new id of a node whose id was `old`, once every node reports that the old id is removed and the new
@@ -41,10 +60,36 @@ impl Cluster {
     /// # Panics
     /// If the file cannot be changed.
     pub fn forget_peers(&self, node: usize) {
+        self.set_peers(node, &[node]);
+    }
+
+    /// Writes these nodes into `cluster.peers` of a node.
+    ///
+    /// # Panics
+    /// If the file cannot be changed.
+    pub fn set_peers(&self, node: usize, peers: &[usize]) {
+        self.set_key(
+            node,
+            "peers",
+            peers.iter().map(|peer| self.peer_address(*peer)).collect::<Vec<_>>().into(),
+        );
+    }
+
+    /// Kills all other nodes, and numbers these from 1.
+    pub fn keep_only(&mut self, kept: &[usize]) {
+        let mut numbers = 1..;
+        self.nodes.retain(|_| numbers.next().is_some_and(|node| kept.contains(&node)));
+    }
+
+    /// Sets a key in the section `cluster` of the configuration of a node.
+    ///
+    /// # Panics
+    /// If the file cannot be changed.
+    pub fn set_key(&self, node: usize, key: &str, value: toml::Value) {
         let place = &self.nodes[node - 1].place;
         let text = fs::read_to_string(&place.configuration).expect("a readable configuration");
         let mut table: toml::Table = text.parse().expect("a valid configuration");
-        table["cluster"]["peers"] = vec![place.peer.to_string()].into();
+        table["cluster"].as_table_mut().expect("a section").insert(key.to_owned(), value);
         fs::write(&place.configuration, table.to_string()).expect("a writable configuration");
     }
 }

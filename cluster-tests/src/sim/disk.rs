@@ -17,6 +17,7 @@ use campanile_storage::log::{
 use tokio::sync::Notify;
 
 use super::trace::Trace;
+use crate::files::copy_directory;
 use crate::seed::Rng;
 
 /// How a disk behaves.
@@ -56,6 +57,22 @@ struct Inner {
     rng: Rng,
     log: MemoryDisk,
     changes: Vec<LogChange>,
+}
+
+/// The synced log and the files of a disk at one moment.
+pub struct DiskCopy {
+    log: MemoryDisk,
+    files: tempfile::TempDir,
+}
+
+/// Creates a temporary directory, in memory if possible.
+pub(super) fn folder() -> tempfile::TempDir {
+    let memory = Path::new("/dev/shm");
+    let made = match memory.is_dir() {
+        true => tempfile::Builder::new().prefix("campanile-sim").tempdir_in(memory),
+        false => tempfile::tempdir(),
+    };
+    made.expect("a directory for the files of a world")
 }
 
 /// A change of a log.
@@ -135,12 +152,34 @@ impl Disk {
         if self.0.folder.exists() { std::fs::remove_dir_all(&self.0.folder) } else { Ok(()) }
     }
 
+    /// Copies the disk, as a snapshot of a volume does.
+    #[must_use]
+    pub fn copy(&self) -> DiskCopy {
+        let files = folder();
+        copy_directory(&self.0.folder, files.path());
+        DiskCopy { log: self.lock().log.copy(), files }
+    }
+
+    /// Replaces everything by a copy.
+    ///
+    /// # Panics
+    /// If the files cannot be removed.
+    pub fn put_back(&self, copy: &DiskCopy) {
+        std::fs::remove_dir_all(&self.0.folder).expect("the files of a simulated node can be removed");
+        copy_directory(copy.files.path(), &self.0.folder);
+        self.lock().log = copy.log.copy();
+    }
+
     /// Returns a function that opens the log on this disk for any directory.
     #[must_use]
     pub fn opener(&self) -> LogOpener {
         let disk = self.clone();
         Arc::new(move |_| {
             let mut inner = disk.lock();
+            // The log is not in the directory, so it was not moved aside with it.
+            if std::fs::remove_dir_all(disk.0.folder.with_extension("damaged-1")).is_ok() {
+                inner.log = MemoryDisk::default();
+            }
             let log = MemoryLog::open(&inner.log);
             // Report the entries that were lost in a crash as removed.
             inner.changes.push(LogChange::CutFrom(log.bounds().tip().map_or(0, |tip| tip + 1)));

@@ -69,6 +69,10 @@ kinds! {
     PowerCutAll "power cut of all nodes",
     /// A node is replaced by one with an empty disk.
     Replace "replace with empty disk",
+    /// A follower starts from a copy of its disk that is some seconds old.
+    OldCopy "old copy of a disk",
+    /// A founder runs with its disk from an earlier cluster with the same name and addresses, then with its own again.
+    ForeignDisk "disk of another cluster",
     /// A process is stopped for longer than any leadership lease.
     Freeze "pause past lease",
     /// A node can neither send nor receive.
@@ -95,6 +99,8 @@ kinds! {
     Twice "packet duplication and reordering",
     /// All links are slow.
     SlowNetwork "slow network",
+    /// All links have a round trip of 200 ms.
+    Distance "long delays",
     /// A clock is set ahead, within the allowed limit or beyond it.
     ClockAhead "clock ahead",
     /// A clock is set back.
@@ -138,7 +144,7 @@ impl FaultKind {
         match self {
             Self::Kill | Self::Transfer | Self::Freeze => 8,
             Self::PowerCut | Self::Isolate => 6,
-            Self::KillAll | Self::PowerCutAll | Self::Replace => 2,
+            Self::KillAll | Self::PowerCutAll | Self::Replace | Self::OldCopy | Self::ForeignDisk => 2,
             Self::Join | Self::Leave | Self::HalfChange | Self::Older => 2,
             _ => 4,
         }
@@ -151,6 +157,7 @@ impl FaultKind {
             Self::Replace => 3_000,
             Self::Transfer | Self::Image | Self::Join | Self::Leave => 100,
             Self::DiskHang => 45_000,
+            Self::ForeignDisk | Self::Distance => 20_000,
             Self::ClockAhead | Self::ClockBack | Self::ClockDrift => 30_000,
             Self::ClockLeap | Self::ClockLeapMost | Self::ClockLeapAll => 30_000,
             _ => 12_000,

@@ -51,6 +51,7 @@ const BRANCHES: &[(&str, &str)] = &[
 const REASONS: &[(&str, &str)] = &[
     ("consensus is stuck", "stopped without a quorum's answer"),
     ("the disk hangs: a write to the log has not completed", "stopped for a disk that hangs"),
+    ("the log of this node went back", "old copy detected"),
     ("cannot apply the log", "stopped by what it cannot apply"),
     ("writes format version", "version too old for the cluster"),
 ];

@@ -1,5 +1,7 @@
 //! Injects faults and ends them.
 
+mod wrong_disks;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -74,6 +76,8 @@ impl Nemesis {
                 tokio::time::sleep(lasts).await;
                 sim_node.start();
             }
+            FaultKind::OldCopy => self.old_copy(&sim_node, lasts).await,
+            FaultKind::ForeignDisk => self.foreign_disk(&sim_node, lasts).await,
             FaultKind::Freeze => {
                 sim_node.freeze();
                 tokio::time::sleep(lasts).await;
@@ -305,6 +309,11 @@ impl Nemesis {
                     FaultKind::SlowNetwork => LinkConditions {
                         least: Duration::from_millis(20),
                         most: Duration::from_millis(120),
+                        ..fair
+                    },
+                    FaultKind::Distance => LinkConditions {
+                        least: Duration::from_millis(98),
+                        most: Duration::from_millis(102),
                         ..fair
                     },
                     _ => continue,

@@ -17,7 +17,6 @@ use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{
     Body, Handler, Listener, Network, Request, RequestFailed, Response, read_body,
 };
-use campanile_server::peer::probe::PeerProbe;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -109,18 +108,6 @@ impl SimNetwork {
     #[must_use]
     pub fn listener(&self, address: &str, process: &SimProcess) -> SimListener {
         SimListener { net: self.clone(), address: address.to_owned(), process: process.clone() }
-    }
-
-    /// Returns a function that tells whether the node at `from` can connect to an address.
-    #[must_use]
-    pub fn knock(&self, from: &str) -> PeerProbe {
-        let (net, from) = (self.clone(), from.to_owned());
-        Arc::new(move |to| {
-            let net = net.lock();
-            let cut = net.conditions(&from, &to).cut || net.conditions(&to, &from).cut;
-            let there = net.sim_nodes.get(&to).is_some_and(|sim_node| sim_node.door.is_some());
-            Box::pin(std::future::ready(there && !cut))
-        })
     }
 
     /// Closes the port at `address`, because its process has ended.

@@ -7,11 +7,13 @@
 
 mod disk_contents;
 mod environment;
+mod wrong_disks;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::format::FormatVersion;
+use campanile_core::id::NodeId;
 use campanile_core::plan;
 use campanile_raft::runtime::{SimProcess, watch};
 use campanile_raft::{Consensus, Options};
@@ -62,6 +64,10 @@ struct NodeState {
     given_up: bool,
     /// Whether it runs the previous version.
     is_older: bool,
+    /// The disk of another cluster that it runs with. The checker and the clients do not see such a process.
+    foreign_disk: Option<Disk>,
+    /// The id whose disk was replaced by an old copy. The cluster may remove it at any time.
+    reverted: Option<NodeId>,
 }
 
 /// A running node.
@@ -124,7 +130,8 @@ impl SimNode {
     /// Returns what is known of its disk; `None` after it was wiped.
     fn disk_contents(&self) -> Option<DiskContents> {
         let now = self.running().as_ref().map(DiskContents::of);
-        now.or_else(|| self.state().disk_contents.clone())
+        let state = self.state();
+        now.or_else(|| state.disk_contents.clone()).filter(|contents| Some(contents.node) != state.reverted)
     }
 
     /// Returns whether it has a process, even if that has not started yet.
@@ -242,6 +249,7 @@ impl SimNode {
         let mut state = self.state();
         let process = state.process.take()?;
         state.frozen = false;
+        state.foreign_disk.iter().for_each(Disk::killed);
         let running = state.running.take();
         let applied = running.as_ref().map(|running| running.consensus.applied().0);
         state.applied = state.applied.max(applied);
@@ -258,6 +266,7 @@ impl SimNode {
     /// Starts the node, serves, and exits if it must.
     async fn run(self, process: SimProcess) {
         let end = match self.begin(&process).await {
+            Ok(life) if self.is_foreign() => return self.stay_outside(life.consensus()).await,
             Ok(life) => {
                 let mut fatal = life.consensus().fatal();
                 let running = RunningNode {
@@ -309,7 +318,7 @@ impl SimNode {
             egress: Arc::new(EgressPolicy::new(EgressRules::default(), Arc::new(Vec::new))),
             sender: webhook::WebhookSender::with_transport(Arc::clone(&self.0.environment.exit)),
             records: HistoryStore::new(consensus.ledger()),
-            knock: self.0.environment.net.knock(&self.0.address),
+            is_preferred_leader: None,
             gate: None,
             api_certificate: None,
             keeping: None,
@@ -324,7 +333,8 @@ impl SimNode {
     fn options(&self, clock: Clock, guard: ClockSkewPolicy) -> Options {
         let (environment, wall) = (&self.0.environment, Arc::new(move || clock.now()));
         let segment_bytes = environment.settings.segment_bytes;
-        let defaults = Options::new("simulated", self.0.disk.folder(), &self.0.address, wall);
+        let disk = self.state().foreign_disk.clone().unwrap_or_else(|| self.0.disk.clone());
+        let defaults = Options::new("simulated", disk.folder(), &self.0.address, wall);
         Options {
             api_address: format!("http://{}", self.0.address),
             peers: environment.peers.to_vec(),
@@ -337,8 +347,8 @@ impl SimNode {
             election_min: environment.settings.election_min,
             election_max: environment.settings.election_max,
             ledger: LedgerOptions { segment_bytes, upkeep: MaintenanceMode::Inline, keys: HISTORY_KEYS },
-            open_log: self.0.disk.opener(),
-            start_log: self.0.disk.starter(),
+            open_log: disk.opener(),
+            start_log: disk.starter(),
             network: Some(environment.net.from(&self.0.address)),
             speaks: if self.state().is_older { FormatVersion::OLDEST } else { FormatVersion::NEWEST },
             ..defaults

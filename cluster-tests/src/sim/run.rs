@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use super::api_network::ApiNetwork;
 use super::checker::LogChecker;
 use super::clock::{NodeClock, SimTime};
-use super::disk::Disk;
+use super::disk::{Disk, folder};
 use super::fault::FaultKind;
 use super::fault_schedule::{FOUNDERS, FaultSchedule, MACHINES, healed_at};
 use super::history::History;
@@ -93,6 +93,9 @@ const COMPARE_EVERY: u64 = 80;
 const QUIET: u64 = 40_000;
 /// Time from the end of the faults to the permanent fault, in milliseconds. All other faults have ended by then.
 const LASTING_AFTER: u64 = 3_000;
+/// Name of the violation if a node stops because of an old copy that nobody has made.
+pub(super) const NO_LOG_GOES_BACK: &str = "no log goes back";
+
 /// Runs a simulation.
 ///
 /// # Panics
@@ -265,9 +268,12 @@ impl SimRun {
 
     /// Restarts processes that exited by themselves, as systemd does. The disk of a removed node is wiped instead, and
     /// the node may join later.
-    fn supervise(&self) {
+    fn supervise(&mut self) {
         for sim_node in self.sim_nodes.iter() {
             let Some(why) = sim_node.take_end() else { continue };
+            if why.contains("old cop") && !sim_node.was_reverted() {
+                self.checker.found.add(NO_LOG_GOES_BACK, || format!("machine {}: {why}", sim_node.place()));
+            }
             let (sim_node, is_removed) = (sim_node.clone(), why.contains(REMOVED));
             self.trace.note("supervise", &[sim_node.place() as u64], || why);
             if is_removed {
@@ -298,14 +304,4 @@ impl SimRun {
     fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Creates a temporary directory, in memory if possible.
-pub(super) fn folder() -> tempfile::TempDir {
-    let memory = std::path::Path::new("/dev/shm");
-    let made = match memory.is_dir() {
-        true => tempfile::Builder::new().prefix("campanile-sim").tempdir_in(memory),
-        false => tempfile::tempdir(),
-    };
-    made.expect("a directory for the files of a world")
 }

@@ -28,10 +28,10 @@ use tokio::sync::Notify;
 
 use super::clock::{NodeClock, SimTime};
 use super::disk::Disk;
+use super::disk::folder;
 use super::invariants::Findings;
 use super::network::SimNetwork;
 use super::node::{Environment, SimNode};
-use super::run::folder;
 use super::trace::Trace;
 use crate::seed::Seed;
 

@@ -40,7 +40,7 @@ async fn restored_cluster_does_not_repeat_decided_firings() {
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");
-    let index = take(&cluster, &file);
+    let (old_id, index) = (cluster.id().await, take(&cluster, &file));
     let calls = receiver.calls().iter().filter(|call| call.path == "/all").count();
     calls_of(&receiver, "/all", calls + 6).await;
     let mut old = Ledger::default();
@@ -56,6 +56,7 @@ async fn restored_cluster_does_not_repeat_decided_firings() {
     let again = trigger(&cluster.api(1), "keyed/once").await;
     assert_eq!(again, triggered, "a repeated request with the same key gets the same response");
     members(&cluster, 3).await;
+    assert_ne!(cluster.id().await, old_id);
 
     // Ignore calls of the old cluster that were decided after the backup.
     let last_token = index * 4096 + 4095;

@@ -23,6 +23,8 @@ mod large_apply;
 mod ledger_stream;
 mod node_replacement;
 mod paused_leader;
+mod preferred_leader;
 mod retry_durability;
 mod stalled_worker;
 mod write_forwarding;
+mod wrong_disks;

@@ -11,8 +11,8 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::context::ApplyContext;
 use super::{
-    backfill, bulk, calendar, cancel, format, leader, lease_ops, notice, queue, rerun, retention, roster,
-    schedule, staged, tick, token, trigger, watermark, workers,
+    backfill, bulk, calendar, cancel, format, identities, leader, lease_ops, notice, queue, rerun, retention,
+    roster, schedule, staged, tick, token, trigger, watermark, workers,
 };
 use crate::event::LedgerDigest;
 use crate::format::FormatVersion;
@@ -26,6 +26,7 @@ pub use super::calendar::{DeleteCalendar, NextChange, PutCalendar, RecomputeNext
 pub use super::cancel::CancelFiring;
 pub use super::decide::{Decision, Fire, Skip};
 pub use super::follow_up::FireFollowUp;
+pub use super::identities::RecordIdentities;
 pub use super::leader::{AdmitNode, LeaderEpoch};
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue};
 pub use super::lease_ops::LeaseOps;
@@ -196,6 +197,8 @@ operations! {
     UpdateRoster(UpdateRoster) by leader => roster::update;
     /// Forgets a permanent worker.
     ForgetWorker(ForgetWorker) by user => roster::forget;
+    /// Records the ids of the cluster and of its disks.
+    RecordIdentities(RecordIdentities) by leader => identities::record;
 }
 
 #[cfg(test)]

@@ -237,7 +237,7 @@ impl ScheduleTracker {
     pub(super) fn close(&mut self, horizon: Timestamp, end: Timestamp, cx: &mut CheckContext<'_>) {
         // A new definition can have past times. They are decided soon after it, not before.
         if self.defined_at <= horizon {
-            self.report_missing(horizon, "and the ledger continues after it", cx);
+            self.report_missing(horizon, "although it is overdue", cx);
             self.cursor = self.cursor.max(horizon);
         }
         let after = self.cursor.max(self.excused);

@@ -15,13 +15,17 @@ use super::definition::ScheduleDefinition;
 use super::diff::{FieldChange, OccurrenceDiff};
 use super::object_reader::{Json, ObjectReader, ValidationErrors};
 use super::parse_definition;
-use super::payload::JsonBody;
+use super::payload::{JsonBody, compact, count_values, too_large};
 use super::preview::UpcomingRun;
 use super::schedule::Warning;
 use crate::problem::{Code, Problem};
 
 /// The namespace of a name that has none.
 const DEFAULT_NAMESPACE: &str = "default";
+/// The maximum bytes of a schedule in a set, without spaces. It is that of the body for a single schedule.
+const MAX_ITEM: usize = 1 << 20;
+/// A body with more fields is not split. It has three.
+const MAX_FIELDS: usize = 100;
 
 /// A set of schedules to create or update.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -119,11 +123,13 @@ pub fn read_apply(bytes: &[u8]) -> Result<ApplyParams, Problem> {
     errors.finish(params)
 }
 
-/// Returns the body without the items of `schedules`, and the text of each item. A parsed item takes ten times
+/// Returns the body without the items of `schedules`, and the text of each item. A parsed item takes many times
 /// as much memory as its text, so the items are parsed one by one.
 fn split(bytes: &[u8]) -> Result<(JsonBody, Vec<&RawValue>), Problem> {
-    let Ok(fields) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(bytes) else {
-        // Not an object, or not JSON. `parse` reports the position of a syntax error.
+    let has_few_fields = count_values(bytes, 1) <= MAX_FIELDS;
+    let fields = has_few_fields.then(|| serde_json::from_slice::<BTreeMap<String, &RawValue>>(bytes));
+    let Some(Ok(fields)) = fields else {
+        // No valid request. `parse` reports the position of a syntax error.
         return Ok((JsonBody::parse(bytes)?, Vec::new()));
     };
     let (mut items, mut rest) = (Vec::new(), serde_json::Map::new());
@@ -142,11 +148,23 @@ fn split(bytes: &[u8]) -> Result<(JsonBody, Vec<&RawValue>), Problem> {
                 items = serde_json::from_str(raw.get()).unwrap_or_default();
                 Value::Array(Vec::new())
             }
-            None => JsonBody::parse(raw.get().as_bytes())?.value,
+            None if matches!(name.as_str(), "schedules" | "dry_run" | "prune_label") => {
+                parse_part(raw)?.value
+            }
+            // Only the name of an unknown field is reported.
+            None => Value::Null,
         };
         rest.insert(name, value);
     }
     Ok((JsonBody::from_value(Value::Object(rest)), items))
+}
+
+fn parse_part(part: &RawValue) -> Result<JsonBody, Problem> {
+    let text = part.get();
+    match text.len() > MAX_ITEM && compact(text).len() > MAX_ITEM {
+        true => Err(too_large(format!("has {} bytes, more than 1 MiB", text.len()))),
+        false => JsonBody::parse(text.as_bytes()),
+    }
 }
 
 fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &ValidationErrors) -> ApplyParams {
@@ -164,7 +182,7 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
             break;
         }
         let pointer = format!("/schedules/{place}");
-        let body = match JsonBody::parse(item.get().as_bytes()) {
+        let body = match parse_part(item) {
             Ok(body) => body,
             Err(problem) => {
                 errors.merge_nested(&pointer, problem);

@@ -11,6 +11,12 @@ use super::time::Rfc3339;
 pub struct Cluster {
     /// The name of the cluster.
     pub name: String,
+    /// The random id of the cluster. A restore gives it a new one. `null` until all nodes support it.
+    #[serde(default)]
+    pub id: Option<String>,
+    /// Whether firings are being committed now. If not, `summary` says why. `null` from a node of the first release.
+    #[serde(default)]
+    pub committing: Option<bool>,
     /// Whether the cluster can lose another node, in one sentence.
     #[schema(examples("3 of 3 nodes are up: the cluster survives the failure of 1 node."))]
     pub summary: String,
@@ -79,8 +85,14 @@ pub struct Node {
     /// `leader`, `follower` or `learner`.
     #[schema(pattern = "^(leader|follower|learner)$")]
     pub role: String,
-    /// Whether the node responds. `null` if this is not known.
+    /// Whether the node responds as a member of this cluster. `null` if this is not known.
     pub reachable: Option<bool>,
+    /// Why the node is not up. `null` if it responds and follows the log.
+    #[serde(default)]
+    pub problem: Option<NodeProblem>,
+    /// The round trip from the node that answers to this one, in milliseconds. `null` until it is measured.
+    #[serde(default)]
+    pub round_trip_ms: Option<u64>,
     /// The number of log entries that the node is behind. Only the leader knows it.
     pub lag: Option<u64>,
     /// How far the node's clock is ahead of the clock of the node that answers, in milliseconds.
@@ -94,6 +106,38 @@ pub struct Node {
     /// The free bytes on the disk with the node's data. `null` if the node does not respond, or if its
     /// `watchdog.min_free_disk` is 0.
     pub free_disk_bytes: Option<u64>,
+}
+
+/// Why a node is not up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeProblem {
+    /// `down`, `starting`, `detached` (it runs, but does not answer the leader), `empty` (it has lost its data), `foreign`
+    /// (it belongs to another cluster) or `reverted` (it was started from an old copy of its data).
+    pub kind: String,
+    /// The reason, for people.
+    pub detail: String,
+    /// Since when the node that answers has seen this. `null` if it does not know.
+    pub since: Option<Rfc3339>,
+}
+
+impl Node {
+    /// Returns true if the node responds as a member and follows the log.
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        self.reachable == Some(true) && self.problem.is_none()
+    }
+
+    /// Returns true if the node has this kind of problem.
+    #[must_use]
+    pub fn is(&self, kind: &str) -> bool {
+        self.problem.as_ref().is_some_and(|problem| problem.kind == kind)
+    }
+
+    /// Returns true if the data of this member is not at its address. Waiting does not bring it back.
+    #[must_use]
+    pub fn lacks_its_data(&self) -> bool {
+        ["empty", "foreign", "reverted"].iter().any(|kind| self.is(kind))
+    }
 }
 
 /// Transfers the leadership to another node.

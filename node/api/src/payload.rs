@@ -3,6 +3,7 @@
 //!
 //! Spaces between tokens are removed, so that formatting does not change a definition.
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -10,7 +11,10 @@ use utoipa::openapi::schema::{ObjectBuilder, SchemaType};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::problem::Problem;
+use crate::problem::{Code, FieldError, Problem};
+
+/// The maximum number of JSON values in a body. A valid one has fewer, and each takes up to 700 bytes once it is parsed.
+pub const MAX_VALUES: usize = 50_000;
 
 /// A parsed request body, with the payload as text.
 #[derive(Debug, Clone)]
@@ -31,7 +35,8 @@ impl JsonBody {
     /// Parses a request body. An empty body counts as `{}`, for requests without required fields.
     ///
     /// # Errors
-    /// `bad_request` with line and column if the body is not valid JSON.
+    /// `bad_request` with line and column if the body is not valid JSON. `invalid_schedule` if it has more than
+    /// [`MAX_VALUES`] values.
     pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return Ok(Self { value: Value::Object(serde_json::Map::new()), payload: "".into() });
@@ -39,6 +44,10 @@ impl JsonBody {
         let text = std::str::from_utf8(bytes).map_err(|wrong| {
             Problem::bad_request(format!("the body is not UTF-8 at byte {}", wrong.valid_up_to()))
         })?;
+        if bytes.len() > MAX_VALUES && count_values(bytes, usize::MAX) > MAX_VALUES {
+            serde_json::from_str::<IgnoredAny>(text).map_err(|wrong| invalid_json(&wrong))?;
+            return Err(too_large(format!("has more than {MAX_VALUES} JSON values")));
+        }
         let value: Value = serde_json::from_str(text).map_err(|wrong| invalid_json(&wrong))?;
         let payload = match &value {
             Value::Object(map) if map.get("payload").is_some_and(|payload| !payload.is_null()) => {
@@ -61,6 +70,33 @@ impl JsonBody {
             .unwrap_or_default();
         Self { value, payload: payload.into() }
     }
+}
+
+/// Returns about how many values a JSON text has in its lists and objects, down to this depth. Needs no memory.
+pub(crate) fn count_values(text: &[u8], max_depth: usize) -> usize {
+    let (mut count, mut depth, mut in_string, mut escaped) = (0, 0_usize, false, false);
+    for byte in text {
+        if in_string {
+            in_string = escaped || *byte != b'"';
+            escaped = !escaped && *byte == b'\\';
+            continue;
+        }
+        match byte {
+            b'"' => in_string = true,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        count += usize::from(matches!(byte, b'[' | b'{' | b',') && depth <= max_depth);
+    }
+    count
+}
+
+/// Returns the error for a body, or a part of one, that is refused before it is parsed.
+pub(crate) fn too_large(detail: String) -> Problem {
+    let hint = "a definition has at most 90 KiB, and its payload 64 KiB; store the data elsewhere and send its address";
+    let error = FieldError { pointer: String::new(), detail, hint: hint.into(), column: None };
+    Problem::validation(Code::InvalidSchedule, vec![error])
 }
 
 fn invalid_json(wrong: &serde_json::Error) -> Problem {
@@ -157,6 +193,15 @@ mod tests {
         assert_eq!(problem.detail, "the body is not valid JSON: expected value, at line 2, column 8");
         assert!(JsonBody::parse(&[0xff]).unwrap_err().detail.contains("UTF-8"));
         assert!(JsonBody::parse("[".repeat(200).as_bytes()).unwrap_err().detail.contains("recursion"));
+    }
+
+    #[test]
+    fn only_values_count_against_their_limit() {
+        let body = |item: &str, count| format!(r#"{{"payload": [{}]}}"#, vec![item; count].join(","));
+        assert!(JsonBody::parse(body("0", MAX_VALUES - 1).as_bytes()).is_ok());
+        assert!(JsonBody::parse(body(r#""\",[{""#, MAX_VALUES - 1).as_bytes()).is_ok());
+        let problem = JsonBody::parse(body("0", MAX_VALUES).as_bytes()).unwrap_err();
+        assert_eq!(problem.errors[0].detail, "has more than 50000 JSON values");
     }
 
     fn tree() -> impl Strategy<Value = Value> {

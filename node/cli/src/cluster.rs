@@ -17,7 +17,7 @@ use campanile_client::{ApiRequest, Client};
 /// Subcommands of `campanile cluster`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show each node's role, lag, addresses and reachability; exit code 6 without a leader
+    /// Show whether jobs run, and each node's role, state, lag and addresses; exit code 6 if no firings are committed
     Status,
     /// Show the hosts that the responding node sends webhooks to, including unresponsive ones
     Hosts,
@@ -46,8 +46,9 @@ static NODES: TableSpec = TableSpec {
     columns: &[
         Column { title: "NODE", format: |node| field(node, "/id") },
         Column { title: "ROLE", format: |node| field(node, "/role") },
-        Column { title: "REACHABLE", format: |node| yes_or_no(node.get("reachable")) },
+        Column { title: "STATE", format: state },
         Column { title: "LAG", format: |node| field(node, "/lag") },
+        Column { title: "ROUND TRIP", format: round_trip },
         Column { title: "CLOCK", format: clock },
         Column { title: "FREE DISK", format: free_disk },
         Column { title: "TZDB", format: |node| field(node, "/tzdb_version") },
@@ -100,36 +101,38 @@ async fn status(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), 
         cluster = better;
     }
     let nodes = cluster.get("nodes").and_then(Value::as_array).cloned().unwrap_or_default();
+    let committing = cluster.get("committing").and_then(Value::as_bool);
     match format {
         Format::Table => {
             if let Some(sentence) = cluster.get("summary").and_then(Value::as_str) {
-                writeln!(io.out, "{}\n", format::escape_control(sentence))?;
+                let verdict = if committing == Some(true) { "Firings are being committed. " } else { "" };
+                writeln!(io.out, "{verdict}{}\n", format::escape_control(sentence))?;
             }
             let rows = summary(&cluster, io.now);
             pairs(io, rows)?;
             writeln!(io.out)?;
             print_nodes(io, format, &nodes)?;
+            print_problems(io, &nodes)?;
             print_warnings(io, &cluster)?;
         }
         Format::Jsonl | Format::Name => print_nodes(io, format, &nodes)?,
         Format::Json | Format::Yaml => print_one(io, format, &cluster, "", |_, _| Ok(()))?,
     }
-    if cluster.get("leader").is_none_or(Value::is_null) {
-        return Err(no_leader(&nodes));
+    let has_leader = cluster.get("leader").is_some_and(|leader| !leader.is_null());
+    match committing.unwrap_or(has_leader) {
+        true => Ok(()),
+        false => Err(not_committing(has_leader, &field(&cluster, "/summary"), &nodes)),
     }
-    Ok(())
 }
 
-fn no_leader(nodes: &[Value]) -> CliError {
+fn not_committing(has_leader: bool, summary: &str, nodes: &[Value]) -> CliError {
     let is_missing = |node: &&Value| node.get("reachable") == Some(&Value::Bool(false));
     let name = |node| format!("node {} ({})", field(node, "/id"), field(node, "/peer_address"));
     let missing: Vec<String> = nodes.iter().filter(is_missing).map(name).collect();
     let (detail, hint) = match missing.as_slice() {
+        _ if has_leader => ("the leader commits no firings".into(), summary),
         [] => ("no leader: all nodes respond, but none is elected yet".into(), "try again in a moment"),
-        missing => (
-            format!("no leader: no majority responds (missing: {})", missing.join(", ")),
-            "schedules do not run and writes are rejected until a majority of the nodes is up",
-        ),
+        missing => (format!("no leader: no majority responds (missing: {})", missing.join(", ")), summary),
     };
     CliError::Input { exit: ExitStatus::Unreachable, detail, hint: hint.into() }
 }
@@ -155,6 +158,7 @@ async fn from_leader(client: &Client, cluster: &Value) -> Option<Value> {
 fn summary(cluster: &Value, now: Timestamp) -> Vec<(&'static str, String)> {
     let rows = [
         ("Cluster", field(cluster, "/name")),
+        ("Id", field(cluster, "/id")),
         (
             "Leader",
             cluster.get("leader").filter(|leader| !leader.is_null()).map_or("none".into(), format::text),
@@ -202,12 +206,27 @@ fn print_warnings(io: &mut Io<'_>, cluster: &Value) -> Result<(), CliError> {
     Ok(())
 }
 
-fn yes_or_no(value: Option<&Value>) -> String {
-    match value.and_then(Value::as_bool) {
-        Some(true) => "yes".to_owned(),
-        Some(false) => "no".to_owned(),
+/// Prints since when each node is not up, and why.
+fn print_problems(io: &mut Io<'_>, nodes: &[Value]) -> Result<(), CliError> {
+    for node in nodes.iter().filter(|node| node["problem"].is_object()) {
+        let since = node["problem"]["since"].as_str().map(|at| format!(" since {}", io.local_times(at)));
+        let (id, detail) = (field(node, "/id"), field(node, "/problem/detail"));
+        writeln!(io.out, "\nnode {id} is not up{}: {detail}", since.unwrap_or_default())?;
+    }
+    Ok(())
+}
+
+fn state(node: &Value) -> String {
+    match node["reachable"].as_bool() {
+        _ if node["problem"].is_object() => field(node, "/problem/kind"),
+        Some(true) => "up".to_owned(),
+        Some(false) => "down".to_owned(),
         None => format::NOTHING.to_owned(),
     }
+}
+
+fn round_trip(node: &Value) -> String {
+    node["round_trip_ms"].as_u64().map_or_else(|| format::NOTHING.to_owned(), |millis| format!("{millis} ms"))
 }
 
 fn free_disk(node: &Value) -> String {

@@ -58,6 +58,7 @@ mod trigger;
 mod verify;
 mod watermark;
 mod worker;
+mod yaml;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

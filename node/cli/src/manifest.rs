@@ -1,14 +1,15 @@
 //! Reads schedule definitions from files and directories, as YAML or JSON with any number of documents.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use campanile_core::definition::ScheduleName;
 use serde_json::Value;
 
-use super::Io;
 use super::connection::read_file;
 use super::error::CliError;
 use super::progress::Progress;
+use super::{Io, yaml};
 
 /// File extensions that are read in a directory.
 const ENDINGS: [&str; 4] = ["yaml", "yml", "json", "jsonl"];
@@ -33,7 +34,7 @@ pub(super) struct ScheduleManifest {
 /// that a syntax error in the last file leaves the cluster unchanged.
 pub(super) fn read_all(io: &mut Io<'_>, paths: &[PathBuf]) -> Result<Vec<ScheduleManifest>, CliError> {
     let mut files = Vec::new();
-    paths.iter().try_for_each(|path| collect(path, MAX_DEPTH, &mut files))?;
+    paths.iter().try_for_each(|path| collect(path, &mut Visited::default(), &mut files))?;
     let mut progress = Progress::default();
     let documents = read_files(io, &files, &mut progress);
     progress.clear(io);
@@ -60,13 +61,34 @@ fn read_files(
     Ok(documents)
 }
 
+/// The directories that a search has entered, without symbolic links.
+#[derive(Default)]
+struct Visited {
+    /// Those that contain the current one.
+    above: Vec<PathBuf>,
+    all: BTreeSet<PathBuf>,
+}
+
 /// Collects the files of a directory and its subdirectories in order of their names, without hidden ones.
-fn collect(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
+fn collect(path: &Path, visited: &mut Visited, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
     if path == Path::new("-") || !path.is_dir() {
         files.push(path.to_owned());
         return Ok(());
     }
     let trouble = |error| CliError::usage(format!("cannot read {}: {error}", path.display()), "");
+    let real = path.canonicalize().map_err(trouble)?;
+    if visited.above.contains(&real) {
+        let detail = format!("{} is a link to a directory that contains it", path.display());
+        return Err(CliError::usage(detail, "remove the link"));
+    }
+    if visited.above.len() > MAX_DEPTH {
+        let detail = format!("{} is more than {MAX_DEPTH} directories deep", path.display());
+        return Err(CliError::usage(detail, "move it up, or name only the directories with schedules"));
+    }
+    if !visited.all.insert(real.clone()) {
+        return Ok(());
+    }
+    visited.above.push(real);
     let mut entries: Vec<PathBuf> = std::fs::read_dir(path)
         .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
         .map_err(trouble)?;
@@ -74,10 +96,11 @@ fn collect(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> Result<(), Cl
     for entry in entries {
         let hidden = entry.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
         let known = entry.extension().is_some_and(|ending| ENDINGS.iter().any(|known| ending == *known));
-        if !hidden && (known || (entry.is_dir() && depth > 0)) {
-            collect(&entry, depth.saturating_sub(1), files)?;
+        if !hidden && (known || entry.is_dir()) {
+            collect(&entry, visited, files)?;
         }
     }
+    visited.above.pop();
     Ok(())
 }
 
@@ -111,7 +134,10 @@ fn parse(text: &str) -> Result<Vec<Value>, String> {
     {
         return Ok(values);
     }
-    serde_saphyr::from_multiple::<Value>(text).map_err(|error| {
+    yaml::parse_all(text).map_err(|error| {
+        if let Some(limit) = yaml::exceeded_limit(&error) {
+            return limit;
+        }
         // The later lines of the error repeat the input.
         let text = error.to_string();
         let first = text.lines().next().unwrap_or_default();
@@ -181,6 +207,46 @@ mod tests {
             assert_eq!(names(text), Ok(vec!["default/a".to_owned(), "b/c".to_owned()]), "{text}");
         }
         assert_eq!(names("# nothing\n"), Ok(vec![]));
+    }
+
+    #[test]
+    fn thousands_of_yaml_documents_and_items_are_read() {
+        let merged =
+            format!("- &a {{name: a, labels: {{x: y}}}}\n{}", "- {<<: *a, name: b}\n".repeat(19_999));
+        for text in [
+            "name: a\n---\n".repeat(20_000),
+            "- {name: a, specs: [1, 2, 3, 4, 5, 6, 7, 8, 9]}\n".repeat(20_000),
+            merged,
+        ] {
+            assert_eq!(names(&text).map(|names| names.len()), Ok(20_000));
+        }
+    }
+
+    #[test]
+    fn a_limit_of_yaml_is_named_in_words() {
+        let level = |n| format!("a{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 9].join(", "));
+        let aliases = format!("a0: &a0 [x]\n{}", (1..10).map(level).collect::<String>());
+        assert!(parse(&aliases).is_err_and(|why| why.starts_with("aliases repeat too many values")));
+        for depth in [100, 100_000] {
+            let why = parse(&format!("a: {}{}", "[".repeat(depth), "]".repeat(depth))).expect_err("too deep");
+            assert!(why.starts_with("lists and maps are nested more than"), "{why}");
+        }
+    }
+
+    #[test]
+    fn deep_and_looping_directories_are_errors() {
+        let error = |root: &Path| {
+            let collected = collect(root, &mut Visited::default(), &mut Vec::new());
+            collected.err().map(|error| format!("{error:?}")).unwrap_or_default()
+        };
+        let root = tempfile::tempdir().expect("a directory");
+        let deepest = root.path().join("d/".repeat(MAX_DEPTH));
+        std::fs::create_dir_all(&deepest).expect("directories");
+        assert_eq!(error(root.path()), "");
+        std::fs::create_dir(deepest.join("d")).expect("a directory");
+        assert!(error(root.path()).contains("is more than 16 directories deep"));
+        std::os::unix::fs::symlink(".", root.path().join("a")).expect("a link");
+        assert!(error(root.path()).contains("is a link to a directory that contains it"));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use crate::clock::skew::{ClockJump, ClockSkew};
-use campanile_api::cluster::Node;
+use campanile_api::cluster::{Node, NodeProblem};
 
 /// Creates an operation from the timestamp of the new entry and the current state. `None` proposes nothing. All other
 /// proposals wait while it runs, including ticks, so it must be short and must not do IO.
@@ -78,6 +78,21 @@ pub trait ClusterHandle: Send + Sync + 'static {
 
     /// Returns the status of the cluster and its nodes.
     fn status(&self) -> ClusterStatus;
+
+    /// Probes the other nodes, and returns the status with the results.
+    fn probed_status(&self) -> BoxFuture<'_, ClusterStatus> {
+        async { self.status() }.boxed()
+    }
+
+    /// Returns why this node would commit no firings as the leader, apart from its disk space.
+    fn obstacle(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns true if the configuration names this node as the preferred leader.
+    fn is_preferred_leader(&self) -> bool {
+        false
+    }
 
     /// Transfers the leadership to a node. Without `to`, it is the most up-to-date voter.
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), MembershipChangeError>>;
@@ -180,6 +195,10 @@ pub enum MembershipChangeError {
 pub struct ClusterStatus {
     /// The name of the cluster.
     pub name: String,
+    /// The random id of the cluster, once it has one.
+    pub id: Option<String>,
+    /// The longest round trip that the timeouts of this node can follow.
+    pub max_round_trip: Option<Duration>,
     /// The id of this node.
     pub node: NodeId,
     /// The leader, if one is known and reaches a majority.
@@ -205,5 +224,14 @@ impl ClusterStatus {
     #[must_use]
     pub fn tz_versions(&self) -> BTreeSet<String> {
         self.nodes.iter().filter_map(|node| node.tzdb_version.clone()).collect()
+    }
+}
+
+/// Returns the problem of a node that responds, but not to the leader.
+pub(crate) fn detached() -> NodeProblem {
+    NodeProblem {
+        kind: "detached".into(),
+        detail: "it runs, but does not answer the leader".into(),
+        since: None,
     }
 }

@@ -129,6 +129,9 @@ pub struct Cluster {
     pub name: String,
     /// `host:port` of every node, including this one.
     pub peers: Vec<String>,
+    /// `host:port` of the node that leads whenever it can.
+    #[serde(deserialize_with = "optional")]
+    pub preferred_leader: Option<String>,
     /// Runs that are late by less than this always run, whatever their catch-up policy. Covers a failover.
     #[serde(with = "duration")]
     pub failover_grace: Span,
@@ -152,6 +155,9 @@ pub struct Raft {
     /// Maximum of that time. Each node uses a random value between the two.
     #[serde(with = "duration")]
     pub election_max: Span,
+    /// True if one of these three is set. They then do not follow the round trips.
+    #[serde(skip)]
+    pub has_fixed_timeouts: bool,
     /// A snapshot is taken after this number of log entries. The next one waits a second per 1,000 schedules, at most 30 s.
     pub snapshot_entries: u64,
     /// A snapshot is also taken after this number of bytes, without that wait.
@@ -269,7 +275,10 @@ impl Config {
     /// Reads the secrets, and derives the addresses that are not set.
     fn complete(&mut self, settings: &mut Settings) {
         let scheme = if self.api_certificate().is_some() { "https" } else { "http" };
-        let Self { data_dir, api, peer, cluster, .. } = self;
+        let Self { data_dir, api, peer, cluster, raft, .. } = self;
+        raft.has_fixed_timeouts = ["raft.heartbeat", "raft.election_min", "raft.election_max"]
+            .iter()
+            .any(|key| settings.is_set(key));
         if data_dir.as_os_str().is_empty() && !settings.is_set("data_dir") {
             settings.errors.push("data_dir is missing; write data_dir = \"/var/lib/campanile\"".into());
         }

@@ -167,6 +167,8 @@ impl Dispatcher {
     fn refresh_membership(&mut self) {
         if self.seen_at.elapsed() >= runtime::poll_interval(MEMBERSHIP_MAX_AGE) {
             self.shares = ScheduleAffinity::of(&self.tools.quorum.status(), self.tools.quorum.is_leader());
+            let (view, has_others) = (self.tools.quorum.state(), self.shares.has_others());
+            self.tools.limiter.retain_unanswered(|firing| has_others && view.firing(firing).is_some());
             self.seen_at = Instant::now();
             self.clock_ahead_by = Span::ZERO;
         }

@@ -6,7 +6,6 @@
 pub mod forward_frame;
 pub(crate) mod lease_frame;
 pub(crate) mod node_report;
-pub mod probe;
 pub(crate) mod request;
 
 /// The first byte of a request.

@@ -59,7 +59,6 @@ use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
-use crate::peer::probe::{self, PeerProbe};
 use crate::planners::Planners;
 use crate::reports::Reports;
 use crate::secret_cipher::SecretCipher;
@@ -112,7 +111,6 @@ pub struct Service {
     exports: ledger_stream::ledger_export::ExportPermits,
     stopping: CancellationToken,
     egress: Option<Arc<EgressPolicy>>,
-    peer_probe: PeerProbe,
     verify_permit: verify::VerifyPermit,
     pub(crate) large_requests: large_requests::LargeRequests,
     outputs: output::Outputs,
@@ -148,7 +146,6 @@ impl Service {
             exports: ledger_stream::ledger_export::ExportPermits::default(),
             stopping: CancellationToken::new(),
             egress: None,
-            peer_probe: probe::tcp_probe(),
             verify_permit: verify::VerifyPermit::default(),
             large_requests: large_requests::LargeRequests::default(),
             outputs: output::Outputs::default(),
@@ -181,12 +178,6 @@ impl Service {
     #[must_use]
     pub fn with_notifier(self, notifier: Option<Arc<Notifier>>) -> Self {
         Self { notifier, ..self }
-    }
-
-    /// Replaces the TCP probe that finds unreachable nodes.
-    #[must_use]
-    pub fn with_peer_probe(self, probe: PeerProbe) -> Self {
-        Self { peer_probe: probe, ..self }
     }
 
     fn count_fired(&self, kind: FiringKind) {
@@ -315,10 +306,10 @@ impl Service {
 
     /// Returns the `no_quorum` problem with the missing nodes. Probes each node now.
     pub async fn no_quorum(&self, why: &str) -> Problem {
-        let status = self.cluster.status();
-        let missing = probe::unreachable_nodes(&status.nodes, status.node.0, &self.peer_probe).await;
-        let named = |node: &&Node| format!("node {} ({})", node.id, node.peer_address);
-        let missing: Vec<String> = missing.iter().map(named).collect();
+        let nodes = self.cluster.probed_status().await.nodes;
+        let named = |node: &Node| format!("node {} ({})", node.id, node.peer_address);
+        let missing: Vec<String> =
+            nodes.iter().filter(|node| node.reachable == Some(false)).map(named).collect();
         let named = match missing.as_slice() {
             [] => "all nodes are reachable, so a leader should be elected soon".to_owned(),
             missing => format!("missing: {}", missing.join(", ")),

@@ -208,6 +208,31 @@ async fn a_set_has_up_to_64_mebibytes() {
 }
 
 #[tokio::test]
+async fn a_part_far_above_its_limit_is_refused_before_it_is_parsed() {
+    let leader = Api::leader();
+    let with_payload =
+        |payload: String| format!(r#"{{"schedules": [{{"name": "a", "payload": {payload}}}]}}"#);
+    let list = |count| format!("[{}0]", r#"{"a":1},"#.repeat(count));
+    let fields: Vec<String> = (0..60_000).map(|number| format!(r#""f{number}": 0"#)).collect();
+    for (body, pointer, detail) in [
+        (with_payload(list(200_000)), "/schedules/0", "more than 1 MiB"),
+        (with_payload(list(100_000)), "/schedules/0", "more than 50000 JSON values"),
+        (format!(r#"{{"schedules": [], "other": {}}}"#, list(200_000)), "/other", "unknown field"),
+        (format!("{{{}}}", fields.join(",")), "", "more than 50000 JSON values"),
+    ] {
+        let response = leader.send("POST", "/v1/apply", &[], &body).await;
+        let error = &response.body["errors"][0];
+        assert_eq!(
+            (response.status.as_u16(), error["pointer"].as_str()),
+            (422, Some(pointer)),
+            "{}",
+            response.text
+        );
+        assert!(error["detail"].as_str().unwrap().contains(detail), "{}", response.text);
+    }
+}
+
+#[tokio::test]
 async fn an_empty_set_prunes_every_schedule_with_the_label() {
     let api = Api::leader();
     api.post("/v1/apply", &set(&[named("one", "1m")])).await;

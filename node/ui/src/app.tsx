@@ -125,13 +125,13 @@ export function Logo() {
 /** One dot for each node; the leader has a ring. */
 function ClusterBadge() {
   const { nodes, leader, term, tolerates_failures: spare } = cluster.value!;
-  const up = nodes.filter((node) => node.reachable !== false).length;
+  const up = nodes.filter((node) => node.reachable !== false && !node.problem).length;
   const status = leader === null ? "failed" : up < nodes.length || spare === 0 && nodes.length > 1 ? "late" : "ok";
   return (
     <a class={`pill cluster-badge ${status}`} href={href(["cluster"])} title={cluster.value!.summary}>
       <span class="dots" aria-hidden="true">
         {nodes.map((node) => (
-          <i key={node.id} class={`${node.reachable === false ? "failed" : "ok"} ${node.id === leader ? "leader" : ""}`} />
+          <i key={node.id} class={`${node.reachable === false || node.problem ? "failed" : "ok"} ${node.id === leader ? "leader" : ""}`} />
         ))}
       </span>
       <strong>

@@ -43,7 +43,7 @@ pub(crate) fn change(
     wanted: ChangeMembers<u64, Peer>,
 ) -> impl Future<Output = Result<(), MembershipError>> + Send + use<> {
     let (raft, stop, tasks) = (inner.raft.clone(), inner.stop.clone(), inner.tasks.clone());
-    let patience = inner.options.quorum_timeout();
+    let patience = inner.quorum_timeout();
     let leads = raft.metrics().borrow_watched().current_leader == Some(inner.node.0);
     async move {
         if !leads {

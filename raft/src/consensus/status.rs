@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use campanile_core::format::FormatVersion;
 use campanile_core::id::{LogIndex, NodeId, Term};
+use campanile_core::identities::RandomId;
 use campanile_core::time::Timestamp;
 use campanile_storage::log::LogStats;
-use openraft::async_runtime::{Instant, WatchReceiver};
+use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 
 use super::{Consensus, Inner};
+use crate::transport::contact::Absence;
 use crate::types::{Peer, TypeConfig};
 use crate::watchdog::WatchdogStats;
 
@@ -26,6 +28,10 @@ const NO_QUORUM: Duration = Duration::from_secs(2);
 pub struct ClusterStatus {
     /// The node that reports this status.
     pub node: NodeId,
+    /// The id of its cluster, once it has one.
+    pub cluster: Option<RandomId>,
+    /// The longest round trip that its timeouts can follow.
+    pub max_round_trip: Duration,
     /// The leader that it knows of, perhaps one without a quorum.
     pub leader: Option<NodeId>,
     /// The same leader, if it has a quorum: a majority answers it, or this node follows it and receives its messages.
@@ -100,6 +106,10 @@ pub struct Member {
     pub max_format_version: Option<FormatVersion>,
     /// When its certificate expires. `None` without TLS.
     pub certificate_expires_at: Option<Timestamp>,
+    /// The round trip from this node to it, as last measured.
+    pub round_trip: Option<Duration>,
+    /// Why it did not answer the last probe of this node as a member, and for how long it has not.
+    pub absence: Option<(Absence, Duration)>,
 }
 
 impl Member {
@@ -150,7 +160,7 @@ impl Leadership {
         // A lone voter is its own majority, and openraft does not measure that.
         let quorum_age = match leads && voters.all(|voter| voter == inner.node.0) {
             true => Some(Duration::ZERO),
-            false => metrics.last_quorum_acked.map(|at| at.elapsed()),
+            false => metrics.last_quorum_acked.map(|at| at.age()),
         };
         let leader_age = if leads { None } else { inner.peer_service.time_since_leader() };
         let leader = metrics.current_leader.map(NodeId);
@@ -160,7 +170,7 @@ impl Leadership {
     }
 }
 
-fn of(inner: &Inner) -> ClusterStatus {
+pub(super) fn of(inner: &Inner) -> ClusterStatus {
     // Cloned, because openraft publishes through the same lock.
     let metrics = inner.raft.metrics().borrow_watched().clone();
     let (wall, moment) = ((inner.options.clock)(), tokio::time::Instant::now());
@@ -174,11 +184,17 @@ fn of(inner: &Inner) -> ClusterStatus {
         let acked = metrics.heartbeat.as_ref().and_then(|acks| acks.get(id).copied().flatten());
         let reported = inner.peers.of(NodeId(*id));
         let matched = metrics.replication.as_ref().and_then(|matches| matches.get(id));
+        let absence = reported.contact.absence.clone().map(|(why, since)| (why, since.elapsed()));
         Member {
+            round_trip: reported.contact.round_trip(),
+            absence: match leads && reported.contact.has_reverted(metrics.current_term) {
+                true => Some((Absence::Reverted, absence.map(|(_, age)| age).unwrap_or_default())),
+                false => absence,
+            },
             node: NodeId(*id),
             peer: peer.clone(),
             voter: voters.contains(id),
-            ack_age: if itself { Some(Duration::ZERO) } else { acked.map(|at| at.elapsed()) },
+            ack_age: if itself { Some(Duration::ZERO) } else { acked.map(|at| at.age()) },
             lag: match itself {
                 true => Some(0),
                 false => matched.map(|id| last_log.saturating_sub(id.as_ref().map_or(0, |id| id.index))),
@@ -201,6 +217,8 @@ fn of(inner: &Inner) -> ClusterStatus {
     let Leadership { leader, leader_with_quorum, quorum_age, leader_age } = Leadership::of(inner, &metrics);
     ClusterStatus {
         node: inner.node,
+        cluster: inner.dialer.ids().cluster(),
+        max_round_trip: inner.pace.max_round_trip(),
         leader,
         leader_with_quorum,
         term: Term(metrics.current_term),

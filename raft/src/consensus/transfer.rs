@@ -45,7 +45,7 @@ impl Consensus {
 }
 
 async fn request(inner: &Inner, to: NodeId) -> Result<(), MembershipError> {
-    let (raft, patience) = (inner.raft.clone(), inner.options.quorum_timeout());
+    let (raft, patience) = (inner.raft.clone(), inner.quorum_timeout());
     let led = raft.server_metrics().borrow_watched().vote;
     let requested = raft.trigger().transfer_leader(to.0).await;
     requested.map_err(|error| MembershipError::Failed(error.to_string()))?;

@@ -1,15 +1,22 @@
 //! Reports the identity of this node to its peers: in the response to `hello`, and in the headers of each response.
 
+use std::sync::PoisonError;
+use std::time::Duration;
+
 use bytes::Bytes;
 use campanile_core::state::FIRST_JOINED_NODE;
 use hyper::StatusCode;
 use hyper::header::HeaderMap;
 use openraft::async_runtime::WatchReceiver;
+use tokio::time::Instant;
 
 use super::{PeerService, RpcError};
 use crate::state_machine::Node;
-use crate::transport::auth;
+use crate::transport::auth::{self, AuthError};
 use crate::transport::message::{self, Hello, MemberForm};
+
+/// The minimum time between two log lines about strangers.
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 impl PeerService {
     /// Returns the addresses by which peers know this node: the one in its configuration and the one in the
@@ -50,8 +57,26 @@ impl PeerService {
         Err(RpcError(StatusCode::MISDIRECTED_REQUEST, "this node has created another cluster".into()))
     }
 
+    /// Logs a request from another cluster, or from a copy of this node.
+    pub(super) fn log_stranger(&self, from: Result<u64, AuthError>, headers: &HeaderMap) {
+        let address = || auth::text(headers, &auth::FROM_ADDRESS).unwrap_or_default();
+        let is_copy =
+            |from| from != auth::ANY_NODE && from == self.guard.node() && address() != self.own.peer_address;
+        let why = match from {
+            Err(AuthError::Foreign(mismatch)) => mismatch.to_string(),
+            Ok(from) if is_copy(from) => "it has a copy of the data of this node".to_owned(),
+            _ => return,
+        };
+        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+            *warned_at = Some(Instant::now());
+            tracing::error!(address = address(), why, "a node that is not a member contacts this one");
+        }
+    }
+
     /// Adds the headers that every response has.
     pub(super) fn report(&self, headers: &mut HeaderMap) {
+        self.guard.ids().add_headers(headers, None);
         headers.insert(auth::CLOCK, (self.clock)().as_millis().into());
         headers.insert(auth::NODE, self.guard.node().into());
         if let Some(tz) = &self.tz {

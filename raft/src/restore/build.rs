@@ -142,7 +142,7 @@ fn write_leader_epoch(
     now: Timestamp,
 ) -> Result<NodeId, RestoreError> {
     let mut image = MachineSnapshot::of(machine);
-    let node = image.allocate_node_id();
+    let node = image.begin_new_cluster();
     *machine = image.into_machine().map_err(SnapshotError::Invalid)?;
     let (before, is_new) = (machine.clock(), machine.epoch() == Epoch(0));
     let epoch = LeaderEpoch {

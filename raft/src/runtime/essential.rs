@@ -10,25 +10,39 @@
 use std::any::Any;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::Either;
 use tokio_util::sync::CancellationToken;
 
+use super::Pace;
 use crate::fatal::Fatal;
 
 tokio::task_local! {
-    static NODE: Fatal;
+    static NODE: Arc<CurrentNode>;
+}
+
+/// What the tasks of a node share.
+#[derive(Debug)]
+pub(crate) struct CurrentNode {
+    pub(crate) fatal: Fatal,
+    pub(crate) pace: Pace,
 }
 
 /// Runs a future, and every task that it starts, as part of a node.
-pub(crate) fn in_node<F: Future>(node: Fatal, future: F) -> impl Future<Output = F::Output> {
-    NODE.scope(node, future)
+pub(crate) fn in_node<F: Future>(node: CurrentNode, future: F) -> impl Future<Output = F::Output> {
+    NODE.scope(Arc::new(node), future)
 }
 
 /// Runs a function, and every task that it starts, as part of a node.
-pub(crate) fn enter_node<T>(node: Fatal, run: impl FnOnce() -> T) -> T {
-    NODE.sync_scope(node, run)
+pub(crate) fn enter_node<T>(node: CurrentNode, run: impl FnOnce() -> T) -> T {
+    NODE.sync_scope(Arc::new(node), run)
+}
+
+/// Reads the pace of the current task's node. Returns `None` outside of a node.
+pub(super) fn with_pace<T>(read: impl FnOnce(&Pace) -> T) -> Option<T> {
+    NODE.try_with(|node| read(&node.pace)).ok()
 }
 
 /// Makes a future part of the current task's node, if there is one.
@@ -72,12 +86,13 @@ pub fn panic_text(panic: &(dyn Any + Send)) -> String {
 
 /// Stops the current node. Does nothing outside of a node, for example in a unit test.
 fn stop_node(reason: impl FnOnce() -> String) {
-    let _ = NODE.try_with(|node| node.stop(reason()));
+    let _ = NODE.try_with(|node| node.fatal.stop(reason()));
 }
 
 #[cfg(test)]
 mod tests {
     use std::future::ready;
+    use std::time::Duration;
 
     use super::super::spawn;
     use super::*;
@@ -89,7 +104,10 @@ mod tests {
     {
         let node = Fatal::default();
         let stop = CancellationToken::new();
-        let outer = in_node(node.clone(), async move { spawn(async move { spawn(task(stop)).await }).await });
+        let pace = Pace::new(Duration::from_secs(1), Duration::from_secs(6), false);
+        let outer = in_node(CurrentNode { fatal: node.clone(), pace }, async move {
+            spawn(async move { spawn(task(stop)).await }).await
+        });
         // The caller of `spawn` also gets the panic as a join error.
         let _ = outer.await;
         node.reason()

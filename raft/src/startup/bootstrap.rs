@@ -16,6 +16,7 @@ use openraft::errors::{InitializeError, RaftError};
 
 use tokio_util::sync::CancellationToken;
 
+use super::wait::RETRY_INTERVAL;
 use crate::fatal::Fatal;
 use crate::settings::Options;
 use crate::state_machine::Node;
@@ -25,8 +26,6 @@ use crate::transport::hello;
 use crate::transport::message::{Hello, MemberForm};
 use crate::types::Peer;
 
-/// The interval between two rounds of requests to the peers.
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between two log messages about waiting.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -106,7 +105,7 @@ pub(super) async fn find_cluster(dialer: &PeerClient, options: &Options) -> Opti
     None
 }
 
-async fn probe(dialer: &PeerClient, options: &Options) -> Vec<(String, Result<Hello, String>)> {
+pub(super) async fn probe(dialer: &PeerClient, options: &Options) -> Vec<(String, Result<Hello, String>)> {
     let peers = others(dialer, options);
     let requests = peers.iter().map(|address| async move { (address.clone(), hello(dialer, address).await) });
     futures_util::future::join_all(requests).await

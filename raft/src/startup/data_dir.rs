@@ -5,10 +5,13 @@
 
 use std::path::PathBuf;
 
+use campanile_core::id::NodeId;
+use campanile_core::machine::Machine;
 use campanile_storage::StorageError;
 
 use super::error::StartError;
 use crate::identity::Identity;
+use crate::identity::disk_ids::{DiskIds, random_id};
 use crate::quarantine;
 use crate::runtime;
 use crate::settings::Options;
@@ -44,6 +47,14 @@ pub(super) async fn open_existing(options: &Options) -> Result<Option<(Identity,
         }
         loaded => loaded,
     }
+}
+
+/// Gives ids to a data directory without any: those in its log, or a new one for the disk.
+pub(super) fn create_ids(node: u64, machine: &Machine, options: &Options) -> Result<DiskIds, StorageError> {
+    let known = machine.identities();
+    let disk = known.disks.get(&NodeId(node)).copied().unwrap_or_else(random_id);
+    let ids = DiskIds { node, disk, cluster: known.cluster };
+    ids.write(&options.data).map(|()| ids)
 }
 
 async fn load(options: &Options) -> Result<Option<(Identity, NodeStorage)>, StartError> {

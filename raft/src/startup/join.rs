@@ -18,7 +18,8 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 
-use super::bootstrap::{self, RETRY_INTERVAL};
+use super::bootstrap;
+use super::wait::Wait;
 use crate::consensus::{Inner, change};
 use crate::peer_service::JoinHandler;
 use crate::runtime;
@@ -39,13 +40,37 @@ const CAUGHT_UP: u64 = 1_000;
 pub(super) async fn request_id(dialer: &PeerClient, options: &Options) -> u64 {
     tracing::info!("joining an existing cluster under a new id");
     let call = JoinRequest { peer: (&options.own_peer()).into(), node: None, known: None };
+    let mut wait = Wait::begin(options);
     loop {
-        match send_request(dialer, &bootstrap::others(dialer, options), &call).await {
-            Ok(JoinResponse::Admitted(id)) => return id,
-            other => tracing::debug!(?other, "no id yet"),
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        bootstrap::probe(dialer, options).await;
+        let reason = match two_clusters(dialer) {
+            Some(reason) => reason,
+            None => match send_request(dialer, &bootstrap::others(dialer, options), &call).await {
+                Ok(JoinResponse::Admitted(id)) if two_clusters(dialer).is_none() => return id,
+                other => {
+                    tracing::debug!(?other, "no id yet");
+                    "this node has an empty disk, and its cluster has no leader to admit it: start the other nodes; \
+                     if most of them have lost their data, restore the cluster from a backup of one that has not"
+                        .to_owned()
+                }
+            },
+        };
+        wait.pause(reason).await;
     }
+}
+
+/// Returns why this node must not join, if it has heard of more than one cluster.
+fn two_clusters(dialer: &PeerClient) -> Option<String> {
+    let heard = dialer.ids().heard();
+    let named =
+        heard.iter().map(|(cluster, at)| format!("{cluster} at {}", Vec::from_iter(at.clone()).join(", ")));
+    (heard.len() > 1).then(|| {
+        format!(
+            "this node has an empty disk and has heard of several clusters, so it joins none ({}): keep only the nodes \
+             of one in cluster.peers, remove this address from the others, and start this node again",
+            named.collect::<Vec<_>>().join("; ")
+        )
+    })
 }
 
 /// Finds the leader through any of the peers that answers, and sends it the request.

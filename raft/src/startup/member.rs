@@ -16,9 +16,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 use tokio::time::Instant;
 
-use super::bootstrap::{self, RETRY_INTERVAL};
 use super::error::REMOVED;
-use super::join;
+use super::wait::RETRY_INTERVAL;
+use super::{bootstrap, copy, join};
 use crate::consensus::Inner;
 use crate::identity::Origin;
 use crate::quarantine;
@@ -44,9 +44,10 @@ pub(super) async fn run(inner: Weak<Inner>, origin: Origin) {
             );
         }
         reported = missing;
+        copy::stop_if_duplicate(&inner, &membership).await;
         let silence = inner.peer_service.time_since_leader().unwrap_or_else(|| started.elapsed());
         // This is longer than an election: 2.4 s with the default settings.
-        let is_silent = silence >= 2 * inner.options.quorum_timeout();
+        let is_silent = silence >= 2 * inner.quorum_timeout();
         let next = state.next(inner.node.0, &inner.raft.metrics().borrow_watched(), is_silent);
         let is_removed = match next {
             NextAction::Wait => false,

@@ -10,6 +10,8 @@ use std::sync::{Mutex, PoisonError};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{StatusCode, http};
 
+use super::ids::{KnownIds, Mismatch};
+
 /// The version of the wire protocol. Peers with another version are rejected. Within a version, each message
 /// has its own schema number.
 pub const WIRE_VERSION: u8 = 2;
@@ -52,6 +54,9 @@ pub enum AuthError {
     /// The request is for an id that is not at this address, or no longer.
     #[error("another node is at this address")]
     OtherNode,
+    /// The peer has the name of this cluster, but not its ids.
+    #[error(transparent)]
+    Foreign(#[from] Mismatch),
     /// A header is missing or malformed.
     #[error("the request lacks valid sender and receiver ids")]
     Malformed,
@@ -65,6 +70,7 @@ impl AuthError {
         match self {
             Self::WireVersion => StatusCode::UPGRADE_REQUIRED,
             Self::OtherCluster | Self::OtherNode => StatusCode::MISDIRECTED_REQUEST,
+            Self::Foreign(_) => StatusCode::CONFLICT,
             Self::Malformed => StatusCode::BAD_REQUEST,
         }
     }
@@ -77,13 +83,21 @@ pub struct PeerAuth {
     node: AtomicU64,
     address: Option<HeaderValue>,
     misdirected_by: Mutex<Option<String>>,
+    ids: KnownIds,
 }
 
 impl PeerAuth {
     /// Returns the headers of a node in this cluster that has no id yet.
     #[must_use]
-    pub const fn new(cluster: String) -> Self {
-        Self { cluster, node: AtomicU64::new(ANY_NODE), address: None, misdirected_by: Mutex::new(None) }
+    pub fn new(cluster: String) -> Self {
+        let (node, ids) = (AtomicU64::new(ANY_NODE), KnownIds::default());
+        Self { cluster, node, address: None, misdirected_by: Mutex::new(None), ids }
+    }
+
+    /// Returns the random ids that this node knows.
+    #[must_use]
+    pub const fn ids(&self) -> &KnownIds {
+        &self.ids
     }
 
     /// Sets the peer address of this node, which each request reports.
@@ -118,11 +132,14 @@ impl PeerAuth {
     /// Adds the headers to a request for the node `to`.
     #[must_use]
     pub fn add_headers(&self, request: http::request::Builder, to: u64) -> http::request::Builder {
-        let request = request
+        let mut request = request
             .header(WIRE, u16::from(WIRE_VERSION))
             .header(CLUSTER, &self.cluster)
             .header(FROM, self.node())
             .header(TO, to);
+        if let Some(headers) = request.headers_mut() {
+            self.ids.add_headers(headers, Some(to));
+        }
         match &self.address {
             Some(address) => request.header(FROM_ADDRESS, address),
             None => request,
@@ -142,12 +159,15 @@ impl PeerAuth {
         }
         let from = number::<u64>(headers, &FROM).ok_or(AuthError::Malformed)?;
         let to = number::<u64>(headers, &TO).ok_or(AuthError::Malformed)?;
+        let address = text(headers, &FROM_ADDRESS);
+        self.ids.check(headers, from, address)?;
         if to != ANY_NODE && to != self.node() {
-            if let Some(address) = text(headers, &FROM_ADDRESS) {
+            if let Some(address) = address {
                 *self.misdirected_by.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.into());
             }
             return Err(AuthError::OtherNode);
         }
+        self.ids.check_receiver(headers, to)?;
         Ok(from)
     }
 }

@@ -15,6 +15,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, Response, StatusCode};
 
 use super::auth::{self, PeerAuth};
+use super::ids::{KnownIds, Mismatch};
 use super::network::{Body, Network};
 use super::peer_info::Peers;
 use super::{Purpose, body_limit};
@@ -49,6 +50,14 @@ pub enum CallError {
         /// The message of the peer.
         why: String,
     },
+    /// The node at this address does not belong to this cluster.
+    #[error("{address} is rejected: {why}")]
+    Foreign {
+        /// The address of the peer.
+        address: String,
+        /// How the ids differ.
+        why: String,
+    },
     /// There was no response in time. The request may have been handled.
     #[error("no answer from {address} within {ttl:?}")]
     Timeout {
@@ -72,7 +81,7 @@ impl CallError {
     /// another node.
     #[must_use]
     pub const fn is_unhandled(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::Refused { .. })
+        matches!(self, Self::Unreachable { .. } | Self::Refused { .. } | Self::Foreign { .. })
     }
 }
 
@@ -93,6 +102,16 @@ impl PeerClient {
     /// See [`PeerAuth::misdirected_by`].
     pub(crate) fn misdirected_by(&self) -> Option<String> {
         self.guard.misdirected_by()
+    }
+
+    /// Returns the random ids that this node knows.
+    pub(crate) fn ids(&self) -> &KnownIds {
+        self.guard.ids()
+    }
+
+    /// Returns what is known of the peers.
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.peers
     }
 
     /// Sends a request and waits for the whole response, at most for `ttl`.
@@ -141,7 +160,8 @@ impl PeerClient {
                 true => broken(failed.why),
                 false => CallError::Unreachable { address: address.clone(), why: failed.why },
             })?;
-        self.record(&response, started);
+        let foreign = |why: String| CallError::Foreign { address: address.clone(), why };
+        self.record(&response, address, started).map_err(|mismatch| foreign(mismatch.to_string()))?;
         let status = response.status();
         let bytes = Limited::new(response.into_body(), body_limit(path))
             .collect()
@@ -152,15 +172,21 @@ impl PeerClient {
         match status {
             StatusCode::OK => Ok(bytes),
             StatusCode::INTERNAL_SERVER_ERROR => Err(broken(why())),
+            StatusCode::CONFLICT => Err(foreign(why())),
             _ => Err(CallError::Refused { address: address.clone(), status, why: why() }),
         }
     }
 
-    fn record(&self, response: &Response<Body>, started: Instant) {
+    /// Records the reports of a response, unless it comes from another cluster.
+    fn record(&self, response: &Response<Body>, address: &str, started: Instant) -> Result<(), Mismatch> {
         let received = Instant::now();
         let headers = response.headers();
-        let node = auth::number(headers, &auth::NODE).filter(|node| *node != auth::ANY_NODE);
-        let Some(node) = node.map(NodeId) else { return };
+        let node = NodeId(auth::number(headers, &auth::NODE).unwrap_or(auth::ANY_NODE));
+        let disk = self.ids().check(headers, node.0, Some(address))?;
+        if node.0 == auth::ANY_NODE || response.status() == StatusCode::CONFLICT {
+            return Ok(());
+        }
+        self.peers.update(node, |peer| peer.disk = disk);
         if let Some(showed) = auth::number(headers, &auth::CLOCK).map(Timestamp::from_millis) {
             self.peers.record_clock(node, showed, received, received - started);
         }
@@ -175,6 +201,7 @@ impl PeerClient {
         if let Some(level) = auth::number(headers, &auth::FORMAT_VERSION) {
             self.peers.record_cluster_format_version(FormatVersion(level));
         }
+        Ok(())
     }
 }
 

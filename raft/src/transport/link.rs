@@ -2,11 +2,15 @@
 //!
 //! Errors are chosen by openraft's reaction to them: it backs off after *unreachable*, and retries at once
 //! after *timeout* and *network*.
+//!
+//! openraft relies on a peer to keep what it has acknowledged. A peer that was started from an old copy of its data does
+//! not. So openraft gets none of its answers, and the peer is told to stop.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_core::id::NodeId;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
@@ -15,9 +19,12 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use tokio::time::Instant;
 
+use super::contact::{Acknowledged, Contact};
 use super::dialer::{CallError, PeerClient, Target};
 use super::{Purpose, message, path, snapshot_stream};
+use crate::runtime::Pace;
 use crate::snapshot::SnapshotData;
 use crate::types::{Peer, TypeConfig, Vote};
 
@@ -31,6 +38,8 @@ pub struct PeerNetworkFactory {
     /// The time that a peer may take to make entries durable. openraft limits every append to the heartbeat
     /// interval. With that limit, a peer with a slow disk would receive the same entries again and again.
     pub append_timeout: Duration,
+    /// Stretches the timeouts.
+    pub pace: Pace,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
@@ -77,9 +86,26 @@ impl PeerNetwork {
         response.map_err(|error| self.failed(&error, action))
     }
 
+    fn contact<T>(&self, change: impl FnOnce(&mut Contact) -> T) -> T {
+        self.links.dialer.peers().update(NodeId(self.target.node), |peer| change(&mut peer.contact))
+    }
+
+    /// Tells the peer that its log lacks an entry, and returns the error for openraft. The peer counts again if it finds
+    /// the entry, because it was given its right data back.
+    async fn report_reverted(&self, lost: Acknowledged) -> RPCError<TypeConfig> {
+        let (body, ttl) = (message::encode(&lost.index), self.links.pace.lease());
+        let response = self.links.dialer.request(&self.target, self.purpose, path::REVERTED, body, ttl).await;
+        if response.is_ok_and(|response| matches!(message::decode::<bool>(&response), Ok(false))) {
+            self.contact(|contact| contact.acknowledged = Some(Acknowledged { is_lost: false, ..lost }));
+        }
+        Unreachable::new(&std::io::Error::other("its log went back")).into()
+    }
+
     fn failed(&self, error: &CallError, action: RPCTypes) -> RPCError<TypeConfig> {
         match error {
-            CallError::Unreachable { .. } | CallError::Refused { .. } => Unreachable::new(error).into(),
+            CallError::Unreachable { .. } | CallError::Refused { .. } | CallError::Foreign { .. } => {
+                Unreachable::new(error).into()
+            }
             CallError::Broken { .. } => NetworkError::new(error).into(),
             CallError::Timeout { ttl, .. } => {
                 Timeout { action, id: self.links.node, target: self.target.node, timeout: *ttl }.into()
@@ -99,46 +125,77 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let ttl = match request.entries.is_empty() {
-            true => option.soft_ttl(),
-            false => option.soft_ttl().max(self.links.append_timeout),
-        };
-        let body = message::append_bytes(&request);
+        let (pace, term) = (&self.links.pace, request.vote.leader_id.term);
+        let before = self.contact(|contact| contact.acknowledged).filter(|before| before.term == term);
+        if let Some(lost) = before.filter(|before| before.is_lost) {
+            return Err(self.report_reverted(lost).await);
+        }
+        let ttl = pace.lease().max(pace.stretch(self.links.append_timeout));
+        let (body, sent) = (message::append_bytes(&request), Instant::now());
         let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await?;
-        message::append_response(&response).map_err(|error| unread(&error))
+        let response = message::append_response(&response).map_err(|error| unread(&error))?;
+        if self.purpose == Purpose::Heartbeat {
+            // A route can become longer at any time. The next probe would come after the end of the lease.
+            let took = sent.elapsed();
+            pace.raise(took);
+            self.contact(|contact| contact.slowest_heartbeat = contact.slowest_heartbeat.max(took));
+        }
+        let previous = request.prev_log_id.map(|id| id.index);
+        match (&response, before) {
+            (AppendEntriesResponse::Success, _) => {
+                let last = request.entries.last().map(|entry| entry.log_id.index).or(previous);
+                let now = last.map(|index| Acknowledged { term, index, is_lost: false });
+                self.contact(|contact| contact.acknowledged = contact.acknowledged.max(now));
+            }
+            (AppendEntriesResponse::Conflict, Some(before)) if previous <= Some(before.index) => {
+                let lost = Acknowledged { is_lost: true, ..before };
+                if self.contact(|contact| contact.acknowledged.replace(lost)) != Some(lost) {
+                    tracing::error!(
+                        node = self.target.node,
+                        acknowledged = lost.index,
+                        "the log of a node went back: it no longer counts, and must join again under a new id"
+                    );
+                }
+                return Err(self.report_reverted(lost).await);
+            }
+            _ => {}
+        }
+        Ok(response)
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let body = message::vote_bytes(&request);
         let response =
-            self.request(Purpose::Vote, path::VOTE, body, option.soft_ttl(), RPCTypes::Vote).await?;
+            self.request(Purpose::Vote, path::VOTE, body, self.links.pace.lease(), RPCTypes::Vote).await?;
         message::vote_response(&response).map_err(|error| unread(&error))
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let body = message::vote_bytes(&request);
-        let response =
-            self.request(Purpose::Vote, path::PRE_VOTE, body, option.soft_ttl(), RPCTypes::Vote).await?;
+        self.contact(|contact| contact.pre_vote = Some((Instant::now(), request.last_log_id)));
+        let response = self
+            .request(Purpose::Vote, path::PRE_VOTE, body, self.links.pace.lease(), RPCTypes::Vote)
+            .await?;
         message::vote_response(&response).map_err(|error| unread(&error))
     }
 
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let body = message::transfer_bytes(&request);
-        let ttl = option.soft_ttl();
+        let ttl = self.links.pace.lease();
         let response =
             self.request(Purpose::Vote, path::TRANSFER, body, ttl, RPCTypes::TransferLeader).await?;
         message::transfer_response(&response).map_err(|error| unread(&error))

@@ -1,7 +1,7 @@
 //! Collects the reports that peers add to every response: their wall clock, their tz data, the format versions that
-//! they can read, and when their certificate expires.
+//! they can read, their disk, and when their certificate expires.
 //!
-//! This crate makes no decisions from these reports. The node compares clocks and tz data, and its leader
+//! The node compares clocks and tz data, and its leader
 //! raises the format version. Each clock reading is tied to the monotonic clock. So if this node's wall clock
 //! is changed, it differs at once from every earlier reading.
 
@@ -11,8 +11,11 @@ use std::time::Duration;
 
 use campanile_core::format::FormatVersion;
 use campanile_core::id::NodeId;
+use campanile_core::identities::RandomId;
 use campanile_core::time::{Span, Timestamp};
 use tokio::time::Instant;
+
+use super::contact::Contact;
 
 /// A source of wall time. The node provides it, because this crate reads no wall clock.
 pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
@@ -33,6 +36,10 @@ pub struct PeerInfo {
     pub speaks: Option<(FormatVersion, Instant)>,
     /// When the peer's certificate expires.
     pub certificate_expires_at: Option<Timestamp>,
+    /// The id of the peer's disk.
+    pub disk: Option<RandomId>,
+    /// What this node has observed in its requests to the peer.
+    pub(crate) contact: Contact,
 }
 
 /// A reading of a peer's wall clock.
@@ -94,6 +101,11 @@ impl Peers {
     #[must_use]
     pub fn of(&self, peer: NodeId) -> PeerInfo {
         self.lock().peers.get(&peer).cloned().unwrap_or_default()
+    }
+
+    /// Reads or changes what is known of a peer.
+    pub(crate) fn update<T>(&self, peer: NodeId, change: impl FnOnce(&mut PeerInfo) -> T) -> T {
+        change(self.lock().peers.entry(peer).or_default())
     }
 
     /// Records a peer's clock from a response that arrived at `received`. A recent reading with a shorter

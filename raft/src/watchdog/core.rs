@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use campanile_core::id::Term;
 use campanile_storage::log::Log;
-use openraft::async_runtime::Instant as _;
 use openraft::metrics::RaftMetrics;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +28,7 @@ pub(crate) async fn serve(
         let (stopped, led) = {
             let metrics = metrics.borrow_and_update();
             let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
-            (stopped, metrics.last_quorum_acked.map(|at| (Term(metrics.current_term), at.elapsed())))
+            (stopped, metrics.last_quorum_acked.map(|at| (Term(metrics.current_term), at.age())))
         };
         if let Some((term, at)) = led.and_then(|(term, age)| Some((term, Instant::now().checked_sub(age)?))) {
             leader_contact.record(term, at);

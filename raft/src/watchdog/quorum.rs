@@ -14,14 +14,14 @@ use tokio::time::Instant;
 
 use campanile_storage::log::Log;
 use openraft::ServerState;
-use openraft::async_runtime::{Instant as _, WatchReceiver};
+use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 
 use super::disk::WriteTimer;
 use super::{HeldFor, SAMPLE_INTERVAL, WatchdogState};
 use crate::fatal::Fatal;
 use crate::peer_service::PeerService;
-use crate::runtime::poll_interval;
+use crate::runtime::{Pace, poll_interval};
 use crate::settings::Options;
 use crate::state_machine::Node;
 use crate::transport::dialer::PeerClient;
@@ -126,6 +126,7 @@ pub(crate) struct Watched {
     pub(crate) peer_service: Arc<PeerService>,
     pub(crate) dialer: Arc<PeerClient>,
     pub(crate) options: Options,
+    pub(crate) pace: Pace,
     pub(crate) alarms: Arc<WatchdogState>,
     pub(crate) fatal: Fatal,
 }
@@ -139,6 +140,7 @@ impl Watched {
         loop {
             tokio::time::sleep(poll_interval(SAMPLE_INTERVAL)).await;
             let health = self.check(&mut writes).await;
+            quorum.patience = self.pace.lease() * leases;
             if let Some(lasted) = quorum.sample(health, Instant::now()) {
                 self.alarms.note_stop();
                 let seconds = lasted.as_secs_f64();
@@ -152,10 +154,11 @@ impl Watched {
     async fn check(&self, writes: &mut WriteTimer) -> QuorumHealth {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let view = self.view(&metrics, writes);
-        if let Some(health) = view.evaluate_locally(self.options.election_max) {
+        if let Some(health) = view.evaluate_locally(self.pace.lease()) {
             return health;
         }
-        let (members, within) = (metrics.membership_config.membership(), self.options.append_timeout());
+        let (members, within) =
+            (metrics.membership_config.membership(), self.pace.stretch(self.options.append_timeout()));
         let hellos = hello::request_from_others(&self.dialer, view.own, members, within).await;
         let responses: Vec<Response> =
             hellos.into_iter().filter_map(|hello| Some((hello.node?, hello.leader))).collect();
@@ -175,7 +178,7 @@ impl Watched {
             voters: metrics.membership_config.membership().voter_ids().collect(),
             role,
             silence: match role {
-                Role::Leader => metrics.last_quorum_acked.map(|at| at.elapsed()),
+                Role::Leader => metrics.last_quorum_acked.map(|at| at.age()),
                 _ => self.peer_service.time_since_leader(),
             },
             writing: writes.sample(&self.log.stats(), Instant::now()),

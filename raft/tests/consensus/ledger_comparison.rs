@@ -5,6 +5,7 @@
 use crate::cluster::tamper::tamper;
 use crate::cluster::{Cluster, Disk, poll, within};
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
+use campanile_core::event::LedgerDigest;
 use campanile_core::id::LogIndex;
 use campanile_core::reply::Reply;
 use campanile_raft::quarantine;
@@ -117,5 +118,24 @@ async fn a_leader_whose_ledger_differs_from_the_majority_stops_alone() {
     assert!(reason.contains(&format!("the first differing index is {at} ")), "{reason}");
     let latest = rows(&cluster, 5).await;
     cluster.agreed(latest).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_digest_of_one_node_makes_no_other_give_up_its_data() {
+    let mut cluster = Cluster::started(3, Disk::Memory).await;
+    let at = rows(&cluster, 5).await;
+    let (leader, proposer) = cluster.leader().await;
+    cluster.agreed(at).await;
+    let [absent, follower] = [(leader + 1) % 3, (leader + 2) % 3];
+    cluster.stop(absent).await;
+    let wrong = LedgerDigest { hash: [7; 16], ..within(proposer.verified_digest()).await.unwrap() };
+    within(proposer.propose(cluster.now(), |_, _| Some(Operation::CompareLedger(wrong)))).await.unwrap();
+    cluster.agreed(rows(&cluster, 1).await).await;
+    // After a restart it compares again, and nobody answers.
+    cluster.stop(leader).await;
+    cluster.stop(follower).await;
+    cluster.start(follower).await;
+    assert!(!cluster.data(follower).join(quarantine::LEDGER_DIFFERS).exists());
     cluster.stop_all().await;
 }

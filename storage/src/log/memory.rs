@@ -61,6 +61,13 @@ impl MemoryDisk {
         inner.boots += 1;
     }
 
+    /// Returns another disk with what this one has synced.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let durable = self.lock().durable.clone();
+        Self(Arc::new(Mutex::new(Inner { volatile: durable.clone(), durable, ..Inner::default() })))
+    }
+
     /// Returns the number of unsynced writes.
     #[must_use]
     pub fn unsynced(&self) -> usize {

@@ -8,7 +8,7 @@ use super::{RunningNode, SimNode};
 #[derive(Debug, Clone)]
 pub(super) struct DiskContents {
     /// The owner.
-    node: NodeId,
+    pub(super) node: NodeId,
     /// The sets of voters. Each needs a majority.
     voters: Vec<Vec<NodeId>>,
 }

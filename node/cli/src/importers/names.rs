@@ -1,6 +1,6 @@
 //! Assigns unique names to the schedules of an import.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::definition::{MAX_NAME, ScheduleName};
 
@@ -9,24 +9,27 @@ const SUFFIX: usize = 12;
 
 /// Names that are already in use.
 #[derive(Debug, Default)]
-pub(super) struct UniqueNames(BTreeSet<String>);
+pub(super) struct UniqueNames {
+    taken: BTreeSet<String>,
+    /// The last number that each stem has got. All lower ones are taken.
+    numbers: BTreeMap<String, u32>,
+}
 
 impl UniqueNames {
     pub(super) fn is_free(&self, namespace: &str, name: &str) -> bool {
-        !self.0.contains(&key(namespace, name))
+        !self.taken.contains(&key(namespace, name))
     }
 
     /// Reserves `wanted`, or the first free name of `wanted-2`, `wanted-3` and so on. Both parts must be valid.
     pub(super) fn reserve(&mut self, namespace: &str, wanted: &str) -> ScheduleName {
         let mut name = wanted.to_owned();
         let stem = &wanted[..wanted.len().min(MAX_NAME - SUFFIX)];
-        for n in 2_u32.. {
-            if self.is_free(namespace, &name) {
-                break;
-            }
-            name = format!("{stem}-{n}");
+        while !self.is_free(namespace, &name) {
+            let number = self.numbers.entry(key(namespace, stem)).or_insert(1);
+            *number += 1;
+            name = format!("{stem}-{number}");
         }
-        self.0.insert(key(namespace, &name));
+        self.taken.insert(key(namespace, &name));
         ScheduleName::new(namespace, &name).expect("both parts are valid, and a number keeps them valid")
     }
 }

@@ -98,6 +98,13 @@ impl Validator<'_> {
         if cluster.peers.iter().collect::<BTreeSet<_>>().len() < cluster.peers.len() {
             self.error("cluster.peers", "contains a node twice; list each node once");
         }
+        if let Some(node) = cluster.preferred_leader.as_ref().filter(|node| !cluster.peers.contains(node)) {
+            let all = cluster.peers.join(", ");
+            self.error(
+                "cluster.preferred_leader",
+                &format!("{node} is not in cluster.peers; write one of {all}"),
+            );
+        }
         if cluster.failover_grace < Span::from_secs(1) {
             self.error("cluster.failover_grace", "is shorter than a failover; write at least \"1s\"");
         }

@@ -3,9 +3,14 @@
 //! This is only an optimization: if two nodes request the same attempt, the log gives the lease to one. If the
 //! preferred node is unreachable or busy, others take over. The leader does it after 200 ms, or at once if the node is
 //! unreachable. All other nodes do it after 400 ms.
+//!
+//! A node that got no answer for a firing waits longer than that before its next attempt. The cause may be its own network.
 
+use std::collections::BTreeMap;
+
+use campanile_core::firing::FiringId;
 use campanile_core::hash::mix;
-use campanile_core::id::{NodeId, ScheduleUid};
+use campanile_core::id::{AttemptNumber, NodeId, ScheduleUid};
 use campanile_core::time::Span;
 
 use crate::cluster_handle::ClusterStatus;
@@ -14,6 +19,39 @@ use crate::cluster_handle::ClusterStatus;
 /// log.
 const LEADER_TAKEOVER: Span = Span::from_millis(200);
 const ANY_TAKEOVER: Span = Span::from_millis(400);
+/// How long a node leaves a firing to the others if it got no answer in an earlier attempt, and in the last one.
+const AFTER_EARLIER_ATTEMPT: Span = Span::from_millis(700);
+const AFTER_LAST_ATTEMPT: Span = Span::from_millis(1_000);
+/// Maximum number of firings that are remembered for this. With more, the circuits of their hosts open.
+const MAX_UNANSWERED: usize = 1_024;
+
+/// The last attempt of each firing for which this node got no answer.
+#[derive(Debug, Default)]
+pub(super) struct Unanswered {
+    attempts: BTreeMap<FiringId, AttemptNumber>,
+}
+
+impl Unanswered {
+    pub(super) fn insert(&mut self, firing: FiringId, attempt: AttemptNumber) {
+        if self.attempts.len() < MAX_UNANSWERED || self.attempts.contains_key(&firing) {
+            self.attempts.insert(firing, attempt);
+        }
+    }
+
+    /// Forgets the firings for which `keep` returns false.
+    pub(super) fn retain(&mut self, keep: impl Fn(FiringId) -> bool) {
+        self.attempts.retain(|firing, _| keep(*firing));
+    }
+
+    /// Returns how long this node leaves a firing to the others. `last` returns the number of its last attempt.
+    pub(super) fn wait(&self, firing: FiringId, last: impl FnOnce() -> Option<AttemptNumber>) -> Span {
+        match self.attempts.get(&firing) {
+            None => Span::ZERO,
+            Some(own) if Some(*own) == last() => AFTER_LAST_ATTEMPT,
+            Some(_) => AFTER_EARLIER_ATTEMPT,
+        }
+    }
+}
 
 /// The nodes that send webhooks, as seen by one of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +80,11 @@ impl ScheduleAffinity {
         preferred == self.own
             || (self.leads && (silent || waited >= LEADER_TAKEOVER))
             || waited >= ANY_TAKEOVER
+    }
+
+    /// Returns true if another node can send.
+    pub(super) fn has_others(&self) -> bool {
+        self.voters.iter().any(|(node, silent)| *node != self.own && !silent)
     }
 
     /// Returns the preferred node by rendezvous hashing (Thaler, Ravishankar 1998): if a node leaves, only its

@@ -38,6 +38,9 @@ impl Attempt {
         };
         tools.metrics.record_attempt(report.result);
         self.place.seat.set_result(host);
+        if host == RequestResult::NoResponse && tools.quorum.status().nodes.len() > 1 {
+            tools.limiter.note_unanswered(self.place.firing.id, self.lease.attempt);
+        }
         let ends_at = self.ends_at();
         let ReadyFiring { firing, seat, claim, name } = self.place;
         drop(seat);

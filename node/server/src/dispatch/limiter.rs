@@ -10,13 +10,14 @@ use tokio::time::Instant;
 
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::{Firing, FiringId};
-use campanile_core::id::ScheduleUid;
+use campanile_core::id::{AttemptNumber, ScheduleUid};
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
+use super::affinity::Unanswered;
 use super::breaker::{BreakerDecision, BreakerState, Breakers, Probe, RequestResult};
 use super::cancellation::StopSignal;
 use super::next_attempt;
@@ -56,6 +57,7 @@ struct LimiterState {
     hosts: HashMap<Arc<str>, Host>,
     claims: BTreeMap<FiringId, Arc<StopSignal>>,
     breakers: Breakers,
+    unanswered: Unanswered,
 }
 
 /// The running requests to one host.
@@ -202,6 +204,9 @@ impl DispatchLimiter {
                 continue;
             }
             let ready = machine.due().sends().of_schedule(host, uid).take_while(|(at, _)| *at <= now);
+            let ready = ready.filter(|(at, id)| {
+                now.since(*at) >= book.unanswered.wait(*id, || Some(machine.firing(*id)?.attempt))
+            });
             // Skip runs with a guard. The state machine already knows their result, and the guard is about to be
             // released. Guards are few, so only a short part of a long backlog is read.
             let claimed = |id: &FiringId| book.claims.contains_key(id);
@@ -250,6 +255,16 @@ impl DispatchLimiter {
         };
         let claim = InFlightGuard { taken: Arc::clone(&self.taken), firing: id, line };
         Some(ReadyFiring { firing: Arc::clone(firing), name, seat, claim })
+    }
+
+    /// Leaves the next attempt of a firing to other nodes for a moment.
+    pub(super) fn note_unanswered(&self, firing: FiringId, attempt: AttemptNumber) {
+        self.taken.lock().unanswered.insert(firing, attempt);
+    }
+
+    /// Forgets the unanswered firings for which `keep` returns false.
+    pub(super) fn retain_unanswered(&self, keep: impl Fn(FiringId) -> bool) {
+        self.taken.lock().unanswered.retain(keep);
     }
 
     /// Returns the breakers of the failing hosts, by name.

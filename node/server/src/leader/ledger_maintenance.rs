@@ -4,7 +4,7 @@
 //!   a checkpoint has begun ──> write its next part
 //!   a checkpoint is due    ──> begin it
 //!   old rows               ──> truncate them
-//!   many new rows          ──> commit the ledger's digest, which every node compares with its own
+//!   new rows, many or old  ──> commit the ledger's digest, which every node compares with its own
 //! ```
 //! The ledger can only be truncated at a checkpoint, so eight are written per retention period. All progress is in the
 //! state machine and in the ledger, so a new leader continues there. The ledger is read on blocking threads only. Rows
@@ -20,6 +20,7 @@ use campanile_core::state::{Checkpoint, RetentionState};
 use campanile_core::time::{Span, Timestamp};
 use campanile_storage::StorageError;
 use campanile_storage::ledger::LedgerReader;
+use tokio::time::Instant;
 
 use super::handle::LeaderHandle;
 use super::task::LeaderTask;
@@ -30,6 +31,8 @@ use crate::history::read_row;
 const CHECKPOINTS_PER_RETENTION: u64 = 8;
 /// Maximum number of schedules in one entry of a checkpoint.
 const CHECKPOINT_BATCH: u32 = 200;
+/// Time after which the ledger is compared again if it has any new rows.
+const CHECK_AFTER: Duration = Duration::from_secs(60);
 
 /// How much of the ledger is kept, and how often it is maintained.
 #[derive(Debug, Clone, Copy)]
@@ -80,8 +83,8 @@ pub struct LedgerMaintenance<O> {
     clock: Clock,
     ledger: LedgerReader,
     retention: Retention,
-    /// Number of rows at the last comparison. `None` before the first one in this term.
-    checked_at: Option<u64>,
+    /// Number of rows at the last comparison, and its time. `None` before the first one in this term.
+    checked_at: Option<(u64, Instant)>,
     /// Cached number of bytes before a position. Reading it scans a segment.
     bytes_before: BTreeMap<LogIndex, u64>,
 }
@@ -126,18 +129,16 @@ impl<O: LeaderHandle> LedgerMaintenance<O> {
     /// the `LeaderEpoch` entry already contains the digest.
     async fn due_check(&mut self) -> Option<Operation> {
         let rows = self.ledger.head().rows;
-        match self.checked_at {
-            Some(at) if rows < at.saturating_add(self.retention.check_rows) => None,
-            Some(_) => {
-                self.checked_at = Some(rows);
-                self.leader_handle.compared_ledger_head().await.map(Operation::CompareLedger)
-            }
-            None => {
-                self.checked_at = Some(rows);
-                self.leader_handle.compared_ledger_head().await;
-                None
-            }
+        let is_due = self.checked_at.is_none_or(|(checked, at)| {
+            // A comparison writes a row itself.
+            let is_old = rows > checked + 1 && at.elapsed() >= runtime::poll_interval(CHECK_AFTER);
+            is_old || rows >= checked.saturating_add(self.retention.check_rows)
+        });
+        if !is_due {
+            return None;
         }
+        let is_first = self.checked_at.replace((rows, Instant::now())).is_none();
+        self.leader_handle.compared_ledger_head().await.filter(|_| !is_first).map(Operation::CompareLedger)
     }
 
     /// Reads the sizes on a blocking thread.

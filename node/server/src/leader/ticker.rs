@@ -32,6 +32,7 @@ use super::run_blocking_if;
 use super::task::LeaderTask;
 use crate::clock::Clock;
 use crate::metrics::{InFlightGauge, Metrics};
+use campanile_api::time::Rfc3339;
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
 const SLICE: Duration = Duration::from_millis(250);
@@ -44,6 +45,9 @@ const IDLE: Span = Span::from_secs(60 * 60);
 /// Number of due entries that are planned directly on an async worker. It takes less than a millisecond. More would
 /// block the worker, and with it Raft's heartbeats.
 const INLINE: usize = 64;
+
+/// If a schedule is overdue by more than this, the leader logs what became of the overdue times.
+const OVERDUE: Span = Span::from_secs(5);
 
 /// Maximum number of ticks in flight.
 const UNDER_WAY: usize = 2;
@@ -58,6 +62,13 @@ struct Proposed {
     is_whole: bool,
     reply: Pin<Box<MaybeDone<BoxFuture<'static, TickReply>>>>,
     _counted: InFlightGauge,
+}
+
+/// What the leader has decided since it found overdue times.
+struct Backlog {
+    oldest: Timestamp,
+    fired: u64,
+    skipped: u64,
 }
 
 /// Decides what is due while this node leads.
@@ -76,6 +87,7 @@ pub struct Ticker<O> {
     under_way: VecDeque<Proposed>,
     /// When it last checked which leases have ended.
     checked_leases_at: Option<Timestamp>,
+    backlog: Option<Backlog>,
 }
 
 impl<O: LeaderHandle> Ticker<O> {
@@ -92,6 +104,7 @@ impl<O: LeaderHandle> Ticker<O> {
             failing: false,
             under_way: VecDeque::new(),
             checked_leases_at: None,
+            backlog: None,
         }
     }
 }
@@ -107,6 +120,7 @@ impl<O: LeaderHandle> LeaderTask for Ticker<O> {
             };
         }
         let now = wall.max(view.clock());
+        self.follow_backlog(&view, now);
         let started = Instant::now();
         match self.plan(&view, now) {
             Some(tick) => {
@@ -142,6 +156,20 @@ impl<O: LeaderHandle> Ticker<O> {
         let stalled_for = Since(self.stall(view, now));
         let tick = run_blocking_if(many, || self.planner.tick_without(view, now, &taken))?;
         Some(Tick { stalled_for, ..tick })
+    }
+
+    /// Logs a summary when the times of an outage are decided.
+    fn follow_backlog(&mut self, view: &Machine, now: Timestamp) {
+        match view.due().schedules().next().map(|(at, _)| at).filter(|at| now.since(*at) > OVERDUE) {
+            Some(oldest) => _ = self.backlog.get_or_insert(Backlog { oldest, fired: 0, skipped: 0 }),
+            None if self.under_way.is_empty() => {
+                if let Some(Backlog { oldest, fired, skipped }) = self.backlog.take() {
+                    let since = Rfc3339(oldest);
+                    tracing::warn!(%since, fired, skipped, "the overdue times are decided; see `campanile outage ls`");
+                }
+            }
+            None => {}
+        }
     }
 
     /// Returns for how long a lease has been over without a check, if that is long enough for an outage. The process was
@@ -219,6 +247,10 @@ impl<O: LeaderHandle> Ticker<O> {
     fn ticked(&mut self, tick: &Tick, ticked: TickResult) {
         if std::mem::take(&mut self.failing) {
             tracing::info!("ticks are committed again");
+        }
+        if let Some(backlog) = &mut self.backlog {
+            backlog.fired += u64::from(ticked.fired);
+            backlog.skipped += ticked.skipped;
         }
         let committed_at = self.clock.now();
         self.metrics.record_tick(tick, ticked, committed_at);

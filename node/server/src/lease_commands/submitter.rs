@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{LeaseOps, Operation};
+use campanile_core::id::Epoch;
 use campanile_core::reply::{LeaseOpsResult, Rejection, Reply};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
@@ -114,9 +115,19 @@ async fn try_once(
     }
     let within = until.saturating_duration_since(Instant::now());
     let request = lease_frame::encode_request(cluster.state().format_level(), &batch.work(), within);
-    let response =
-        tokio::time::timeout_at(until, cluster.forward(request, within)).await.map_err(|_| unknown())??;
+    let response = tokio::select! {
+        biased;
+        response = tokio::time::timeout_at(until, cluster.forward(request, within)) => response.map_err(|_| unknown())??,
+        () = next_epoch(cluster, cluster.state().epoch()) => return Err(unknown()),
+    };
     lease_frame::decode_response(&response)
+}
+
+/// Waits until a later leader has begun. The earlier one may hang, and never reply.
+async fn next_epoch(cluster: &dyn ClusterHandle, epoch: Epoch) {
+    while cluster.state().epoch() == epoch {
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 fn of_reply(reply: Option<Reply>) -> Result<LeaseOpsResult, NotCommitted> {

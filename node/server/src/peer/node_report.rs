@@ -1,4 +1,4 @@
-//! Asks the other nodes for what the leader must know about them: their free disk space, and their keys for secrets.
+//! Asks the other nodes for what only they know: their free disk space, their keys for secrets, and their leader.
 //!
 //! ```text
 //! request:  [0x4e] [frame with a JSON head: null]
@@ -21,6 +21,25 @@ pub(crate) struct NodeReport {
     pub(crate) free_disk: Option<u64>,
     /// The ids of its keys for secrets.
     pub(crate) secret_keys: Vec<String>,
+    /// The leader that it has contact with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) leader: Option<u64>,
+    /// What it knows as the leader. `None` from other nodes, and from the first release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lead: Option<LeaderReport>,
+    /// True if it is the preferred leader, and able to lead.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) wants_to_lead: bool,
+}
+
+/// What only the leader knows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct LeaderReport {
+    /// The nodes that answer it.
+    pub(crate) followers: Vec<u64>,
+    /// Why it commits no firings.
+    pub(crate) obstacle: Option<String>,
 }
 
 /// Returns the reports of all other nodes. `None` for those that do not respond within a second.
@@ -50,7 +69,8 @@ mod tests {
         assert_eq!(request, [&[0x4e_u8, 1, 0, 0, 0, 4][..], &b"null"[..]].concat());
         assert_eq!(request::decode::<()>(FrameType::NodeReport, &request), Some(()));
 
-        let report = NodeReport { free_disk: Some(7), secret_keys: vec!["0a0b0c0d".into()] };
+        let report =
+            NodeReport { free_disk: Some(7), secret_keys: vec!["0a0b0c0d".into()], ..NodeReport::default() };
         let response = forward_frame::encode(&report, &Bytes::new());
         let head = br#"{"free_disk":7,"secret_keys":["0a0b0c0d"]}"#;
         assert_eq!(response, [&[1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());

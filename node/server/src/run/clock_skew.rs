@@ -20,11 +20,6 @@ use crate::service::cluster_warnings;
 
 /// Time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// How often a follower asks its peers for their clocks. It receives no other messages from them. Readings expire later
-/// than this.
-const PEER_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a peer may take to report its clock.
-const PEER_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pauses between attempts to transfer the leadership. A successor takes over within one election. More frequent
 /// attempts would only disturb the other nodes.
 const STEP_DOWN_BACKOFF: [Duration; 6] = [
@@ -82,7 +77,6 @@ impl ClockSkewMonitor {
             cluster,
             last_logged: LastLogged::default(),
             step_down_backoff: StepDownBackoff::default(),
-            peers_polled_at: None,
         };
         let checks = async {
             loop {
@@ -103,7 +97,6 @@ struct SkewWatcher {
     cluster: Arc<RaftCluster>,
     last_logged: LastLogged,
     step_down_backoff: StepDownBackoff,
-    peers_polled_at: Option<Instant>,
 }
 
 /// The states that were logged last. Each state is logged once and not at every check.
@@ -118,14 +111,6 @@ struct LastLogged {
 impl SkewWatcher {
     async fn check(&mut self) {
         let leads = self.cluster.is_leader();
-        if !leads
-            && self
-                .peers_polled_at
-                .is_none_or(|at| at.elapsed() >= runtime::poll_interval(PEER_POLL_INTERVAL))
-        {
-            self.peers_polled_at = Some(Instant::now());
-            self.clocks.consensus.poll_peers(PEER_POLL_TIMEOUT).await;
-        }
         self.clocks.clock.learn(self.clocks.consensus.machine().clock());
         self.log_leap();
         let skew = self.clocks.skew();

@@ -29,7 +29,6 @@ use crate::http::{self, ApiServer, BackupServices};
 use crate::leader::Retention;
 use crate::notify::{Notifier, PostJson};
 use crate::output_store::{OutputLimits, OutputStore};
-use crate::peer::probe;
 use crate::secret_cipher::SecretCipher;
 use crate::service::backup::BackupService;
 use crate::service::restore::RestoreService;
@@ -63,7 +62,8 @@ pub(super) async fn run(mut config: Config) -> Result<(), ServeError> {
     );
     let api = ApiServer::start(api, certificates.api_tls(&config)?, files.connections(), &starting(&config));
     runtime::spawn(systemd::report_long_start());
-    let options = Options { tls: certificates.peer, ..options(&config, clock, guard) };
+    let options =
+        Options { tls: certificates.peer, on_wait: api.wait_listener(), ..options(&config, clock, guard) };
     let consensus = tokio::select! {
         biased;
         signal = signals.received() => {
@@ -124,10 +124,9 @@ impl Node {
         self.api.close();
         match end {
             ExitReason::Fatal(reason) => {
-                let is_removed = self.life.consensus().is_removed();
+                let needs_operator = self.life.consensus().needs_operator();
                 self.life.forget();
-                // A restart can help a node that failed, but not one that was removed from the cluster.
-                Err(if is_removed { ServeError::Usage(reason) } else { ServeError::Fatal(reason) })
+                Err(if needs_operator { ServeError::Usage(reason) } else { ServeError::Fatal(reason) })
             }
             ExitReason::Signal(signal) => {
                 tracing::info!(signal, "stopping");
@@ -170,6 +169,7 @@ fn options(config: &Config, clock: Clock, guard: ClockSkewPolicy) -> Options {
         heartbeat: millis(config.raft.heartbeat),
         election_min: millis(config.raft.election_min),
         election_max: millis(config.raft.election_max),
+        adapts_timeouts: !config.raft.has_fixed_timeouts,
         watchdog: watchdogs(&config.watchdog),
         image_every_entries: config.raft.snapshot_entries,
         image_every_bytes: config.raft.snapshot_bytes,
@@ -208,7 +208,11 @@ fn setting(
         sender,
         egress,
         records: HistoryStore::new(consensus.ledger()),
-        knock: probe::tcp_probe(),
+        is_preferred_leader: config
+            .cluster
+            .preferred_leader
+            .as_ref()
+            .map(|node| *node == config.peer.advertise),
         gate: config.api.token.clone().map(|admin| {
             let consensus = consensus.clone();
             auth::authenticator(AuthOptions {

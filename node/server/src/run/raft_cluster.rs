@@ -11,18 +11,22 @@ use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::watch;
 use campanile_raft::tls::CertificateStore;
-use campanile_raft::{Consensus, Member, MembershipError, Proposer};
+use campanile_raft::{Absence, Consensus, Member, MembershipError, Proposer};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::clock_skew::ClockSkewMonitor;
+use super::readiness;
 use crate::clock::skew::ClockJump;
 use crate::cluster_handle::{
-    ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan,
+    ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan, detached,
 };
 use crate::service::restore::WriteGate;
-use campanile_api::cluster::Node;
+use campanile_api::cluster::{Node, NodeProblem};
 use campanile_api::time::Rfc3339;
+
+/// How long a probe waits for a node.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The cluster as the services see it, backed by consensus.
 pub(super) struct RaftCluster {
@@ -32,6 +36,7 @@ pub(super) struct RaftCluster {
     clocks: ClockSkewMonitor,
     writes: WriteGate,
     api_certificate: Option<Arc<CertificateStore>>,
+    is_preferred_leader: bool,
 }
 
 impl RaftCluster {
@@ -42,7 +47,12 @@ impl RaftCluster {
         writes: WriteGate,
     ) -> Self {
         let proposer = consensus.proposer();
-        Self { name, consensus, proposer, clocks, writes, api_certificate: None }
+        Self { name, consensus, proposer, clocks, writes, api_certificate: None, is_preferred_leader: false }
+    }
+
+    /// Lets this node ask for the leadership.
+    pub(super) fn with_preferred_leader(self, is_preferred_leader: bool) -> Self {
+        Self { is_preferred_leader, ..self }
     }
 
     /// Reports in the status when this certificate expires.
@@ -159,6 +169,14 @@ impl ClusterHandle for RaftCluster {
     fn status(&self) -> ClusterStatus {
         let status = self.consensus.status();
         let (itself, leader) = (status.node, status.leader_with_quorum);
+        let (leads, now) = (leader == Some(itself), self.clocks.now());
+        // A leader knows more from its heartbeats than from its last probe.
+        let absence = |member: &Member| {
+            member
+                .absence
+                .clone()
+                .filter(|(why, _)| !leads || member.answers() != Some(true) || *why == Absence::Reverted)
+        };
         let node = |member: &Member| Node {
             id: member.node.0,
             peer_address: member.peer.peer_address.clone(),
@@ -167,9 +185,12 @@ impl ClusterHandle for RaftCluster {
             reachable: match member.answers() {
                 _ if member.node == itself => Some(true),
                 // A node that has not answered this leader yet was down before its election.
-                None if leader == Some(itself) => Some(false),
+                None if leads => Some(false),
                 answers => answers,
             },
+            problem: absence(member)
+                .map(|(why, lasts)| problem(&why, now - Span::from_millis(millis(lasts)))),
+            round_trip_ms: member.round_trip.map(millis),
             lag: member.lag,
             clock_offset_ms: if member.node == itself { Some(0) } else { member.clock_offset_millis },
             tzdb_version: member.tzdb_version.as_deref().map(str::to_owned),
@@ -179,6 +200,8 @@ impl ClusterHandle for RaftCluster {
         };
         ClusterStatus {
             name: self.name.clone(),
+            id: status.cluster.map(|id| id.to_string()),
+            max_round_trip: Some(status.max_round_trip),
             node: itself,
             leader,
             term: status.term.0,
@@ -190,6 +213,35 @@ impl ClusterHandle for RaftCluster {
             jump: self.clocks.jump().filter(|_| status.is_current()),
             api_certificate_expires_at: self.api_certificate.as_ref().map(|store| store.expires_at()),
         }
+    }
+
+    fn probed_status(&self) -> BoxFuture<'_, ClusterStatus> {
+        async move {
+            let known = self.status();
+            if known.leader == Some(known.node) && known.nodes.iter().all(Node::is_up) {
+                return known;
+            }
+            self.consensus.poll_peers(PROBE_TIMEOUT).await;
+            let mut status = self.status();
+            let leads = status.leader == Some(status.node);
+            for node in &mut status.nodes {
+                let is_silent = leads && node.reachable == Some(false);
+                node.reachable = Some(node.problem.is_none());
+                if is_silent && node.problem.is_none() {
+                    node.problem = Some(detached());
+                }
+            }
+            status
+        }
+        .boxed()
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        readiness::time(&self.consensus, &self.clocks, &self.consensus.status())
+    }
+
+    fn is_preferred_leader(&self) -> bool {
+        self.is_preferred_leader
     }
 
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), MembershipChangeError>> {
@@ -218,6 +270,21 @@ impl ClusterHandle for RaftCluster {
     fn remove_node(&self, node: NodeId) -> BoxFuture<'_, Result<(), MembershipChangeError>> {
         async move { self.consensus.remove_node(node).await.map_err(change_failure) }.boxed()
     }
+}
+
+fn problem(absence: &Absence, since: Timestamp) -> NodeProblem {
+    let kind = match absence {
+        Absence::Down(_) => "down",
+        Absence::Starting => "starting",
+        Absence::Empty => "empty",
+        Absence::Foreign(_) => "foreign",
+        Absence::Reverted => "reverted",
+    };
+    NodeProblem { kind: kind.into(), detail: absence.to_string(), since: Some(Rfc3339(since)) }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn role(member: &Member, leader: Option<NodeId>) -> &'static str {

@@ -78,7 +78,11 @@ fn no_quorum(status: &ClusterStatus) -> String {
 }
 
 /// Returns why schedules do not run because of a clock, or would not if this node were leader.
-fn time(consensus: &Consensus, clocks: &ClockSkewMonitor, status: &ClusterStatus) -> Option<String> {
+pub(super) fn time(
+    consensus: &Consensus,
+    clocks: &ClockSkewMonitor,
+    status: &ClusterStatus,
+) -> Option<String> {
     let (skew, max_ahead, now) = (clocks.skew(), clocks.guard().max_ahead, clocks.now());
     if let Some(ahead) = cluster_warnings::own_clock_ahead(skew, max_ahead) {
         return Some(ahead);

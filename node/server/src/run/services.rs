@@ -38,7 +38,6 @@ use crate::leader::{self, LeaderContext, Retention, SecretKeys, Shutdown, Worker
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
-use crate::peer::probe::PeerProbe;
 use crate::secret_cipher::SecretCipher;
 use crate::service::{self, Service};
 
@@ -68,8 +67,8 @@ pub struct NodeDependencies {
     pub sender: webhook::WebhookSender,
     /// The history, read from the ledger of `consensus`.
     pub records: HistoryStore,
-    /// Checks whether the address of a peer accepts connections.
-    pub knock: PeerProbe,
+    /// Whether this node is the preferred leader. `None` if the cluster has none.
+    pub is_preferred_leader: Option<bool>,
     /// Authenticates requests. `None` if no token is configured.
     pub gate: Option<Authenticator>,
     /// The certificate of the API. `None` if it does not use TLS.
@@ -115,7 +114,8 @@ impl NodeServices {
         let writes = setting.keeping.as_ref().map(|keeping| keeping.restores.writes().clone());
         let cluster =
             RaftCluster::new(setting.cluster, consensus.clone(), clocks.clone(), writes.unwrap_or_default())
-                .with_api_certificate(setting.api_certificate);
+                .with_api_certificate(setting.api_certificate)
+                .with_preferred_leader(setting.is_preferred_leader == Some(true));
         let cluster = Arc::new(cluster);
         let service = service(clock, plan, records.clone(), Arc::clone(&cluster));
         let service = Arc::new(
@@ -124,7 +124,6 @@ impl NodeServices {
                 .with_egress(setting.egress)
                 .with_outputs(setting.outputs.clone())
                 .with_notifier(setting.notifier.clone())
-                .with_peer_probe(setting.knock)
                 .with_disk_guard(setting.disk.clone())
                 .with_secret_cipher(setting.secrets.clone()),
         );
@@ -185,6 +184,13 @@ impl NodeServices {
         let watch = runtime::spawn(essential("the clock monitor", &stop.stop, watch));
         let disk = Arc::clone(&app.service).watch_disk(stop.stop.clone());
         let disk = runtime::spawn(essential("the disk monitor", &stop.stop, disk));
+        if setting.is_preferred_leader == Some(false) {
+            let transfers = stop
+                .stop
+                .clone()
+                .run_until_cancelled_owned(Arc::clone(&app.service).serve_preferred_leader());
+            runtime::spawn(essential("the transfer to the preferred leader", &stop.stop, transfers));
+        }
         Self { consensus, cluster, app, tools, stopping, stop, leader, dispatch, watch, disk }
     }
 

@@ -1,6 +1,9 @@
 //! Returns the cluster status, and changes leadership and membership.
 
+mod preferred_leader;
 mod summary;
+
+use std::collections::BTreeMap;
 
 use campanile_core::cron;
 use campanile_core::id::NodeId;
@@ -8,12 +11,12 @@ use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::Span;
 
+use self::summary::Progress;
 use super::audit::{ACCEPT_CLOCK, REMOVE_NODE, TRANSFER_LEADERSHIP};
 use super::write::{Caller, WriteError, rejection_error};
 use super::{Service, cluster_warnings};
-use crate::cluster_handle::MembershipChangeError;
-use crate::peer::node_report::{self, NodeReport};
-use crate::peer::probe;
+use crate::cluster_handle::{ClusterStatus, MembershipChangeError, detached};
+use crate::peer::node_report::{self, LeaderReport, NodeReport};
 use campanile_api::cluster::{AcceptClockRequest, Cluster, LedgerHead, TransferLeadershipRequest};
 use campanile_api::ledger::hex;
 use campanile_api::problem::{Code, Problem};
@@ -27,40 +30,42 @@ impl Service {
     /// Returns what this node reports about itself to the others.
     pub(crate) fn node_report(&self) -> NodeReport {
         let secret_keys = self.secret_cipher.key_ids().map(str::to_owned).collect();
-        NodeReport { free_disk: self.disk.own_free(), secret_keys }
+        let (cluster, status) = (self.cluster_handle(), self.cluster_handle().status());
+        let obstacle = || cluster.obstacle().or_else(|| self.disk.reason());
+        let followers = status.nodes.iter().filter(|node| node.is_up()).map(|node| node.id).collect();
+        let has_space =
+            || self.disk.own_free().zip(self.disk.limit()).is_none_or(|(free, limit)| free >= limit);
+        NodeReport {
+            free_disk: self.disk.own_free(),
+            secret_keys,
+            leader: status.leader.map(|leader| leader.0),
+            lead: (status.leader == Some(status.node))
+                .then(|| LeaderReport { followers, obstacle: obstacle() }),
+            wants_to_lead: cluster.is_preferred_leader()
+                && !self.stopping.is_cancelled()
+                && has_space()
+                && obstacle().is_none(),
+        }
     }
 
-    /// Returns the members, the leader, and the progress of each node. Only the leader knows whether each node is
-    /// reachable, so another node probes them.
+    /// Returns the members, the leader, and the progress of each node. It asks the other nodes, because only the leader
+    /// knows who follows it.
     pub async fn cluster(&self, machine: &Machine) -> Cluster {
-        let (mut status, now) = (self.cluster_handle().status(), self.now());
-        let probe = async {
-            let is_known =
-                status.leader.is_some() && status.nodes.iter().all(|node| node.reachable.is_some());
-            if is_known {
-                return None;
-            }
-            let missing = probe::unreachable_nodes(&status.nodes, status.node.0, &self.peer_probe).await;
-            Some(missing.into_iter().map(|node| node.id).collect::<Vec<u64>>())
-        };
-        let (missing, reports) = tokio::join!(probe, node_report::collect(&**self.cluster_handle()));
-        for node in &mut status.nodes {
-            if let Some(missing) = &missing {
-                node.reachable = Some(!missing.contains(&node.id));
-            }
-            let report =
-                reports.iter().find(|(id, _)| id.0 == node.id).and_then(|(_, report)| report.as_ref());
-            let is_own = node.id == status.node.0;
-            node.free_disk_bytes =
-                if is_own { self.disk.own_free() } else { report.and_then(|it| it.free_disk) };
-        }
-        let (tolerates_failures, summary) = summary::of(&status.nodes, status.leader.is_some());
+        let cluster = self.cluster_handle();
+        let (mut status, others) = tokio::join!(cluster.probed_status(), node_report::collect(&**cluster));
+        let others = others.into_iter().filter_map(|(node, report)| Some((node.0, report?)));
+        let reports: BTreeMap<u64, NodeReport> =
+            others.chain([(status.node.0, self.node_report())]).collect();
+        let (progress, now) = (add_reports(&mut status, &reports), self.now());
+        let (tolerates_failures, summary) = summary::of(&status.nodes, &progress);
         let mut warnings = cluster_warnings::of(&status, machine.clock(), now);
         warnings.extend(self.secret_warnings(machine));
         warnings.extend(super::namespace_check::open_queues(machine, now));
         let (ledger, head) = (self.history_store().ledger(), self.history_store().ledger().head());
         Cluster {
             name: status.name,
+            id: status.id,
+            committing: Some(summary::is_committing(&status.nodes, &progress)),
             summary,
             tolerates_failures,
             node: status.node.0,
@@ -159,6 +164,24 @@ impl Service {
         self.record_action(caller, REMOVE_NODE, &format!("node {node}")).await?;
         self.cluster_handle().remove_node(node).await.map_err(failure)
     }
+}
+
+/// Adds what the nodes have reported to the status, and returns whether firings are committed.
+fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) -> Progress {
+    let lead = status.leader.and_then(|leader| reports.get(&leader.0)?.lead.as_ref());
+    for node in &mut status.nodes {
+        node.free_disk_bytes = reports.get(&node.id).and_then(|report| report.free_disk);
+        if node.is_up() && lead.is_some_and(|lead| !lead.followers.contains(&node.id)) {
+            node.problem = Some(detached());
+        }
+    }
+    if status.leader.is_some() {
+        return lead.and_then(|lead| lead.obstacle.clone()).map_or(Progress::Commits, Progress::Blocked);
+    }
+    // A node that has answered is believed about itself.
+    let leads = |leader: &u64| reports.get(leader).is_none_or(|report| report.leader == Some(*leader));
+    let mut named = reports.values().filter_map(|report| report.leader);
+    named.find(leads).map_or(Progress::NoLeader, Progress::CommitsElsewhere)
 }
 
 fn failure(failure: MembershipChangeError) -> WriteError {

@@ -21,6 +21,8 @@ pub(crate) fn of(status: &ClusterStatus, log: Timestamp, now: Timestamp) -> Vec<
     let mut warnings: Vec<String> = others.collect();
     warnings.extend(status.jump.filter(|_| !status.clock_skew.is_too_far_ahead).as_ref().map(clock_jump));
     warnings.extend(log_ahead(log, now, max));
+    warnings.extend(status.nodes.iter().filter_map(wrong_data));
+    warnings.extend(too_far(status));
     warnings.extend(mixed_tz(status));
     warnings.extend(certificates(status, now));
     own.into_iter().chain(warnings).collect()
@@ -74,6 +76,30 @@ pub(crate) fn log_ahead(log: Timestamp, now: Timestamp, max: Span) -> Option<Str
              before {}; correct the clock, or, if it is right and you cannot wait, start a new cluster from a backup with \
              `campanile restore --definitions-only`",
             Rfc3339(log)
+        )
+    })
+}
+
+fn wrong_data(node: &Node) -> Option<String> {
+    let problem = node.problem.as_ref().filter(|_| node.lacks_its_data())?;
+    let remedy = match node.is("foreign") {
+        true => {
+            "check its address; then start the node that has the wrong data directory with its own, or an empty one"
+        }
+        false => "it joins under a new id while a majority of the others runs",
+    };
+    Some(format!("node {} ({}) does not count: {}; {remedy}", node.id, node.peer_address, problem.detail))
+}
+
+/// Warns if the farthest node is too far for the timeouts.
+fn too_far(status: &ClusterStatus) -> Option<String> {
+    let (round_trip, node) =
+        status.nodes.iter().filter_map(|node| Some((node.round_trip_ms?, node.id))).max()?;
+    (u128::from(round_trip) > status.max_round_trip?.as_millis()).then(|| {
+        format!(
+            "the round trip to node {node} is {round_trip} ms, so the leader may change often: remove the timeouts from \
+             [raft], which then follow up to 300 ms, or set raft.election_max to at least \"{}\"",
+            Span::from_millis(5 * round_trip)
         )
     })
 }

@@ -19,11 +19,19 @@ type Cluster = Api["Cluster"];
 type Node = Api["Node"];
 type Action = { kind: "transfer"; to?: number } | { kind: "remove"; node: Node } | { kind: "clock" };
 
+const PROBLEMS: Record<string, string> = {
+  starting: "Starting",
+  detached: "No contact with the leader",
+  empty: "Has lost its data",
+  foreign: "Of another cluster",
+  reverted: "Has an old copy of its data",
+};
+
 export function ClusterPage() {
   const [action, setAction] = useState<Action>();
   const state = cluster.value;
   if (!state) return <Page title="Cluster">{problem.value ? <Failure error={problem.value} retry={loadCluster} /> : <Empty title="Loading …" />}</Page>;
-  const healthy = state.leader === null || state.leader === undefined ? "failed" : state.nodes.some(({ reachable }) => reachable === false) ? "late" : "ok";
+  const healthy = state.leader === null || state.leader === undefined || state.committing === false ? "failed" : state.nodes.some((node) => node.reachable === false || node.problem) ? "late" : "ok";
   return (
     <Page
       title={`Cluster ${state.name}`}
@@ -100,11 +108,12 @@ function Nodes({ of: { node: own, leader, nodes }, onAction }: { of: Cluster; on
         },
         {
           title: "State",
-          cell: ({ reachable }) => <StatusText status={reachable === false ? "failed" : reachable ? "ok" : "waiting"}>{reachable === false ? "Does not respond" : reachable ? "Up" : "Unknown"}</StatusText>,
+          cell: ({ reachable, problem: why }) => <StatusText status={why || reachable === false ? "failed" : reachable ? "ok" : "waiting"}>{PROBLEMS[why?.kind ?? ""] ?? (why || reachable === false ? "Does not respond" : reachable ? "Up" : "Unknown")}</StatusText>,
         },
         { title: "Role", cell: ({ id, role }) => (id === leader ? <strong>Leader</strong> : role === "learner" ? "Learner (no vote)" : "Follower") },
         // Only the leader has the positions of the others.
         ...(own === leader ? [{ title: "Log", cell: ({ lag }: Node) => (typeof lag !== "number" ? "–" : lag < 100 ? "Up to date" : `${plural(lag, "entry", "entries")} behind`) }] : []),
+        { title: "Round trip", cell: ({ round_trip_ms: millis }) => (typeof millis !== "number" ? "–" : millis < 1 ? "< 1 ms" : `${millis} ms`) },
         { title: "Clock", cell: ({ id, clock_offset_ms: offset }) => (id === own ? "Reference" : typeof offset !== "number" ? "–" : Math.abs(offset) < 10 ? "Same" : `${duration(offset)} ${offset > 0 ? "ahead" : "behind"}`) },
         { title: "Free disk", cell: ({ free_disk_bytes: bytes }) => (typeof bytes === "number" ? `${(bytes / 1e9).toFixed(1)} GB` : "–") },
         { title: "Time zone data", cell: ({ tzdb_version: version }) => version ?? "–" },

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use campanile_core::command::{
-    Command, ForgetWorker, LeaseFromQueue, LeaseOps, Operation, PauseSchedule, PutQueue, PutSchedule, Tick,
-    UpdateRoster, WaitingFirings,
+    Command, ForgetWorker, LeaseFromQueue, LeaseOps, Operation, PauseSchedule, PutQueue, PutSchedule,
+    RecordIdentities, Tick, UpdateRoster, WaitingFirings,
 };
 use campanile_core::definition::{self, CatchUp, Definition, Policy, Target, WorkerLabels};
 use campanile_core::event::{Correction, Event, EventRow};
 use campanile_core::firing::{FiringKind, FiringResult};
 use campanile_core::format::{Needs, Since};
-use campanile_core::id::{AttemptNumber, Epoch, Revision, ScheduleUid};
+use campanile_core::id::{AttemptNumber, Epoch, NodeId, Revision, ScheduleUid};
+use campanile_core::identities::RandomId;
 use campanile_core::queue::{Namespaces, QueueSettings};
 use campanile_core::roster::WorkerProfile;
 use campanile_core::time::Span;
@@ -60,6 +61,11 @@ pub(super) fn commands() -> Vec<Command> {
         Operation::Tick(Tick { stalled_for: Since(Span::from_secs(3)), ..Tick::default() }),
         Operation::UpdateRoster(roster),
         Operation::ForgetWorker(ForgetWorker { worker: worker("d"), request: plain(), needs: Needs }),
+        Operation::RecordIdentities(RecordIdentities {
+            cluster: RandomId(7),
+            disks: [(NodeId(1), RandomId(8))].into(),
+            needs: Needs,
+        }),
     ];
     bodies.map(|body| Command { at: at(1), epoch: Epoch(2), body }).into()
 }

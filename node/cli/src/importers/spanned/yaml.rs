@@ -6,14 +6,16 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use serde_json::Number;
 use serde_saphyr::{Location, Spanned};
 
-use super::{DEEPEST, Entry, Kind, SourceLocation, SpannedValue, Unreadable};
+use super::{Entry, Kind, SourceLocation, SpannedValue, Unreadable};
+use crate::yaml;
 
 pub(super) fn read(text: &str) -> Result<Vec<SpannedValue>, Unreadable> {
-    let options = serde_saphyr::options! { budget: serde_saphyr::budget! { max_depth: DEEPEST } };
-    let read = serde_saphyr::from_multiple_with_options::<Spanned<Kind>>(text, options);
-    let documents = read.map_err(|error| Unreadable {
+    let documents = yaml::parse_all::<Spanned<Kind>>(text).map_err(|error| Unreadable {
         place: error.location().map(place),
-        detail: format!("is not YAML: {}", one_line(&error.without_snippet().to_string())),
+        detail: match yaml::exceeded_limit(&error) {
+            Some(limit) => format!("cannot be read: {limit}"),
+            None => format!("is not YAML: {}", one_line(&error.without_snippet().to_string())),
+        },
     })?;
     Ok(documents.into_iter().map(node).filter(|node| node.kind != Kind::Null).collect())
 }

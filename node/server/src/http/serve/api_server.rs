@@ -7,8 +7,8 @@ use std::sync::{Arc, PoisonError};
 use axum::Router;
 use axum::routing::get;
 use axum::serve::ListenerExt;
-use campanile_raft::runtime;
 use campanile_raft::tls::watch;
+use campanile_raft::{WaitListener, runtime};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -32,12 +32,11 @@ impl ApiServer {
     /// again when its files change.
     #[must_use]
     pub fn start(listener: TcpListener, tls: Option<ApiTls>, limit: usize, reason: &str) -> Self {
-        let starting = refuse_all(Problem::new(Code::NotReady, reason)).route("/livez", get(health::livez));
         let stop = CancellationToken::new();
         if let Some(tls) = &tls {
             runtime::spawn(watch(vec![Arc::clone(&tls.certificates)], stop.clone()));
         }
-        let server = Server::new(starting, stop);
+        let server = Server::new(starting(reason), stop);
         // Without `TCP_NODELAY`, a short response waits for the acknowledgement of the previous one. An error here costs
         // only milliseconds, so it is ignored.
         let listener = listener.tap_io(|connection| drop(connection.set_nodelay(true)));
@@ -51,6 +50,15 @@ impl ApiServer {
             },
         );
         Self { server, accept_loop: runtime::spawn(accept_loop) }
+    }
+
+    /// Returns a function that replaces the reason of the 503. It must not be called after [`Self::open`].
+    #[must_use]
+    pub fn wait_listener(&self) -> WaitListener {
+        let server = Arc::clone(&self.server);
+        Arc::new(move |reason| {
+            *server.router.write().unwrap_or_else(PoisonError::into_inner) = starting(reason)
+        })
     }
 
     /// Serves `router` from now on, on open connections too.
@@ -76,6 +84,10 @@ impl ApiServer {
         // A panic is already logged.
         let _ = self.accept_loop.await;
     }
+}
+
+fn starting(reason: &str) -> Router {
+    refuse_all(Problem::new(Code::NotReady, reason)).route("/livez", get(health::livez))
 }
 
 /// Serves a socket until either side closes it. The time limit for the first request includes the TLS handshake.

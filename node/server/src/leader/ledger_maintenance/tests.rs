@@ -155,6 +155,20 @@ async fn a_digest_is_recorded_after_100_rows_and_after_a_comparison_with_peers()
     assert!(leader.comparisons.load(Ordering::Relaxed) >= 3);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_few_new_rows_are_compared_after_a_minute_and_an_idle_ledger_is_not() {
+    let leader = TestLeader::open();
+    let mut maintenance =
+        LedgerMaintenance::new(leader.clone(), Clock::system(), leader.reader(), test_retention());
+    for (rows, seconds, is_due) in [(1, 0, false), (5, 59, false), (0, 1, true), (0, 600, false)] {
+        leader.rows(rows);
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        let check = maintenance.due_check().await;
+        assert_eq!(check.is_some(), is_due, "{rows} rows, {seconds} s");
+        check.into_iter().for_each(|check| _ = leader.commit(Clock::system().now(), check));
+    }
+}
+
 #[tokio::test]
 async fn a_digest_without_a_matching_majority_is_not_recorded() {
     let leader = TestLeader::open();

@@ -1,31 +1,75 @@
-//! Says whether the cluster can lose another node.
+//! Says whether jobs run, and whether the cluster can lose another node.
 
 use campanile_api::cluster::Node;
 
 /// A node that is more log entries behind than this cannot replace another one at once.
 const MAX_LAG: u64 = 10_000;
 
+/// Whether a leader commits firings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// It does.
+    Commits,
+    /// Another node has contact with this leader, but this one has not.
+    CommitsElsewhere(u64),
+    /// There is a leader, but it commits none, for this reason.
+    Blocked(String),
+    /// No node that answers knows a leader with a majority.
+    NoLeader,
+}
+
+fn voters(nodes: &[Node]) -> Vec<&Node> {
+    nodes.iter().filter(|node| node.role != "learner").collect()
+}
+
+/// Returns true if firings are being committed.
+pub(super) fn is_committing(nodes: &[Node], progress: &Progress) -> bool {
+    let voters = voters(nodes);
+    let has_majority = 2 * voters.iter().filter(|node| node.is_up()).count() > voters.len();
+    has_majority && matches!(progress, Progress::Commits | Progress::CommitsElsewhere(_))
+}
+
 /// Returns how many nodes can fail now while the others continue to run jobs, and a sentence about it for people.
-pub(super) fn of(nodes: &[Node], has_leader: bool) -> (u64, String) {
-    let voters: Vec<&Node> = nodes.iter().filter(|node| node.role != "learner").collect();
-    let up: Vec<&Node> = voters.iter().copied().filter(|node| node.reachable == Some(true)).collect();
+pub(super) fn of(nodes: &[Node], progress: &Progress) -> (u64, String) {
+    let voters = voters(nodes);
+    let up: Vec<&Node> = voters.iter().copied().filter(|node| node.is_up()).collect();
     let lagging = up.iter().find(|node| node.lag.is_some_and(|lag| lag > MAX_LAG));
     let current = up.iter().filter(|node| node.lag.is_none_or(|lag| lag <= MAX_LAG)).count();
     let majority = voters.len() / 2 + 1;
-    let tolerated = if has_leader { current.saturating_sub(majority) } else { 0 };
-    let consequence = match (tolerated, lagging) {
+    let tolerated = if *progress == Progress::Commits { current.saturating_sub(majority) } else { 0 };
+    let recoverable = voters.iter().filter(|node| !node.lacks_its_data()).count();
+    let without_progress = match progress {
+        _ if voters.is_empty() => Some("this node has not received the list of nodes yet".into()),
+        _ if recoverable < majority && voters.iter().any(|node| node.is("foreign")) => Some(
+            "no jobs run with this node, because most nodes belong to another cluster; if this node has the wrong data \
+             directory, start it with an empty one, else start them with theirs or restore the cluster from a backup of \
+             this node"
+                .into(),
+        ),
+        _ if recoverable < majority => Some(
+            "no jobs run, because most nodes have lost their data; restore the cluster from a backup of this node: see \
+             \"Recover after the loss of a majority\""
+                .into(),
+        ),
         _ if up.len() < majority => {
             let missing = majority - up.len();
-            format!("no jobs run until {missing} more {} back", count(missing, "node is", "nodes are"))
+            Some(format!("no jobs run until {missing} more {} back", count(missing, "node is", "nodes are")))
         }
-        _ if !has_leader => "no jobs run until a leader is elected, which usually takes a second".into(),
+        Progress::NoLeader => Some("no jobs run until a leader is elected, which usually takes a second".into()),
+        Progress::Blocked(why) => Some(format!("no jobs run; the leader reports: {why}")),
+        Progress::CommitsElsewhere(leader) => {
+            Some(format!("jobs run, but this node has no contact with the leader, node {leader}"))
+        }
+        Progress::Commits => None,
+    };
+    let consequence = without_progress.unwrap_or_else(|| match (tolerated, lagging) {
         (1.., _) => {
             format!("the cluster survives the failure of {tolerated} {}", count(tolerated, "node", "nodes"))
         }
         (0, Some(node)) => format!("no other node may fail until node {} has caught up", node.id),
         (0, None) if up.len() < voters.len() => "no other node may fail".into(),
         (0, None) => "no jobs run if one fails; a cluster of 3 nodes survives the failure of 1 node".into(),
-    };
+    });
     let verb = count(up.len(), "is", "are");
     let all = count(voters.len(), "node", "nodes");
     (tolerated as u64, format!("{} of {} {all} {verb} up: {consequence}.", up.len(), voters.len()))
@@ -37,19 +81,68 @@ fn count(number: usize, one: &'static str, many: &'static str) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use campanile_api::cluster::NodeProblem;
+
     use super::*;
 
     /// Returns the summary for voters that are up (`u`), down (`d`), or up and far behind (`b`), and learners (`l`).
     fn summary(states: &str, has_leader: bool) -> (u64, String) {
+        of(&nodes(states), if has_leader { &Progress::Commits } else { &Progress::NoLeader })
+    }
+
+    /// Voters can also be empty (`e`), foreign (`f`) or detached (`x`).
+    fn nodes(states: &str) -> Vec<Node> {
+        let problem = |state| {
+            let (_, kind) =
+                [('e', "empty"), ('f', "foreign"), ('x', "detached")].into_iter().find(|it| it.0 == state)?;
+            Some(NodeProblem { kind: kind.into(), detail: String::new(), since: None })
+        };
         let node = |(id, state): (u64, char)| Node {
             id,
             role: if state == 'l' { "learner".into() } else { "follower".into() },
             reachable: Some(state != 'd'),
+            problem: problem(state),
             lag: Some(if state == 'b' { 50_000 } else { 3 }),
             ..Node::default()
         };
-        let nodes: Vec<Node> = (1..).zip(states.chars()).map(node).collect();
-        of(&nodes, has_leader)
+        (1..).zip(states.chars()).map(node).collect()
+    }
+
+    #[test]
+    fn the_summary_says_why_no_jobs_run_and_names_a_recovery_only_if_waiting_cannot_help() {
+        for (states, progress, commits, text) in [
+            ("uuf", Progress::Commits, true, "2 of 3 nodes are up: no other node may fail"),
+            ("uux", Progress::Commits, true, "2 of 3 nodes are up: no other node may fail"),
+            ("ude", Progress::NoLeader, false, "1 of 3 nodes is up: no jobs run until 1 more node is back"),
+            (
+                "uee",
+                Progress::NoLeader,
+                false,
+                "1 of 3 nodes is up: no jobs run, because most nodes have lost their data; restore",
+            ),
+            (
+                "uufff",
+                Progress::Commits,
+                false,
+                "2 of 5 nodes are up: no jobs run with this node, because most nodes belong to another",
+            ),
+            (
+                "uuu",
+                Progress::Blocked("a clock".into()),
+                false,
+                "3 of 3 nodes are up: no jobs run; the leader reports: a clock",
+            ),
+            (
+                "duu",
+                Progress::CommitsElsewhere(1),
+                true,
+                "2 of 3 nodes are up: jobs run, but this node has no contact",
+            ),
+        ] {
+            let (tolerated, summary) = of(&nodes(states), &progress);
+            assert!(tolerated == 0 && summary.starts_with(text), "{states}: {summary}");
+            assert_eq!(is_committing(&nodes(states), &progress), commits, "{states}");
+        }
     }
 
     #[test]

@@ -1,0 +1,111 @@
+//! `make network-faults`: breaks the network between real nodes, and checks their history.
+//!
+//! Each scenario is a process in a network namespace of its own, which has no link to the machine. The arguments select
+//! scenarios by the start of their names. `JOBS` run at once, 3 by default.
+
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    clippy::unwrap_used,
+    reason = "a test that reports to its terminal"
+)]
+
+mod distance;
+mod lab;
+mod network;
+mod partitions;
+mod receivers;
+mod two_clusters;
+
+use std::process::{Command, ExitCode};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use campanile_cluster_tests::seed::{Seed, env_number};
+
+/// Names the scenario that a child process runs.
+const INSIDE: &str = "NETWORK_FAULTS_SCENARIO";
+
+/// Declares `SCENARIOS` with their names, and `run`, which runs one and returns its measurements.
+macro_rules! scenarios {
+    ($($name:literal => $run:expr,)*) => {
+        const SCENARIOS: &[&str] = &[$($name),*];
+
+        async fn run(name: &str) -> String {
+            match name {
+                $($name => Box::pin($run).await,)*
+                _ => panic!("there is no scenario {name}"),
+            }
+        }
+    };
+}
+
+scenarios! {
+    "delay-45-idle" => distance::idle(45),
+    "delay-60-idle" => distance::idle(60),
+    "delay-160-idle" => distance::idle(160),
+    "delay-200-idle" => distance::idle(200),
+    "delay-160-failover" => distance::failover([80, 80, 80], Some(4.0)),
+    "delay-200-failover" => distance::failover([100, 100, 100], None),
+    "delay-regions-failover" => distance::failover([2, 58, 102], Some(4.0)),
+    "delay-160-first-start" => distance::first_start(160),
+    "isolate" => partitions::cut(partitions::Cut::Leader),
+    "oneway-out" => partitions::cut(partitions::Cut::FromLeader),
+    "oneway-in" => partitions::cut(partitions::Cut::ToLeader),
+    "one-follower" => partitions::cut(partitions::Cut::OneFollower),
+    "follower-deaf" => partitions::cut(partitions::Cut::ToFollower),
+    "flap" => partitions::flap(),
+    "loss-5" => partitions::loss(5),
+    "loss-20" => partitions::loss(20),
+    "forget-peers" => partitions::forget_connections(),
+    "stop-2" => partitions::stop_leader(),
+    "no-receiver-rare-jobs" => receivers::rare_jobs(),
+    "second-moved-wipe" => two_clusters::moved_and_wiped(),
+    "second-grown" => two_clusters::grown(),
+}
+
+fn main() -> ExitCode {
+    if let Ok(name) = std::env::var(INSIDE) {
+        println!("{}", tokio::runtime::Runtime::new().unwrap().block_on(run(&name)));
+        return ExitCode::SUCCESS;
+    }
+    if let Err(why) = network::check_machine() {
+        eprintln!("The network faults are NOT tested: {why}");
+        return ExitCode::from(2);
+    }
+    let wanted: Vec<String> = std::env::args().skip(1).collect();
+    let is_wanted = |name: &&str| wanted.is_empty() || wanted.iter().any(|start| name.starts_with(start));
+    let names: Vec<&str> = SCENARIOS.iter().copied().filter(is_wanted).collect();
+    if names.is_empty() {
+        eprintln!("No scenario begins with that. There are: {}", SCENARIOS.join(", "));
+        return ExitCode::from(2);
+    }
+    let (seed, next, failed) = (Seed::from_environment(), AtomicUsize::new(0), AtomicUsize::new(0));
+    std::thread::scope(|scope| {
+        for _ in 0..env_number("JOBS", 3) {
+            scope.spawn(|| {
+                while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    failed.fetch_add(usize::from(!run_in_namespace(name, seed)), Ordering::Relaxed);
+                }
+            });
+        }
+    });
+    let failed = failed.into_inner();
+    println!("{} of {} scenarios have passed", names.len() - failed, names.len());
+    ExitCode::from(u8::from(failed > 0))
+}
+
+/// Runs one scenario, prints its result, and returns whether it has passed.
+fn run_in_namespace(name: &str, seed: Seed) -> bool {
+    let mut command = Command::new("unshare");
+    command
+        .arg("--net")
+        .arg(std::env::current_exe().unwrap())
+        .env(INSIDE, name)
+        .env("SEED", seed.0.to_string());
+    let output = command.output().unwrap();
+    match output.status.success() {
+        true => println!("{name:24} ok    {}", String::from_utf8_lossy(&output.stdout).trim()),
+        false => println!("{name:24} FAILED\n{}", String::from_utf8_lossy(&output.stderr)),
+    }
+    output.status.success()
+}

@@ -1,0 +1,97 @@
+//! Stops this node if its log and that of its leader contradict each other.
+//!
+//! Raft rules that out as long as no disk loses what it has acknowledged. A node that is started from an old copy of its
+//! data breaks this, and openraft notices it only in debug builds.
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use openraft::async_runtime::WatchReceiver;
+
+use super::{PeerService, RpcError, Services};
+use crate::transport::message;
+use crate::types::{LogId, Vote};
+use crate::{quarantine, runtime};
+
+impl PeerService {
+    /// Handles the report of a leader that this node has lost the entry at `index`. Returns whether that is true.
+    pub(super) async fn reverted(&self, index: u64) -> Result<Bytes, RpcError> {
+        let services = self.services()?;
+        let last = services.raft.data_metrics().borrow_watched().last_log.map(|id| id.index);
+        let is_lost = last < Some(index);
+        if is_lost && services.fatal.reason().is_none() {
+            let why = format!(
+                "the log of this node went back: it has acknowledged entry {index}, but ends at {}; it was probably \
+                 started from an old copy of its data",
+                last.unwrap_or_default()
+            );
+            let (data, text) = (services.data.clone(), why.clone());
+            match runtime::blocking(move || quarantine::mark_damaged(&data, quarantine::REVERTED, &text))
+                .await
+            {
+                Ok(Ok(())) => {
+                    services.fatal.stop(format!("{why}; it joins under a new id at its next start"))
+                }
+                _ => {
+                    services.fatal.stop_for_operator(format!("{why}; start it with an empty data directory"))
+                }
+            }
+        }
+        Ok(message::encode(&is_lost))
+    }
+}
+
+impl Services {
+    /// Stops this node if the leader with this vote lacks an entry that this node knows to be committed. `ids` are in the
+    /// log of the leader.
+    pub(super) fn check_history(
+        &self,
+        vote: &Vote,
+        ids: impl IntoIterator<Item = LogId>,
+    ) -> Result<(), RpcError> {
+        let (term, committed) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.current_term, metrics.local_committed)
+        };
+        // A deposed leader may lack entries that were committed after its term.
+        let Some(committed) = committed.filter(|_| vote.leader_id.term >= term) else { return Ok(()) };
+        if ids.into_iter().all(|id| fit_one_log(id, committed)) {
+            return Ok(());
+        }
+        self.fatal.stop_for_operator(format!(
+            "the leader, node {}, lacks entries up to {} that this node has applied: most nodes were started from old \
+             copies of their data, and confirmed writes are missing there; keep a copy of this data directory, which has \
+             them, and start this node with an empty one",
+            vote.leader_id.voted_for, committed.index
+        ));
+        Err(RpcError(StatusCode::SERVICE_UNAVAILABLE, "the logs contradict each other".into()))
+    }
+}
+
+/// Returns true if one log can have both entries. Its terms never decrease.
+fn fit_one_log(one: LogId, other: LogId) -> bool {
+    let terms = one.leader_id.term.cmp(&other.leader_id.term);
+    terms.is_eq() || terms == one.index.cmp(&other.index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::log_id;
+
+    #[test]
+    fn a_later_entry_of_one_log_never_has_an_earlier_term() {
+        for (term, index, fits) in [
+            (2, 5, true),
+            (2, 15, true),
+            (1, 9, true),
+            (3, 11, true),
+            (3, 10, false),
+            (3, 9, false),
+            (1, 10, false),
+            (1, 11, false),
+        ] {
+            assert_eq!(fit_one_log(log_id(term, index), log_id(2, 10)), fits, "{term}/{index}");
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Slows the clock of openraft while the nodes are far apart.
+//!
+//! openraft reads its timeouts once, at its start. But it takes all time from its runtime. So if that time runs at a
+//! third of the speed, its leases, election timeouts and pauses are all three times as long (decision 0031). Raft is safe
+//! with any clock, because no read relies on a lease.
+
+use std::cmp::Ordering;
+use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::essential;
+
+/// How many round trips a lease must last. An answer is up to two old, and an election takes two more.
+const ROUND_TRIPS_PER_LEASE: u32 = 5;
+/// The largest factor. With the default timeouts it suffices for a round trip of 300 ms.
+const MAX_FACTOR: u32 = 5;
+
+/// The speed of the time of one node. Clones share it.
+#[derive(Debug, Clone)]
+pub struct Pace {
+    segment: Arc<Mutex<Segment>>,
+    lease: Duration,
+    /// How many heartbeats fit into a lease.
+    heartbeats: u32,
+    max_factor: u32,
+}
+
+/// The time since the last change of the factor.
+#[derive(Debug, Clone, Copy)]
+struct Segment {
+    began: PacedInstant,
+    factor: u32,
+}
+
+impl Pace {
+    /// Starts at full speed. Without `adapts`, it stays there.
+    #[must_use]
+    pub fn new(heartbeat: Duration, lease: Duration, adapts: bool) -> Self {
+        let segment = Segment { began: PacedInstant::unpaced(), factor: 1 };
+        Self {
+            segment: Arc::new(Mutex::new(segment)),
+            lease,
+            heartbeats: divide(lease, heartbeat),
+            max_factor: if adapts { MAX_FACTOR } else { 1 },
+        }
+    }
+
+    /// Returns how many times as long as configured the timeouts are now.
+    #[must_use]
+    pub fn factor(&self) -> u32 {
+        self.lock().factor
+    }
+
+    /// Returns how long a configured time takes now.
+    #[must_use]
+    pub fn stretch(&self, configured: Duration) -> Duration {
+        configured.saturating_mul(self.factor())
+    }
+
+    /// Returns how long the lease of a leader is now.
+    #[must_use]
+    pub fn lease(&self) -> Duration {
+        self.stretch(self.lease)
+    }
+
+    /// Returns the longest round trip for which the timeouts can be long enough.
+    #[must_use]
+    pub fn max_round_trip(&self) -> Duration {
+        self.lease.saturating_mul(self.max_factor) / ROUND_TRIPS_PER_LEASE
+    }
+
+    /// Makes the timeouts just long enough for this round trip.
+    pub fn set(&self, round_trip: Duration) {
+        self.change(|_| self.factor_for(round_trip));
+    }
+
+    /// Makes the timeouts longer if this round trip needs that.
+    pub fn raise(&self, round_trip: Duration) {
+        self.change(|factor| factor.max(self.factor_for(round_trip)));
+    }
+
+    /// Returns how long a request may take that openraft would end after `limit`. It gives a heartbeat only the time until
+    /// the next one, although the answer is useful for a whole lease.
+    pub(super) fn request_limit(&self, limit: Duration) -> Duration {
+        self.stretch(limit).saturating_mul(self.heartbeats)
+    }
+
+    /// Returns when the slowed time reaches `deadline`, if the factor stays.
+    pub(super) fn real(&self, deadline: PacedInstant) -> Instant {
+        let Segment { began, factor } = *self.lock();
+        began.real + (deadline - began).saturating_mul(factor)
+    }
+
+    fn factor_for(&self, round_trip: Duration) -> u32 {
+        divide(round_trip.saturating_mul(ROUND_TRIPS_PER_LEASE), self.lease).min(self.max_factor)
+    }
+
+    fn change(&self, to: impl FnOnce(u32) -> u32) {
+        let mut segment = self.lock();
+        let factor = to(segment.factor);
+        if factor != segment.factor {
+            *segment = Segment { began: segment.now(), factor };
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Segment> {
+        self.segment.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Segment {
+    fn now(&self) -> PacedInstant {
+        let real = Instant::now();
+        PacedInstant { slowed: self.began.slowed + (real - self.began.real) / self.factor, real }
+    }
+}
+
+/// Divides and rounds up, to at least 1.
+fn divide(whole: Duration, part: Duration) -> u32 {
+    u32::try_from(whole.as_nanos().div_ceil(part.as_nanos().max(1))).unwrap_or(u32::MAX).max(1)
+}
+
+/// A moment of the time that openraft sees. Only tasks of one node can compare their moments.
+#[derive(Debug, Clone, Copy)]
+pub struct PacedInstant {
+    slowed: Instant,
+    pub(super) real: Instant,
+}
+
+impl PacedInstant {
+    /// Returns the real time since this moment was read. Any task can call this.
+    #[must_use]
+    pub fn age(&self) -> Duration {
+        self.real.elapsed()
+    }
+
+    fn unpaced() -> Self {
+        let real = Instant::now();
+        Self { slowed: real, real }
+    }
+}
+
+impl openraft::Instant for PacedInstant {
+    fn now() -> Self {
+        essential::with_pace(|pace| pace.lock().now()).unwrap_or_else(Self::unpaced)
+    }
+}
+
+impl PartialEq for PacedInstant {
+    fn eq(&self, other: &Self) -> bool {
+        self.slowed == other.slowed
+    }
+}
+
+impl Eq for PacedInstant {}
+
+impl PartialOrd for PacedInstant {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for PacedInstant {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.slowed.cmp(&other.slowed)
+    }
+}
+
+impl Add<Duration> for PacedInstant {
+    type Output = Self;
+
+    fn add(self, span: Duration) -> Self {
+        Self { slowed: self.slowed + span, real: self.real + span }
+    }
+}
+
+impl Sub<Duration> for PacedInstant {
+    type Output = Self;
+
+    fn sub(self, span: Duration) -> Self {
+        Self { slowed: self.slowed - span, real: self.real - span }
+    }
+}
+
+impl Sub for PacedInstant {
+    type Output = Duration;
+
+    fn sub(self, earlier: Self) -> Duration {
+        self.slowed - earlier.slowed
+    }
+}
+
+impl AddAssign<Duration> for PacedInstant {
+    fn add_assign(&mut self, span: Duration) {
+        *self = *self + span;
+    }
+}
+
+impl SubAssign<Duration> for PacedInstant {
+    fn sub_assign(&mut self, span: Duration) {
+        *self = *self - span;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn millis(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    #[test]
+    fn a_lease_lasts_five_round_trips_unless_the_timeouts_are_fixed() {
+        let [adapting, fixed] = [true, false].map(|adapts| Pace::new(millis(50), millis(300), adapts));
+        for (round_trip, lease) in
+            [(0, 300), (60, 300), (61, 600), (160, 900), (200, 1_200), (9_000, 1_500), (1, 300)]
+        {
+            adapting.set(millis(round_trip));
+            fixed.set(millis(round_trip));
+            assert_eq!((adapting.lease(), fixed.lease()), (millis(lease), millis(300)), "{round_trip} ms");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_continues_without_a_jump_when_its_speed_changes() {
+        let pace = Pace::new(millis(50), millis(300), true);
+        let start = pace.lock().now();
+        tokio::time::sleep(millis(100)).await;
+        pace.raise(millis(160));
+        pace.raise(millis(1));
+        tokio::time::sleep_until(pace.real(start + millis(200))).await;
+        assert_eq!((pace.lock().now() - start, start.age()), (millis(200), millis(400)));
+        pace.set(millis(1));
+        tokio::time::sleep(millis(100)).await;
+        assert_eq!(pace.lock().now() - start, millis(300));
+    }
+}
