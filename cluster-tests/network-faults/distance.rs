@@ -3,6 +3,8 @@
 use campanile_cluster_tests::receiver::now;
 use campanile_cluster_tests::schedule_fixtures::every;
 use campanile_cluster_tests::wait::wait_for;
+use serde_json::json;
+use tokio::task::JoinSet;
 
 use crate::lab::{Lab, WITHIN, wait, wait_until_millisecond};
 
@@ -23,7 +25,9 @@ pub(crate) async fn idle(round_trip: u64) -> String {
 /// The leader is killed three times under load. `shares` are those of the nodes in a round trip, and `limit` the most
 /// seconds until the next firing arrives.
 pub(crate) async fn failover(shares: [u64; 3], limit: Option<f64>) -> String {
-    let mut lab = Lab::loaded().await;
+    let mut lab = Lab::idle().await;
+    fill_log(&mut lab).await;
+    lab.load().await;
     lab.network.delay(shares);
     let mut times = Vec::new();
     for _ in 0..3 {
@@ -41,6 +45,22 @@ pub(crate) async fn failover(shares: [u64; 3], limit: Option<f64>) -> String {
     }
     assert!(limit.is_none_or(|limit| times.iter().all(|time| *time <= limit)), "{times:?}");
     format!("{} failovers={times:?}", lab.check().await)
+}
+
+/// Writes as many entries as the log of a cluster has that has run for a while.
+async fn fill_log(lab: &mut Lab) {
+    let leader = lab.cluster.leader().await;
+    let mut writers = JoinSet::new();
+    for _ in 0..32 {
+        let api = lab.cluster.api(leader);
+        writers.spawn(async move {
+            for number in 1..=250 {
+                api.put("/v1/queues/q", &json!({"max_in_flight": number})).await.unwrap();
+            }
+        });
+    }
+    writers.join_all().await;
+    assert!(lab.cluster.status(leader).await.unwrap()["applied"].as_u64() > Some(5_000));
 }
 
 /// A new cluster forms over this round trip.

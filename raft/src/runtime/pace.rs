@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 use super::essential;
 
-/// How many round trips a lease must last. An answer is up to two old, and an election takes two more.
-const ROUND_TRIPS_PER_LEASE: u32 = 5;
-/// The largest factor. With the default timeouts it suffices for a round trip of 300 ms.
+/// How many round trips two leases must last. The newest answer to a heartbeat is up to two round trips old.
+const ROUND_TRIPS_PER_TWO_LEASES: u32 = 7;
+/// The largest factor. With the default timeouts it suffices for a round trip of 428 ms.
 const MAX_FACTOR: u32 = 5;
 
 /// The speed of the time of one node. Clones share it.
@@ -69,7 +69,7 @@ impl Pace {
     /// Returns the longest round trip for which the timeouts can be long enough.
     #[must_use]
     pub fn max_round_trip(&self) -> Duration {
-        self.lease.saturating_mul(self.max_factor) / ROUND_TRIPS_PER_LEASE
+        self.lease.saturating_mul(2 * self.max_factor) / ROUND_TRIPS_PER_TWO_LEASES
     }
 
     /// Makes the timeouts just long enough for this round trip.
@@ -95,7 +95,8 @@ impl Pace {
     }
 
     fn factor_for(&self, round_trip: Duration) -> u32 {
-        divide(round_trip.saturating_mul(ROUND_TRIPS_PER_LEASE), self.lease).min(self.max_factor)
+        divide(round_trip.saturating_mul(ROUND_TRIPS_PER_TWO_LEASES), self.lease.saturating_mul(2))
+            .min(self.max_factor)
     }
 
     fn change(&self, to: impl FnOnce(u32) -> u32) {
@@ -214,10 +215,10 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_lasts_five_round_trips_unless_the_timeouts_are_fixed() {
+    fn a_lease_lasts_three_and_a_half_round_trips_unless_the_timeouts_are_fixed() {
         let [adapting, fixed] = [true, false].map(|adapts| Pace::new(millis(50), millis(300), adapts));
         for (round_trip, lease) in
-            [(0, 300), (60, 300), (61, 600), (160, 900), (200, 1_200), (9_000, 1_500), (1, 300)]
+            [(0, 300), (85, 300), (86, 600), (160, 600), (200, 900), (9_000, 1_500), (1, 300)]
         {
             adapting.set(millis(round_trip));
             fixed.set(millis(round_trip));
@@ -230,7 +231,7 @@ mod tests {
         let pace = Pace::new(millis(50), millis(300), true);
         let start = pace.lock().now();
         tokio::time::sleep(millis(100)).await;
-        pace.raise(millis(160));
+        pace.raise(millis(200));
         pace.raise(millis(1));
         tokio::time::sleep_until(pace.real(start + millis(200))).await;
         assert_eq!((pace.lock().now() - start, start.age()), (millis(200), millis(400)));

@@ -43,6 +43,8 @@ pub(crate) struct Contact {
     pub(crate) slowest_heartbeat: Duration,
     /// What it has acknowledged to this node as a leader.
     pub(crate) acknowledged: Option<Acknowledged>,
+    /// The term in which it last voted for this node, and the index up to which their logs were equal then.
+    pub(crate) shared_log: Option<(u64, u64)>,
     /// When this node last asked it for a pre-vote, and with which last entry.
     pub(crate) pre_vote: Option<(Instant, Option<LogId>)>,
 }

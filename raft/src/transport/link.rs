@@ -90,6 +90,26 @@ impl PeerNetwork {
         self.links.dialer.peers().update(NodeId(self.target.node), |peer| change(&mut peer.contact))
     }
 
+    /// Sends an append, unless the vote of the peer has shown that it has all of its entries. A new leader searches for the
+    /// end of each log by bisection, which would take a dozen round trips.
+    async fn append(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if let Some(((term, shared), last)) =
+            self.contact(|contact| contact.shared_log).zip(request.entries.last())
+            && term == request.vote.leader_id.term
+            && last.log_id.index <= shared
+        {
+            self.links.dialer.peers().count_unsent_append();
+            return Ok(AppendEntriesResponse::Success);
+        }
+        let ttl = self.links.pace.lease().max(self.links.pace.stretch(self.links.append_timeout));
+        let body = message::append_bytes(request);
+        let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await?;
+        message::append_response(&response).map_err(|error| unread(&error))
+    }
+
     /// Tells the peer that its log lacks an entry, and returns the error for openraft. The peer counts again if it finds
     /// the entry, because it was given its right data back.
     async fn report_reverted(&self, lost: Acknowledged) -> RPCError<TypeConfig> {
@@ -132,10 +152,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         if let Some(lost) = before.filter(|before| before.is_lost) {
             return Err(self.report_reverted(lost).await);
         }
-        let ttl = pace.lease().max(pace.stretch(self.links.append_timeout));
-        let (body, sent) = (message::append_bytes(&request), Instant::now());
-        let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await?;
-        let response = message::append_response(&response).map_err(|error| unread(&error))?;
+        let sent = Instant::now();
+        let response = self.append(&request).await?;
         if self.purpose == Purpose::Heartbeat {
             // A route can become longer at any time. The next probe would come after the end of the lease.
             let took = sent.elapsed();
@@ -173,7 +191,17 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let body = message::vote_bytes(&request);
         let response =
             self.request(Purpose::Vote, path::VOTE, body, self.links.pace.lease(), RPCTypes::Vote).await?;
-        message::vote_response(&response).map_err(|error| unread(&error))
+        let response = message::vote_response(&response).map_err(|error| unread(&error))?;
+        // Two logs that end in the same term are equal up to the end of the shorter one (Raft, §5.3).
+        let ends = request
+            .last_log_id
+            .zip(response.last_log_id)
+            .filter(|(own, other)| own.leader_id == other.leader_id);
+        if let Some((own, other)) = ends.filter(|_| response.vote_granted) {
+            let shared = (request.vote.leader_id.term, own.index.min(other.index));
+            self.contact(|contact| contact.shared_log = Some(shared));
+        }
+        Ok(response)
     }
 
     async fn pre_vote(

@@ -98,8 +98,8 @@ fn too_far(status: &ClusterStatus) -> Option<String> {
     (u128::from(round_trip) > status.max_round_trip?.as_millis()).then(|| {
         format!(
             "the round trip to node {node} is {round_trip} ms, so the leader may change often: remove the timeouts from \
-             [raft], which then follow up to 300 ms, or set raft.election_max to at least \"{}\"",
-            Span::from_millis(5 * round_trip)
+             [raft], which then follow up to 400 ms, or set raft.election_max to at least \"{}\"",
+            Span::from_millis(4 * round_trip)
         )
     })
 }
