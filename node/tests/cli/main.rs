@@ -8,6 +8,8 @@ mod client;
 mod commands;
 mod delivery;
 mod edit;
+#[path = "../family/mod.rs"]
+mod family;
 mod import;
 mod past_firings;
 #[path = "../ports/mod.rs"]

@@ -8,6 +8,8 @@ mod as_in_cron;
 mod commands;
 mod dev;
 mod fake;
+#[path = "../family/mod.rs"]
+mod family;
 mod lease_expiry;
 mod library;
 mod limits;

@@ -10,10 +10,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::fake::{Queue, TIMEOUT};
+use super::family::{self, STATE};
 use super::node::Node;
-
-/// The variable with the directory of the default spool.
-const STATE: &str = "STATE_DIRECTORY";
 
 pub(crate) struct Process {
     child: Child,
@@ -96,20 +94,12 @@ impl Process {
 
     /// Returns the ids of the worker and of all processes that it has started.
     pub(crate) fn all(&self) -> Vec<String> {
-        let mark = format!("{STATE}={}", self.state.path().display());
-        let has_mark = |pid: &String| {
-            let all = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-            all.split(|byte| *byte == 0).any(|one| one == mark.as_bytes())
-        };
-        processes().filter(has_mark).collect()
+        family::members(self.state.path())
     }
 
     /// Kills the worker with all its processes, as the loss of a machine does.
     pub(crate) fn kill_all(&mut self) {
-        // Stop them first, so that none can react to the end of another.
-        for name in ["STOP", "KILL", "KILL"] {
-            let _ = Command::new("kill").args(["-s", name]).args(self.all()).output();
-        }
+        family::kill(self.state.path());
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, openSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -91,7 +91,7 @@ allow = ["127.0.0.0/8"]
     const log = openSync(this.#file(`${name}.log`), "a");
     // Variables of the developer's environment could configure another cluster.
     const own = Object.entries(process.env).filter(([name]) => !name.startsWith("CAMPANILE_"));
-    const env = { ...Object.fromEntries(own), ...(this.#start && { CAMPANILE_TEST_CLOCK_FILE: this.#file("clock") }) };
+    const env = { ...Object.fromEntries(own), STATE_DIRECTORY: this.folder, ...(this.#start && { CAMPANILE_TEST_CLOCK_FILE: this.#file("clock") }) };
     return spawn(BINARY, args, { env, stdio: ["ignore", log, log] });
   }
 
@@ -126,6 +126,15 @@ allow = ["127.0.0.0/8"]
     for (const process of [...this.nodes.map(({ process }) => process), ...this.#others]) {
       // A process that could not be started has no id. A signal to it would end this process and its parents.
       if (process?.pid) process.kill("SIGKILL");
+    }
+    // Supervisors of commands outlive their worker. They have inherited its environment.
+    for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+      try {
+        const variables = readFileSync(`/proc/${pid}/environ`, "utf8").split("\0");
+        if (variables.includes(`STATE_DIRECTORY=${this.folder}`)) process.kill(Number(pid), "SIGKILL");
+      } catch {
+        // It has ended, or belongs to another user.
+      }
     }
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 10 });
   }

@@ -8,29 +8,24 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cli_support::{CommandOutput, cli, cli_reading};
+use crate::family;
 use crate::ports::free_address;
 
-/// A process of `campanile` that is killed when it is dropped.
-struct Process(Child);
+/// A process of `campanile` that is killed with its descendants when it is dropped.
+struct Process(Child, TempDir);
 
 impl Process {
     fn start<'a>(args: impl IntoIterator<Item = &'a str>, home: &TempDir) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
+        let (mut command, state) = (Command::new(env!("CARGO_BIN_EXE_campanile")), TempDir::new().unwrap());
         command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", home.path()).current_dir(home.path());
-        Self(
-            command
-                .args(args)
-                .stdin(Stdio::null())
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .unwrap(),
-        )
+        command.env(family::STATE, state.path()).args(args);
+        Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), state)
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
+        family::kill(self.1.path());
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -79,9 +74,5 @@ fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {
     while !node.folder.path().join("ran").exists() {
         assert!(Instant::now() < deadline, "the second line did not run");
         std::thread::sleep(Duration::from_millis(50));
-    }
-    for name in node.run(&["firing", "ls", "--state", "running", "-o", "name"]).out.lines() {
-        // A firing that has ended meanwhile cannot be cancelled.
-        let _ = cli(&["firing", "cancel", name, "--endpoint", &node.url]);
     }
 }
