@@ -242,12 +242,16 @@ impl Consensus {
     /// # Errors
     /// See [`ReadError`]. The caller may retry after each of them.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
-        let timeout = self.0.quorum_timeout();
+        let (timeout, applied) = (self.0.quorum_timeout(), self.applied());
         let index = match peer_service::read_index(&self.0.raft, &self.0.peers).await {
             ReadIndexResponse::At(index) => LogIndex(index),
             ReadIndexResponse::NoQuorum(why) => return Err(ReadError::NoQuorum(why)),
             ReadIndexResponse::NotLeader => self.leaders_read_index(timeout).await?,
         };
+        if index < applied {
+            peer_service::history::stop_ahead_of_leader(&self.0.fatal, applied.0);
+            return Err(ReadError::NoQuorum("the leader lacks entries that this node has applied".into()));
+        }
         let Some(before) = index.0.checked_sub(1) else { return Ok(index) };
         let reached = tokio::time::timeout(timeout, self.wait_applied_after(LogIndex(before))).await;
         reached.map_err(|_| ReadError::Behind(index)).map(|_| index)

@@ -4,7 +4,7 @@
 //! Until Raft runs, every request except `hello` returns 503. `hello` also returns 503 until the data
 //! directory has been read. An earlier response could let an empty peer bootstrap a second cluster.
 
-mod history;
+pub(crate) mod history;
 mod identity;
 
 use std::future::Future;
@@ -161,7 +161,7 @@ impl PeerService {
 
     /// Handles a request.
     pub async fn handle(&self, request: Request<Body>) -> FullResponse {
-        let checked = self.authenticate(&request);
+        let (checked, is_hello) = (self.authenticate(&request), request.uri().path() == path::HELLO);
         let result = match checked {
             Ok(()) => tokio::time::timeout(self.timeout(request.uri().path()), self.enter(request))
                 .await
@@ -175,6 +175,9 @@ impl PeerService {
         let mut response = Response::new(Full::new(body));
         *response.status_mut() = status;
         self.report(response.headers_mut());
+        if let Some(services) = self.services.get() {
+            services.report_log(response.headers_mut(), is_hello);
+        }
         response
     }
 

@@ -75,11 +75,12 @@ async fn cluster_status_without_a_majority_shows_no_leader_and_the_missing_nodes
     let message = wait_for("the leader to notice", Duration::from_secs(30), notices).await.stderr;
     assert!(message.contains("no leader: no majority responds (missing: "), "{message}");
     assert!(missing.iter().all(|node| message.contains(&cluster.peer_address(*node))), "{message}");
-    let metrics = cluster.api(leader).get("/metrics").await.unwrap().body.to_string();
-    assert!(
-        metrics.contains("campanile_is_leader 0") && metrics.contains("campanile_has_quorum 0"),
-        "{metrics}"
-    );
+    wait_for("the metrics to say so", Duration::from_secs(30), async || {
+        let metrics = cluster.api(leader).get("/metrics").await.unwrap().body.to_string();
+        (metrics.contains("campanile_is_leader 0") && metrics.contains("campanile_has_quorum 0"))
+            .then_some(())
+    })
+    .await;
     cluster.spawn(missing[0]);
     cluster.wait_ready_of(missing[0]).await;
     assert_eq!(run_to_end(cluster.command(&["cluster", "status"])).code, Some(0));

@@ -46,6 +46,13 @@ async fn status_with(cluster: &Cluster, node: usize, text: &str) -> CommandOutpu
     .await
 }
 
+/// Lets the followers among these nodes probe the others, so that they know how far each log is.
+async fn probed_by(cluster: &Cluster, nodes: &[usize]) {
+    for node in nodes {
+        status_with(cluster, *node, "3 of 3 nodes are up").await;
+    }
+}
+
 async fn logged(cluster: &Cluster, node: usize, text: &str) {
     wait_for(text, WITHIN, async || cluster.output(node).contains(text).then_some(())).await;
 }
@@ -108,8 +115,8 @@ async fn a_follower_with_an_old_copy_stops_and_joins_again_once_a_majority_runs_
     write(&cluster, leader, "new").await;
     wait_for("the write", WITHIN, async || (read(&cluster, reverted, "new").await == 200).then_some(()))
         .await;
-    // The leader must have received its acknowledgement.
     write(&cluster, reverted, "newer").await;
+    probed_by(&cluster, &[leader, other]).await;
 
     cluster.replace_data(reverted, copy.path());
     cluster.spawn(reverted);
@@ -125,6 +132,27 @@ async fn a_follower_with_an_old_copy_stops_and_joins_again_once_a_majority_runs_
     wait_for("a new id", WITHIN, async || cluster.replaced(reverted, id).await).await;
     assert!(cluster.has_set_aside(reverted));
     assert_eq!(read(&cluster, reverted, "newer").await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_returns_with_an_old_copy_is_found_out_by_the_next_one() {
+    let mut cluster = start(Seed::from_environment()).await;
+    let [reverted, one, other] = roles(&mut cluster).await;
+    let (id, copy) = (cluster.id_of(reverted).await, cluster.kill_and_copy(reverted));
+    cluster.spawn(reverted);
+    wait_for("its leadership", WITHIN, async || {
+        drop(run_to_end(cluster.command(&["cluster", "transfer", "--to", &id.to_string()])));
+        (cluster.leader().await == reverted).then_some(())
+    })
+    .await;
+    for number in 0..20 {
+        write(&cluster, reverted, &format!("new{number}")).await;
+    }
+    probed_by(&cluster, &[one, other]).await;
+    cluster.replace_data(reverted, copy.path());
+    cluster.spawn(reverted);
+    assert_eq!(cluster.exit_code(reverted).await, Some(1));
+    assert!(cluster.output(reverted).contains("the log of this node went back"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

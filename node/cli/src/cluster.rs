@@ -130,7 +130,9 @@ fn not_committing(has_leader: bool, summary: &str, nodes: &[Value]) -> CliError 
     let name = |node| format!("node {} ({})", field(node, "/id"), field(node, "/peer_address"));
     let missing: Vec<String> = nodes.iter().filter(is_missing).map(name).collect();
     let (detail, hint) = match missing.as_slice() {
-        _ if has_leader => ("the leader commits no firings".into(), summary),
+        _ if has_leader && 2 * missing.len() < nodes.len() => {
+            ("the leader commits no firings".into(), summary)
+        }
         [] => ("no leader: all nodes respond, but none is elected yet".into(), "try again in a moment"),
         missing => (format!("no leader: no majority responds (missing: {})", missing.join(", ")), summary),
     };

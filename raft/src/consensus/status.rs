@@ -187,7 +187,7 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
         let absence = reported.contact.absence.clone().map(|(why, since)| (why, since.elapsed()));
         Member {
             round_trip: reported.contact.round_trip(),
-            absence: match leads && reported.contact.has_reverted(metrics.current_term) {
+            absence: match reported.contact.lost.is_some() {
                 true => Some((Absence::Reverted, absence.map(|(_, age)| age).unwrap_or_default())),
                 false => absence,
             },

@@ -4,21 +4,21 @@
 //! data breaks this, and openraft notices it only in debug builds.
 
 use bytes::Bytes;
-use hyper::StatusCode;
+use hyper::{HeaderMap, StatusCode};
 use openraft::async_runtime::WatchReceiver;
 
 use super::{PeerService, RpcError, Services};
-use crate::transport::message;
+use crate::fatal::Fatal;
+use crate::transport::auth;
 use crate::types::{LogId, Vote};
 use crate::{quarantine, runtime};
 
 impl PeerService {
-    /// Handles the report of a leader that this node has lost the entry at `index`. Returns whether that is true.
+    /// Handles the report of a leader that this node has lost the entry at `index`.
     pub(super) async fn reverted(&self, index: u64) -> Result<Bytes, RpcError> {
         let services = self.services()?;
         let last = services.raft.data_metrics().borrow_watched().last_log.map(|id| id.index);
-        let is_lost = last < Some(index);
-        if is_lost && services.fatal.reason().is_none() {
+        if last < Some(index) && services.fatal.reason().is_none() {
             let why = format!(
                 "the log of this node went back: it has acknowledged entry {index}, but ends at {}; it was probably \
                  started from an old copy of its data",
@@ -36,11 +36,37 @@ impl PeerService {
                 }
             }
         }
-        Ok(message::encode(&is_lost))
+        Ok(Bytes::new())
     }
 }
 
+/// Stops this node, because its leader lacks entries up to `index` that it has applied.
+pub(crate) fn stop_ahead_of_leader(fatal: &Fatal, index: u64) {
+    fatal.stop_for_operator(format!(
+        "the leader lacks entries up to {index} that this node has applied: most nodes were started from old copies of \
+         their data, and confirmed writes are missing there; keep a copy of this data directory, which has them, and \
+         start this node with an empty one"
+    ));
+}
+
 impl Services {
+    /// Adds the end of the log to a response, and if wanted how much of it can never be removed.
+    pub(super) fn report_log(&self, headers: &mut HeaderMap, with_kept: bool) {
+        let (last, committed) = {
+            let metrics = self.raft.data_metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.last_log, metrics.local_committed)
+        };
+        headers.insert(auth::LOG_END, last.map_or(0, |id| id.index).into());
+        let flushed = with_kept.then(|| self.raft.watch_log_progress().get()?.last_log_id).flatten();
+        // Entries of an earlier term may be those that the leader replaces.
+        if let Some((flushed, committed)) =
+            flushed.zip(committed).filter(|(it, committed)| it.leader_id >= committed.leader_id)
+        {
+            headers.insert(auth::LOG_KEPT, flushed.index.min(committed.index).into());
+        }
+    }
+
     /// Stops this node if the leader with this vote lacks an entry that this node knows to be committed. `ids` are in the
     /// log of the leader.
     pub(super) fn check_history(
@@ -58,12 +84,7 @@ impl Services {
         if ids.into_iter().all(|id| fit_one_log(id, committed)) {
             return Ok(());
         }
-        self.fatal.stop_for_operator(format!(
-            "the leader, node {}, lacks entries up to {} that this node has applied: most nodes were started from old \
-             copies of their data, and confirmed writes are missing there; keep a copy of this data directory, which has \
-             them, and start this node with an empty one",
-            vote.leader_id.voted_for, committed.index
-        ));
+        stop_ahead_of_leader(&self.fatal, committed.index);
         Err(RpcError(StatusCode::SERVICE_UNAVAILABLE, "the logs contradict each other".into()))
     }
 }

@@ -36,6 +36,10 @@ pub const MAX_FORMAT_VERSION: HeaderName = HeaderName::from_static("campanile-ma
 pub const FORMAT_VERSION: HeaderName = HeaderName::from_static("campanile-format");
 /// When the certificate of the responding node expires, in milliseconds. Omitted without TLS.
 pub const CERTIFICATE_EXPIRES_AT: HeaderName = HeaderName::from_static("campanile-certificate-expires-at");
+/// The index of the last entry in the log of the responding node. Omitted until it runs, and by the first release.
+pub const LOG_END: HeaderName = HeaderName::from_static("campanile-log-end");
+/// The index of an entry that is committed and on its disk. Only in the response to `hello`.
+pub const LOG_KEPT: HeaderName = HeaderName::from_static("campanile-log-kept");
 /// The id of the responding node, or 0 if it has none.
 pub const NODE: HeaderName = HeaderName::from_static("campanile-node");
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use campanile_core::id::NodeId;
 use tokio::time::Instant;
 
 use crate::types::LogId;
@@ -41,21 +42,16 @@ pub(crate) struct Contact {
     round_trips: [Option<Duration>; 3],
     /// The longest round trip of a heartbeat since it was last read.
     pub(crate) slowest_heartbeat: Duration,
-    /// What it has acknowledged to this node as a leader.
-    pub(crate) acknowledged: Option<Acknowledged>,
+    /// The term in which it last acknowledged entries to this node, and the index of the last one.
+    pub(crate) acknowledged: Option<(u64, u64)>,
+    /// The last entry that it has reported as committed and on its disk. No leader can make it remove that.
+    pub(crate) kept: Option<u64>,
+    /// An entry that it had acknowledged or kept, and no longer has.
+    pub(crate) lost: Option<u64>,
     /// The term in which it last voted for this node, and the index up to which their logs were equal then.
     pub(crate) shared_log: Option<(u64, u64)>,
     /// When this node last asked it for a pre-vote, and with which last entry.
     pub(crate) pre_vote: Option<(Instant, Option<LogId>)>,
-}
-
-/// The last entry that a peer has acknowledged in a term.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Acknowledged {
-    pub(crate) term: u64,
-    pub(crate) index: u64,
-    /// True if its log no longer has the entry.
-    pub(crate) is_lost: bool,
 }
 
 impl Contact {
@@ -73,8 +69,28 @@ impl Contact {
         self.round_trips.iter().flatten().min().copied()
     }
 
-    /// Returns true if its log went back while this node led in `term`.
-    pub(crate) fn has_reverted(&self, term: u64) -> bool {
-        self.acknowledged.is_some_and(|it| it.term == term && it.is_lost)
+    /// Records the report of its log in a response. `kept_before` was known when the request was sent. The first release
+    /// reports nothing.
+    pub(crate) fn reported(
+        &mut self,
+        node: NodeId,
+        end: Option<u64>,
+        kept: Option<u64>,
+        kept_before: Option<u64>,
+    ) {
+        self.kept = self.kept.max(kept);
+        match (end, kept_before) {
+            (Some(end), Some(index)) if end < index => self.lose(node, index),
+            // It was given its right data back.
+            _ => self.lost = self.lost.filter(|lost| end.is_some_and(|end| end < *lost)),
+        }
+    }
+
+    /// Records that its log lacks the entry at `index`.
+    pub(crate) fn lose(&mut self, node: NodeId, index: u64) {
+        if self.lost.is_none() {
+            self.lost = Some(index);
+            tracing::error!(%node, index, "the log of a node went back: it no longer counts, and must join again under a new id");
+        }
     }
 }

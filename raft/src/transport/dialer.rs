@@ -154,7 +154,8 @@ impl PeerClient {
             )
             .body(body)
             .map_err(|error| CallError::Unreachable { address: address.clone(), why: error.to_string() })?;
-        let started = Instant::now();
+        let (started, kept) =
+            (Instant::now(), self.peers.update(NodeId(target.node), |peer| peer.contact.kept));
         let response =
             self.network.send(address, purpose, request).await.map_err(|failed| match failed.sent {
                 true => broken(failed.why),
@@ -163,6 +164,12 @@ impl PeerClient {
         let foreign = |why: String| CallError::Foreign { address: address.clone(), why };
         self.record(&response, address, started).map_err(|mismatch| foreign(mismatch.to_string()))?;
         let status = response.status();
+        if status == StatusCode::OK && target.node != auth::ANY_NODE {
+            let [end, kept_now] =
+                [auth::LOG_END, auth::LOG_KEPT].map(|name| auth::number(response.headers(), &name));
+            let node = NodeId(target.node);
+            self.peers.update(node, |peer| peer.contact.reported(node, end, kept_now, kept));
+        }
         let bytes = Limited::new(response.into_body(), body_limit(path))
             .collect()
             .await

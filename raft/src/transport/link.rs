@@ -21,7 +21,7 @@ use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::Instant;
 
-use super::contact::{Acknowledged, Contact};
+use super::contact::Contact;
 use super::dialer::{CallError, PeerClient, Target};
 use super::{Purpose, message, path, snapshot_stream};
 use crate::runtime::Pace;
@@ -82,8 +82,10 @@ impl PeerNetwork {
         ttl: Duration,
         action: RPCTypes,
     ) -> Result<bytes::Bytes, RPCError<TypeConfig>> {
+        self.check_log().await?;
         let response = self.links.dialer.request(&self.target, purpose, path, body, ttl).await;
-        response.map_err(|error| self.failed(&error, action))
+        let response = response.map_err(|error| self.failed(&error, action))?;
+        self.check_log().await.map(|()| response)
     }
 
     fn contact<T>(&self, change: impl FnOnce(&mut Contact) -> T) -> T {
@@ -110,15 +112,13 @@ impl PeerNetwork {
         message::append_response(&response).map_err(|error| unread(&error))
     }
 
-    /// Tells the peer that its log lacks an entry, and returns the error for openraft. The peer counts again if it finds
-    /// the entry, because it was given its right data back.
-    async fn report_reverted(&self, lost: Acknowledged) -> RPCError<TypeConfig> {
-        let (body, ttl) = (message::encode(&lost.index), self.links.pace.lease());
-        let response = self.links.dialer.request(&self.target, self.purpose, path::REVERTED, body, ttl).await;
-        if response.is_ok_and(|response| matches!(message::decode::<bool>(&response), Ok(false))) {
-            self.contact(|contact| contact.acknowledged = Some(Acknowledged { is_lost: false, ..lost }));
-        }
-        Unreachable::new(&std::io::Error::other("its log went back")).into()
+    /// Fails if the log of the peer went back, and tells it so.
+    async fn check_log(&self) -> Result<(), RPCError<TypeConfig>> {
+        let Some(lost) = self.contact(|contact| contact.lost) else { return Ok(()) };
+        let (body, ttl) = (message::encode(&lost), self.links.pace.lease());
+        // If it fails, the next request tells it again.
+        let _ = self.links.dialer.request(&self.target, self.purpose, path::REVERTED, body, ttl).await;
+        Err(went_back())
     }
 
     fn failed(&self, error: &CallError, action: RPCTypes) -> RPCError<TypeConfig> {
@@ -132,6 +132,10 @@ impl PeerNetwork {
             }
         }
     }
+}
+
+fn went_back() -> RPCError<TypeConfig> {
+    Unreachable::new(&std::io::Error::other("its log went back")).into()
 }
 
 /// Converts the error of an unreadable response. It is handled like a missing response.
@@ -148,10 +152,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (pace, term) = (&self.links.pace, request.vote.leader_id.term);
-        let before = self.contact(|contact| contact.acknowledged).filter(|before| before.term == term);
-        if let Some(lost) = before.filter(|before| before.is_lost) {
-            return Err(self.report_reverted(lost).await);
-        }
+        let before = self.contact(|contact| contact.acknowledged).filter(|(earlier, _)| *earlier == term);
         let sent = Instant::now();
         let response = self.append(&request).await?;
         if self.purpose == Purpose::Heartbeat {
@@ -164,19 +165,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         match (&response, before) {
             (AppendEntriesResponse::Success, _) => {
                 let last = request.entries.last().map(|entry| entry.log_id.index).or(previous);
-                let now = last.map(|index| Acknowledged { term, index, is_lost: false });
+                let now = last.map(|index| (term, index));
                 self.contact(|contact| contact.acknowledged = contact.acknowledged.max(now));
             }
-            (AppendEntriesResponse::Conflict, Some(before)) if previous <= Some(before.index) => {
-                let lost = Acknowledged { is_lost: true, ..before };
-                if self.contact(|contact| contact.acknowledged.replace(lost)) != Some(lost) {
-                    tracing::error!(
-                        node = self.target.node,
-                        acknowledged = lost.index,
-                        "the log of a node went back: it no longer counts, and must join again under a new id"
-                    );
-                }
-                return Err(self.report_reverted(lost).await);
+            (AppendEntriesResponse::Conflict, Some((_, index))) if previous <= Some(index) => {
+                self.contact(|contact| contact.lose(NodeId(self.target.node), index));
+                return Err(self.check_log().await.err().unwrap_or_else(went_back));
             }
             _ => {}
         }

@@ -16,7 +16,6 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::clock_skew::ClockSkewMonitor;
-use super::readiness;
 use crate::clock::skew::ClockJump;
 use crate::cluster_handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan, detached,
@@ -237,7 +236,7 @@ impl ClusterHandle for RaftCluster {
     }
 
     fn obstacle(&self) -> Option<String> {
-        readiness::time(&self.consensus, &self.clocks, &self.consensus.status())
+        self.clocks.obstacle(&self.consensus.status())
     }
 
     fn is_preferred_leader(&self) -> bool {

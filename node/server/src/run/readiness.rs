@@ -3,20 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use campanile_core::query;
-use campanile_core::time::{Span, Timestamp};
 use campanile_raft::{ClusterStatus, Consensus, REMOVED};
 
 use super::clock_skew::ClockSkewMonitor;
-use crate::service::cluster_warnings;
-use campanile_api::time::Rfc3339;
 
 /// Number of committed entries that a node may lag behind. Beyond it, reads return old data.
 const MAX_APPLY_LAG: u64 = 10_000;
-
-/// How long something may be due without a committed tick, in addition to the clock difference. A failover takes a
-/// second.
-const OVERDUE: Span = Span::from_secs(5);
 
 /// Set when the node begins to stop.
 #[derive(Debug, Clone, Default)]
@@ -59,7 +51,7 @@ pub(super) fn reasons(
     if behind > MAX_APPLY_LAG {
         reasons.push(format!("{behind} committed entries are not applied yet"));
     }
-    reasons.extend(time(consensus, clocks, &status));
+    reasons.extend(clocks.obstacle(&status));
     reasons
 }
 
@@ -74,55 +66,5 @@ fn no_quorum(status: &ClusterStatus) -> String {
             format!("this node has received nothing from a leader for {} ms", age.as_millis())
         }
         (false, None) => "this node has received nothing from a leader since it started".into(),
-    }
-}
-
-/// Returns why schedules do not run because of a clock, or would not if this node were leader.
-pub(super) fn time(
-    consensus: &Consensus,
-    clocks: &ClockSkewMonitor,
-    status: &ClusterStatus,
-) -> Option<String> {
-    let (skew, max_ahead, now) = (clocks.skew(), clocks.guard().max_ahead, clocks.now());
-    if let Some(ahead) = cluster_warnings::own_clock_ahead(skew, max_ahead) {
-        return Some(ahead);
-    }
-    let is_current = status.is_current();
-    if let Some(jump) = clocks.jump().filter(|_| is_current) {
-        return Some(cluster_warnings::clock_jump(&jump));
-    }
-    let patience = Span::from_millis(max_ahead.as_millis() + OVERDUE.as_millis());
-    let view = consensus.machine();
-    // If this clock is behind a majority of clocks, the log may have their time.
-    let latest = Timestamp::from_millis(now.as_millis().max(now.as_millis() - skew.offset_millis));
-    cluster_warnings::log_ahead(view.clock(), latest, patience)
-        .or_else(|| overdue(query::next_due(&view), view.clock(), now, patience).filter(|_| is_current))
-}
-
-/// Returns an error text if something has been `due` for longer than `patience` and the time of the `log` has not
-/// reached it. A leader that works off a backlog advances the log's time with each tick.
-fn overdue(due: Option<Timestamp>, log: Timestamp, now: Timestamp, patience: Span) -> Option<String> {
-    let due = due.filter(|due| now.since(*due) > patience && log <= *due)?;
-    Some(format!("ticks are not committed: runs have been due since {}", Rfc3339(due)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ticks_are_overdue_if_a_run_is_due_and_the_log_time_does_not_advance() {
-        let at = |seconds: i64| Timestamp::from_millis(1_000_000 + seconds * 1_000);
-        for (due, log, now, is_overdue, why) in [
-            (None, 0, 9_000, false, "nothing is due: everything is paused, or the cluster is idle"),
-            (Some(60), 0, 50, false, "the next run is in the future"),
-            (Some(10), 9, 15, false, "a failover"),
-            (Some(10), 9, 16, true, "nothing was committed since"),
-            (Some(10), 10, 16, true, "the last entry has exactly that time"),
-            (Some(10), 16, 16, false, "the leader works off a backlog"),
-        ] {
-            let found = overdue(due.map(at), at(log), at(now), OVERDUE);
-            assert_eq!(found.is_some(), is_overdue, "{why}");
-        }
     }
 }

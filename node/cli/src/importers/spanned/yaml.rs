@@ -158,7 +158,8 @@ mod tests {
         let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
         for text in ["a: [", "a: b: c", "\u{0}", "*nowhere", bomb.as_str(), deep.as_str(), "a: 1\na: 2"] {
             let error = read(text).expect_err("invalid YAML");
-            assert!(error.detail.starts_with("is not YAML: ") && !error.detail.contains('\n'), "{error:?}");
+            let start = if text.len() > 100 { "cannot be read: " } else { "is not YAML: " };
+            assert!(error.detail.starts_with(start) && !error.detail.contains('\n'), "{error:?}");
         }
         assert_eq!(read("# nothing\n"), Ok(vec![]));
     }
