@@ -24,9 +24,12 @@ impl HistoryStore {
     /// # Errors
     /// Like [`HistoryStore::firing`].
     pub fn attempt(&self, id: FiringId, number: AttemptNumber) -> Result<AttemptHistory, Problem> {
-        let mut history = AttemptHistory::default();
+        let (mut history, mut end) = (AttemptHistory::default(), None);
         for entry in self.firing_entries(id, id.run.0)? {
             let Some(row) = self.row_of(&entry)? else { continue };
+            if let Event::AttemptEnded { outcome: outcome @ AfterAttempt::End { .. }, .. } = row.event {
+                end = Some(outcome);
+            }
             match row.event {
                 Event::AttemptStarted { lease, .. } if lease.attempt == number => {
                     history.started = Some(lease)
@@ -41,8 +44,9 @@ impl HistoryStore {
                 Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. }
                     if attempt == number =>
                 {
-                    if let Some((recorded, AfterAttempt::End { state, .. })) = &mut history.settled {
-                        (*recorded, *state) = (Some(report), correction.to);
+                    if let Some(AfterAttempt::End { lateness, .. }) = end {
+                        history.settled =
+                            Some((Some(report), AfterAttempt::End { state: correction.to, lateness }));
                     }
                 }
                 _ => {}

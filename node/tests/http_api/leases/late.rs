@@ -55,6 +55,19 @@ async fn a_lease_says_whether_the_work_may_outlive_it() {
 }
 
 #[tokio::test]
+async fn a_repeated_report_is_accepted_if_the_firing_had_timed_out_while_it_waited_for_a_retry() {
+    let (api, leased) = lost(Api::leader(), json!({"deadline": "1m"})).await;
+    assert_eq!(get_firing(&api, &leased).await["state"], "waiting");
+    api.log.pass(Span::from_secs(60));
+    api.log.tick();
+    assert_eq!(get_firing(&api, &leased).await["state"], "timed_out");
+    for _ in 0..2 {
+        let settled = send(&api, &leased, "settle", json!({"outcome": "succeeded"})).await;
+        assert_eq!(settled.body["state"], "succeeded", "{}", settled.text);
+    }
+}
+
+#[tokio::test]
 async fn an_unknown_result_names_the_worker_and_is_corrected_everywhere() {
     let (api, leased) = lost(Api::leader(), json!({"delivery": "at_most_once"})).await;
     let views = async || {
