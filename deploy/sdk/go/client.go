@@ -239,7 +239,9 @@ func (c *Client) readToken() error {
 		return nil
 	}
 	content, err := os.ReadFile(c.tokenFile)
-	if token := strings.TrimSpace(string(content)); err == nil && token != "" {
+	// Windows can save the file with a byte order mark or as UTF-16. A token is ASCII.
+	text := strings.NewReplacer("\x00", "", "\ufeff", "", "\xff\xfe", "", "\xfe\xff", "").Replace(string(content))
+	if token := strings.TrimSpace(text); err == nil && token != "" {
 		c.token.Store(token)
 	}
 	return err

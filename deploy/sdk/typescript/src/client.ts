@@ -72,7 +72,7 @@ export class Client {
       https: new https.Agent({ keepAlive: true, ...(options.tls ?? tlsOfEnvironment()) }),
     };
     this.#tokenFile = options.token == null ? process.env.CAMPANILE_TOKEN_FILE : undefined;
-    this.#token = (this.#tokenFile ? readFileSync(this.#tokenFile, "utf8") : (options.token ?? "")).trim();
+    this.#token = this.#tokenFile ? tokenOf(readFileSync(this.#tokenFile, "utf8")) : (options.token ?? "").trim();
   }
 
   /**
@@ -129,7 +129,7 @@ export class Client {
       return await send(endpoint, { ...call, headers }, timeout, signal);
     } catch (error) {
       if (!(error instanceof ApiError && error.status === 401 && this.#tokenFile)) throw error;
-      this.#token = (await readFile(this.#tokenFile, "utf8").catch(() => "")).trim() || this.#token;
+      this.#token = tokenOf(await readFile(this.#tokenFile, "utf8").catch(() => "")) || this.#token;
       if (this.#token === token) throw error;
       return this.#sendWithToken(endpoint, call, timeout, signal);
     }
@@ -236,4 +236,9 @@ function parseEndpoint(text: string): string {
   if (!URL.canParse(url)) throw new TypeError(`"${text}" is not an address; use one such as http://node1:7700`);
   if (new URL(url).username !== "") throw new TypeError("an endpoint contains a user name; use the option `token`");
   return url.replace(/\/+$/, "");
+}
+
+/** Returns the token of a file, which Windows can save with a byte order mark or as UTF-16. A token is ASCII. */
+function tokenOf(text: string): string {
+  return text.replaceAll("\0", "").replaceAll("\ufffd", "").trim();
 }

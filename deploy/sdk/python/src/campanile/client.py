@@ -142,7 +142,7 @@ class Client:
         if endpoints is None:
             endpoints = os.environ.get("CAMPANILE_ENDPOINT", "http://127.0.0.1:7700").split(",")
         self._token_file = os.environ.get("CAMPANILE_TOKEN_FILE") if token is None else None
-        self._token = (Path(self._token_file).read_text() if self._token_file else token or "").strip()
+        self._token = (_read_token(self._token_file) if self._token_file else token or "").strip()
         self._nodes = [_parse_endpoint(endpoint) for endpoint in endpoints]
         if not self._nodes:
             raise ValueError("the list of endpoints is empty")
@@ -202,7 +202,7 @@ class Client:
             raise _RetryableError(str(error) or type(error).__name__) from None
         if status == 401 and self._token_file:
             with suppress(OSError, ValueError):
-                self._token = Path(self._token_file).read_text().strip() or token
+                self._token = _read_token(self._token_file).strip() or token
             if self._token != token:
                 return self._try(call, node, timeout)
         try:
@@ -231,6 +231,11 @@ class _RetryableError(Exception):
 def _unavailable(failures: dict[str, str]) -> UnavailableError:
     tried = "; ".join(f"{node}: {why}" for node, why in failures.items())
     return UnavailableError(f"no node answered in time ({tried or 'none was tried'})")
+
+
+def _read_token(file: str) -> str:
+    """Reads a token file, which Windows can save with a byte order mark or as UTF-16. A token is ASCII."""
+    return Path(file).read_bytes().translate(None, b"\0\xef\xbb\xbf\xfe\xff").decode()
 
 
 def _context_of_environment() -> ssl.SSLContext:
