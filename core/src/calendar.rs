@@ -13,6 +13,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cron::wall::DAY;
 use crate::time::Timestamp;
 
 mod resolved;
@@ -149,6 +150,14 @@ impl Calendar {
     pub fn encoded_bytes(&self) -> usize {
         let texts = 8 + self.description.len() + 1 + self.time_zone.as_ref().map_or(0, |zone| 8 + zone.len());
         texts + 8 + 4 * self.dates.len() + 8 + 16 * self.spans.len()
+    }
+
+    /// Returns the dates and the spans that have not ended. A date has ended when it has in every zone.
+    #[must_use]
+    pub fn remaining(&self, now: Timestamp) -> (&[i32], &[(Timestamp, Timestamp)]) {
+        let first = (now.as_millis() / 1000 - DAY / 2).div_euclid(DAY);
+        let dates = self.dates.partition_point(|date| i64::from(*date) < first);
+        (&self.dates[dates..], &self.spans[self.spans.partition_point(|(_, end)| *end <= now)..])
     }
 
     /// Resolves the dates in the calendar's own zone, or in `time_zone` if it has none.

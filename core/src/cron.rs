@@ -39,6 +39,10 @@ pub(crate) mod piece;
 
 mod field;
 
+mod on_calendar;
+
+mod dialect;
+
 mod parser;
 
 mod engine;
@@ -66,12 +70,13 @@ pub(crate) mod describe;
 pub(crate) mod lint;
 
 pub use lint::CronWarning;
+pub use on_calendar::OnCalendar;
 pub(crate) use seconds::{SecondSet, fill_scheduled_times};
 pub use spec::{
     CronError, CronErrorKind, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, Occurrence,
 };
 pub(crate) use zone::unknown as unknown_zone;
-pub use zone::{known_zone, local_text, parse_timestamp, timestamp_text, tzdb_version};
+pub use zone::{install_tzdb, known_zone, local_text, parse_timestamp, timestamp_text, tzdb_version};
 
 use parsed::CompiledCron;
 

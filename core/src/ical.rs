@@ -14,7 +14,7 @@
 //! (ical, icalendar, calcard) support every property of the standard, drop the line numbers that warnings need, or
 //! depend on chrono-tz.
 //!
-//! `apply` never calls this module, because it needs the tz data. The caller rejects bytes that are not UTF-8.
+//! `apply` never calls this module, because it needs the tz data.
 
 use crate::calendar::{Calendar, CalendarError, MAX_DESCRIPTION};
 use crate::time::Timestamp;
@@ -27,6 +27,10 @@ mod value;
 
 mod zones;
 
+mod rule;
+
+mod own_zone;
+
 mod component;
 
 mod series;
@@ -35,20 +39,21 @@ mod expand;
 
 use component::Components;
 use expand::Expansion;
-pub use expand::YEARS_AHEAD;
+pub use expand::{Titles, YEARS_AHEAD};
+pub use lines::decode;
 pub use remark::{IcalError, IcalWarning, MAX_WARNINGS};
 use remark::{IcalWarnings, bad};
 
 /// The longest accepted text, in bytes.
 pub const MAX_TEXT: usize = 1024 * 1024;
 
-/// Converts a text into a calendar, with warnings about the parts that were not used.
+/// Converts a text into a calendar, with warnings about the parts that were not used, and the titles of the next events.
 ///
 /// The calendar has no time zone. Its dates apply in the zone of each schedule that uses it.
 ///
 /// # Errors
 /// Fails if the text is not iCalendar, is cut off or wrongly nested, or has more entries than a calendar can hold.
-pub fn read(text: &str, now: Timestamp) -> Result<(Calendar, Vec<IcalWarning>), IcalError> {
+pub fn read(text: &str, now: Timestamp) -> Result<(Calendar, Vec<IcalWarning>, Titles), IcalError> {
     if text.len() > MAX_TEXT {
         return Err(bad(
             None,
@@ -57,19 +62,18 @@ pub fn read(text: &str, now: Timestamp) -> Result<(Calendar, Vec<IcalWarning>), 
         ));
     }
     let mut warnings = IcalWarnings::default();
-    let components = Components::read(text, &mut warnings)?;
+    let components = Components::read(text, now, &mut warnings)?;
     let mut expansion = Expansion::new(&components, now);
     for event in &components.events {
         expansion.add(event, &mut warnings)?;
     }
-    let (dates, spans) = expansion.finish(&mut warnings);
-    let description = shortened(&components.name).into();
-    let calendar = Calendar { description, time_zone: None, dates, spans }.normalised();
+    let (calendar, titles) = expansion.finish(&mut warnings);
+    let calendar = Calendar { description: shortened(&components.name).into(), ..calendar };
     if calendar.dates.is_empty() && calendar.spans.is_empty() {
         warnings.add(0, "nothing is excluded: no event was used");
     }
     calendar.check().map_err(calendar_error)?;
-    Ok((calendar, warnings.finish()))
+    Ok((calendar, warnings.finish(), titles))
 }
 
 fn calendar_error(error: CalendarError) -> IcalError {

@@ -13,6 +13,8 @@ pub mod id;
 
 pub mod hash;
 
+pub mod text;
+
 mod lru;
 
 pub mod mutant;

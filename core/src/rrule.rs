@@ -44,7 +44,7 @@ mod describe;
 
 mod lint;
 
-pub(crate) use parser::basic_wall;
+pub(crate) use parser::basic_wall_since;
 pub use parser::{MAX_COUNT, MAX_INTERVAL, MAX_LENGTH, MAX_TIMES};
 
 use compiled::CompiledRule;

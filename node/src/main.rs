@@ -3,6 +3,8 @@
 mod allocator;
 mod demo;
 mod dev_worker;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod name_lookup;
 
 use std::process::ExitCode;
 
@@ -10,6 +12,10 @@ use campanile_cli::{self as cli, ServerCommand};
 use campanile_server::{config, run};
 
 fn main() -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if cfg!(target_feature = "crt-static") {
+        name_lookup::use_built_in_sources();
+    }
     if let Some(exit) = cli::supervise_if_asked() {
         return exit;
     }

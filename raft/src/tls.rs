@@ -169,7 +169,9 @@ impl std::fmt::Debug for CertificateStore {
 impl Pem {
     fn read(files: &CertificateFiles) -> Result<Self, String> {
         let read = |path: &Path| {
-            std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+            let file =
+                std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()));
+            file.map(|file| campanile_core::text::normalize(&file))
         };
         Ok(Self {
             cert: read(&files.cert)?,

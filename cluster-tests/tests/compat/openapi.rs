@@ -186,9 +186,12 @@ impl<'a> Elements<'a> {
 
     /// Returns the value of the field `type` that selects a variant, or else the name of its schema.
     fn variant_name(&self, variant: &'a Value) -> Option<&'a str> {
-        let mut parts = items(&variant["allOf"]).chain([variant]).chain(self.target(variant));
-        let tag = parts.find_map(|part| part["properties"]["type"]["enum"][0].as_str());
-        tag.or_else(|| variant["$ref"].as_str()?.rsplit('/').next())
+        self.tag(variant).or_else(|| variant["$ref"].as_str()?.rsplit('/').next())
+    }
+
+    fn tag(&self, schema: &'a Value) -> Option<&'a str> {
+        let mut parts = items(&schema["allOf"]).chain(self.target(schema));
+        schema["properties"]["type"]["enum"][0].as_str().or_else(|| parts.find_map(|part| self.tag(part)))
     }
 }
 

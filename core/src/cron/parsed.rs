@@ -10,7 +10,7 @@ use super::pattern::Pattern;
 use super::recent::RecentSearches;
 use super::wall::LocalTime;
 use super::zone::Zone;
-use super::{CronError, CronSpec, DstClass, DstGap, DstOverlap, unsatisfiable};
+use super::{CronError, CronSpec, DstClass, DstGap, DstOverlap, dialect, unsatisfiable};
 
 /// The meaning of a [`CronSpec`].
 pub(super) struct CompiledCron {
@@ -25,6 +25,8 @@ pub(super) struct CompiledCron {
     pub(super) with_seconds: bool,
     /// Steps that do not divide their field.
     pub(super) uneven: Vec<UnevenStep>,
+    /// The pattern that a user of Quartz means, if it is another one.
+    pub(super) in_quartz: Option<String>,
     /// croner's tables: 6 KB, and 25 to 45 µs to build. Built at the first search, so that patterns which are only
     /// checked, counted or described do not pay for them.
     engine: OnceLock<Option<Engine>>,
@@ -36,7 +38,10 @@ pub(super) struct CompiledCron {
 impl CompiledCron {
     /// Parses and validates a pattern and its time zone.
     pub(super) fn read(spec: &CronSpec) -> Result<Self, CronError> {
-        let written = parser::read(&spec.text, spec.day_match)?;
+        let written = parser::read(&spec.text, spec.day_match).map_err(|error| {
+            let is_valid = |text: &str| parser::read(text, spec.day_match).is_ok();
+            CronError { hint: dialect::hint(&spec.text, is_valid).unwrap_or(error.hint), ..error }
+        })?;
         let parsed = Self {
             pattern: written.pattern,
             class: written.class,
@@ -46,6 +51,7 @@ impl CompiledCron {
             either_day: written.either_day,
             with_seconds: written.with_seconds,
             uneven: written.uneven,
+            in_quartz: dialect::meaning_in_quartz(&spec.text),
             engine: OnceLock::new(),
             recent: RecentSearches::default(),
             description: OnceLock::new(),

@@ -39,6 +39,8 @@ pub struct Webhook {
     pub secret: Option<Arc<str>>,
     /// Whether the request has the headers of CloudEvents.
     pub cloud_events: bool,
+    /// The media type of the body. With one, a payload that is a JSON string is sent as its text.
+    pub content_type: Since<5, Option<Box<str>>>,
 }
 
 /// The queue that each firing is added to.
@@ -157,7 +159,10 @@ impl Target {
     /// Returns the approximate size in the log, in bytes.
     pub(super) fn encoded_size(&self) -> usize {
         match self {
-            Self::Webhook(webhook) => map_size(&webhook.headers) + webhook.url.len() + 64,
+            Self::Webhook(webhook) => {
+                let content_type = webhook.content_type.0.as_deref().map_or(0, str::len);
+                map_size(&webhook.headers) + webhook.url.len() + content_type + 64
+            }
             Self::Queue(target) => target.encoded_size(),
             Self::Command(command) => {
                 let texts = [&*command.run, &*command.stdin];
@@ -240,6 +245,7 @@ impl Webhook {
             timeout: Span::from_secs(30),
             secret: None,
             cloud_events: false,
+            content_type: Since(None),
         }
     }
 

@@ -5,14 +5,18 @@
 use std::collections::BTreeMap;
 
 use super::lines::{Line, lines};
+use super::own_zone::{self, Observance};
 use super::remark::{IcalError, IcalWarnings, bad};
 use super::value::shown;
 use super::zones::Zones;
+use crate::time::Timestamp;
 
 /// The deepest nesting of components. A calendar, an event and an alarm need three levels.
 const MAX_DEPTH: usize = 8;
 /// The most events in one text.
 const MAX_EVENTS: usize = 20_000;
+/// The most time zones with unknown names that are compared with the tz database. Each takes some milliseconds.
+const MAX_OWN_ZONES: usize = 10;
 /// The most characters of an event title in a warning.
 const TITLE: usize = 60;
 
@@ -73,6 +77,8 @@ pub(super) struct Event {
     pub(super) recurrence_id: Option<Line>,
     pub(super) cancelled: bool,
     pub(super) free: bool,
+    /// Outlook has marked it as an all-day event.
+    pub(super) all_day: bool,
 }
 
 impl Event {
@@ -89,18 +95,24 @@ struct Reader<'a> {
     open: Vec<(String, u32)>,
     event: Option<Event>,
     zone: String,
+    observances: Vec<Observance>,
+    own_zones: usize,
+    now: Timestamp,
     /// Ignored components by name, with the line of the first one and their number.
     ignored: BTreeMap<String, (u32, u32)>,
     warnings: &'a mut IcalWarnings,
 }
 
 impl Components {
-    pub(super) fn read(text: &str, warnings: &mut IcalWarnings) -> Result<Self, IcalError> {
+    pub(super) fn read(text: &str, now: Timestamp, warnings: &mut IcalWarnings) -> Result<Self, IcalError> {
         let mut reader = Reader {
             found: Self::default(),
             open: Vec::new(),
             event: None,
             zone: String::new(),
+            observances: Vec::new(),
+            own_zones: 0,
+            now,
             ignored: BTreeMap::new(),
             warnings,
         };
@@ -157,8 +169,11 @@ impl Reader<'_> {
                 self.of_component(line);
                 Ok(())
             }
-            // Alarms, and the rules inside a time zone.
-            _ => Ok(()),
+            // The rules inside a time zone, and alarms.
+            _ => {
+                self.observances.last_mut().into_iter().for_each(|observance| observance.add(&line));
+                Ok(())
+            }
         }
     }
 
@@ -185,6 +200,7 @@ impl Reader<'_> {
             }
             "VTIMEZONE" if depth == 1 => self.zone.clear(),
             _ if depth == 1 => self.ignored.entry(name.clone()).or_insert((line.number, 0)).1 += 1,
+            "STANDARD" | "DAYLIGHT" => self.observances.push(Observance::default()),
             _ => {}
         }
         self.open.push((name, line.number));
@@ -207,8 +223,23 @@ impl Reader<'_> {
         }
         if self.open.len() == 1 {
             self.found.events.extend(self.event.take());
+            self.end_zone();
         }
         Ok(())
+    }
+
+    /// Finds a zone by its rules, if its name is unknown.
+    fn end_zone(&mut self) {
+        let observances = std::mem::take(&mut self.observances);
+        if !observances.is_empty()
+            && self.own_zones < MAX_OWN_ZONES
+            && self.found.zones.of(Some(&self.zone)).is_err()
+        {
+            self.own_zones += 1;
+            if let Some(name) = own_zone::equivalent(&observances, self.now) {
+                self.found.zones.locations.insert(self.zone.clone(), name.to_owned());
+            }
+        }
     }
 
     fn of_calendar(&mut self, line: &Line) {
@@ -247,6 +278,9 @@ fn of_event(event: &mut Event, line: Line, warnings: &mut IcalWarnings) {
         "EXDATE" => return event.exdates.push(line),
         "STATUS" => return event.cancelled = line.value.trim().eq_ignore_ascii_case("CANCELLED"),
         "TRANSP" => return event.free = line.value.trim().eq_ignore_ascii_case("TRANSPARENT"),
+        "X-MICROSOFT-CDO-ALLDAYEVENT" => {
+            return event.all_day = line.value.trim().eq_ignore_ascii_case("TRUE");
+        }
         "UID" => return line.value.trim().clone_into(&mut event.uid),
         "SUMMARY" => return event.title = line.text().chars().take(TITLE).collect(),
         name if name.starts_with("X-") || WITHOUT_EFFECT.binary_search(&name).is_ok() => return,

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::component::{Components, Event};
 use super::lines::Line;
 use super::remark::{IcalError, IcalWarnings, bad};
+use super::rule::rule;
 use super::series::{EventOccurrences, between};
 use super::value::{IcalDuration, IcalTime, shown};
 use super::zones::Zones;
-use crate::calendar::{date_text, parse_date};
+use crate::calendar::{Calendar, date_text, parse_date};
+use crate::cron::timestamp_text;
 use crate::cron::wall::{DAY, LocalTime, Month};
 use crate::cron::zone::Zone;
-use crate::cron::{DstGap, DstOverlap, timestamp_text};
-use crate::rrule::{RRuleSpec, Rule};
 use crate::time::Timestamp;
 
 /// How many years after `now` rules are expanded.
@@ -31,6 +31,12 @@ const MAX_YEARS_FOUND: u64 = 100_000;
 /// The most days of one all-day event.
 const MAX_DAYS: i64 = 3_660;
 
+/// The most titles that are kept.
+const MAX_TITLES: usize = 100;
+
+/// The titles of the next events, by their start. A date starts at midnight in UTC.
+pub type Titles = BTreeMap<Timestamp, String>;
+
 /// The exclusions that were found so far.
 pub(super) struct Expansion<'a> {
     zones: &'a Zones,
@@ -40,6 +46,8 @@ pub(super) struct Expansion<'a> {
     replaced: BTreeMap<&'a str, Vec<&'a Line>>,
     dates: Vec<i32>,
     spans: Vec<(Timestamp, Timestamp)>,
+    now: Timestamp,
+    titles: Titles,
     starts: usize,
     rules: usize,
     wrong_rules: usize,
@@ -63,6 +71,8 @@ impl<'a> Expansion<'a> {
             replaced,
             dates: Vec::new(),
             spans: Vec::new(),
+            now,
+            titles: Titles::new(),
             starts: 0,
             rules: 0,
             wrong_rules: 0,
@@ -88,19 +98,30 @@ impl<'a> Expansion<'a> {
                 return Ok(());
             }
         };
+        let is_rounded = self.has_days_as_times(event, &first);
+        let first = if is_rounded { first.nearest_date() } else { first };
         if event.free && !matches!(first, IcalTime::Date(_)) {
             warnings.add(event.line, format!("{} is marked as free and was left out", event.label()));
             return Ok(());
         }
-        let Some(length) = self.length(event, &first, warnings) else { return Ok(()) };
+        let Some(length) = self.length(event, &first, is_rounded, warnings) else { return Ok(()) };
         let mut series = self.series(event, &first, warnings)?;
         self.added(event, &mut series, warnings);
         self.left_out(event, &mut series, warnings);
         self.exclude(event, &series, length, warnings)
     }
 
+    /// Returns true for an all-day event that has times: it is marked so, or is free from midnight to midnight.
+    fn has_days_as_times(&self, event: &Event, first: &IcalTime) -> bool {
+        let is_midnight =
+            |time: &IcalTime| matches!(time, IcalTime::Local(wall, _) if wall.second_of_day() == 0);
+        let end = event.end.as_ref().and_then(|end| IcalTime::read(end, self.zones).ok());
+        let spans_days = is_midnight(first) && end.is_some_and(|end| is_midnight(&end) && end != *first);
+        !matches!(first, IcalTime::Date(_)) && (event.all_day || event.free && spans_days)
+    }
+
     /// Returns all exclusions, and adds the warnings that apply to all rules.
-    pub(super) fn finish(self, warnings: &mut IcalWarnings) -> (Vec<i32>, Vec<(Timestamp, Timestamp)>) {
+    pub(super) fn finish(self, warnings: &mut IcalWarnings) -> (Calendar, Titles) {
         let text = |second: i64| timestamp_text(Timestamp::from_millis(second * 1000));
         if let Some(line) = self.cut.0 {
             warnings.add(
@@ -111,14 +132,23 @@ impl<'a> Expansion<'a> {
         if let Some(line) = self.cut.1 {
             warnings.add(line, format!("occurrences of rules before {} were left out", text(self.window.0)));
         }
-        (self.dates, self.spans)
+        (Calendar { dates: self.dates, spans: self.spans, ..Calendar::default() }.normalised(), self.titles)
     }
 
     /// Returns the length of each occurrence, or `None` if the event excludes nothing.
-    fn length(&self, event: &Event, first: &IcalTime, warnings: &mut IcalWarnings) -> Option<IcalDuration> {
+    fn length(
+        &self,
+        event: &Event,
+        first: &IcalTime,
+        is_rounded: bool,
+        warnings: &mut IcalWarnings,
+    ) -> Option<IcalDuration> {
         let all_day = matches!(first, IcalTime::Date(_));
         let length = match (&event.end, &event.duration) {
-            (Some(end), _) => between(first, IcalTime::read(end, self.zones), end),
+            (Some(line), _) => {
+                let end = IcalTime::read(line, self.zones);
+                between(first, end.map(|end| if is_rounded { end.nearest_date() } else { end }), line)
+            }
             (None, Some(line)) => IcalDuration::read(&line.value)
                 .ok_or_else(|| (line.number, format!("`{}` is not a DURATION", shown(&line.value)))),
             (None, None) => Ok(IcalDuration { days: i64::from(all_day), seconds: 0 }),
@@ -187,16 +217,7 @@ impl<'a> Expansion<'a> {
         warnings: &mut IcalWarnings,
     ) {
         self.rules += 1;
-        let (year, month, day, hour, minute, second) = start.parts();
-        let start = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}");
-        let text = RRuleSpec {
-            rule: line.value.trim().into(),
-            start: start.into(),
-            time_zone: series.zone.as_str().into(),
-            dst_gap: DstGap::RunAfter,
-            dst_overlap: DstOverlap::First,
-        };
-        let rule = match Rule::parse(&text) {
+        let rule = match rule(&line.value, start, &series.zone) {
             Ok(rule) => rule,
             Err(error) => {
                 self.wrong_rules += 1;
@@ -329,8 +350,11 @@ impl<'a> Expansion<'a> {
                 let days = (*start..*start + each as i64).filter_map(|day| i32::try_from(day).ok());
                 let (kept, rest): (Vec<i32>, Vec<i32>) =
                     days.partition(|day| parse_date(&date_text(*day)).is_some());
+                for day in &kept {
+                    self.name(event, i64::from(*day) * DAY, (i64::from(*day) + 2) * DAY);
+                }
                 self.dates.extend(kept);
-                outside |= !rest.is_empty();
+                outside |= rest.iter().any(|day| *day > 0);
                 continue;
             }
             let moved = match &zone {
@@ -339,12 +363,23 @@ impl<'a> Expansion<'a> {
                 }
                 _ => *start,
             };
-            self.spans.push((instant(*start), instant(moved + length.seconds)));
+            self.name(event, *start, moved + length.seconds);
+            self.spans.push((instant((*start).max(0)), instant(moved + length.seconds)));
         }
         if outside {
             warnings.add(event.line, format!("days of {} beyond the year 9999 were left out", event.label()));
         }
         Ok(())
+    }
+
+    /// Remembers the title of an occurrence that has not ended.
+    fn name(&mut self, event: &Event, start: i64, end: i64) {
+        if instant(end) > self.now && !event.title.is_empty() {
+            self.titles.entry(instant(start)).or_insert_with(|| event.title.clone());
+            if self.titles.len() > MAX_TITLES {
+                self.titles.pop_last();
+            }
+        }
     }
 }
 

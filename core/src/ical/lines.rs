@@ -1,5 +1,7 @@
 //! Splits a text into content lines: unfolded, with name, parameters and value.
 
+use crate::text;
+
 /// One content line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
@@ -81,6 +83,25 @@ fn cut(text: &str, mark: char) -> Option<(&str, &str)> {
         *letter == mark && !quoted
     });
     place.map(|(place, _)| (&text[..place], &text[place + mark.len_utf8()..]))
+}
+
+/// Returns the text of a file. Lines are unfolded first, because a fold can split a letter (RFC 5545, 3.1). A line that is
+/// not UTF-8 is read as Latin-1. All lines keep their numbers.
+#[must_use]
+pub fn decode(file: &[u8]) -> String {
+    let bytes = text::normalize(file);
+    let mut raw = bytes.split(|byte| *byte == b'\n').peekable();
+    let mut decoded = String::with_capacity(bytes.len());
+    while let Some(first) = raw.next() {
+        let (mut line, mut ends) = (first.to_vec(), usize::from(raw.peek().is_some()));
+        while let Some(more) = raw.next_if(|line| matches!(line.first(), Some(b' ' | b'\t'))) {
+            line.extend(&more[1..]);
+            ends += 1;
+        }
+        decoded += &String::from_utf8(line).unwrap_or_else(|error| text::latin1(error.as_bytes()));
+        decoded += &"\n".repeat(ends);
+    }
+    decoded
 }
 
 /// Returns all content lines of a text in order. An invalid line gives its number as the error.

@@ -63,16 +63,15 @@ pub(super) fn between(
     line: &Line,
 ) -> Result<IcalDuration, (u32, String)> {
     let end = end.map_err(|error| (line.number, error))?;
-    let length = match (first, &end) {
-        (IcalTime::Date(first), IcalTime::Date(end)) => Some(IcalDuration { days: end - first, seconds: 0 }),
-        (first, end) => first
-            .second()
-            .zip(end.second())
-            .map(|(first, end)| IcalDuration { days: 0, seconds: end - first }),
+    let length = match (first, end) {
+        (IcalTime::Date(_), end) => IcalDuration { days: 0, seconds: end.wall().0 - first.wall().0 },
+        (_, IcalTime::Date(end)) => IcalDuration { days: 0, seconds: end * DAY - first.wall().0 },
+        (_, end) => {
+            IcalDuration { days: 0, seconds: end.second().unwrap_or(0) - first.second().unwrap_or(0) }
+        }
     };
-    match length {
-        Some(length) if length.days >= 0 && length.seconds >= 0 => Ok(length),
-        Some(_) => Err((line.number, "DTEND is before DTSTART".to_owned())),
-        None => Err((line.number, "DTSTART and DTEND must both be dates or both be times".to_owned())),
+    if length.seconds < 0 {
+        return Err((line.number, "DTEND is before DTSTART".to_owned()));
     }
+    Ok(length)
 }

@@ -4,7 +4,7 @@ use super::lines::Line;
 use super::zones::Zones;
 use crate::cron::wall::{DAY, LocalTime};
 use crate::cron::zone::Zone;
-use crate::rrule::basic_wall;
+use crate::rrule::basic_wall_since;
 
 /// The time of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl IcalTime {
 
     /// Parses one of several values of a line.
     pub(super) fn one_of(line: &Line, text: &str, zones: &Zones) -> Result<Self, String> {
-        let text = text.trim();
+        let (text, basic_wall) = (text.trim(), |text| basic_wall_since(text, 2));
         let error = || format!("`{}` is not a date or time of {}", shown(text), line.name);
         if let Some(text) = text.strip_suffix(['Z', 'z']) {
             return basic_wall(text)
@@ -38,6 +38,20 @@ impl IcalTime {
             return Ok(Self::Date(wall.day()));
         }
         zones.of(line.parameter("TZID")).map(|zone| Self::Local(wall, zone))
+    }
+
+    /// Returns what a clock shows at this time: in its zone, or in UTC.
+    pub(super) fn wall(&self) -> LocalTime {
+        match self {
+            Self::Date(date) => LocalTime::at(*date, 0),
+            Self::Local(wall, _) => *wall,
+            Self::Utc(second) => LocalTime(*second),
+        }
+    }
+
+    /// Returns the date of the nearest midnight. Outlook writes whole days as times, also in UTC.
+    pub(super) fn nearest_date(&self) -> Self {
+        Self::Date(LocalTime(self.wall().0 + DAY / 2).day())
     }
 
     /// Returns the seconds since the epoch, or `None` for a date.

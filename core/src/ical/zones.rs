@@ -1,14 +1,15 @@
 //! Finds the zone of the tz database for a `TZID`.
 //!
-//! It uses only the name and ignores the offsets of a `VTIMEZONE`. An unknown name becomes a warning.
+//! A known name counts more than the rules of a `VTIMEZONE`, which can be old. An unknown zone becomes a warning.
 
 use std::collections::BTreeMap;
 
 use super::value::shown;
 use crate::cron::known_zone;
+use crate::cron::zone::zone_names;
 
 /// Zone names that Windows and Outlook write, each with the default zone from CLDR.
-const WINDOWS: [(&str, &str); 44] = [
+const WINDOWS: [(&str, &str); 46] = [
     ("AUS Eastern Standard Time", "Australia/Sydney"),
     ("Alaskan Standard Time", "America/Anchorage"),
     ("Arab Standard Time", "Asia/Riyadh"),
@@ -47,10 +48,12 @@ const WINDOWS: [(&str, &str); 44] = [
     ("SE Asia Standard Time", "Asia/Bangkok"),
     ("Singapore Standard Time", "Asia/Singapore"),
     ("South Africa Standard Time", "Africa/Johannesburg"),
+    ("Taipei Standard Time", "Asia/Taipei"),
     ("Tokyo Standard Time", "Asia/Tokyo"),
     ("Turkey Standard Time", "Europe/Istanbul"),
     ("US Mountain Standard Time", "America/Phoenix"),
     ("UTC", "UTC"),
+    ("W. Australia Standard Time", "Australia/Perth"),
     ("W. Central Africa Standard Time", "Africa/Lagos"),
     ("W. Europe Standard Time", "Europe/Berlin"),
 ];
@@ -63,7 +66,7 @@ const LONGEST: usize = 120;
 pub(super) struct Zones {
     /// The value of `X-WR-TIMEZONE`, for times without a zone.
     pub(super) floating: Option<String>,
-    /// The `X-LIC-LOCATION` of each `VTIMEZONE`, by `TZID`.
+    /// The `X-LIC-LOCATION` of each `VTIMEZONE`, or a zone with the same rules, by `TZID`.
     pub(super) locations: BTreeMap<String, String>,
 }
 
@@ -95,6 +98,14 @@ fn known(name: &str) -> Option<String> {
     }
     if let Some((_, zone)) = WINDOWS.iter().find(|(windows, _)| *windows == name) {
         return Some((*zone).to_owned());
+    }
+    // Outlook writes `(UTC+01:00) Amsterdam, Berlin, Bern`.
+    if let Some((_, cities)) = name.strip_prefix('(').and_then(|name| name.split_once(')')) {
+        let zone = |city: &str| {
+            let end = format!("/{}", city.trim().replace(' ', "_"));
+            zone_names().find(|zone| zone.ends_with(&end))
+        };
+        return cities.split(',').find_map(zone).map(str::to_owned);
     }
     let behind =
         name.match_indices('/').map(|(place, _)| &name[place + 1..]).filter(|rest| rest.contains('/'));

@@ -239,11 +239,16 @@ fn until(value: Token<'_>) -> Result<End, CronError> {
 
 /// Parses `20261224T090000` or `20261224`, the forms of iCalendar. The first valid year is 1970.
 pub(crate) fn basic_wall(text: &str) -> Option<LocalTime> {
+    basic_wall_since(text, 1970)
+}
+
+/// Like [`basic_wall`], with another first year.
+pub(crate) fn basic_wall_since(text: &str, first_year: u32) -> Option<LocalTime> {
     let digits = |range: std::ops::Range<usize>| -> Option<u32> {
         let digits = text.get(range)?;
         digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
     };
-    let day = day_number(digits(0..4).filter(|year| *year >= 1970)?, digits(4..6)?, digits(6..8)?)?;
+    let day = day_number(digits(0..4).filter(|year| *year >= first_year)?, digits(4..6)?, digits(6..8)?)?;
     match text.len() {
         8 => Some(LocalTime::at(day, 0)),
         15 if text.as_bytes()[8] == b'T' => clock(day, digits(9..11)?, digits(11..13)?, digits(13..15)?),

@@ -3,7 +3,7 @@
 
 use campanile_core::calendar::{Calendar, date_text};
 use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::ical::{IcalError, IcalWarning, read};
+use campanile_core::ical::{IcalError, IcalWarning, decode, read};
 use campanile_core::time::Timestamp;
 use proptest::prelude::*;
 
@@ -16,7 +16,7 @@ fn now() -> Timestamp {
 }
 
 fn parsed(text: &str) -> (Calendar, Vec<IcalWarning>) {
-    let (calendar, warnings) = read(text, now()).expect("a calendar");
+    let (calendar, warnings, _) = read(text, now()).expect("a calendar");
     assert_eq!(calendar.check(), Ok(()));
     (calendar, warnings)
 }
@@ -182,10 +182,7 @@ fn unsupported_lines_give_warnings_with_their_line_number() {
             "DTSTART:20261225T090000Z\nDTEND:20261225T080000Z",
             "6: DTEND is before DTSTART: “Event” was left out",
         ),
-        (
-            "DTSTART:20261225T090000Z\nDTEND:20261225",
-            "6: DTSTART and DTEND must both be dates or both be times: “Event” was left out",
-        ),
+        ("DTSTART:20261225T090000Z\nDTEND:20261225", "6: DTEND is before DTSTART: “Event” was left out"),
         ("DTSTART:20261225T090000Z\nDURATION:1H", "6: `1H` is not a DURATION: “Event” was left out"),
         (
             "DTSTART;TZID=Mars/Base:20261225T090000\nDURATION:PT1H",
@@ -309,9 +306,16 @@ proptest! {
         let text = lines.join("\n");
         let _ = read(&event(&text), Timestamp::from_millis(now));
         let _ = read(&format!("BEGIN:VCALENDAR\n{text}\nEND:VCALENDAR"), Timestamp::from_millis(now));
-        if let Ok((calendar, _)) = read(&event(&format!("DTSTART:20261225\n{text}")), self::now()) {
+        if let Ok((calendar, ..)) = read(&event(&format!("DTSTART:20261225\n{text}")), self::now()) {
             prop_assert_eq!(calendar.check(), Ok(()));
         }
+    }
+
+    #[test]
+    fn a_file_with_changed_bytes_never_panics(changes in proptest::collection::vec((0..OUTLOOK.len(), any::<u8>()), 1..8)) {
+        let mut file = OUTLOOK.replace("W. Europe", "Own zone ").into_bytes();
+        changes.into_iter().for_each(|(at, byte)| file[at] = byte);
+        let _ = read(&decode(&file), now());
     }
 
     #[test]
@@ -347,4 +351,68 @@ fn line() -> impl Strategy<Value = String> {
         1 => "\\PC{0,20}",
     ];
     (name, parameter, value).prop_map(|(name, parameter, value)| format!("{name}{parameter}:{value}"))
+}
+
+#[test]
+fn events_as_calendar_programs_write_them_exclude_their_days() {
+    for (lines, expected) in [
+        ("DTSTART;VALUE=DATE:19000501\nRRULE:FREQ=YEARLY", ["2025-05-01", "2026-05-01"]),
+        ("DTSTART;VALUE=DATE:19691224\nRRULE:FREQ=YEARLY;INTERVAL=4", ["2025-12-24", "2029-12-24"]),
+        ("DTSTART;VALUE=DATE:19040229\nRRULE:FREQ=YEARLY", ["2028-02-29", "2032-02-29"]),
+        ("DTSTART;VALUE=DATE:16011122\nRRULE:FREQ=YEARLY;BYMONTH=11;BYDAY=4TH", ["2025-11-27", "2026-11-26"]),
+        ("DTSTART;VALUE=DATE:19691226\nRRULE:FREQ=WEEKLY;INTERVAL=2", ["2025-01-10", "2025-01-24"]),
+        ("DTSTART;VALUE=DATE:20300724\nDTEND;VALUE=DATE:20300725T130000Z", ["2030-07-24", "2030-07-25"]),
+        ("DTSTART:20301224T000000\nDTEND:20301226T000000\nTRANSP:TRANSPARENT", ["2030-12-24", "2030-12-25"]),
+        (
+            "DTSTART:20301223T230000Z\nDTEND:20301225T230000Z\nX-MICROSOFT-CDO-ALLDAYEVENT:TRUE",
+            ["2030-12-24", "2030-12-25"],
+        ),
+    ] {
+        let (calendar, warnings) = parsed(&event(lines));
+        assert!(
+            dates(&calendar).starts_with(&expected.map(str::to_owned)),
+            "{lines}: {:?} {warnings:?}",
+            dates(&calendar)
+        );
+        assert!(lines.contains("RRULE") || dates(&calendar).len() == 2 && warnings.is_empty(), "{lines}");
+    }
+}
+
+#[test]
+fn a_zone_with_an_unknown_name_is_found_by_its_rules_or_its_cities() {
+    let observance = |kind: &str, hour: u8, (from, to): (&str, &str), rule: &str| {
+        format!(
+            "BEGIN:{kind}\nDTSTART:16010101T0{hour}0000\nTZOFFSETFROM:{from}\nTZOFFSETTO:{to}\n{rule}END:{kind}\n"
+        )
+    };
+    let yearly = |month: u8| format!("RRULE:FREQ=YEARLY;BYDAY=-1SU;BYMONTH={month}\n");
+    let europe = observance("STANDARD", 3, ("+0200", "+0100"), &yearly(10))
+        + &observance("DAYLIGHT", 2, ("+0100", "+0200"), &yearly(3));
+    for (name, rules, start) in [
+        ("Customized Time Zone", observance("STANDARD", 0, ("+0800", "+0800"), ""), "01:00"),
+        ("Customized Time Zone", observance("STANDARD", 0, ("-0930", "-0930"), ""), "18:30"),
+        ("Customized Time Zone", europe, "07:00"),
+        ("(UTC+01:00) Amsterdam, Berlin, Bern", String::new(), "07:00"),
+        ("W. Australia Standard Time", String::new(), "01:00"),
+    ] {
+        let text = event(&format!("DTSTART;TZID=\"{name}\":20300705T090000\nDURATION:PT1H")).replace(
+            "BEGIN:VEVENT",
+            &format!("BEGIN:VTIMEZONE\nTZID:{name}\n{rules}END:VTIMEZONE\nBEGIN:VEVENT"),
+        );
+        let (calendar, warnings) = parsed(&text);
+        assert!(
+            spans(&calendar).concat().starts_with(&format!("2030-07-05T{start}")),
+            "{text}{calendar:?} {warnings:?}"
+        );
+    }
+}
+
+#[test]
+fn a_fold_inside_a_letter_and_latin1_keep_the_title_and_the_line_numbers() {
+    for title in [&b"B\xc3\r\n \xbcro"[..], b"B\xfc\r\n ro"] {
+        let head = b"BEGIN:VCALENDAR\r\nBEGIN:VEVENT\r\nDTSTART:20301224\r\nSUMMARY:";
+        let file = [head, title, b"\r\nwrong\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n"].concat();
+        let (_, warnings, titles) = read(&decode(&file), now()).expect("a calendar");
+        assert_eq!((titles.into_values().collect::<String>().as_str(), warnings[0].line), ("Büro", 6));
+    }
 }

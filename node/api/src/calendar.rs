@@ -2,8 +2,9 @@
 
 use campanile_core::calendar::{Calendar as CoreCalendar, CalendarError, date_text};
 use campanile_core::definition::ScheduleName;
-use campanile_core::ical::{self, IcalError, IcalWarning as CoreRemark};
+use campanile_core::ical::{self, IcalError, IcalWarning as CoreRemark, Titles};
 use campanile_core::state::CalendarEntry;
+use campanile_core::text;
 use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -17,7 +18,10 @@ use super::time::Rfc3339;
 use crate::problem::{Code, FieldError, Problem};
 
 /// Read-only fields of responses. They are accepted and ignored.
-const READ_ONLY: [&str; 5] = ["name", "users", "updated_at", "updated_by", "import_warnings"];
+const READ_ONLY: [&str; 7] =
+    ["name", "users", "updated_at", "updated_by", "import_warnings", "upcoming", "warnings"];
+/// The number of dates and spans in `upcoming`.
+const UPCOMING: usize = 5;
 
 /// The content of a calendar: dates and time spans, or an iCalendar text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -71,6 +75,39 @@ pub struct Calendar {
     /// Parts of the iCalendar text that were left out or changed. Only in the response of an import.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub import_warnings: Vec<CalendarWarning>,
+    /// The next five dates and spans. Only in the response of a `PUT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upcoming: Vec<UpcomingExclusion>,
+    /// Content that is valid, but often a mistake. Only in the response of a `PUT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+/// A date or a time span that a calendar will exclude.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct UpcomingExclusion {
+    /// The whole local day, such as `2026-12-25`. Left out for a span.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub date: Option<String>,
+    /// The time span. Left out for a date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub span: Option<TimeRange>,
+    /// The title of its event in an iCalendar text. Titles are not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+}
+
+/// What the response to a `PUT` says about the new content of a calendar.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct CalendarNotes {
+    /// Parts of an iCalendar text that were left out or changed.
+    pub import_warnings: Vec<CalendarWarning>,
+    /// The next dates and spans.
+    pub upcoming: Vec<UpcomingExclusion>,
+    /// Says so if there are none.
+    pub warnings: Vec<Warning>,
 }
 
 /// A calendar in a list, without its dates and spans.
@@ -123,6 +160,9 @@ pub struct CalendarDryRun {
     pub warnings: Vec<Warning>,
     /// Parts of the iCalendar text that were left out or changed.
     pub import_warnings: Vec<CalendarWarning>,
+    /// The next five dates and spans.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upcoming: Vec<UpcomingExclusion>,
 }
 
 /// The scheduled times of one schedule that a new version of a calendar would change.
@@ -137,7 +177,8 @@ pub struct ScheduleTimeChange {
 impl Calendar {
     /// Returns the calendar as a response.
     #[must_use]
-    pub fn of(name: &str, named: &CalendarEntry, users: u32, import_warnings: Vec<CalendarWarning>) -> Self {
+    pub fn of(name: &str, named: &CalendarEntry, users: u32, notes: CalendarNotes) -> Self {
+        let CalendarNotes { import_warnings, upcoming, warnings } = notes;
         let CoreCalendar { description, time_zone, dates, spans } = &*named.calendar;
         let span = |(from, to): &(Timestamp, Timestamp)| TimeRange { from: Rfc3339(*from), to: Rfc3339(*to) };
         Self {
@@ -150,6 +191,40 @@ impl Calendar {
             updated_at: Rfc3339(named.updated_at),
             updated_by: named.updated_by.to_string(),
             import_warnings,
+            upcoming,
+            warnings,
+        }
+    }
+}
+
+impl CalendarNotes {
+    fn of((calendar, import_warnings, titles): &Content, now: Timestamp) -> Self {
+        let (dates, spans) = calendar.remaining(now);
+        let dates = dates.iter().take(UPCOMING).map(|date| {
+            (Timestamp::from_millis(i64::from(*date) * 86_400_000), Some(date_text(*date)), None)
+        });
+        let spans = spans
+            .iter()
+            .take(UPCOMING)
+            .map(|(from, to)| (*from, None, Some(TimeRange { from: Rfc3339(*from), to: Rfc3339(*to) })));
+        let mut all: Vec<_> = dates.chain(spans).collect();
+        all.sort_by_key(|(start, ..)| *start);
+        let warning = all.is_empty().then(|| Warning {
+            code: "nothing_excluded".into(),
+            pointer: String::new(),
+            message: "no date or span is in the future, so the calendar excludes nothing; put a newer one"
+                .into(),
+        });
+        let upcoming = all.into_iter().take(UPCOMING);
+        let upcoming = upcoming.map(|(start, date, span)| UpcomingExclusion {
+            date,
+            span,
+            title: titles.get(&start).cloned(),
+        });
+        Self {
+            import_warnings: import_warnings.clone(),
+            upcoming: upcoming.collect(),
+            warnings: Vec::from_iter(warning),
         }
     }
 }
@@ -199,54 +274,55 @@ pub fn read_calendar(
     bytes: &[u8],
     is_ical: bool,
     now: Timestamp,
-) -> Result<(CoreCalendar, Vec<CalendarWarning>), Problem> {
-    let read = if is_ical || looks_like_ical(bytes) {
-        let text = std::str::from_utf8(bytes).map_err(|wrong| {
-            Problem::bad_request(format!("the text is not UTF-8 at byte {}", wrong.valid_up_to()))
-        })?;
-        read_ical(text, "", now)
-    } else {
-        read_json(&JsonBody::parse(bytes)?, now)
+) -> Result<(CoreCalendar, CalendarNotes), Problem> {
+    let content = match is_ical || looks_like_ical(bytes) {
+        true => read_ical(bytes, now)?,
+        false => read_json(&JsonBody::parse(bytes)?, now)?,
     };
-    let (calendar, remarks) = read?;
-    calendar.check().map_err(|bad| invalid_calendar(pointer_of(&bad), bad.to_string(), hint_of(bad)))?;
-    Ok((calendar, remarks))
+    content.0.check().map_err(|bad| invalid_calendar(pointer_of(&bad), bad.to_string(), hint_of(bad)))?;
+    let notes = CalendarNotes::of(&content, now);
+    Ok((content.0, notes))
 }
 
-/// Returns true if the body starts like an iCalendar text. No JSON does.
-fn looks_like_ical(bytes: &[u8]) -> bool {
-    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).trim_ascii_start();
-    text.get(..15).is_some_and(|head| head.eq_ignore_ascii_case(b"BEGIN:VCALENDAR"))
+/// A calendar, with the warnings and the titles of its import.
+type Content = (CoreCalendar, Vec<CalendarWarning>, Titles);
+
+/// Returns true if a file starts like an iCalendar text. No JSON or YAML does.
+#[must_use]
+pub fn looks_like_ical(file: &[u8]) -> bool {
+    let start = text::normalize(&file[..file.len().min(1024)]);
+    start.trim_ascii_start().get(..15).is_some_and(|head| head.eq_ignore_ascii_case(b"BEGIN:VCALENDAR"))
 }
 
-fn read_ical(
-    text: &str,
-    pointer: &str,
-    now: Timestamp,
-) -> Result<(CoreCalendar, Vec<CalendarWarning>), Problem> {
-    let (calendar, remarks) = ical::read(text, now).map_err(|bad| ical_problem(&bad, pointer))?;
-    Ok((calendar, remarks.into_iter().map(CalendarWarning::from).collect()))
+/// Imports a file. One without a usable event is an error, because it would empty the stored calendar.
+fn read_ical(file: &[u8], now: Timestamp) -> Result<Content, Problem> {
+    let (calendar, remarks, titles) =
+        ical::read(&ical::decode(file), now).map_err(|bad| ical_problem(&bad))?;
+    if calendar.dates.is_empty() && calendar.spans.is_empty() {
+        let first = remarks.iter().find(|remark| remark.line > 0);
+        let first =
+            first.map(|remark| format!(" (line {}: {})", remark.line, remark.message)).unwrap_or_default();
+        let hint = "correct the file; for an empty calendar, put `dates: []`";
+        return Err(invalid_calendar("", format!("no event excludes anything{first}"), hint));
+    }
+    Ok((calendar, remarks.into_iter().map(CalendarWarning::from).collect(), titles))
 }
 
-fn ical_problem(bad: &IcalError, pointer: &str) -> Problem {
+fn ical_problem(bad: &IcalError) -> Problem {
     let detail = match bad.line {
         Some(line) => format!("line {line}: {}", bad.detail),
         None => bad.detail.clone(),
     };
-    invalid_calendar(pointer, detail, &bad.hint)
+    invalid_calendar("", detail, &bad.hint)
 }
 
-fn read_json(body: &JsonBody, now: Timestamp) -> Result<(CoreCalendar, Vec<CalendarWarning>), Problem> {
+fn read_json(body: &JsonBody, now: Timestamp) -> Result<Content, Problem> {
     let errors = ValidationErrors::default();
     let read = Json::new(body, "", &errors).object(|fields| Some(read_fields(fields, now, &errors)));
     errors.finish(read)
 }
 
-fn read_fields(
-    fields: &mut ObjectReader<'_>,
-    now: Timestamp,
-    errors: &ValidationErrors,
-) -> (CoreCalendar, Vec<CalendarWarning>) {
+fn read_fields(fields: &mut ObjectReader<'_>, now: Timestamp, errors: &ValidationErrors) -> Content {
     fields.ignore(&READ_ONLY);
     let description = fields.read("description");
     let time_zone = read_zone(fields);
@@ -259,19 +335,19 @@ fn read_fields(
             dates: dates.into_iter().map(|date| date.0).collect(),
             spans: spans.into_iter().map(|span| (span.from.0, span.to.0)).collect(),
         };
-        return (calendar.normalised(), Vec::new());
+        return (calendar.normalised(), Vec::new(), Titles::new());
     };
     if !dates.is_empty() || !spans.is_empty() {
         fields.add_error("ical", "cannot be combined with dates or spans", "keep one of the two");
     }
-    match read_ical(text, "", now) {
-        Ok((calendar, remarks)) => {
+    match read_ical(text.as_bytes(), now) {
+        Ok((calendar, remarks, titles)) => {
             let description = description.unwrap_or(calendar.description);
-            (CoreCalendar { description, time_zone, ..calendar }, remarks)
+            (CoreCalendar { description, time_zone, ..calendar }, remarks, titles)
         }
         Err(problem) => {
             errors.merge_nested("/ical", problem);
-            (CoreCalendar::default(), Vec::new())
+            Content::default()
         }
     }
 }

@@ -47,6 +47,7 @@ pub mod spec;
 pub mod stats;
 pub mod suggest;
 pub mod target;
+pub mod text_file;
 pub mod time;
 pub mod timeline;
 pub mod token;

@@ -41,9 +41,11 @@ impl JsonBody {
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return Ok(Self { value: Value::Object(serde_json::Map::new()), payload: "".into() });
         }
-        let text = std::str::from_utf8(bytes).map_err(|wrong| {
-            Problem::bad_request(format!("the body is not UTF-8 at byte {}", wrong.valid_up_to()))
-        })?;
+        // Windows programs write this mark into files, which `curl --data-binary` sends.
+        let text =
+            std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).map_err(|wrong| {
+                Problem::bad_request(format!("the body is not UTF-8 at byte {}", wrong.valid_up_to()))
+            })?;
         if bytes.len() > MAX_VALUES && count_values(bytes, usize::MAX) > MAX_VALUES {
             serde_json::from_str::<IgnoredAny>(text).map_err(|wrong| invalid_json(&wrong))?;
             return Err(too_large(format!("has more than {MAX_VALUES} JSON values")));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_core::definition::{Webhook as CoreWebhook, check_segment};
+use campanile_core::format::Since;
 use campanile_core::time::Span;
 use serde::{Deserialize, Serialize};
 use url::Url;
@@ -35,6 +36,11 @@ pub struct Webhook {
     /// Whether to add the CloudEvents headers (`ce-id`, `ce-source`, …).
     #[serde(default)]
     pub cloud_events: bool,
+    /// The media type of the body. With it, a payload that is a text is sent as it is, without the quotes of JSON. The
+    /// default is `application/json`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 200, examples("application/x-www-form-urlencoded"))]
+    pub content_type: Option<String>,
 }
 
 const DEFAULT_TIMEOUT: Span = Span::from_secs(30);
@@ -79,7 +85,7 @@ impl Webhook {
 
 impl From<&CoreWebhook> for Webhook {
     fn from(webhook: &CoreWebhook) -> Self {
-        let CoreWebhook { url, method, headers, timeout, secret, cloud_events } = webhook;
+        let CoreWebhook { url, method, headers, timeout, secret, cloud_events, content_type } = webhook;
         Self {
             url: url.to_string(),
             method: Some(method.to_string()),
@@ -87,6 +93,7 @@ impl From<&CoreWebhook> for Webhook {
             timeout: Some(DurationText(*timeout)),
             secret_ref: secret.as_ref().map(|name| name.to_string()),
             cloud_events: *cloud_events,
+            content_type: content_type.0.as_deref().map(str::to_owned),
         }
     }
 }
@@ -105,6 +112,7 @@ impl FromJson for CoreWebhook {
                 timeout: fields.read("timeout").unwrap_or(DEFAULT_TIMEOUT),
                 secret: fields.read_with("secret_ref", read_secret),
                 cloud_events: fields.read("cloud_events").unwrap_or(false),
+                content_type: Since(fields.read_with("content_type", read_content_type)),
                 url: url?,
             })
         })
@@ -121,6 +129,17 @@ fn read_secret(json: Json<'_>) -> Option<Arc<str>> {
         );
     }
     Some(name.into())
+}
+
+fn read_content_type(json: Json<'_>) -> Option<Box<str>> {
+    let text = json.text()?;
+    if text.len() > 200 || !text.contains('/') || check_header("content-type", text).is_err() {
+        json.add_error(
+            "is not a media type",
+            "such as \"text/plain; charset=utf-8\", with at most 200 characters",
+        );
+    }
+    Some(text.into())
 }
 
 /// Checks the syntax of a URL that receives requests.

@@ -3,17 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::ical;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::args::{Format, RemoteArgs};
 use super::connection::{
-    check_exist, connect, print_list, print_one, print_warnings, read_file, remove_each,
+    check_exist, connect, decode, print_list, print_one, print_warnings, read_file, remove_each,
 };
 use super::error::CliError;
 use super::format::field;
 use super::table::{Column, TableSpec, pairs};
-use super::{Io, diff, format};
+use super::{Io, diff, format, yaml};
+use campanile_api::calendar::looks_like_ical;
 use campanile_client::{ApiRequest, Client, Precondition};
 
 /// Subcommands of `campanile calendar`.
@@ -151,6 +153,9 @@ async fn put(
             Ok(writeln!(io.out, "{done} {name}")?)
         }
     })?;
+    if format == Format::Table {
+        print_upcoming(io, &response.body);
+    }
     print_warnings(io, name, response.body.get("warnings"));
     for remark in response.body.get("import_warnings").and_then(Value::as_array).into_iter().flatten() {
         let line = match remark.get("line").and_then(Value::as_u64) {
@@ -166,23 +171,41 @@ async fn put(
     Ok(())
 }
 
-/// Builds the request for a file. An iCalendar file is sent unchanged, YAML is converted to JSON.
+/// Builds the request for a file. YAML is converted to JSON.
 fn call(io: &mut Io<'_>, name: &str, file: &Path) -> Result<ApiRequest, CliError> {
-    let bytes = read_file(io, file)?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| CliError::usage(format!("{} is not UTF-8 text", file.display()), ""))?;
-    let is_ical = file.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("ics"))
-        || text
-            .trim_start_matches('\u{feff}')
-            .trim_start()
-            .get(..15)
-            .is_some_and(|head| head.eq_ignore_ascii_case("BEGIN:VCALENDAR"));
-    if is_ical {
+    let (bytes, shown) = (read_file(io, file)?, file.display());
+    if file.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("ics")) || looks_like_ical(&bytes) {
+        let text = ical::decode(&bytes);
+        if text.len() > ical::MAX_TEXT {
+            let hint =
+                "export fewer years, or split it into several calendars: a schedule can use more than one";
+            return Err(CliError::usage(format!("{shown} is larger than 1 MiB"), hint));
+        }
         return Ok(ApiRequest::put_text(path_of(name), text, "text/calendar"));
     }
-    let body: Value = serde_saphyr::from_str(&text)
-        .map_err(|error| CliError::usage(format!("{}: {error}", file.display()), ""))?;
-    Ok(ApiRequest::put(path_of(name), body))
+    let documents = yaml::parse_values(&decode(file, &bytes)?);
+    let mut documents = documents.map_err(|error| CliError::usage(format!("{shown}: {error}"), ""))?;
+    documents.retain(|document| !document.is_null());
+    match <[Value; 1]>::try_from(documents) {
+        Ok([body]) => Ok(ApiRequest::put(path_of(name), body)),
+        Err(_) => Err(CliError::usage(
+            format!("{shown} must have one calendar"),
+            "for an empty one, write `dates: []`",
+        )),
+    }
+}
+
+/// Prints the next excluded days and spans, so that the user sees what a calendar of others contains.
+fn print_upcoming(io: &mut Io<'_>, body: &Value) {
+    let upcoming = body.get("upcoming").and_then(Value::as_array).into_iter().flatten();
+    for (place, next) in upcoming.enumerate() {
+        let when = match next.get("span") {
+            Some(span) => format!("{} to {}", field(span, "/from"), field(span, "/to")),
+            None => field(next, "/date"),
+        };
+        let title = next.get("title").map(|title| format!("  {}", format::text(title))).unwrap_or_default();
+        io.message(&format!("{:<15}{when}{title}", if place == 0 { "excluded next:" } else { "" }));
+    }
 }
 
 fn print_dry_run(io: &mut Io<'_>, name: &str, body: &Value) -> Result<(), CliError> {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::text::NotText;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
@@ -16,8 +17,8 @@ use super::table::{TablePrinter, TableSpec};
 use super::{Io, ordered};
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Options, Token};
 
-/// Maximum size of an input file: 64 MiB.
-const MAX_FILE: u64 = 64 * 1024 * 1024;
+/// Maximum size of an input file. A list of 100,000 schedules with their status has about 120 MiB.
+const MAX_FILE: u64 = 256 * 1024 * 1024;
 
 /// Maximum length of an answer to a prompt, in bytes.
 const ANSWER: usize = 64;
@@ -129,18 +130,30 @@ pub(super) fn print_warnings_of_set(io: &mut Io<'_>, warnings: Vec<(String, Valu
     }
 }
 
-/// Reads a file, or standard input for `-`. Fails above 64 MiB.
+/// Reads a file, or standard input for `-`. Fails above 256 MiB.
 pub(super) fn read_file(io: &mut Io<'_>, path: &Path) -> Result<Vec<u8>, CliError> {
     let trouble =
         |error: std::io::Error| CliError::usage(format!("cannot read {}: {error}", path.display()), "");
     let bytes = read_at_most(io, path, MAX_FILE + 1).map_err(trouble)?;
     if bytes.len() as u64 > MAX_FILE {
         return Err(CliError::usage(
-            format!("{} is larger than 64 MiB", path.display()),
+            format!("{} is larger than 256 MiB", path.display()),
             "split it into several files",
         ));
     }
     Ok(bytes)
+}
+
+/// Reads a text file, or standard input for `-`.
+pub(super) fn read_text_file(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
+    decode(path, &read_file(io, path)?)
+}
+
+/// Returns the text of a file that was read from `path`.
+pub(super) fn decode(path: &Path, file: &[u8]) -> Result<String, CliError> {
+    campanile_core::text::decode(file).map_err(|NotText { line, .. }| {
+        CliError::usage(format!("{}: line {line} is not UTF-8 text", path.display()), NotText::HINT)
+    })
 }
 
 /// Reads at most `most` bytes of a file, or of standard input for `-`.
@@ -185,13 +198,13 @@ pub(super) async fn remove_each(
 
 /// Parses a payload flag: JSON, or `@FILE` with a JSON file.
 pub(super) fn payload(io: &mut Io<'_>, text: &str) -> Result<Value, CliError> {
-    let bytes = match text.strip_prefix('@') {
-        Some(path) => read_file(io, Path::new(path))?,
-        None => text.as_bytes().to_vec(),
+    let json = match text.strip_prefix('@') {
+        Some(path) => read_text_file(io, Path::new(path))?,
+        None => text.to_owned(),
     };
-    serde_json::from_slice(&bytes).map_err(|error| {
+    serde_json::from_str(&json).map_err(|error| {
         CliError::usage(
-            format!("the payload is not JSON: {error}"),
+            format!("the payload is not JSON at line {} column {}", error.line(), error.column()),
             "a string needs quotes: --payload '\"text\"'",
         )
     })

@@ -99,7 +99,8 @@ fn target(args: &TargetArgs) -> Target {
     let priority = args.priority.unwrap_or_default();
     if let Some(url) = &args.url {
         let headers = args.header.iter().cloned().collect();
-        return Webhook { method: args.method.clone(), headers, timeout, ..Webhook::new(url) }.into();
+        let (method, content_type) = (args.method.clone(), args.content_type.clone());
+        return Webhook { method, headers, timeout, content_type, ..Webhook::new(url) }.into();
     }
     let queue = args.queue.clone().unwrap_or_else(|| DEFAULT_QUEUE.to_owned());
     let worker_labels = args.worker_label.iter().cloned().collect();

@@ -94,7 +94,7 @@ impl Edit<'_> {
             std::fs::write(self.path, &shown)?;
             open_editor(self.path, io).await?;
             // Some editors replace the file, so read it by its path.
-            let edited = std::fs::read_to_string(self.path)?;
+            let edited = campanile_api::text_file::read(self.path)?;
             let text = without_notes(&edited);
             if text == original || text.trim().is_empty() {
                 return Ok(None);

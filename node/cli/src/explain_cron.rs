@@ -166,10 +166,8 @@ fn exclusions(args: &ExplainArgs, io: &mut Io<'_>) -> Result<(Vec<Exclusion>, Ca
 }
 
 fn calendar(io: &mut Io<'_>, path: &str) -> Result<Calendar, CliError> {
-    let bytes = read_file(io, Path::new(path))?;
-    let text =
-        String::from_utf8(bytes).map_err(|_| CliError::usage(format!("{path} is not UTF-8 text"), ""))?;
-    let (calendar, remarks) = ical::read(&text, io.now).map_err(|bad| {
+    let text = ical::decode(&read_file(io, Path::new(path))?);
+    let (calendar, remarks, _) = ical::read(&text, io.now).map_err(|bad| {
         let line = bad.line.map(|line| format!(":{line}")).unwrap_or_default();
         CliError::usage(format!("{path}{line}: {bad}"), bad.hint)
     })?;

@@ -9,9 +9,10 @@ mod dkron;
 mod k8s;
 mod machine;
 mod stored;
+mod systemd;
 mod worker_options;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use campanile_core::cron::known_zone;
 use campanile_core::definition::ScheduleName;
@@ -33,6 +34,7 @@ use crontab::ImportCrontabArgs;
 use dkron::ImportDkronArgs;
 use k8s::ImportK8sArgs;
 use machine::ImportMachineArgs;
+use systemd::ImportSystemdArgs;
 
 /// Arguments of `campanile import`.
 #[derive(Debug, Args)]
@@ -60,6 +62,9 @@ pub(super) enum ImportCommand {
     /// Convert Dkron jobs to schedules (YAML); problems go to standard error
     #[command(after_help = dkron::HELP)]
     Dkron(ImportDkronArgs),
+    /// Convert systemd timers and their services to schedules (YAML); problems go to standard error
+    #[command(after_help = systemd::HELP)]
+    Systemd(ImportSystemdArgs),
 }
 
 /// Arguments of an import of one file.
@@ -104,20 +109,26 @@ pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliErro
         ImportCommand::Crontab(given) => {
             let options = crontab::options(given, io);
             let read = |text: &[u8]| Ok(importers::crontab::read(text, &options));
-            let source = Source { items: "command lines", next_step: crontab::next_step };
+            let source = Source { items: "command lines", load: read_file, next_step: crontab::next_step };
             carry(&args.connect, &given.from, &source, read, io).await
         }
         ImportCommand::Machine(given) => machine::run(&args.connect, given, io).await,
         ImportCommand::K8s(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let read = |text: &[u8]| importers::k8s::read(text, &options);
-            let source = Source { items: "CronJobs", next_step: k8s::next_step };
+            let source = Source { items: "CronJobs", load: read_file, next_step: k8s::next_step };
             carry(&args.connect, &given.from, &source, read, io).await
         }
         ImportCommand::Dkron(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let read = |text: &[u8]| importers::dkron::read(text, &options);
-            let source = Source { items: "jobs", next_step: dkron::next_step };
+            let source = Source { items: "jobs", load: read_file, next_step: dkron::next_step };
+            carry(&args.connect, &given.from, &source, read, io).await
+        }
+        ImportCommand::Systemd(given) => {
+            let options = options(&given.from.shared, &given.queue, None, io);
+            let read = |text: &[u8]| importers::systemd::read(text, &options);
+            let source = Source { items: "timers", load: systemd::load, next_step: systemd::next_step };
             carry(&args.connect, &given.from, &source, read, io).await
         }
     }
@@ -127,6 +138,8 @@ pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliErro
 struct Source {
     /// What its items are called.
     items: &'static str,
+    /// Reads the input.
+    load: fn(&mut Io<'_>, &Path) -> Result<Vec<u8>, CliError>,
     /// Returns what to do after an import. The second parameter is true if the schedules are applied.
     next_step: fn(&Import, bool) -> Option<String>,
 }
@@ -141,7 +154,7 @@ async fn carry(
 ) -> Result<(), CliError> {
     let shared = &from.shared;
     check(shared)?;
-    let text = read_file(io, &from.file)?;
+    let text = (source.load)(io, &from.file)?;
     let file = from.file.display().to_string();
     let mut import = read(&text).map_err(|why| unreadable(&file, &why))?;
     if import.schedules.is_empty() && import.diagnostics.is_empty() {
@@ -151,7 +164,7 @@ async fn carry(
     report(io, &file, source.items, &import);
     let strictly_lost = shared.strict && import.error_count() > 0;
     if !shared.apply {
-        print(io, import.schedules.iter().map(|found| (format!("line {}", found.line), found)))?;
+        print(io, import.schedules.iter().map(|found| (place(found), found)))?;
     } else if !strictly_lost && !import.schedules.is_empty() {
         let client = connect(connection)?;
         let documents: Vec<_> = import.schedules.iter().map(|found| document(&file, found)).collect();
@@ -261,15 +274,19 @@ fn print<'a>(
     Ok(())
 }
 
+fn place(found: &ImportedSchedule) -> String {
+    if found.line == 0 { "unit".to_owned() } else { format!("line {}", found.line) }
+}
+
 fn document(file: &str, found: &ImportedSchedule) -> ScheduleManifest {
-    let source = format!("{file}, line {}", found.line);
+    let source = if found.line == 0 { found.source.clone() } else { format!("{file}, {}", place(found)) };
     ScheduleManifest { source, name: found.draft.name.clone(), body: found.draft.to_json() }
 }
 
 /// Prints a problem in the format of compilers, `crontab:12:3: left out: …`, so that editors can jump to it.
 fn print_diagnostic(io: &mut Io<'_>, file: &str, remark: &Diagnostic) {
     let column = remark.column.map(|column| format!(":{column}")).unwrap_or_default();
-    let place = format!("{file}:{}{column}", remark.line);
+    let place = if remark.line == 0 { file.to_owned() } else { format!("{file}:{}{column}", remark.line) };
     print_remark(io, &place, remark.severity, &remark.detail, &remark.hint);
 }
 

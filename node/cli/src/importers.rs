@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! crontab ── crontab ─────────────────────────────┐
+//! units ── systemd ───────────────────────────────┤
 //! YAML ── spanned ── k8s ────┬── go_cron: times ──┴──▶ schedules and diagnostics
 //! JSON ── spanned ── dkron ──┘
 //! ```
@@ -13,6 +14,8 @@ pub mod crontab;
 pub mod k8s;
 
 pub mod dkron;
+
+pub mod systemd;
 
 mod go_cron;
 
@@ -33,6 +36,8 @@ use campanile_core::time::{Span, Timestamp};
 
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
+use campanile_api::policy::RetryFields;
+use campanile_api::time::DurationText;
 use campanile_client::draft::NewSchedule;
 
 pub use spanned::Unreadable;
@@ -64,6 +69,12 @@ pub enum CommandTarget {
 /// Maximum duration of a request to a webhook. `core` rejects more.
 const LONGEST_ATTEMPT: Span = Span::from_secs(3600);
 
+/// Returns a retry rule for a webhook that outlasts a deployment of its receiver: five minutes on average.
+fn lasting_retry() -> RetryFields {
+    let [initial, max] = [5, 120].map(|seconds| Some(DurationText(Span::from_secs(seconds))));
+    RetryFields { max_attempts: 10, initial, max, factor: None, until_next: true }
+}
+
 /// Result of an import.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Import {
@@ -76,7 +87,7 @@ pub struct Import {
 /// A converted schedule and its source.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImportedSchedule {
-    /// Line number, starting at 1.
+    /// Line number, starting at 1. It is 0 if the input is several files.
     pub line: usize,
     /// Text of the line, or the name of the object.
     pub source: String,
@@ -96,7 +107,7 @@ pub struct SourceLocation {
 /// A message about a line of the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
-    /// Line number, starting at 1.
+    /// Line number, starting at 1. It is 0 if the detail names the place.
     pub line: usize,
     /// Column in characters, starting at 1.
     pub column: Option<usize>,

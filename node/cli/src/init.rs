@@ -9,11 +9,11 @@
 mod configuration;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use campanile_api::text_file;
 use clap::Args;
 
 use super::Io;
@@ -159,7 +159,7 @@ fn client_environment(dir: &Path, hosts: &[String]) -> Result<String, CliError> 
 
 /// Adds the URL of a node to `client.env`, unless the file does not exist or already has it.
 fn add_endpoint(dir: &Path, host: &str) -> Result<(), CliError> {
-    let (url, Ok(text)) = (api_url(host), fs::read_to_string(dir.join("client.env"))) else { return Ok(()) };
+    let (url, Ok(text)) = (api_url(host), text_file::read(&dir.join("client.env"))) else { return Ok(()) };
     let lines = text.lines().map(|line| match line.strip_prefix(ENDPOINT) {
         Some(urls) if !urls.split(',').any(|known| known == url) => format!("{line},{url}\n"),
         _ => format!("{line}\n"),
@@ -203,7 +203,7 @@ fn random_text() -> Result<String, CliError> {
 }
 
 fn read(path: &Path) -> Result<String, CliError> {
-    fs::read_to_string(path)
+    text_file::read(path)
         .map_err(|error| CliError::usage(format!("cannot read {}: {error}", path.display()), ""))
 }
 

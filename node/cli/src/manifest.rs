@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use campanile_core::definition::ScheduleName;
 use serde_json::Value;
 
-use super::connection::read_file;
+use super::connection::read_text_file;
 use super::error::CliError;
 use super::progress::Progress;
 use super::{Io, yaml};
@@ -106,10 +106,8 @@ fn collect(path: &Path, visited: &mut Visited, files: &mut Vec<PathBuf>) -> Resu
 
 /// Reads the definitions of one file: documents or lists of documents.
 fn read(io: &mut Io<'_>, path: &Path) -> Result<Vec<ScheduleManifest>, CliError> {
-    let bytes = read_file(io, path)?;
+    let text = read_text_file(io, path)?;
     let file = if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
-    let text =
-        String::from_utf8(bytes).map_err(|_| CliError::usage(format!("{file} is not UTF-8 text"), ""))?;
     read_text(&file, &text)
 }
 
@@ -134,15 +132,7 @@ fn parse(text: &str) -> Result<Vec<Value>, String> {
     {
         return Ok(values);
     }
-    yaml::parse_all(text).map_err(|error| {
-        if let Some(limit) = yaml::exceeded_limit(&error) {
-            return limit;
-        }
-        // The later lines of the error repeat the input.
-        let text = error.to_string();
-        let first = text.lines().next().unwrap_or_default();
-        first.strip_prefix("error: ").unwrap_or(first).to_owned()
-    })
+    yaml::parse_values(text).map_err(|error| error.to_string())
 }
 
 /// Splits a list, or a response with `items`, into its schedules. An empty document has none.
@@ -178,6 +168,8 @@ fn document(origin: String, body: Value) -> Result<ScheduleManifest, String> {
     for added in RESPONSE_ONLY_FIELDS.into_iter().filter(|added| !(requests_pause && *added == "status")) {
         fields.remove(added);
     }
+    // `null` means the default. Without these fields, a list of 100,000 schedules fits into one request.
+    fields.retain(|_, value| !value.is_null());
     fields.insert("namespace".into(), name.namespace().into());
     fields.insert("name".into(), name.name().into());
     Ok(ScheduleManifest { source: origin, name, body: Value::Object(fields) })

@@ -1,8 +1,10 @@
 //! Prints a value as a JSON or YAML document, with fields in the order of the API.
 
+use std::cell::RefCell;
 use std::io;
 
-use serde_json::Value;
+use serde::{Serialize, Serializer};
+use serde_json::{Number, Value};
 
 /// Returns indented JSON without a final newline.
 pub(super) fn json(value: &Value) -> io::Result<String> {
@@ -11,7 +13,44 @@ pub(super) fn json(value: &Value) -> io::Result<String> {
 
 /// Returns a YAML document with a final newline.
 pub(super) fn yaml(value: &Value) -> io::Result<String> {
-    serde_saphyr::to_string(value).map_err(io::Error::other)
+    // The library writes only numbers of 64 bits. It gets a mark that the document does not contain for each other one.
+    let (json, mut mark) = (value.to_string(), "Znumber".to_owned());
+    while json.contains(&mark) {
+        mark += &mark.len().to_string();
+    }
+    let numbers = RefCell::default();
+    let yaml = serde_saphyr::to_string(&Marked { value, mark: &mark, numbers: &numbers })
+        .map_err(io::Error::other)?;
+    let numbers = numbers.into_inner().into_iter().map(Number::as_str).chain([""]);
+    Ok(yaml.split(&mark).zip(numbers).flat_map(|(text, number)| [text, number]).collect())
+}
+
+/// A value that serializes its fractions and its large numbers as a mark, and collects them.
+#[derive(Clone, Copy)]
+struct Marked<'a, 'b> {
+    value: &'a Value,
+    mark: &'b str,
+    numbers: &'b RefCell<Vec<&'a Number>>,
+}
+
+impl Serialize for Marked<'_, '_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let inner = |value| Self { value, ..*self };
+        match self.value {
+            Value::Number(number) => match number.as_i64() {
+                Some(whole) => serializer.serialize_i64(whole),
+                None => {
+                    self.numbers.borrow_mut().push(number);
+                    serializer.serialize_str(self.mark)
+                }
+            },
+            Value::Array(items) => serializer.collect_seq(items.iter().map(inner)),
+            Value::Object(fields) => {
+                serializer.collect_map(fields.iter().map(|(key, field)| (key, inner(field))))
+            }
+            Value::Null | Value::Bool(_) | Value::String(_) => self.value.serialize(serializer),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -32,7 +71,6 @@ mod tests {
     #[test]
     fn yaml_is_read_back_as_the_same_value() {
         let text = yaml(&thorny()).expect("YAML");
-        let read: Value = serde_saphyr::from_str(&text).expect(&text);
-        assert_eq!(read, thorny(), "{text}");
+        assert_eq!(crate::yaml::parse_values(&text).expect(&text), [thorny()], "{text}");
     }
 }

@@ -130,9 +130,8 @@ fn read(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
     if bytes.len() as u64 > MAX_FILE {
         return Err(wrong("is too large for a secret"));
     }
-    let text = String::from_utf8(bytes).map_err(|_| wrong("is not UTF-8 text"))?;
+    let text = super::connection::decode(path, &bytes)?;
     let line = text.strip_suffix('\n').unwrap_or(&text);
-    let line = line.strip_suffix('\r').unwrap_or(line);
     match line {
         "" => Err(wrong("is empty")),
         line if line.contains(['\n', '\r']) => Err(wrong("has more than one line")),

@@ -96,7 +96,7 @@ impl Token {
     /// # Errors
     /// Fails if the file cannot be read or contains no valid token.
     pub fn from_file(path: &Path) -> Result<Self, Error> {
-        let text = std::fs::read_to_string(path).map_err(|error| {
+        let text = campanile_api::text_file::read(path).map_err(|error| {
             Error::InvalidConfig(format!("cannot read the token file {}: {error}", path.display()))
         })?;
         let token =

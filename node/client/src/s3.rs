@@ -1,29 +1,40 @@
 //! Uploads files to a bucket of Amazon S3, or of a service with the same API.
 
+mod credentials;
+
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use md5::{Digest, Md5};
 use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Response, StatusCode, Url};
-use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
+use rusty_s3::{Bucket, S3Action as _, UrlStyle};
 use tokio::fs::File;
+use tokio::io::AsyncReadExt;
 
 use super::retry::Backoff;
 use super::transport::error_chain;
 use super::{Error, client_error, http_client};
+use credentials::Source;
 
 /// How long a signed request can be started. The clocks of this machine and of the service may differ.
 const SIGNED_FOR: Duration = Duration::from_secs(3600);
 /// The region of a service that has none, and the default of Amazon.
 const DEFAULT_REGION: &str = "us-east-1";
+/// The prefixes of variables, in the order of their precedence.
+const PREFIXES: [&str; 2] = ["CAMPANILE_ARCHIVE_", "AWS_"];
+/// Errors with the status 400 or 403 after which another try can succeed.
+const TEMPORARY: [&str; 5] = ["RequestTimeout", "SlowDown", "BadDigest", "IncompleteBody", "ExpiredToken"];
 
 /// A bucket for uploads.
 #[derive(Debug)]
 pub struct S3Bucket {
     http: reqwest::Client,
     bucket: Bucket,
-    credentials: Credentials,
+    credentials: Source,
 }
 
 /// Why one try of an upload failed.
@@ -36,24 +47,26 @@ impl S3Bucket {
     /// The maximum size of an object that is uploaded in one request: 5 GiB.
     pub const MAX_OBJECT: u64 = 5 * 1024 * 1024 * 1024;
 
-    /// Returns the bucket `name`, without connecting. Reads the usual variables: `AWS_ACCESS_KEY_ID`,
-    /// `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN`, `AWS_REGION`, and `AWS_ENDPOINT_URL` for other services
-    /// than Amazon.
+    /// Returns the bucket `name`, without connecting. Reads the variables of the AWS SDKs. A variable
+    /// `CAMPANILE_ARCHIVE_X` overrides `AWS_X`.
     ///
     /// # Errors
     /// [`Error::InvalidConfig`] if a variable is missing or invalid.
     pub fn from_env(name: &str) -> Result<Self, Error> {
-        let credentials = Credentials::from_env().ok_or_else(|| {
+        let region = variable("REGION").or_else(|| variable("DEFAULT_REGION"));
+        let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
+        let credentials = Source::from_env(&region).ok_or_else(|| {
             Error::InvalidConfig(format!(
-                "the bucket {name} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment"
+                "the bucket {name} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, a web identity or \
+                 container credentials; for the role of an EC2 instance, set CAMPANILE_ARCHIVE_INSTANCE_ROLE=true"
             ))
         })?;
-        let region = variable("AWS_REGION").unwrap_or_else(|| DEFAULT_REGION.to_owned());
-        let (endpoint, style) = match variable("AWS_ENDPOINT_URL") {
-            Some(endpoint) => (endpoint, UrlStyle::Path),
+        let (endpoint, style) = match variable("ENDPOINT_URL") {
+            // Without the slash, the name of the bucket would replace the last segment of the path.
+            Some(endpoint) => (format!("{}/", endpoint.trim_end_matches('/')), UrlStyle::Path),
             // The certificate of Amazon is not valid for a host name with the dots of a bucket.
-            None if name.contains('.') => (amazon(&region), UrlStyle::Path),
-            None => (amazon(&region), UrlStyle::VirtualHost),
+            None if name.contains('.') => (amazon("s3", &region), UrlStyle::Path),
+            None => (amazon("s3", &region), UrlStyle::VirtualHost),
         };
         let invalid =
             |why: String| Error::InvalidConfig(format!("the endpoint {endpoint:?} is invalid: {why}"));
@@ -76,13 +89,15 @@ impl S3Bucket {
     /// # Errors
     /// Fails if the file cannot be read. Returns errors that a retry cannot fix, and the last other error.
     pub async fn put_file(&self, key: &str, file: &Path, until: Instant) -> io::Result<()> {
-        let mut waits = Backoff::default();
+        let (mut waits, digest) = (Backoff::default(), md5(file).await?);
         loop {
             // Each try opens the file again: an earlier request may still be reading.
             let content = File::open(file).await?;
             let length = content.metadata().await?.len();
             let left = until.saturating_duration_since(Instant::now());
-            let Err(failure) = self.try_put(key, content, length, left).await else { return Ok(()) };
+            let Err(failure) = self.try_put(key, (content, length, &digest), left).await else {
+                return Ok(());
+            };
             let wait = waits.next();
             if !failure.is_retryable || Instant::now() + wait >= until {
                 return Err(io::Error::other(failure.why));
@@ -94,13 +109,16 @@ impl S3Bucket {
     async fn try_put(
         &self,
         key: &str,
-        content: File,
-        length: u64,
+        (content, length, digest): (File, u64, &str),
         limit: Duration,
     ) -> Result<(), PutFailure> {
-        let url = self.bucket.put_object(Some(&self.credentials), key).sign(SIGNED_FOR);
+        let credentials = self.credentials.get().await?;
+        let mut action = self.bucket.put_object(Some(&credentials), key);
+        // Buckets with Object Lock require a checksum.
+        action.headers_mut().insert("content-md5", digest);
         // The service does not accept a request without the length.
-        let request = self.http.put(url).header(CONTENT_LENGTH, length).body(content).timeout(limit);
+        let request = self.http.put(action.sign(SIGNED_FOR)).header(CONTENT_LENGTH, length);
+        let request = request.header("content-md5", digest).body(content).timeout(limit);
         let response = request.send().await.map_err(|error| PutFailure {
             // The URL has a signature, which must not be logged.
             why: error_chain(error.without_url()),
@@ -110,27 +128,53 @@ impl S3Bucket {
         if status.is_success() {
             return Ok(());
         }
-        let is_retryable = status.is_server_error()
-            || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
         let code = error_code(response).await;
+        let is_retryable = status.is_server_error()
+            || TEMPORARY.contains(&code.as_str())
+            || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
         let why = format!("the bucket {} responded {status} {code}", self.name());
         Err(PutFailure { why: why.trim_end().to_owned(), is_retryable })
     }
 }
 
-fn amazon(region: &str) -> String {
-    format!("https://s3.{region}.amazonaws.com")
+/// Returns the endpoint of a service of Amazon.
+fn amazon(service: &str, region: &str) -> String {
+    let domain = match region.split('-').next() {
+        Some("cn") => "amazonaws.com.cn",
+        Some("eusc") => "amazonaws.eu",
+        _ => "amazonaws.com",
+    };
+    format!("https://{service}.{region}.{domain}")
+}
+
+/// Returns the variable `CAMPANILE_ARCHIVE_NAME`, or else `AWS_NAME`. Commands do not inherit the first.
+fn variable(name: &str) -> Option<String> {
+    PREFIXES.iter().find_map(|prefix| prefixed(prefix, name))
 }
 
 /// Returns an environment variable, or `None` if it is empty.
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
+fn prefixed(prefix: &str, name: &str) -> Option<String> {
+    std::env::var(format!("{prefix}{name}")).ok().filter(|value| !value.is_empty())
+}
+
+/// Returns the MD5 of a file in base64.
+async fn md5(file: &Path) -> io::Result<String> {
+    let (mut file, mut hash, mut chunk) = (File::open(file).await?, Md5::new(), vec![0; 64 * 1024]);
+    loop {
+        match file.read(&mut chunk).await? {
+            0 => return Ok(BASE64_STANDARD.encode(hash.finalize())),
+            length => hash.update(&chunk[..length]),
+        }
+    }
+}
+
+/// Returns the text of the first XML element with this name.
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }
 
 /// Returns the code in the XML of an error, such as `AccessDenied`, or an empty text.
 async fn error_code(mut response: Response) -> String {
     let start = response.chunk().await.ok().flatten().unwrap_or_default();
-    let text = String::from_utf8_lossy(&start);
-    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>"));
-    code.map(|(code, _)| code.to_owned()).unwrap_or_default()
+    element(&String::from_utf8_lossy(&start), "Code").unwrap_or_default().to_owned()
 }

@@ -108,7 +108,8 @@ fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, Error> {
-    fs::read(file).map_err(|error| invalid(file, &format!("cannot be read: {error}")))
+    let bytes = fs::read(file).map_err(|error| invalid(file, &format!("cannot be read: {error}")))?;
+    Ok(campanile_core::text::normalize(&bytes))
 }
 
 fn invalid(file: &Path, why: &str) -> Error {

@@ -148,6 +148,10 @@ fn refused(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap, body: &
         None if status.is_redirection() => {
             TryError::Final(Error::InvalidConfig(redirected(endpoint, headers)))
         }
+        // A proxy answers for a node that is down.
+        None if matches!(status.as_u16(), 502..=504) => {
+            TryError::NoResponse(format!("a proxy responded {status}"))
+        }
         None => unexpected_response(endpoint, status),
     }
 }

@@ -36,13 +36,21 @@ pub struct Principal {
     pub name: String,
     /// The scopes and namespaces of the user.
     pub access: Arc<Access>,
+    /// A short token of the same user, if that of the request is too long for a cookie.
+    pub session: Option<String>,
 }
 
 impl Principal {
+    /// Returns a user with this access.
+    #[must_use]
+    pub const fn new(name: String, access: Arc<Access>) -> Self {
+        Self { name, access, session: None }
+    }
+
     /// Returns the user of all requests to a node without a token.
     #[must_use]
     pub fn anonymous() -> Self {
-        Self { name: ANONYMOUS.into(), access: Arc::new(Access::admin()) }
+        Self::new(ANONYMOUS.into(), Arc::new(Access::admin()))
     }
 }
 
@@ -130,7 +138,7 @@ async fn authenticate(options: &AuthOptions, headers: &HeaderMap) -> Result<Prin
     let token = credential(headers).ok_or(AuthError::Missing)?;
     // The duration may reveal the length of the admin token, but not its content.
     if bool::from(token.as_bytes().ct_eq(options.admin.expose().as_bytes())) {
-        return Ok(Principal { name: ADMIN.into(), access: Arc::new(Access::admin()) });
+        return Ok(Principal::new(ADMIN.into(), Arc::new(Access::admin())));
     }
     if let Some(found) = find(options, token_hash(&token)) {
         return found.map_err(Problem::from);
@@ -178,7 +186,7 @@ fn find(options: &AuthOptions, given: TokenHash) -> Option<Result<Principal, Aut
     Some(match (token.expires_at.filter(|at| *at <= now), replaced.filter(|until| *until <= now)) {
         (Some(at), _) => Err(AuthError::Expired { name, at: Rfc3339(at) }),
         (None, Some(until)) => Err(AuthError::Replaced { name, until: Rfc3339(until) }),
-        (None, None) => Ok(Principal { name, access: Arc::new(token.access.clone()) }),
+        (None, None) => Ok(Principal::new(name, Arc::new(token.access.clone()))),
     })
 }
 

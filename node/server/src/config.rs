@@ -25,7 +25,7 @@ use campanile_core::time::Span;
 use serde::{Deserialize, Serialize};
 
 pub use args::{ConfigCheckArgs, ServeArgs};
-pub use notify::{NotifyRule, Smtp, SmtpTls};
+pub use notify::{NotifyRule, PagerDuty, Smtp, SmtpTls};
 pub use secret::Secret;
 pub use security::{EncryptionKey, Oidc, OidcRole, Secrets, Tls};
 use source::Settings;
@@ -45,6 +45,9 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Allows ports without TLS that other machines can reach.
     pub insecure: bool,
+    /// The directory with time zone data that can be newer than that of the program.
+    #[serde(deserialize_with = "optional")]
+    pub tzdata_dir: Option<PathBuf>,
     /// The recipients of notifications, for the cluster and for namespaces.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notify: Vec<NotifyRule>,
@@ -71,6 +74,8 @@ pub struct Config {
     pub egress: EgressRules,
     /// The mail server for notifications.
     pub smtp: Smtp,
+    /// The service of PagerDuty.
+    pub pagerduty: PagerDuty,
     /// The encryption of the secrets in the replicated state.
     pub secrets: Secrets,
     /// Sign-in with tokens of an OpenID Connect issuer.
@@ -86,6 +91,9 @@ pub struct Api {
     pub listen: ListenAddress,
     /// URL under which clients and other nodes reach the API.
     pub advertise: String,
+    /// URL under which people open the dashboard, if it differs.
+    #[serde(deserialize_with = "optional")]
+    pub public_url: Option<String>,
     /// File with the admin token, as configured.
     #[serde(deserialize_with = "optional")]
     pub token_file: Option<PathBuf>,
@@ -251,8 +259,8 @@ pub fn load(args: &ServeArgs) -> Result<LoadedConfig, ConfigErrors> {
 /// Returns all errors that were found.
 pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result<LoadedConfig, ConfigErrors> {
     let mut settings = Settings::merge(environment, args);
-    if args.config.as_ref().is_some_and(|file| !file.exists()) {
-        // If the file does not exist, errors about missing values would only distract.
+    if settings.lacks_file {
+        // If the file cannot be read, errors about missing values would only distract.
         return Err(ConfigErrors(settings.errors));
     }
     let mut config = settings.config();

@@ -40,6 +40,10 @@ pub struct EgressRules {
     pub allow: Vec<EgressRule>,
     /// Denies addresses. Takes precedence over `allow`.
     pub deny: Vec<EgressRule>,
+    /// The URL of an HTTP proxy. Empty if there is none.
+    pub proxy: String,
+    /// Hosts that are called without the proxy.
+    pub no_proxy: Vec<EgressRule>,
 }
 
 /// A denied target.
@@ -87,7 +91,19 @@ impl EgressRules {
         let nets = ["127.0.0.0/8", "::1", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
         let allow =
             nets.into_iter().map(|net| net.parse().expect("the built-in networks are valid")).collect();
-        Self { allow, deny: Vec::new() }
+        Self { allow, ..Self::default() }
+    }
+
+    /// Returns true if requests to this URL go through the proxy.
+    #[must_use]
+    pub fn uses_proxy(&self, url: &Url) -> bool {
+        let is_direct = |entry: &EgressRule| match url.host() {
+            Some(Host::Domain(name)) => entry.matches_host(&normalize_host(name)),
+            Some(Host::Ipv4(ip)) => entry.contains(ip.into()),
+            Some(Host::Ipv6(ip)) => entry.contains(ip.into()),
+            None => false,
+        };
+        !self.proxy.is_empty() && !self.no_proxy.iter().any(is_direct)
     }
 }
 
@@ -144,37 +160,70 @@ impl EgressPolicy {
         }
     }
 
+    /// Returns the URL of the proxy, if there is one.
+    pub(crate) fn proxy(&self) -> Option<&str> {
+        Some(self.rules.proxy.as_str()).filter(|url| !url.is_empty())
+    }
+
+    /// Returns true if requests to this URL go through the proxy.
+    pub(crate) fn uses_proxy(&self, url: &Url) -> bool {
+        self.rules.uses_proxy(url)
+    }
+
+    /// Checks a name that the proxy resolves. It can choose any address, so all must be allowed. A name that this machine
+    /// cannot resolve must be in `egress.allow`.
+    pub(crate) async fn check_for_proxy(&self, url: &Url, way: ClientKind) -> Result<(), ResolveError> {
+        let Some(host) = url.domain() else { return Ok(()) };
+        match self.check_each(host, way).await {
+            Ok(checked) => checked.into_iter().try_for_each(|address| Ok(address.map(drop)?)),
+            Err(ResolveError::Refused(denied)) => Err(denied.into()),
+            Err(_) if self.rules.allow.iter().any(|entry| entry.matches_host(&normalize_host(host))) => {
+                Ok(())
+            }
+            Err(error) => {
+                let hint =
+                    format!("if only the proxy can resolve it, add \"{host}\" to egress.allow of every node");
+                Err(refused(error.to_string(), hint).into())
+            }
+        }
+    }
+
     /// Resolves a name and returns its allowed addresses.
     ///
     /// # Errors
     /// [`ResolveError`]. If all addresses are denied, it has the reason for the first one.
     pub(crate) async fn resolve(&self, host: &str, way: ClientKind) -> Result<Vec<IpAddr>, ResolveError> {
+        let checked = self.check_each(host, way).await?;
+        let passed: Vec<IpAddr> = checked.iter().flatten().copied().collect();
+        match checked.into_iter().find_map(Result::err) {
+            Some(denied) if passed.is_empty() => Err(denied.into()),
+            _ => Ok(passed),
+        }
+    }
+
+    /// Resolves a name to at least one address, and checks each.
+    async fn check_each(
+        &self,
+        host: &str,
+        way: ClientKind,
+    ) -> Result<Vec<Result<IpAddr, EgressDenied>>, ResolveError> {
         let name = normalize_host(host);
         self.check_name(&name)?;
         let found = (self.lookup)(host.to_owned())
             .await
             .map_err(|source| ResolveError::NotFound { host: host.to_owned(), source })?;
+        if found.is_empty() {
+            return Err(ResolveError::Empty { host: host.to_owned() });
+        }
         let own = match way {
             ClientKind::Default => Vec::new(),
             ClientKind::SharesClusterPort => self.endpoints.addresses(&self.lookup).await,
         };
-        let (mut passed, mut first) = (Vec::new(), None);
-        for ip in found {
-            let is_own = way == ClientKind::SharesClusterPort && cluster_endpoints::is_among(ip, &own);
-            let checked =
-                if is_own { Err(own_address(host, ip)) } else { self.check_address(Some(&name), ip) };
-            match checked {
-                Ok(()) => passed.push(ip),
-                Err(refused) => {
-                    first.get_or_insert(refused);
-                }
-            }
-        }
-        match (passed.is_empty(), first) {
-            (false, _) => Ok(passed),
-            (true, Some(refused)) => Err(refused.into()),
-            (true, None) => Err(ResolveError::Empty { host: host.to_owned() }),
-        }
+        let check = |ip| match way == ClientKind::SharesClusterPort && cluster_endpoints::is_among(ip, &own) {
+            true => Err(own_address(host, ip)),
+            false => self.check_address(Some(&name), ip).map(|()| ip),
+        };
+        Ok(found.into_iter().map(check).collect())
     }
 
     async fn is_own(&self, ip: IpAddr) -> bool {

@@ -100,7 +100,16 @@ impl ClientAddress {
 pub type MetricsText =
     Arc<dyn Fn(metrics::Format) -> BoxFuture<'static, Result<String, Problem>> + Send + Sync>;
 /// Returns all reasons why this node is not ready. Empty if it is ready.
-pub type ReadinessCheck = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
+pub type ReadinessCheck = Arc<dyn Fn(ReadyFor) -> Vec<String> + Send + Sync>;
+
+/// What a node must be able to do to be ready.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadyFor {
+    /// Run schedules, and accept all writes.
+    Everything,
+    /// Answer clients. A low disk and a wrong clock do not count: they can affect all nodes at once.
+    Clients,
+}
 /// Returns the webhook hosts of this node, ordered by name.
 pub type HostsProvider = Arc<dyn Fn() -> Vec<WebhookHost> + Send + Sync>;
 /// Called after each request, for metrics.

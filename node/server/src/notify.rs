@@ -7,6 +7,7 @@
 //! the egress policy, because users choose the URLs. The mail server comes from the configuration.
 
 mod email;
+mod error;
 pub(crate) mod message;
 mod pace;
 mod pagerduty;
@@ -21,20 +22,24 @@ use campanile_api::notify::{NotifyMessage, NotifyTestResponse, NotifyTestResult}
 use campanile_core::definition::NotifySettings;
 use campanile_core::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
+use rustls::pki_types::CertificateDer;
 use serde::Serialize;
 use tokio::time::timeout;
 use url::{Host, Url};
 
 use crate::config::Config;
 use email::Mailer;
+pub(crate) use error::SendError;
 pub use pace::Pace;
+use pagerduty::PagerDuty;
 
 /// Maximum time for a test message. A write of the API takes at most 10 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Sends a POST request with a JSON body. Returns the status and the start of the response.
-pub type PostJson =
-    Arc<dyn Fn(Url, Vec<u8>) -> BoxFuture<'static, Result<(u16, String), String>> + Send + Sync>;
+/// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
+pub type PostJson = Arc<
+    dyn Fn(Url, Vec<u8>) -> BoxFuture<'static, Result<(u16, Option<String>, String), String>> + Send + Sync,
+>;
 
 /// What messages say about the cluster.
 #[derive(Debug, Clone)]
@@ -51,6 +56,8 @@ pub struct Notifier {
     of_cluster: Option<NotifySettings>,
     of_namespaces: BTreeMap<String, NotifySettings>,
     mailer: Option<Mailer>,
+    pagerduty: PagerDuty,
+    pagerduty_url: String,
     post_json: PostJson,
 }
 
@@ -64,11 +71,16 @@ pub(crate) enum Recipient {
 }
 
 impl Notifier {
-    /// Creates the channels of the configuration. `post_json` must check the targets.
+    /// Creates the channels of the configuration. `post_json` must check the targets. The mail server can have a
+    /// certificate of one of the `authorities`.
     ///
     /// # Errors
     /// Fails if the mail server cannot be used. The error says what to change.
-    pub fn new(config: &Config, post_json: PostJson) -> Result<Self, String> {
+    pub fn new(
+        config: &Config,
+        authorities: &[CertificateDer<'_>],
+        post_json: PostJson,
+    ) -> Result<Self, String> {
         let (mut of_cluster, mut of_namespaces) = (None, BTreeMap::new());
         for rule in &config.notify {
             let settings = rule.settings().map_err(|errors| errors.join("; "))?;
@@ -77,13 +89,16 @@ impl Notifier {
                 None => of_cluster = Some(settings),
             }
         }
-        let url = Some(config.api.advertise.clone()).filter(|url| is_reachable(url));
+        let advertised = Some(config.api.advertise.clone()).filter(|url| is_reachable(url));
+        let url = config.api.public_url.clone().or(advertised);
         Ok(Self {
             cluster: ClusterInfo { name: config.cluster.name.clone(), url },
             pace: Pace::from_environment(),
             of_cluster,
             of_namespaces,
-            mailer: Mailer::new(&config.smtp)?,
+            mailer: Mailer::new(&config.smtp, authorities)?,
+            pagerduty: PagerDuty::default(),
+            pagerduty_url: config.pagerduty.url.clone(),
             post_json,
         })
     }
@@ -115,19 +130,18 @@ impl Notifier {
     }
 
     /// Sends a message. The error says why the recipient has not accepted it.
-    pub(crate) async fn send(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), String> {
+    pub(crate) async fn send(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), SendError> {
         match recipient {
             Recipient::Email(address) => match &self.mailer {
                 Some(mailer) => mailer.send(address, message).await,
-                None => Err("no mail server is configured: set host and from in [smtp]".into()),
+                None => Err("no mail server is configured: set host and from in [smtp]".to_owned().into()),
             },
-            Recipient::Slack(url) => self.post(url, &slack::body(message)).await,
-            Recipient::Webhook(url) => self.post(url, message).await,
+            Recipient::Slack(url) => self.post(url, &slack::body(url, message), &[400, 403, 404, 410]).await,
+            // A receiver can answer 404 while it is deployed.
+            Recipient::Webhook(url) => self.post(url, message, &[410]).await,
             Recipient::PagerDuty(key) => {
-                for event in pagerduty::events(key, message) {
-                    self.post(pagerduty::URL, &event).await?;
-                }
-                Ok(())
+                let post = |event| async move { self.post(&self.pagerduty_url, &event, &[400]).await };
+                self.pagerduty.send(key, message, post).await
             }
         }
     }
@@ -143,24 +157,29 @@ impl Notifier {
         let recipients = settings.map(|(_, settings)| recipients(settings)).unwrap_or_default();
         let sends = recipients.iter().map(|recipient| async move {
             let sent = timeout(TEST_TIMEOUT, self.send(recipient, message)).await;
-            let sent =
-                sent.unwrap_or_else(|_| Err(format!("no response within {} s", TEST_TIMEOUT.as_secs())));
+            let sent = sent
+                .unwrap_or_else(|_| Err(format!("no response within {} s", TEST_TIMEOUT.as_secs()).into()));
             NotifyTestResult {
                 channel: recipient.channel().into(),
                 recipient: recipient.to_string(),
-                error: sent.err(),
+                error: sent.err().map(|error| error.why),
             }
         });
         let source = settings.map(|(source, _)| source.to_owned());
         NotifyTestResponse { source, items: join_all(sends).await }
     }
 
-    async fn post(&self, url: &str, body: &impl Serialize) -> Result<(), String> {
+    /// Sends JSON. A response with one of the `permanent` statuses is not worth another try.
+    async fn post(&self, url: &str, body: &impl Serialize, permanent: &[u16]) -> Result<(), SendError> {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
         let body = serde_json::to_vec(body).map_err(|error| error.to_string())?;
         match (self.post_json)(url, body).await? {
-            (200..300, _) => Ok(()),
-            (status, text) => Err(format!("HTTP status {status} {}", text.trim()).trim_end().to_owned()),
+            (200..300, ..) => Ok(()),
+            (status, retry_after, text) => Err(SendError {
+                why: format!("HTTP status {status} {}", text.trim()).trim_end().to_owned(),
+                is_permanent: permanent.contains(&status),
+                retry_after,
+            }),
         }
     }
 }
@@ -172,6 +191,14 @@ impl fmt::Debug for Notifier {
 }
 
 impl Recipient {
+    /// Returns the maximum number of events in a message. PagerDuty needs each recovery to end its incident.
+    pub(crate) const fn max_events(&self) -> usize {
+        match self {
+            Self::PagerDuty(_) => usize::MAX,
+            Self::Email(_) | Self::Slack(_) | Self::Webhook(_) => 100,
+        }
+    }
+
     const fn channel(&self) -> &'static str {
         match self {
             Self::Email(_) => "email",

@@ -23,6 +23,7 @@ mod readiness;
 pub mod services;
 mod systemd;
 mod test_segment_size;
+mod tzdata;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -56,6 +57,7 @@ fn run(args: &ServeArgs) -> Result<(), ServeError> {
     for warning in warnings {
         tracing::warn!(warning);
     }
+    config.tzdata_dir.as_deref().map(tzdata::install).transpose()?;
     let runtime = runtime()?;
     let ended = runtime.block_on(node::run(config));
     // Nothing must be logged after the reason, which is the last line. The wait is short because a thread that waits

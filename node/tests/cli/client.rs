@@ -153,14 +153,11 @@ fn redirects_are_not_followed_and_responses_of_other_servers_are_errors() {
     assert_eq!((ran.exit, elsewhere.requests().len()), (ExitStatus::Usage, 0));
     assert!(ran.err.contains(&elsewhere.url()), "{}", ran.err);
 
-    let page = Node::start(|_| ScriptedResponse {
-        status: 502,
-        headers: vec![],
-        body: "<html>Bad Gateway</html>".into(),
-    });
+    let page =
+        Node::start(|_| ScriptedResponse { status: 500, headers: vec![], body: "<html>Error</html>".into() });
     let ran = cli(&["schedule", "get", "a/b", "--endpoint", &page.url()]);
     assert_eq!(ran.exit, ExitStatus::Failed);
-    assert!(ran.err.contains("(HTTP 502)"), "{}", ran.err);
+    assert!(ran.err.contains("(HTTP 500)"), "{}", ran.err);
 }
 
 #[test]
@@ -179,4 +176,13 @@ fn accept_clock_sends_the_clock_that_the_node_reported() {
     assert_eq!(ran.out, format!("clock accepted: log time is {shown}\n"));
     assert_eq!(node.lines()[1], "POST /v1/cluster/accept-clock");
     assert_eq!(node.requests()[1].body, json!({"clock": shown}));
+}
+
+#[test]
+fn the_next_endpoint_is_tried_if_a_proxy_answers_for_a_node_that_is_down() {
+    use crate::cli_support::{Node, cli, json_response};
+    let proxy = Node::start(|_| json_response(502, "Bad Gateway".into()));
+    let node = Node::start(|_| json_response(200, serde_json::json!({"items": []})));
+    let ran = cli(&["schedule", "ls", "--endpoint", &format!("{},{}", proxy.url(), node.url())]);
+    assert_eq!((ran.exit, node.requests().len()), (ExitStatus::Done, 1), "{}", ran.err);
 }

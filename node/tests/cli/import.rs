@@ -11,11 +11,12 @@ mod k8s;
 mod machine;
 mod machine_update;
 mod mail;
+mod meanings;
 mod paused;
 mod real_node;
 mod replace;
 mod rhythm;
-mod run_cronjob;
+mod systemd;
 
 use campanile_cli::importers::CommandTarget;
 use campanile_cli::importers::{Import, ImportOptions};

@@ -23,6 +23,7 @@ pub struct ReceivedRequest {
     pub query: String,
     pub headers: axum::http::HeaderMap,
     pub body: Value,
+    pub text: String,
 }
 
 impl ReceivedRequest {
@@ -128,6 +129,7 @@ where
         query: parts.uri.query().unwrap_or_default().to_owned(),
         headers: parts.headers,
         body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),
+        text: String::from_utf8_lossy(&bytes).into_owned(),
     };
     log.lock().unwrap().push(received.clone());
     let scripted = script(&received);

@@ -20,7 +20,7 @@ use trap::{Trap, names};
 
 fn rules(allow: &[&str], deny: &[&str]) -> EgressRules {
     let entries = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect();
-    EgressRules { allow: entries(allow), deny: entries(deny) }
+    EgressRules { allow: entries(allow), deny: entries(deny), ..EgressRules::default() }
 }
 
 fn no_members() -> Arc<dyn Fn() -> Vec<String> + Send + Sync> {

@@ -15,11 +15,9 @@ use campanile_server::dispatch::response_verdict::RequestFailure;
 use campanile_server::dispatch::transport::{
     HttpTransport, OutgoingRequest, TransportError, WebhookTransport,
 };
-use campanile_server::egress::{EgressPolicy, EgressRules};
+use campanile_server::egress::{DnsLookup, EgressPolicy, EgressRules};
 use futures_util::StreamExt;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ServerConnection, StreamOwned};
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone";
 /// The timeout of requests that must not time out.
@@ -59,13 +57,8 @@ fn receiver<S: Read + Write>(
 
 /// Starts a receiver whose certificate is from `ca`, and returns its port.
 fn tls_receiver(ca: &TestCa) -> u16 {
-    let (certificate, key) = ca.issue();
-    let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-    let builder = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
-    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-    let config = builder.with_single_cert(vec![certificate], key).unwrap();
-    receiver(OK, |socket| StreamOwned::new(ServerConnection::new(config.into()).unwrap(), socket)).0
+    let config = ca.server_config();
+    receiver(OK, |socket| StreamOwned::new(ServerConnection::new(config).unwrap(), socket)).0
 }
 
 #[tokio::test]
@@ -115,4 +108,67 @@ async fn the_timeout_includes_the_body() {
     let (port, _) = receiver("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\ndone", |socket| socket);
     let sent = send(&format!("http://127.0.0.1:{port}/"), None, Duration::from_secs(5)).await;
     assert_eq!(sent, Ok((200, vec![Ok("done".into()), Err("the request timed out".into())])));
+}
+
+/// Posts nothing to a URL. Names resolve to `10.0.0.1` and `10.9.0.1` below `mixed.test`, and not at all elsewhere.
+async fn post(url: &str, rules: EgressRules, ca_file: Option<&Path>) -> Result<u16, TransportError> {
+    let lookup: DnsLookup = Arc::new(|host| {
+        let found = host.ends_with("mixed.test").then(|| vec![[10, 0, 0, 1].into(), [10, 9, 0, 1].into()]);
+        Box::pin(std::future::ready(found.ok_or_else(|| std::io::Error::other("no such name"))))
+    });
+    let egress = EgressPolicy::with_lookup(rules, Arc::new(Vec::new), lookup);
+    let (transport, _) = HttpTransport::with_ca_file(Arc::new(egress), ca_file).unwrap();
+    let (url, headers) = (url.parse().unwrap(), HeaderMap::new());
+    let request = OutgoingRequest { method: Method::POST, url, headers, body: "".into(), timeout: LONG };
+    Ok(transport.send(request).await?.status)
+}
+
+fn with_proxy(port: u16) -> EgressRules {
+    let allow = ["hooks.test", "10.0.0.0/16", "127.0.0.1"].map(|entry| entry.parse().unwrap()).into();
+    let (proxy, no_proxy) = (format!("http://u:p@127.0.0.1:{port}"), vec!["127.0.0.0/8".parse().unwrap()]);
+    EgressRules { allow, deny: vec!["10.0.0.9".parse().unwrap()], proxy, no_proxy }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_gets_allowed_requests_with_its_password_and_no_others() {
+    let (port, proxy) = receiver(OK, |socket| socket);
+    for (url, why) in [
+        ("http://10.0.0.9/", "egress.deny"),
+        ("http://a.mixed.test/", "resolves to 10.9.0.1"),
+        ("http://other.test/", "add \"other.test\" to egress.allow"),
+    ] {
+        let error = post(url, with_proxy(port), None).await.unwrap_err();
+        assert!(error.why.contains(why), "{url}: {error:?}");
+    }
+    let (direct, _) = receiver(OK, |socket| socket);
+    assert_eq!(post(&format!("http://127.0.0.1:{direct}/"), with_proxy(port), None).await, Ok(200));
+    assert_eq!(post("http://hooks.test/a", with_proxy(port), None).await, Ok(200));
+    let head = proxy.join().unwrap();
+    for line in ["POST http://hooks.test/a HTTP/1.1", "proxy-authorization: Basic dTpw", "content-length: 0"]
+    {
+        assert!(head.iter().any(|found| found == line), "{line}: {head:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn https_goes_through_a_tunnel_and_still_checks_the_certificate() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), TestCa::new("trusted"));
+    ca.write_files(dir.path());
+    for ca_file in [Some(dir.path().join("ca.pem")), None] {
+        let config = ca.server_config();
+        let (port, _) = receiver(OK, |mut socket| {
+            let head: Vec<_> = BufReader::new(&socket)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            assert_eq!(head[0], "CONNECT 127.0.0.1:1 HTTP/1.1");
+            socket.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+            StreamOwned::new(ServerConnection::new(config).unwrap(), socket)
+        });
+        let rules = EgressRules { no_proxy: Vec::new(), ..with_proxy(port) };
+        let sent =
+            post("https://127.0.0.1:1/", rules, ca_file.as_deref()).await.map_err(|error| error.failure);
+        assert_eq!(sent, ca_file.map(|_| 200).ok_or(RequestFailure::NotConnected));
+    }
 }

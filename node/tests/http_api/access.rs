@@ -23,12 +23,12 @@ fn principal(headers: &HeaderMap) -> Result<Principal, Problem> {
     let header = headers.get("authorization").and_then(|value| value.to_str().ok()).ok_or_else(refused)?;
     let token = header.strip_prefix("Bearer ").ok_or_else(refused)?;
     if token == "right" {
-        return Ok(Principal { name: "admin".into(), access: Arc::new(Access::admin()) });
+        return Ok(Principal::new("admin".into(), Arc::new(Access::admin())));
     }
     let (scope, namespace) = token.split_once('@').unwrap_or((token, ""));
     let scopes = vec![scope.parse::<Scope>().map_err(|_| refused())?];
     let namespaces = Some(namespace).filter(|only| !only.is_empty()).map(Into::into).into_iter().collect();
-    Ok(Principal { name: "tester".into(), access: Arc::new(Access { scopes, namespaces }) })
+    Ok(Principal::new("tester".into(), Arc::new(Access { scopes, namespaces })))
 }
 
 /// Returns a leader with a changed setup.

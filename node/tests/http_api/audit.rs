@@ -39,7 +39,7 @@ async fn cluster() -> Api {
             let access = Access { scopes: vec![Scope::Read], namespaces: vec!["a".into()] };
             Ok::<_, Problem>(match headers.get("authorization") {
                 None => Principal::anonymous(),
-                Some(_) => Principal { name: "reader".into(), access: Arc::new(access) },
+                Some(_) => Principal::new("reader".into(), Arc::new(access)),
             })
         }
         .boxed()

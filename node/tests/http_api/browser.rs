@@ -124,7 +124,12 @@ async fn a_body_needs_the_media_type_of_its_operation() {
         ("PATCH", path, "application/merge-patch+json", "{}"),
         ("PATCH", path, "Application/JSON", "{}"),
         ("POST", "/v1/schedules/a/b/pause", "", ""),
-        ("PUT", "/v1/calendars/c", "text/calendar", "BEGIN:VCALENDAR\r\nEND:VCALENDAR\r\n"),
+        (
+            "PUT",
+            "/v1/calendars/c",
+            "text/calendar",
+            "BEGIN:VCALENDAR\nBEGIN:VEVENT\nDTSTART:20301224\nEND:VEVENT\nEND:VCALENDAR",
+        ),
     ] {
         let response = api.send(method, path, &[("content-type", media)], body).await;
         assert!(response.status.is_success(), "{method} {path} {media}: {}", response.text);

@@ -31,7 +31,10 @@ async fn a_calendar_is_put_read_listed_and_removed() {
         "a response can be put again: {}",
         again.text
     );
-    assert_eq!(api.get(PATH).await.body, created.body);
+    let mut stored = created.body.clone();
+    let upcoming = stored.as_object_mut().unwrap().remove("upcoming").unwrap();
+    assert_eq!(upcoming, json!([{"span": body["spans"][0]}, {"date": "2026-12-25"}, {"date": "2026-12-26"}]));
+    assert_eq!(api.get(PATH).await.body, stored);
     api.put("/v1/calendars/another", &json!({})).await;
     let list = api.get("/v1/calendars?limit=1").await;
     assert_eq!(list.body["items"][0]["name"], "another");

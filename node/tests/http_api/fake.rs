@@ -271,7 +271,7 @@ impl Api {
             ),
             authenticator,
             metrics: Arc::new(|format| async move { Ok(format!("{format:?}\n")) }.boxed()),
-            not_ready: Arc::new(Vec::new),
+            not_ready: Arc::new(|_| Vec::new()),
             hosts: Arc::new(|| vec![down()]),
             observer: None,
             backup: None,

@@ -37,7 +37,7 @@ fn user(headers: &HeaderMap) -> Principal {
         None => Principal::anonymous(),
         Some(_) => {
             let access = Access { scopes: vec![Scope::Write], namespaces: vec![OWN.into()] };
-            Principal { name: "ci".into(), access: Arc::new(access) }
+            Principal::new("ci".into(), Arc::new(access))
         }
     }
 }

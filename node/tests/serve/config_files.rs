@@ -70,7 +70,7 @@ fn every_error_is_one_line_with_its_position_and_a_fix() {
         (
             &with("[api]\nbind_to = \"127.0.0.1:1\""),
             "node.toml:3: unknown key api.bind_to; use one of: advertise, cert_file, client_ca_file, key_file, listen, \
-             rate_limit, token_file",
+             public_url, rate_limit, token_file",
         ),
         (
             &with("[api]\nlisen = \"127.0.0.1:1\""),

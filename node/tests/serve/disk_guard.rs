@@ -30,6 +30,11 @@ fn a_node_with_too_little_disk_space_is_not_ready_and_refuses_writes_but_not_del
         assert!(Instant::now() < deadline, "the node does not check its disk: {}", get(api, "/readyz"));
         std::thread::yield_now();
     }
+    // Workers can still report their results.
+    while get(api, "/readyz?for=clients") != "ok\n" {
+        assert!(Instant::now() < deadline, "{}", get(api, "/readyz?for=clients"));
+        std::thread::yield_now();
+    }
     let schedule = json!({
         "specs": [{"cron": "0 0 1 1 *"}],
         "target": {"webhook": {"url": "https://jobs.internal/run"}},

@@ -18,3 +18,4 @@ mod secrets;
 mod serve_support;
 mod start;
 mod tls;
+mod user_files;

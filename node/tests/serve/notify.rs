@@ -4,6 +4,7 @@
 
 mod configuration;
 mod mail_server;
+mod services;
 mod workers;
 
 use std::path::PathBuf;
@@ -83,6 +84,11 @@ impl Setting {
     }
 }
 
+/// Returns the first line of a message for Slack.
+fn subject(message: &Value) -> &str {
+    message["text"].as_str().unwrap().lines().next().unwrap().trim_matches('*')
+}
+
 #[test]
 fn five_hundred_failures_are_one_message_with_the_last_lines() {
     let setting = Setting::new();
@@ -96,12 +102,14 @@ fn five_hundred_failures_are_one_message_with_the_last_lines() {
 
     let (slack, mail) = (setting.slack(), setting.mail.received());
     assert_eq!((slack.len(), mail.len()), (1, 1), "{slack:#?} {mail:#?}");
-    assert_eq!(slack[0]["text"], "default/job failed 500 times: HTTP status 400");
+    assert_eq!(subject(&slack[0]), "default/job failed 500 times: HTTP status 400");
     assert_eq!(mail[0].to, "<ops@example.com>");
     for expected in [
         "Subject: default/job failed 500 times: HTTP status 400",
         "campanile@example.com",
         "Message-ID: <",
+        "MIME-Version: 1.0",
+        "Auto-Submitted: auto-generated",
         "    | \"no such table\"",
         "campanile firing rerun frg_",
         "campanile logs frg_",
@@ -122,7 +130,7 @@ fn a_message_is_sent_after_the_node_was_killed_and_started_again() {
 
     let _node = setting.start(1);
     setting.wait_for_messages();
-    assert_eq!(setting.slack()[0]["text"], "default/job failed: HTTP status 400");
+    assert_eq!(subject(&setting.slack()[0]), "default/job failed: HTTP status 400");
 }
 
 #[test]

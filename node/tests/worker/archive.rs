@@ -2,12 +2,11 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use axum::body::{Body, to_bytes};
-use axum::http::{Request, StatusCode};
 use serde_json::{Value, json};
 
+use super::cli_support::{Node as Service, ScriptedResponse};
 use super::fake::Queue;
 use super::node::Node;
 use super::process::{Process, lines, worker};
@@ -72,57 +71,75 @@ fn a_bucket_without_credentials_is_an_error_before_work_is_leased() {
     let queue = Queue::with([Value::Null]);
     let node = Node::start(&queue);
     let mut line = worker(&[&node], &["--output-archive", "s3://logs"], &[]);
-    line.env_remove("AWS_ACCESS_KEY_ID");
+    line.env_clear();
     let ended = Process::start(line).ended();
     assert!(ended.code == Some(2) && ended.err.contains("AWS_ACCESS_KEY_ID"), "{ended:?}");
     assert!(queue.change(|state| state.polls.is_empty()));
 }
 
-/// A request for an upload: method, path, query and body.
-type Upload = (String, String, String, Vec<u8>);
-
-/// Starts a server that rejects the first upload as overloaded. Returns its address and the uploads.
-async fn s3_server() -> (String, Arc<Mutex<Vec<Upload>>>) {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = format!("http://{}", listener.local_addr().unwrap());
-    let uploads: Arc<Mutex<Vec<Upload>>> = Arc::default();
-    let received = uploads.clone();
-    let router = axum::Router::new().fallback(move |request: Request<Body>| {
-        let received = received.clone();
-        async move {
-            let (parts, body) = request.into_parts();
-            let body = to_bytes(body, usize::MAX).await.unwrap().to_vec();
-            let (path, query) =
-                (parts.uri.path().to_owned(), parts.uri.query().unwrap_or_default().to_owned());
-            let mut received = received.lock().unwrap();
-            received.push((parts.method.to_string(), path, query, body));
-            if received.len() == 1 { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK }
-        }
-    });
-    tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
-    (address, uploads)
+/// Starts a bucket that answers its first upload with a timeout, and the services for temporary credentials. `deploy/tests`
+/// has a real bucket.
+fn amazon() -> Service {
+    let is_first = AtomicBool::new(true);
+    Service::start(move |request| {
+        let has = |name: &str, value: &str| request.header(name).as_deref() == Some(value);
+        let keys = |key: &str| json!({"AccessKeyId": key, "SecretAccessKey": "s", "Token": "t"}).to_string();
+        let (status, body) = match request.path.as_str() {
+            "/sts" if request.text.ends_with("WebIdentityToken=from-file") => {
+                (200, "<AccessKeyId>web</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>".into())
+            }
+            "/pod" if has("authorization", "from-file") => (200, keys("pod")),
+            "/latest/api/token" => (200, "session".into()),
+            "/latest/meta-data/iam/security-credentials/" => (200, "role".into()),
+            "/latest/meta-data/iam/security-credentials/role" if has("x-aws-ec2-metadata-token", "session") => (200, keys("ec2")),
+            _ if is_first.swap(false, Ordering::Relaxed) => (400, "<Error><Code>RequestTimeout</Code></Error>".into()),
+            _ => (200, String::new()),
+        };
+        ScriptedResponse { status, headers: Vec::new(), body }
+    })
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_gets_the_whole_output_also_after_a_failed_upload() {
-    let (address, uploads) = s3_server().await;
-    let queue = Queue::default();
-    queue.push_fields(command(LONG));
-    let node = Node::start(&queue);
-    let mut line = worker(&[&node], &["--output-archive", "s3://logs/jobs/"], &[]);
-    line.env("AWS_ENDPOINT_URL", address).env("AWS_REGION", "here").env("NO_PROXY", "127.0.0.1");
-    line.env("AWS_ACCESS_KEY_ID", "key").env("AWS_SECRET_ACCESS_KEY", "secret");
-    let process = Process::start(line);
-    let lease = queue.settled(1).remove(0);
-    let ended = process.stopped();
-    assert_eq!(ended.code, Some(0), "{}", ended.err);
-    let location = format!("[whole output: s3://logs/jobs/{FIRST}]\n");
-    assert!(lease.output().ends_with(&location), "{}\n{}", lease.output(), ended.err);
-    let uploads = uploads.lock().unwrap();
-    assert_eq!(uploads.len(), 2);
-    for (method, path, query, body) in uploads.iter() {
-        assert_eq!((method.as_str(), path.as_str()), ("PUT", format!("/logs/jobs/{FIRST}").as_str()));
-        assert!(query.contains("X-Amz-Signature=") && query.contains("key%2F"), "{query}");
-        assert!(*body == vec![b'x'; 200_000], "{} bytes", body.len());
+#[test]
+fn a_bucket_gets_the_output_with_each_kind_of_credentials_also_after_a_failed_upload() {
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&token, "from-file\n").unwrap();
+    for (key, variables) in [
+        (
+            "own",
+            "CAMPANILE_ARCHIVE_ACCESS_KEY_ID=own CAMPANILE_ARCHIVE_SECRET_ACCESS_KEY=s AWS_ACCESS_KEY_ID=job AWS_SECRET_ACCESS_KEY=s",
+        ),
+        ("web", "AWS_ROLE_ARN=role AWS_WEB_IDENTITY_TOKEN_FILE={token} AWS_ENDPOINT_URL_STS={url}/sts"),
+        (
+            "pod",
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI={url}/pod AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={token}",
+        ),
+        ("ec2", "CAMPANILE_ARCHIVE_INSTANCE_ROLE=true AWS_EC2_METADATA_SERVICE_ENDPOINT={url}"),
+    ] {
+        let (amazon, queue) = (amazon(), Queue::default());
+        queue.push_fields(command("echo \"[$CAMPANILE_ARCHIVE_ENDPOINT_URL]\""));
+        let node = Node::start(&queue);
+        let mut line = worker(&[&node], &["--output-archive", "s3://logs/jobs/"], &[]);
+        let variables = format!(
+            "{variables} CAMPANILE_ARCHIVE_ENDPOINT_URL={{url}}/v1/s3 AWS_DEFAULT_REGION=here PATH=/usr/bin:/bin"
+        );
+        let variables =
+            variables.replace("{url}", &amazon.url()).replace("{token}", token.path().to_str().unwrap());
+        line.env_clear().envs(variables.split(' ').filter_map(|variable| variable.split_once('=')));
+        let process = Process::start(line);
+        let lease = queue.settled(1).remove(0);
+        let ended = process.stopped();
+        assert_eq!(lease.output(), "[]\n", "{key}: {}", ended.err);
+        let uploads: Vec<_> =
+            amazon.requests().into_iter().filter(|request| request.path.contains("logs")).collect();
+        assert_eq!(uploads.len(), 2);
+        for upload in uploads {
+            assert_eq!((&upload.path, upload.text.as_str()), (&format!("/v1/s3/logs/jobs/{FIRST}"), "[]\n"));
+            assert_eq!(upload.header("content-md5").as_deref(), Some("WOBJTFHTDrNJT3yRmJhruQ=="));
+            assert!(
+                upload.query.contains(&format!("Credential={key}%2F")) && upload.query.contains("%2Fhere%2F"),
+                "{}",
+                upload.query
+            );
+        }
     }
 }

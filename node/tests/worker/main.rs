@@ -5,6 +5,8 @@
 
 mod archive;
 mod as_in_cron;
+#[path = "../cli_support/mod.rs"]
+mod cli_support;
 mod commands;
 mod dev;
 mod fake;

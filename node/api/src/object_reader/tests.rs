@@ -80,7 +80,7 @@ fn all_errors_are_reported_at_once_with_their_pointers() {
             ("/outer/w", "\"skp\" is not a valid value"),
             ("/outer/s", "\"1x\" is not a duration"),
             ("/outer/labels/k", "expected a text, got a number"),
-            ("/outer/l/1", "expected a text, got a number"),
+            ("/outer/l/1", "2 has no unit"),
             ("/outer/l/2", "\"x\" is not a duration"),
             ("/outer/b~1c", "unknown field \"b/c\""),
         ]

@@ -116,6 +116,10 @@ impl FromJson for Arc<str> {
 
 impl FromJson for Span {
     fn from_json(json: Json<'_>) -> Option<Self> {
+        if let Value::Number(number) = json.value {
+            json.add_error(format!("{number} has no unit"), format!("for seconds, write {number}s"));
+            return None;
+        }
         let text = json.text()?;
         let span = text.parse().ok();
         if span.is_none() {

@@ -143,6 +143,7 @@ fn webhook() -> impl Strategy<Value = Target> {
             timeout,
             secret: signed.0.map(Arc::from),
             cloud_events: signed.1,
+            content_type: Since(signed.1.then(|| "text/plain".into())),
         }))
     })
 }

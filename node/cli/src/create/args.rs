@@ -122,6 +122,9 @@ pub(crate) struct TargetArgs {
     /// HTTP header of the webhook, as `name: value`
     #[arg(long, value_name = "HEADER", value_parser = header, conflicts_with_all = NO_WEBHOOK)]
     pub(super) header: Vec<(String, String)>,
+    /// Media type of the body of the webhook; a payload that is a JSON string is then sent without its quotes
+    #[arg(long, value_name = "TYPE", conflicts_with_all = NO_WEBHOOK)]
+    pub(super) content_type: Option<String>,
 }
 
 /// Flags that set the policies of a schedule.

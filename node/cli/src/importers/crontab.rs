@@ -20,6 +20,7 @@ mod zone;
 use std::collections::BTreeMap;
 
 use campanile_api::notify::Notify;
+use campanile_core::text::{self, NotText};
 use campanile_core::time::{Span, Timestamp};
 
 use super::CommandTarget;
@@ -81,12 +82,11 @@ pub(crate) fn read_machine(
 }
 
 fn read_lines(text: &[u8], mut reader: Reader<'_>) -> Import {
-    for (place, line) in text.split(|byte| *byte == b'\n').enumerate() {
-        reader.line = place + 1;
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
-        match std::str::from_utf8(line) {
-            Ok(line) => reader.read(line),
-            Err(error) => reader.not_text(error.valid_up_to()),
+    for (number, line) in (1..).zip(text::lines(text)) {
+        reader.line = number;
+        match line {
+            Ok(line) => reader.read(&line),
+            Err(NotText { column, .. }) => reader.not_text(column),
         }
     }
     reader.end();
@@ -211,14 +211,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn not_text(&mut self, at: usize) {
+    fn not_text(&mut self, column: usize) {
         self.name = None;
         self.directive = None;
-        self.report_error(
-            Some(at + 1),
-            "is not UTF-8 text".into(),
-            "convert the file, for example with iconv",
-        );
+        self.report_error(Some(column), "is not UTF-8 text".into(), NotText::HINT);
     }
 
     /// Reports what applies to the whole file.

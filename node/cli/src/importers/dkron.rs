@@ -17,6 +17,8 @@ mod job;
 
 mod hashed_field;
 
+mod nodes;
+
 use super::names::UniqueNames;
 use super::spanned::{Entry, Kind, ObjectReader, SpannedValue};
 use super::{Import, ImportOptions, Severity, Unreadable};
@@ -28,7 +30,7 @@ const HINT_MACHINE: &str = "set it where the commands run";
 /// # Errors
 /// Fails if the text is not valid JSON. Problems of a single job become diagnostics.
 pub fn read(text: &[u8], settings: &ImportOptions) -> Result<Import, Unreadable> {
-    let text = std::str::from_utf8(text).map_err(|_| Unreadable::not_text())?;
+    let text = &campanile_core::text::decode(text)?;
     let root = SpannedValue::from_json(text)?;
     let mut import = Import::default();
     let mut names = UniqueNames::default();

@@ -11,6 +11,8 @@
 
 mod command;
 
+mod failure_policy;
+
 mod job;
 
 mod pod;
@@ -33,7 +35,7 @@ const HINT_RUNNER: &str = "set it where the containers run";
 /// # Errors
 /// Fails if the text is not valid YAML. Problems of a single object become diagnostics.
 pub fn read(text: &[u8], settings: &ImportOptions) -> Result<Import, Unreadable> {
-    let text = std::str::from_utf8(text).map_err(|_| Unreadable::not_text())?;
+    let text = &campanile_core::text::decode(text)?;
     let mut reader = Reader { settings, names: UniqueNames::default(), import: Import::default() };
     for document in SpannedValue::all_from_yaml(text)? {
         reader.object(&document, None);

@@ -12,6 +12,7 @@ mod yaml;
 
 use std::collections::BTreeSet;
 
+use campanile_core::text::NotText;
 use serde_json::{Number, Value};
 
 use super::{Import, Severity, SourceLocation};
@@ -28,9 +29,12 @@ pub struct Unreadable {
     pub detail: String,
 }
 
-impl Unreadable {
-    pub(super) fn not_text() -> Self {
-        Self { place: None, detail: "is not UTF-8 text".to_owned() }
+impl From<NotText> for Unreadable {
+    fn from(NotText { line, .. }: NotText) -> Self {
+        Self {
+            place: Some(SourceLocation { line, column: None }),
+            detail: format!("is not UTF-8 text; {}", NotText::HINT),
+        }
     }
 }
 
@@ -191,9 +195,9 @@ impl<'a> ObjectReader<'a> {
         self.read_names.extend(names);
     }
 
-    /// Reports that a field is not carried over, if it exists.
+    /// Reports that a field is not carried over, unless it is missing or an empty map.
     pub(super) fn warn_unsupported(&mut self, name: &'static str, hint: &str, import: &mut Import) {
-        if let Some(entry) = self.get(name) {
+        if let Some(entry) = self.get(name).filter(|entry| entry.value.kind != Kind::Map(Vec::new())) {
             let detail = format!("{} is not carried over", self.at(name));
             import.report(entry.place, Severity::Warning, detail, hint);
         }

@@ -31,7 +31,8 @@ impl ClusterSettings {
     /// with the most nodes, which is the newest.
     pub(super) fn read(dir: &Path) -> Option<Self> {
         let files = fs::read_dir(dir).ok()?.filter_map(|entry| Some(entry.ok()?.path().join(FILE)));
-        let tables = files.filter_map(|file| fs::read_to_string(file).ok()?.parse::<Table>().ok());
+        let tables =
+            files.filter_map(|file| campanile_api::text_file::read(&file).ok()?.parse::<Table>().ok());
         tables.filter_map(|table| Self::from_table(&table)).max_by_key(|found| found.peers.len())
     }
 

@@ -7,6 +7,8 @@
 //! A token with an unknown key id makes the node read the keys again, because issuers replace their keys. Anyone can
 //! send such tokens, so this happens at most once in 10 seconds.
 
+mod session;
+
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -15,13 +17,14 @@ use campanile_api::problem::{Code, Problem};
 use campanile_core::token::Access;
 use futures_util::future::BoxFuture;
 use jsonwebtoken::jwk::{Jwk, JwkSet};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header, get_current_timestamp};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::Principal;
+use crate::config::Secret;
 
 /// The prefix of the names of these users. The names of tokens cannot have it.
 pub const USER_PREFIX: &str = "oidc:";
@@ -60,6 +63,8 @@ pub struct OidcOptions {
     pub user_claim: String,
     /// The roles. The first one that matches applies.
     pub roles: Vec<Role>,
+    /// A secret of all nodes. It signs sessions.
+    pub session_secret: Secret,
 }
 
 /// The access of users whose claim has a value.
@@ -67,7 +72,7 @@ pub struct OidcOptions {
 pub struct Role {
     /// The claim, such as `groups`. Dots separate the names of nested claims: `realm_access.roles`.
     pub claim: String,
-    /// The value: the claim itself, or one of its elements if it is a list.
+    /// The value: the claim itself, an element of a list, a key of an object, or a word of `scope` or `scp`.
     pub value: String,
     /// The scopes and namespaces.
     pub access: Arc<Access>,
@@ -122,40 +127,48 @@ impl Oidc {
     /// not respond.
     pub async fn authenticate(&self, token: &str) -> Result<Principal, Problem> {
         let header = decode_header(token).map_err(|error| invalid(&error))?;
+        if session::is_session(&header) {
+            return session::open(&self.options, token);
+        }
         if !ALGORITHMS.contains(&header.alg) {
             return Err(unauthenticated(&format!("the algorithm {:?} is not accepted", header.alg)));
         }
         let key = self.key(header.kid.as_deref()).await?;
         let mut validation = Validation::new(header.alg);
-        validation.leeway = LEEWAY;
-        validation.validate_nbf = true;
+        // The library cannot read times with a fraction if numbers keep all their digits.
+        validation.validate_exp = false;
         validation.set_issuer(&[&self.options.issuer]);
         validation.set_audience(&[&self.options.audience]);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        validation.set_required_spec_claims(&["iss", "aud"]);
         let claims =
             decode::<Map<String, Value>>(token, &key, &validation).map_err(|error| invalid(&error))?;
-        self.principal(claims.claims)
+        self.principal(&Value::Object(claims.claims), token)
     }
 
-    fn principal(&self, claims: Map<String, Value>) -> Result<Principal, Problem> {
-        let claims = Value::Object(claims);
+    fn principal(&self, claims: &Value, token: &str) -> Result<Principal, Problem> {
         let OidcOptions { user_claim, roles, .. } = &self.options;
-        let name = claim(&claims, user_claim)
-            .and_then(Value::as_str)
-            .filter(|name| is_name(name))
-            .ok_or_else(|| unauthenticated(&format!("it has no claim {user_claim:?} with a user name")))?;
-        if user_claim == "email" && claim(&claims, "email_verified") == Some(&Value::Bool(false)) {
+        let expires = check_times(claims)?;
+        let name = claim(claims, user_claim).and_then(Value::as_str);
+        let name =
+            name.ok_or_else(|| unauthenticated(&format!("it has no claim {user_claim:?} with a user name")))?;
+        if !is_name(name) {
+            return Err(unauthenticated(&format!(
+                "its claim {user_claim:?} must have 1 to 200 visible characters"
+            )));
+        }
+        let is_verified =
+            claim(claims, "email_verified").is_none_or(|value| *value == true || value == "true");
+        if user_claim == "email" && !is_verified {
             return Err(unauthenticated("its e-mail address is not verified"));
         }
-        let role = roles.iter().find(|role| match claim(&claims, &role.claim) {
-            Some(Value::String(text)) => *text == role.value,
-            Some(Value::Array(values)) => values.iter().any(|value| value.as_str() == Some(&role.value)),
-            _ => false,
-        });
+        let role = roles.iter().find(|role| role.matches(claims));
         let role = role.ok_or_else(|| {
             Problem::new(Code::Forbidden, format!("no role in oidc.roles matches the claims of {name}"))
         })?;
-        Ok(Principal { name: format!("{USER_PREFIX}{name}"), access: Arc::clone(&role.access) })
+        Ok(Principal {
+            session: session::for_long_token(&self.options, token, (name, role), expires),
+            ..role.user(name)
+        })
     }
 
     /// Returns the key with this id. Without an id, the issuer must have only one key.
@@ -223,6 +236,38 @@ impl Oidc {
     }
 }
 
+impl Role {
+    fn matches(&self, claims: &Value) -> bool {
+        match claim(claims, &self.claim) {
+            // RFC 6749, 3.3. Values of other claims can contain spaces.
+            Some(Value::String(words)) if matches!(self.claim.as_str(), "scope" | "scp") => {
+                *words == self.value || words.split(' ').any(|word| word == self.value)
+            }
+            Some(Value::String(text)) => *text == self.value,
+            Some(Value::Array(values)) => values.iter().any(|value| value.as_str() == Some(&self.value)),
+            Some(Value::Object(keys)) => {
+                keys.get(&self.value).is_some_and(|value| !value.is_null() && *value != false)
+            }
+            _ => false,
+        }
+    }
+
+    fn user(&self, name: &str) -> Principal {
+        Principal::new(format!("{USER_PREFIX}{name}"), Arc::clone(&self.access))
+    }
+}
+
+/// Checks that a token is valid now, and returns when it expires.
+fn check_times(claims: &Value) -> Result<f64, Problem> {
+    let (now, leeway) = (get_current_timestamp() as f64, LEEWAY as f64);
+    match (claims["exp"].as_f64(), claims["nbf"].as_f64()) {
+        (None, _) => Err(unauthenticated("it has no claim \"exp\"")),
+        (Some(expires), _) if expires < now - leeway => Err(unauthenticated("it has expired")),
+        (_, Some(starts)) if starts > now + leeway => Err(unauthenticated("it is not valid yet")),
+        (Some(expires), _) => Ok(expires),
+    }
+}
+
 fn find<'a>(set: &'a JwkSet, id: Option<&str>) -> Option<&'a Jwk> {
     match (id, set.keys.as_slice()) {
         (Some(id), _) => set.find(id),
@@ -231,9 +276,10 @@ fn find<'a>(set: &'a JwkSet, id: Option<&str>) -> Option<&'a Jwk> {
     }
 }
 
-/// Returns true for a name without characters that are invisible or separate fields in logs.
+/// Returns true for a name without control characters and invisible ones.
 fn is_name(text: &str) -> bool {
-    let is_allowed = |char: char| char.is_alphanumeric() || " @._-+:/|".contains(char);
+    let is_allowed =
+        |char: char| char.is_alphanumeric() || char.is_ascii_graphic() || char.escape_debug().len() == 1;
     (1..=200).contains(&text.len()) && text.chars().all(is_allowed)
 }
 
@@ -245,8 +291,9 @@ fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
 fn invalid(error: &jsonwebtoken::errors::Error) -> Problem {
     use jsonwebtoken::errors::ErrorKind;
     unauthenticated(match error.kind() {
-        ErrorKind::ExpiredSignature => "it has expired",
-        ErrorKind::ImmatureSignature => "it is not valid yet",
+        ErrorKind::MissingRequiredClaim(name) => {
+            return unauthenticated(&format!("it has no claim {name:?}"));
+        }
         ErrorKind::InvalidIssuer => "it is from another issuer than oidc.issuer",
         ErrorKind::InvalidAudience => "it is for another audience than oidc.audience",
         ErrorKind::InvalidSignature => "its signature is wrong",

@@ -1,4 +1,4 @@
-//! The sections `[smtp]` and `[[notify]]`: the mail server, and the recipients of notifications.
+//! The sections `[smtp]`, `[pagerduty]` and `[[notify]]`: the services, and the recipients of notifications.
 
 use std::path::PathBuf;
 
@@ -34,6 +34,13 @@ pub struct Smtp {
     /// The sender of all messages.
     #[serde(deserialize_with = "optional")]
     pub from: Option<String>,
+}
+
+/// The service of PagerDuty.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PagerDuty {
+    /// The URL of the Events API.
+    pub url: String,
 }
 
 /// The encryption of the connection to the mail server.
@@ -127,7 +134,7 @@ pub(super) fn read_secrets(config: &mut Config, settings: &mut Settings) {
     }
 }
 
-/// Adds an error for each invalid value of the two sections.
+/// Adds an error for each invalid value of these sections.
 pub(super) fn validate(config: &Config, settings: &mut Settings) {
     let smtp = &config.smtp;
     if smtp.host.is_some() && !smtp.from.as_deref().is_some_and(is_address) {

@@ -60,8 +60,9 @@ pub(super) fn password_from_file(path: &Path) -> Result<Secret, String> {
 
 /// Reads a file with secrets.
 pub(super) fn read(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|error| {
-        format!("{} cannot be read ({error}); make it readable for this user", path.display())
+    campanile_api::text_file::read(path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::InvalidData => format!("{}: {error}", path.display()),
+        _ => format!("{} cannot be read ({error}); make it readable for this user", path.display()),
     })
 }
 

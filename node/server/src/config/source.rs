@@ -5,6 +5,7 @@
 //! key, and each error names its file and line, its variable or its flag.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use serde::Deserialize;
@@ -14,6 +15,7 @@ use toml::{Spanned, Table, Value};
 use super::{Config, ServeArgs};
 use crate::egress::EgressRules;
 use campanile_api::suggest::did_you_mean;
+use campanile_api::text_file;
 
 /// Every key with its default and a description.
 const DEFAULTS: &str = include_str!("defaults.toml");
@@ -26,17 +28,21 @@ pub(super) struct Settings {
     /// Where each key was set: `node.toml:3`, a variable, or a flag. Keys with their default are missing.
     origins: BTreeMap<String, String>,
     pub(super) errors: Vec<String>,
+    /// True if the file is missing, or is not TOML.
+    pub(super) lacks_file: bool,
 }
 
 impl Settings {
     pub(super) fn merge(environment: Vec<(String, String)>, args: &ServeArgs) -> Self {
         let table = DEFAULTS.parse().expect("defaults.toml is valid");
-        let mut settings = Self { table, origins: BTreeMap::new(), errors: Vec::new() };
+        let mut settings = Self { table, origins: BTreeMap::new(), errors: Vec::new(), lacks_file: false };
         if args.dev {
             settings.set_dev_defaults();
         }
         if let Some(path) = &args.config {
-            settings.add_file(path);
+            let added = settings.add_file(path);
+            settings.lacks_file = added.is_err();
+            settings.errors.extend(added.err());
         }
         for (variable, text) in environment {
             let key = variable.trim_start_matches("CAMPANILE_").replace("__", ".").to_ascii_lowercase();
@@ -83,25 +89,18 @@ impl Settings {
         }
     }
 
-    fn add_file(&mut self, path: &Path) {
+    fn add_file(&mut self, path: &Path) -> Result<(), String> {
         let name = path.display();
-        let text = match std::fs::read_to_string(path) {
-            Ok(text) => text,
-            Err(error) => {
-                return self
-                    .errors
-                    .push(format!("{name}: cannot read the file ({error}); give the path of a TOML file"));
-            }
-        };
+        let text = text_file::read(path).map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => format!("{name}: {error}"),
+            _ => format!("{name}: cannot read the file ({error}); give the path of a TOML file"),
+        })?;
         let line = |offset| 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
-        let document = match DeTable::parse(&text) {
-            Ok(document) => document.into_inner(),
-            Err(error) => {
-                let line = line(error.span().map_or(0, |span| span.start));
-                let message = error.message().replace('\n', "; ");
-                return self.errors.push(format!("{name}:{line}: invalid TOML: {message}"));
-            }
-        };
+        let document = DeTable::parse(&text).map_err(|error| {
+            let line = line(error.span().map_or(0, |span| span.start));
+            format!("{name}:{line}: invalid TOML: {}", error.message().replace('\n', "; "))
+        });
+        let document = document?.into_inner();
         let origin = |offset| format!("{name}:{}", line(offset));
         // An integer beyond 64 bits stays a text, which no numeric key accepts.
         let untyped = |value: &Spanned<DeValue<'_>>| {
@@ -119,6 +118,7 @@ impl Settings {
                 _ => self.set(key.get_ref(), untyped(&value), origin(key.span().start)),
             }
         }
+        Ok(())
     }
 
     fn set(&mut self, key: &str, value: Value, origin: String) {

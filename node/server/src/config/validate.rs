@@ -42,6 +42,7 @@ const LEAST_LEASES: u32 = 6;
 pub(super) fn validate(config: &Config, settings: &mut Settings) -> Vec<String> {
     let mut validator = Validator { config, settings };
     validator.texts();
+    validator.urls();
     validator.peers();
     validator.elections();
     validator.watchdog();
@@ -61,6 +62,21 @@ struct Validator<'a> {
 }
 
 impl Validator<'_> {
+    fn urls(&mut self) {
+        let Config { api, egress, pagerduty, .. } = self.config;
+        for (key, url, example) in [
+            ("api.public_url", api.public_url.as_deref().unwrap_or_default(), "https://jobs.example.com"),
+            ("egress.proxy", &egress.proxy, "http://proxy:3128"),
+            ("pagerduty.url", &pagerduty.url, "https://events.eu.pagerduty.com/v2/enqueue"),
+        ] {
+            if !url.is_empty()
+                && !url::Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https"))
+            {
+                self.error(key, &format!("must be an http or https URL, such as \"{example}\""));
+            }
+        }
+    }
+
     fn texts(&mut self) {
         let Config { api, peer, cluster, log, .. } = self.config;
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');

@@ -45,7 +45,7 @@ pub fn failed(failure: RequestFailure) -> AttemptResult {
 }
 
 /// Parses `Retry-After`: seconds or an HTTP date. Returns `None` for other texts.
-fn not_before(text: &str, now: Timestamp) -> Option<Timestamp> {
+pub(crate) fn not_before(text: &str, now: Timestamp) -> Option<Timestamp> {
     let text = text.trim();
     if let Ok(secs) = text.parse::<u64>() {
         return Some(now + Span::from_secs(secs));

@@ -7,6 +7,7 @@
 //! ```
 
 mod http;
+mod proxy;
 mod tls;
 
 use std::fmt::Debug;
@@ -73,7 +74,7 @@ const POST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of the response that [`post_json`] returns, in bytes.
 const POST_RESPONSE: usize = 200;
 
-/// Sends a POST request with a JSON body. Returns the status and the start of the response.
+/// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
 ///
 /// # Errors
 /// Returns why there is no response.
@@ -81,7 +82,7 @@ pub async fn post_json(
     transport: &dyn WebhookTransport,
     url: Url,
     body: Vec<u8>,
-) -> Result<(u16, String), String> {
+) -> Result<(u16, Option<String>, String), String> {
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
     let outgoing =
         OutgoingRequest { method: Method::POST, url, headers, body: body.into(), timeout: POST_TIMEOUT };
@@ -90,7 +91,7 @@ pub async fn post_json(
         Some(Ok(bytes)) => String::from_utf8_lossy(&bytes[..bytes.len().min(POST_RESPONSE)]).into_owned(),
         Some(Err(_)) | None => String::new(),
     };
-    Ok((response.status, start))
+    Ok((response.status, response.retry_after, start))
 }
 
 impl WebhookResponse {

@@ -168,6 +168,8 @@ fn build_request(
     let url = Url::parse(&webhook.url).map_err(|error| error.to_string())?;
     let method = Method::from_bytes(webhook.method.as_bytes()).map_err(|error| error.to_string())?;
     let body = body_of(order.firing);
+    let text = webhook.content_type.0.as_ref().and_then(|_| serde_json::from_str::<String>(&body).ok());
+    let body = text.unwrap_or(body);
     let headers = headers::of(order, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
     Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: order.within })
 }

@@ -10,7 +10,7 @@ const ADD_LOOPBACK: &str = "add \"127.0.0.0/8\" or the host to egress.allow of e
 
 fn rules(allow: &[&str], deny: &[&str]) -> EgressRules {
     let entries = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect();
-    EgressRules { allow: entries(allow), deny: entries(deny) }
+    EgressRules { allow: entries(allow), deny: entries(deny), ..EgressRules::default() }
 }
 
 /// Creates the policy of a cluster with these members. Its DNS knows only these names.

@@ -14,7 +14,7 @@ use crate::service::Consistency;
 use crate::service::calendars::no_such_calendar;
 use crate::service::write::Caller;
 use campanile_api::calendar::{
-    Calendar, CalendarDryRun, CalendarRequest, CalendarSummary, check_name, read_calendar,
+    Calendar, CalendarDryRun, CalendarNotes, CalendarRequest, CalendarSummary, check_name, read_calendar,
 };
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
@@ -54,7 +54,7 @@ pub(crate) async fn get(
 ) -> ApiResult {
     let machine = app.service.read(consistency).await?;
     let named = machine.calendar(&name).ok_or_else(|| no_such_calendar(&name))?;
-    let shown = Calendar::of(&name, named, machine.calendar_users(&name), Vec::new());
+    let shown = Calendar::of(&name, named, machine.calendar_users(&name), CalendarNotes::default());
     Ok(with_etag(json(StatusCode::OK, &shown), named.updated_index))
 }
 
@@ -92,14 +92,14 @@ pub(crate) async fn put(
     check_name(&name)?;
     let condition = precondition(&headers)?;
     let is_ical = is_ical(&headers)?;
-    let (calendar, remarks) = app
+    let (calendar, notes) = app
         .service
         .run_blocking_for_write(move |service| read_calendar(&body, is_ical, service.now()))
         .await?;
     if dry_run {
-        return ok(&app.service.dry_run_put_calendar(name, condition, calendar, remarks).await?);
+        return ok(&app.service.dry_run_put_calendar(name, condition, calendar, notes).await?);
     }
-    let written = app.service.put_calendar(&caller, &name, condition, (calendar, remarks)).await?;
+    let written = app.service.put_calendar(&caller, &name, condition, (calendar, notes)).await?;
     Ok(response::written(&name, &written))
 }
 

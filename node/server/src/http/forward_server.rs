@@ -127,7 +127,7 @@ fn request_of(forwarded: ForwardedRequest, caller: Caller) -> Request {
     *request.method_mut() = forwarded.head.method.parse().unwrap_or_default();
     *request.uri_mut() = forwarded.head.uri.parse().unwrap_or_default();
     *request.headers_mut() = headers_of(&forwarded.head.headers);
-    let principal = Principal { name: forwarded.head.by, access: Arc::new(forwarded.head.access) };
+    let principal = Principal::new(forwarded.head.by, Arc::new(forwarded.head.access));
     request.extensions_mut().insert(principal);
     request.extensions_mut().insert(caller);
     request

@@ -91,7 +91,7 @@ impl ForwardableWrite {
             "/v1/apply" => read_set(&app.service, body).await?,
             _ => (read_body(body).await?, None),
         };
-        let Some(Principal { name, access }) = parts.extensions.get::<Principal>().cloned() else {
+        let Some(Principal { name, access, .. }) = parts.extensions.get::<Principal>().cloned() else {
             return Err(Problem::new(Code::Unauthenticated, "the request has no user"));
         };
         let client = parts.extensions.get::<ClientAddress>();

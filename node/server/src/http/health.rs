@@ -2,12 +2,12 @@
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
 
-use super::App;
 use super::accept::weight;
 use super::response::{ApiResult, problem_response};
+use super::{App, ReadyFor};
 use crate::auth::Principal;
 use crate::metrics::{Format, visible_to};
 use campanile_api::problem::{Code, Problem};
@@ -17,9 +17,13 @@ pub(crate) async fn livez() -> &'static str {
     "ok\n"
 }
 
-/// Returns 200 if the node is ready. Otherwise, returns 503 with all reasons.
-pub(crate) async fn readyz(State(app): State<App>) -> Response {
-    let reasons = (app.not_ready)();
+/// Returns 200 if the node is ready. Otherwise, returns 503 with all reasons. Load balancers ask with `?for=clients`.
+pub(crate) async fn readyz(State(app): State<App>, uri: Uri) -> Response {
+    let reasons = (app.not_ready)(if uri.query() == Some("for=clients") {
+        ReadyFor::Clients
+    } else {
+        ReadyFor::Everything
+    });
     if reasons.is_empty() {
         return "ok\n".into_response();
     }

@@ -2,6 +2,7 @@
 //!
 //! Parts that many operations share are added here.
 
+mod names;
 mod parameters;
 
 use std::sync::OnceLock;
@@ -65,6 +66,11 @@ pub fn document() -> Value {
             parameters.into_iter().flatten().for_each(|parameter| parameters::describe(path, parameter));
         }
     }
+    document
+        .pointer_mut("/components/schemas")
+        .and_then(Value::as_object_mut)
+        .into_iter()
+        .for_each(names::add);
     for (name, schema) in fields(document.pointer_mut("/components/schemas")) {
         allow_null(schema);
         if name.ends_with("Answer") {

@@ -82,9 +82,11 @@ pub(crate) fn precondition(headers: &HeaderMap) -> Result<Precondition, Problem>
     }
 }
 
-/// Parses an entity tag: the log index of the last change in quotes. The quotes are optional.
+/// Parses an entity tag: the log index of the last change in quotes. The quotes are optional. A proxy that compresses a
+/// response puts `W/` before its tag.
 fn parse_etag(tag: &str) -> Result<LogIndex, Problem> {
-    let bare = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')).unwrap_or(tag);
+    let strong = tag.strip_prefix("W/").unwrap_or(tag);
+    let bare = strong.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')).unwrap_or(tag);
     let digits = !bare.is_empty() && bare.bytes().all(|byte| byte.is_ascii_digit());
     bare.parse().ok().filter(|_| digits).map(LogIndex).ok_or_else(|| {
         Problem::bad_request(format!("If-Match must be the ETag of a response, such as \"42\", not {tag}"))
@@ -99,7 +101,8 @@ mod tests {
     fn an_etag_is_a_quoted_log_index() {
         assert_eq!(parse_etag("\"42\""), Ok(LogIndex(42)));
         assert_eq!(parse_etag("42"), Ok(LogIndex(42)));
-        for bad in ["", "*", "W/\"42\"", "\"x\"", "\"1\", \"2\"", "\"", "+4"] {
+        assert_eq!(parse_etag("W/\"42\""), Ok(LogIndex(42)));
+        for bad in ["", "*", "W/42", "\"x\"", "\"1\", \"2\"", "\"", "+4"] {
             assert!(parse_etag(bad).is_err(), "{bad}");
         }
     }

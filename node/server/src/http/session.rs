@@ -1,6 +1,6 @@
 //! `/v1/session`: signs a browser in and out. `/v1/whoami`: the identity of the caller.
 //!
-//! The session cookie contains the token itself. The nodes therefore store no sessions, every node accepts the cookie,
+//! The session cookie contains the token itself, or a short form of a long JWT. The nodes therefore store no sessions, every node accepts the cookie,
 //! and it stops working when the token is deleted or expires. Scripts of a page cannot read it, and browsers do not send
 //! it with requests of other websites.
 
@@ -26,6 +26,8 @@ use campanile_api::token::{CreateSessionRequest, Whoami};
 
 /// The maximum length of the cookie with its name. Browsers ignore longer ones.
 const MAX_COOKIE: usize = 4_096;
+/// The maximum length of a request. A token with 200 groups has 12 KiB.
+const MAX_BODY: usize = 32 * 1024;
 
 /// Sign in with a cookie.
 ///
@@ -38,7 +40,7 @@ const MAX_COOKIE: usize = 4_096;
 pub(crate) async fn create(State(app): State<App>, _: NoParams, headers: HeaderMap, body: Body) -> ApiResult {
     let body = read_body(body).await?;
     // The request needs no token, so a long body must cost nothing.
-    if body.len() > 2 * MAX_COOKIE {
+    if body.len() > MAX_BODY {
         return Err(Problem::new(Code::PayloadTooLarge, "the body is longer than any token").into());
     }
     let CreateSessionRequest { token } = read(&JsonBody::parse(&body)?)?;
@@ -47,6 +49,7 @@ pub(crate) async fn create(State(app): State<App>, _: NoParams, headers: HeaderM
     let user = principal(&app, HeaderMap::from_iter([(header::AUTHORIZATION, credential)])).await?;
     let mut response = json(StatusCode::OK, &identity(&app, &user));
     if app.authenticator.is_some() {
+        let token = user.session.unwrap_or(token);
         let mut cookie = form_urlencoded::Serializer::new(String::new()).append_pair(COOKIE, &token).finish();
         if cookie.len() > MAX_COOKIE {
             let detail = format!("the token is too long for a cookie, which has at most {MAX_COOKIE} bytes");
@@ -85,7 +88,7 @@ pub(crate) async fn whoami(
     ok(&identity(&app, &principal))
 }
 
-fn identity(app: &App, Principal { name, access }: &Principal) -> Whoami {
+fn identity(app: &App, Principal { name, access, .. }: &Principal) -> Whoami {
     let cluster = app.service.cluster_handle();
     let expires_at = cluster.state().token(name).and_then(|token| token.expires_at);
     Whoami {

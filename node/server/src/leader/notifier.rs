@@ -24,15 +24,18 @@ use super::handle::LeaderHandle;
 use super::run_blocking_if;
 use super::task::LeaderTask;
 use crate::clock::Clock;
+use crate::dispatch::response_verdict::not_before;
 use crate::history::HistoryStore;
 use crate::metrics::{Metrics, NotificationResult};
 use crate::notify::message::{UnsentNotice, compose};
-use crate::notify::{Notifier, Recipient};
+use crate::notify::{Notifier, Recipient, SendError};
 
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 16;
 /// Maximum time for one message. Other recipients wait for it.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum wait that a recipient can ask for.
+const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 /// Maximum number of notices that one log entry removes.
 const REMOVED_AT_ONCE: usize = 1_000;
 /// Number of notices that are grouped directly on an async worker. More take milliseconds.
@@ -180,13 +183,14 @@ impl<O: LeaderHandle> NotificationTask<O> {
         view: &Arc<Machine>,
         recipient: &Recipient,
         unsent: &[UnsentNotice],
-    ) -> Result<(), String> {
+    ) -> Result<(), SendError> {
         let (notifier, records) = (Arc::clone(&self.notifier), self.records.clone());
-        let (view, unsent) = (Arc::clone(view), unsent.to_vec());
-        let composed = runtime::blocking(move || compose(&notifier.cluster, unsent, &records, &view));
+        let (view, unsent, max_events) = (Arc::clone(view), unsent.to_vec(), recipient.max_events());
+        let composed =
+            runtime::blocking(move || compose(&notifier.cluster, unsent, max_events, &records, &view));
         let message = composed.await.map_err(|error| error.to_string())?;
         let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &message)).await;
-        sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs())))
+        sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
     }
 
     /// Records the result of a message. After a failure, the next attempt waits longer.
@@ -194,7 +198,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
         &mut self,
         recipient: &Recipient,
         unsent: &[UnsentNotice],
-        result: Result<(), String>,
+        result: Result<(), SendError>,
         now: Timestamp,
     ) {
         let pace = self.notifier.pace;
@@ -204,14 +208,23 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 state.failures = 0;
                 (pace.gap, NotificationResult::Sent)
             }
-            Err(error) => {
-                let is_over = oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
+            Err(SendError { why: error, is_permanent, retry_after }) => {
+                let is_over =
+                    is_permanent || oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
                 if is_over {
                     tracing::error!(%recipient, error, notices = unsent.len(), "giving up on a notification");
                 } else if state.failures == 0 {
                     tracing::warn!(%recipient, error, "cannot send a notification; retrying");
                 }
                 let wait = pace.retry.saturating_mul(2_u32.saturating_pow(state.failures)).min(pace.gap);
+                let asked = retry_after
+                    .and_then(|text| not_before(&text, now))
+                    .map_or(0, |at| at.since(now).as_millis());
+                let wait = if is_permanent {
+                    pace.gap
+                } else {
+                    wait.max(Duration::from_millis(asked).min(LONGEST_WAIT))
+                };
                 state.failures = if is_over { 0 } else { state.failures.saturating_add(1) };
                 (wait, if is_over { NotificationResult::GivenUp } else { NotificationResult::Failed })
             }

@@ -2,11 +2,14 @@
 //! systems, most are missing.
 
 use std::fs;
+use std::sync::OnceLock;
 
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use rustix::process::{Resource, getrlimit};
+
+use crate::clock::Clock;
 
 /// Units per second in which Linux reports processor and start times. It is the same on all architectures that matter.
 const USER_HZ: f64 = 100.0;
@@ -40,12 +43,23 @@ fn resident_bytes() -> Option<u64> {
 
 /// Returns the processor time that this process has used, and when it started since the Unix epoch, both in seconds.
 fn times() -> Option<(f64, f64)> {
-    let (own, system) = (fs::read_to_string("/proc/self/stat").ok()?, fs::read_to_string("/proc/stat").ok()?);
+    /// Computed once, so that it does not move with the clock.
+    static START: OnceLock<f64> = OnceLock::new();
+    let own = fs::read_to_string("/proc/self/stat").ok()?;
     // The name of the program is in parentheses and can contain spaces. The third field follows it.
     let fields: Vec<&str> = own.rsplit_once(") ")?.1.split(' ').collect();
     let seconds = |field: usize| Some(fields.get(field - 3)?.parse::<f64>().ok()? / USER_HZ);
-    let boot: f64 = system.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
-    Some((seconds(14)? + seconds(15)?, boot + seconds(22)?))
+    // The systemd unit hides `/proc/stat`, which has the time of the boot.
+    let start = (Clock::system().now().as_millis() / 1000 - uptime()?) as f64 + seconds(22)?;
+    Some((seconds(14)? + seconds(15)?, *START.get_or_init(|| start)))
+}
+
+/// Returns the seconds since the boot.
+fn uptime() -> Option<i64> {
+    #[cfg(target_os = "linux")]
+    return Some(rustix::time::clock_gettime(rustix::time::ClockId::Boottime).tv_sec);
+    #[cfg(not(target_os = "linux"))]
+    None
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -21,8 +21,6 @@ use crate::history::{HistoryStore, pending};
 
 /// Maximum number of events with details.
 pub(super) const DETAILED: usize = 10;
-/// Maximum number of events in a message.
-const LISTED: usize = 100;
 /// Maximum length of a reason, in characters.
 const MAX_REASON: usize = 160;
 /// Maximum number of lines of output.
@@ -39,6 +37,7 @@ pub(crate) struct UnsentNotice {
 pub(crate) fn compose(
     cluster: &ClusterInfo,
     mut unsent: Vec<UnsentNotice>,
+    max_events: usize,
     records: &HistoryStore,
     machine: &Machine,
 ) -> NotifyMessage {
@@ -46,7 +45,7 @@ pub(crate) fn compose(
         let notice = &unsent.notice;
         (rank(notice.kind), Reverse(unsent.count), notice.schedule.clone())
     });
-    let events = unsent.iter().take(LISTED).enumerate();
+    let events = unsent.iter().take(max_events).enumerate();
     let events: Vec<NotifyEvent> = events
         .map(|(place, unsent)| {
             let id = unsent.notice.firing.filter(|_| place < DETAILED);
@@ -56,7 +55,7 @@ pub(crate) fn compose(
         })
         .collect();
     let subject = subject(&unsent, &events);
-    let more = unsent.len().saturating_sub(LISTED) as u64;
+    let more = unsent.len().saturating_sub(max_events) as u64;
     let mut message = NotifyMessage {
         id: id(&cluster.name, &unsent),
         cluster: cluster.name.clone(),
@@ -152,7 +151,14 @@ fn missing(machine: &Machine, notice: &Notice, time_zone: &str) -> Option<String
 fn id(cluster: &str, unsent: &[UnsentNotice]) -> String {
     let mut hash = Sha256::new_with_prefix(cluster);
     for UnsentNotice { notice, count } in unsent {
-        hash.update(format!("\n{} {} {} {count}", notice.uid, notice.kind.as_str(), notice.since));
+        // A notice stays while one recipient fails, so its total tells later events from earlier ones.
+        hash.update(format!(
+            "\n{} {} {} {count} {}",
+            notice.uid,
+            notice.kind.as_str(),
+            notice.since,
+            notice.count
+        ));
     }
     hash.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
@@ -325,4 +331,4 @@ fn printable(line: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

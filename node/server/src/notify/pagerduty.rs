@@ -1,44 +1,129 @@
 //! Messages as events of the PagerDuty Events API v2.
 //!
-//! Each failing schedule is one incident, which ends when the schedule recovers. A repeated event changes
-//! nothing, because it has the same `dedup_key`.
+//! Each failing schedule is one incident, which ends when the schedule recovers. Each event is one request, and a service
+//! accepts about 120 a minute. So a message that failed continues with the first event that was not accepted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
+use super::error::SendError;
 use super::message::{commands, headline, last_lines, scheduled_at};
 
-/// The address of the Events API.
-pub(super) const URL: &str = "https://events.pagerduty.com/v2/enqueue";
 /// Maximum number of incidents that one message opens. Further schedules share one.
 const MAX_INCIDENTS: usize = 10;
+/// Maximum length of a `dedup_key`.
+const MAX_KEY: usize = 255;
+/// Maximum number of characters in the details of the shared incident.
+const MAX_DETAILS: usize = 20_000;
 
-/// Returns the events of a message for the service with this routing key.
-pub(super) fn events(key: &str, message: &NotifyMessage) -> Vec<Value> {
+/// What this node has sent to each routing key.
+#[derive(Default)]
+pub(super) struct PagerDuty(Mutex<BTreeMap<String, Progress>>);
+
+#[derive(Default)]
+struct Progress {
+    /// The ids of the accepted events, until their whole message is accepted.
+    accepted: BTreeSet<String>,
+    /// The keys of the problems in the shared incident.
+    shared: BTreeSet<String>,
+}
+
+/// A request to the Events API, with an id that only a repetition of it has.
+type Request = (String, Value);
+
+impl PagerDuty {
+    /// Sends the events of a message to the service with this routing key.
+    pub(super) async fn send<F>(
+        &self,
+        key: &str,
+        message: &NotifyMessage,
+        post: impl Fn(Value) -> F,
+    ) -> Result<(), SendError>
+    where
+        F: Future<Output = Result<(), SendError>>,
+    {
+        let mut shared = self.with(key, |progress| progress.shared.clone());
+        let mut result = Ok(());
+        for (id, event) in requests(key, message, &mut shared) {
+            if self.with(key, |progress| progress.accepted.contains(&id)) {
+                continue;
+            }
+            match post(event).await {
+                Err(error) if !error.is_permanent => return Err(error),
+                // One rejected event must not keep the others back.
+                sent => result = result.and(sent),
+            }
+            self.with(key, |progress| progress.accepted.insert(id));
+        }
+        if !message.events.is_empty() {
+            self.with(key, |progress| *progress = Progress { accepted: BTreeSet::new(), shared });
+        }
+        result
+    }
+
+    fn with<T>(&self, key: &str, act: impl FnOnce(&mut Progress) -> T) -> T {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let progress = all.entry(key.to_owned()).or_default();
+        let result = act(progress);
+        if progress.accepted.is_empty() && progress.shared.is_empty() {
+            all.remove(key);
+        }
+        result
+    }
+}
+
+/// Returns the requests for a message, and updates the problems in the shared incident.
+fn requests(key: &str, message: &NotifyMessage, shared: &mut BTreeSet<String>) -> Vec<Request> {
     let cluster = &message.cluster;
+    let of_message = |event: Value| (format!("{} {}", message.id, event["event_action"]), event);
+    let of_event = |event: &NotifyEvent| format!("{} {} {}", event.schedule, event.kind, event.last_at);
     if message.events.is_empty() {
         let dedup_key = format!("{cluster}/{}", message.id);
         let payload = payload(message, &message.subject, "info", &json!({}));
-        return vec![trigger(key, message, &dedup_key, &payload), resolve(key, &dedup_key)];
+        return [trigger(key, message, &dedup_key, &payload), resolve(key, &dedup_key)]
+            .map(of_message)
+            .into();
     }
     let (ended, open): (Vec<&NotifyEvent>, Vec<&NotifyEvent>) =
         message.events.iter().partition(|event| matches!(event.kind.as_str(), "recovered" | "served"));
-    let mut events: Vec<Value> =
-        open.iter().take(MAX_INCIDENTS).map(|event| incident(key, message, event)).collect();
-    let others = open.len().saturating_sub(MAX_INCIDENTS) as u64 + message.more;
-    if others > 0 {
-        let payload = payload(message, &message.subject, "error", &json!({ "text": message.text }));
-        events.push(trigger(key, message, &format!("{cluster}/more"), &payload));
+    let (own, others) = open.split_at(open.len().min(MAX_INCIDENTS));
+    let mut requests: Vec<Request> =
+        own.iter().map(|event| (of_event(event), incident(key, message, event))).collect();
+    let shared_key = format!("{cluster}/more");
+    if !others.is_empty() {
+        let text: String = message.text.chars().take(MAX_DETAILS).collect();
+        let payload = payload(message, &message.subject, "error", &json!({ "text": text }));
+        requests.push(of_message(trigger(key, message, &shared_key, &payload)));
+        shared.extend(
+            others
+                .iter()
+                .filter(|event| !matches!(event.kind.as_str(), "late" | "skipped"))
+                .map(|event| dedup_key(cluster, event)),
+        );
     }
-    let fails_again = |ended: &NotifyEvent| {
-        open.iter().any(|event| {
-            dedup_key(cluster, event) == dedup_key(cluster, ended) && event.last_at > ended.last_at
-        })
-    };
+    let mut last_problems = BTreeMap::new();
+    for event in &open {
+        let last = last_problems.entry(dedup_key(cluster, event)).or_insert(event.last_at.0);
+        *last = event.last_at.0.max(*last);
+    }
+    let was_shared = !shared.is_empty();
     // The reason of a recovery names the workers on which the schedule still fails.
-    let ended = ended.into_iter().filter(|event| !fails_again(event) && event.reason.is_none());
-    events.extend(ended.map(|event| resolve(key, &dedup_key(cluster, event))));
-    events
+    for event in ended.into_iter().filter(|event| event.reason.is_none()) {
+        let dedup_key = dedup_key(cluster, event);
+        if last_problems.get(&dedup_key).is_none_or(|last| *last <= event.last_at.0) {
+            // Also for a shared problem: an earlier message or leader can have opened its own incident.
+            requests.push((of_event(event), resolve(key, &dedup_key)));
+            shared.remove(&dedup_key);
+        }
+    }
+    if was_shared && shared.is_empty() {
+        requests.push(of_message(resolve(key, &shared_key)));
+    }
+    requests
 }
 
 /// Returns true if a job did not do its work.
@@ -49,11 +134,13 @@ fn is_failure(event: &NotifyEvent) -> bool {
 /// Returns the same key for an event and for the one that ends it.
 fn dedup_key(cluster: &str, event: &NotifyEvent) -> String {
     let schedule = &event.schedule;
-    match event.kind.as_str() {
+    let key = match event.kind.as_str() {
         "failed" | "missing" | "recovered" => format!("{cluster}/{schedule}"),
         "waiting" | "worker_away" | "served" => format!("{cluster}/{schedule}/workers"),
         kind => format!("{cluster}/{schedule}/{kind}"),
-    }
+    };
+    // Names are ASCII, and the hash has 64 digits.
+    if key.len() > MAX_KEY { format!("{}{:x}", &key[..MAX_KEY - 64], Sha256::digest(&key)) } else { key }
 }
 
 fn incident(key: &str, message: &NotifyMessage, event: &NotifyEvent) -> Value {
@@ -95,63 +182,67 @@ fn resolve(key: &str, dedup_key: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use campanile_api::time::Rfc3339;
-    use campanile_core::time::Timestamp;
+    use std::cell::RefCell;
+    use std::future::ready;
+
+    use futures_util::FutureExt;
 
     use super::*;
+    use crate::notify::message::tests::sample;
 
-    fn event(schedule: &str, kind: &str, at: i64) -> NotifyEvent {
-        let at = Rfc3339(Timestamp::from_millis(at));
-        NotifyEvent {
-            schedule: schedule.into(),
-            kind: kind.into(),
-            workers: Vec::new(),
-            count: 1,
-            reason: None,
-            first_at: at,
-            last_at: at,
-            time_zone: "UTC".into(),
-            firing: None,
-        }
+    /// Sends a message to a service that accepts `most` events. Returns the action and key of each.
+    fn actions(to: &PagerDuty, message: &NotifyMessage, most: usize) -> Vec<String> {
+        let (accepted, text) =
+            (RefCell::new(Vec::new()), |value: &Value| value.as_str().unwrap_or_default().to_owned());
+        let post = |event: Value| {
+            if accepted.borrow().len() == most {
+                return ready(Err("HTTP status 429".to_owned().into()));
+            }
+            accepted.borrow_mut().push(format!(
+                "{} {}",
+                text(&event["event_action"]),
+                text(&event["dedup_key"])
+            ));
+            ready(Ok(()))
+        };
+        let _ = to.send("key", message, post).now_or_never();
+        accepted.into_inner()
     }
 
-    /// Returns the action and key of each event.
-    fn actions(events: Vec<NotifyEvent>) -> Vec<String> {
-        let message = NotifyMessage {
-            id: "1".into(),
-            cluster: "c".into(),
-            url: None,
-            subject: "s".into(),
-            text: String::new(),
-            events,
-            more: 0,
-        };
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let action =
-            |event: &Value| format!("{} {}", text(&event["event_action"]), text(&event["dedup_key"]));
-        super::events("key", &message).iter().map(action).collect()
+    fn many(kind: &'static str) -> NotifyMessage {
+        sample((0..130).map(|n| (format!("a/{n}"), kind, 1)))
     }
 
     #[test]
     fn an_incident_ends_when_its_schedule_recovers_and_has_not_failed_again() {
-        let events = vec![
-            event("a/x", "failed", 5),
-            event("a/y", "failed", 1),
-            event("a/z", "late", 9),
-            event("a/x", "recovered", 3),
-            event("a/y", "recovered", 3),
-            event("a/z", "recovered", 3),
-        ];
+        let message = sample([
+            ("a/x", "failed", 5),
+            ("a/y", "failed", 1),
+            ("a/z", "late", 9),
+            ("a/x", "recovered", 3),
+            ("a/y", "recovered", 3),
+            ("a/z", "recovered", 3),
+        ]);
         assert_eq!(
-            actions(events),
+            actions(&PagerDuty::default(), &message, 99),
             ["trigger c/a/x", "trigger c/a/y", "trigger c/a/z/late", "resolve c/a/y", "resolve c/a/z"]
         );
     }
 
     #[test]
-    fn many_failing_schedules_share_one_incident() {
-        let events = (0..15).map(|n| event(&format!("a/{n}"), "failed", 1)).collect();
-        let actions = actions(events);
-        assert_eq!((actions.len(), actions[10].as_str()), (11, "trigger c/more"));
+    fn many_schedules_share_one_incident_and_a_rate_limit_repeats_no_event() {
+        let service = PagerDuty::default();
+        let failed = actions(&service, &many("failed"), 120);
+        assert_eq!((failed.len(), failed[10].as_str()), (11, "trigger c/more"));
+        let recovered = [120, 120].map(|most| actions(&service, &many("recovered"), most)).concat();
+        let expected = (0..130).map(|n| format!("resolve c/a/{n}")).chain(["resolve c/more".to_owned()]);
+        assert_eq!(recovered, expected.collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn long_names_have_different_keys_within_the_limit() {
+        let name = |end: &str| (format!("{0}/{0}{end}", "n".repeat(199)), "failed", 1);
+        let keys = actions(&PagerDuty::default(), &sample([name("a"), name("b")]), 9);
+        assert!(keys[0] != keys[1] && keys[0].len() == "trigger ".len() + MAX_KEY, "{keys:?}");
     }
 }

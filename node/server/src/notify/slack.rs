@@ -1,4 +1,4 @@
-//! Messages in the format of Slack incoming webhooks. Mattermost and Rocket.Chat read it too.
+//! Messages in the format of Slack incoming webhooks. Mattermost and Rocket.Chat show only their `text`.
 
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use serde_json::{Value, json};
@@ -9,22 +9,20 @@ use super::message::{DETAILED, commands, headline, last_lines, scheduled_at};
 const MAX_BLOCK: usize = 3_000;
 /// Maximum length of the output in a block, in bytes before escaping.
 const MAX_OUTPUT: usize = 1_500;
+/// Maximum number of blocks with lists of events. A message can have 50 blocks.
+const MAX_LISTS: usize = 35;
 
-/// Returns the body of the request. `text` is what notifications and old clients show.
-pub(super) fn body(message: &NotifyMessage) -> Value {
-    let mut blocks = Vec::new();
+/// Returns the body of a request to `url`. Slack shows `text` only in notifications.
+pub(super) fn body(url: &str, message: &NotifyMessage) -> Value {
+    let mut sections = Vec::new();
     if message.events.len() != 1 {
-        blocks.push(section(&format!("*{}*", escape(&message.subject))));
+        sections.push(format!("*{}*", escape(&message.subject)));
     }
     if message.events.is_empty() {
-        blocks.push(section(&escape(&message.text)));
+        sections.push(escape(&message.text));
     }
-    blocks.extend(message.events.iter().take(DETAILED).map(|event| section(&details(event))));
-    let others: Vec<String> =
-        message.events.iter().skip(DETAILED).map(|event| escape(&headline(event))).collect();
-    if !others.is_empty() {
-        blocks.push(section(&others.join("\n")));
-    }
+    sections.extend(message.events.iter().take(DETAILED).map(details));
+    sections.extend(lists(message.events.iter().skip(DETAILED)).into_iter().take(MAX_LISTS));
     let mut footer = format!("Campanile cluster {}", escape(&message.cluster));
     if message.more > 0 {
         footer = format!("and {} more · {footer}", message.more);
@@ -32,12 +30,33 @@ pub(super) fn body(message: &NotifyMessage) -> Value {
     if let Some(url) = &message.url {
         footer += &format!(" · <{url}|open>");
     }
-    blocks.push(json!({ "type": "context", "elements": [{ "type": "mrkdwn", "text": footer }] }));
-    json!({ "text": escape(&message.subject), "blocks": blocks })
+    let section = |text: &String| json!({ "type": "section", "text": markup(shortened(text)) });
+    let blocks =
+        sections.iter().map(section).chain([json!({ "type": "context", "elements": [markup(&footer)] })]);
+    let text = match url.starts_with("https://hooks.slack.com/")
+        || url.starts_with("https://hooks.slack-gov.com/")
+    {
+        true => escape(&message.subject),
+        false => format!("{}\n{footer}", sections.join("\n")),
+    };
+    json!({ "text": text, "blocks": blocks.collect::<Vec<_>>() })
 }
 
-fn section(text: &str) -> Value {
-    json!({ "type": "section", "text": { "type": "mrkdwn", "text": shortened(text) } })
+/// Returns a text in which Slack looks for no mentions and links by itself.
+fn markup(text: &str) -> Value {
+    json!({ "type": "mrkdwn", "text": text, "verbatim": true })
+}
+
+/// Returns a line for each event, in texts that fit into a block.
+fn lists<'a>(events: impl Iterator<Item = &'a NotifyEvent>) -> Vec<String> {
+    let mut lists: Vec<String> = Vec::new();
+    for line in events.map(|event| escape(&headline(event))) {
+        match lists.last_mut().filter(|list| list.len() + line.len() < MAX_BLOCK) {
+            Some(list) => *list += &format!("\n{line}"),
+            None => lists.push(line),
+        }
+    }
+    lists
 }
 
 fn details(event: &NotifyEvent) -> String {
@@ -47,14 +66,15 @@ fn details(event: &NotifyEvent) -> String {
     if let Some(output) = last_lines(event) {
         let output = campanile_core::attempt::tail(&output, MAX_OUTPUT);
         // Three backticks would end the block.
-        lines.push(format!("```{}```", escape(&output.replace("```", "'''"))));
+        lines.push(format!("```\n{}\n```", escape(&output.replace("```", "'''"))));
     }
     lines.join("\n")
 }
 
-/// Escapes the characters that start links and mentions.
+/// Escapes the characters that start links and mentions. Mattermost finds `@channel` in any text, unless an invisible
+/// character splits it.
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('@', "@\u{200b}")
 }
 
 fn shortened(text: &str) -> &str {
@@ -65,6 +85,7 @@ fn shortened(text: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::notify::message::tests::sample;
 
     #[test]
     fn a_schedule_name_cannot_mention_people_or_exceed_a_block() {
@@ -72,14 +93,25 @@ mod tests {
             id: "1".into(),
             cluster: "c".into(),
             url: None,
-            subject: "<!channel> & co".into(),
+            subject: "<!channel> & @here".into(),
             text: "é".repeat(2_000),
             events: Vec::new(),
             more: 0,
         };
-        let body = body(&message);
-        assert_eq!(body["text"], "&lt;!channel&gt; &amp; co");
+        let body = body("https://hooks.slack.com/services/x", &message);
+        assert_eq!(body["text"], "&lt;!channel&gt; &amp; @\u{200b}here");
+        assert_eq!(body["blocks"][0]["text"]["verbatim"], true);
         let text = body["blocks"][1]["text"]["text"].as_str().unwrap_or_default();
         assert!((2_990..=3_000).contains(&text.len()), "{}", text.len());
+    }
+
+    #[test]
+    fn each_listed_event_is_in_a_block_and_in_the_text_for_mattermost() {
+        let name = |n: usize| format!("namespace/a-schedule-with-a-long-name-{n}");
+        let message = sample((0..100).map(|n| (name(n), "failed", 1)));
+        let body = body("https://chat.example.com/hooks/x", &message);
+        for shown in [body["blocks"].to_string(), body["text"].to_string()] {
+            assert!((0..100).all(|n| shown.contains(&format!("{} failed", name(n)))), "{shown}");
+        }
     }
 }

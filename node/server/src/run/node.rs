@@ -21,7 +21,7 @@ use crate::clock::Clock;
 use crate::clock::skew::ClockSkewPolicy;
 use crate::config::{Config, Watchdog};
 use crate::disk_guard::DiskGuard;
-use crate::dispatch::transport::{HttpTransport, post_json};
+use crate::dispatch::transport::{HttpTransport, post_json, read_certificates};
 use crate::dispatch::{DispatchLimits, webhook};
 use crate::egress::{EgressPolicy, MemberAddresses};
 use crate::history::{HISTORY_KEYS, HistoryStore};
@@ -271,7 +271,9 @@ fn notifier(config: &Config, sender: &webhook::WebhookSender) -> Result<Arc<Noti
         let transport = Arc::clone(&transport);
         Box::pin(async move { post_json(&*transport, url, body).await })
     });
-    Notifier::new(config, post).map(Arc::new).map_err(ServeError::Usage)
+    let authorities = config.dispatch.ca_file.as_deref().map(read_certificates).transpose();
+    let authorities = authorities.map_err(|error| ServeError::Usage(error.to_string()))?.unwrap_or_default();
+    Notifier::new(config, &authorities, post).map(Arc::new).map_err(ServeError::Usage)
 }
 
 fn sender(config: &Config, egress: &Arc<EgressPolicy>) -> Result<webhook::WebhookSender, ServeError> {

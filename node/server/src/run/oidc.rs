@@ -18,13 +18,16 @@ const MAX_RESPONSE: usize = 1 << 20;
 
 /// Returns the authentication for the issuer in the configuration, if there is one.
 pub(super) fn oidc(config: &Config) -> Result<Option<Oidc>, ServeError> {
-    let Some(issuer) = config.oidc.issuer.clone() else { return Ok(None) };
+    let (Some(issuer), Some(session_secret)) = (config.oidc.issuer.clone(), config.api.token.clone()) else {
+        return Ok(None);
+    };
     let roles = config.oidc.roles.iter().map(role).collect::<Result<_, _>>().map_err(ServeError::Usage)?;
     let options = OidcOptions {
         issuer,
         audience: config.oidc.audience.clone().unwrap_or_default(),
         user_claim: config.oidc.user_claim.clone(),
         roles,
+        session_secret,
     };
     Ok(Some(Oidc::new(options, fetch(config)?)))
 }
@@ -45,7 +48,13 @@ fn fetch(config: &Config) -> Result<Fetch, ServeError> {
     let certificates = certificates.iter().map(|certificate| reqwest::Certificate::from_der(certificate));
     let certificates: Vec<_> =
         certificates.collect::<Result<_, _>>().map_err(|error| usage(error.to_string()))?;
-    let client = reqwest::Client::builder()
+    // Without `egress.proxy`, the client follows the variables `HTTPS_PROXY` and `NO_PROXY`.
+    let (mut builder, egress) = (reqwest::Client::builder(), config.egress.clone());
+    if !egress.proxy.is_empty() {
+        builder = builder
+            .proxy(reqwest::Proxy::custom(move |url| egress.uses_proxy(url).then(|| egress.proxy.clone())));
+    }
+    let client = builder
         .timeout(TIMEOUT)
         .redirect(reqwest::redirect::Policy::none())
         .tls_certs_merge(certificates)

@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use campanile_raft::{ClusterStatus, Consensus, REMOVED};
 
-use super::clock_skew::ClockSkewMonitor;
-
 /// Number of committed entries that a node may lag behind. Beyond it, reads return old data.
 const MAX_APPLY_LAG: u64 = 10_000;
 
@@ -24,12 +22,8 @@ impl ShutdownFlag {
     }
 }
 
-/// Returns every reason why the node is not ready. Empty if it is ready.
-pub(super) fn reasons(
-    consensus: &Consensus,
-    clocks: &ClockSkewMonitor,
-    stopping: &ShutdownFlag,
-) -> Vec<String> {
+/// Returns every reason why the node cannot answer clients. Empty if it can.
+pub(super) fn reasons(consensus: &Consensus, stopping: &ShutdownFlag) -> Vec<String> {
     if consensus.is_removed() {
         return vec![REMOVED.to_owned()];
     }
@@ -51,7 +45,6 @@ pub(super) fn reasons(
     if behind > MAX_APPLY_LAG {
         reasons.push(format!("{behind} committed entries are not applied yet"));
     }
-    reasons.extend(clocks.obstacle(&status));
     reasons
 }
 

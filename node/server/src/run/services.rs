@@ -147,9 +147,12 @@ impl NodeServices {
             not_ready: {
                 let (consensus, clocks, stopping) = (consensus.clone(), clocks.clone(), stopping.clone());
                 let disk = setting.disk.clone();
-                Arc::new(move || {
-                    let reasons = readiness::reasons(&consensus, &clocks, &stopping);
-                    reasons.into_iter().chain(disk.reason()).collect()
+                Arc::new(move |purpose| {
+                    let mut reasons = readiness::reasons(&consensus, &stopping);
+                    if purpose == http::ReadyFor::Everything && !consensus.is_removed() {
+                        reasons.extend(clocks.obstacle(&consensus.status()).into_iter().chain(disk.reason()));
+                    }
+                    reasons
                 })
             },
             observer: Some({

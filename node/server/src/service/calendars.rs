@@ -20,7 +20,7 @@ use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
 use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::calendar::{
-    Calendar as Shown, CalendarDryRun, CalendarSummary, CalendarWarning, ScheduleTimeChange,
+    Calendar as Shown, CalendarDryRun, CalendarNotes, CalendarSummary, ScheduleTimeChange,
 };
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::Problem;
@@ -55,7 +55,7 @@ impl Service {
         caller: &Caller,
         name: &str,
         condition: Precondition,
-        (calendar, remarks): (Calendar, Vec<CalendarWarning>),
+        (calendar, notes): (Calendar, CalendarNotes),
     ) -> Result<WrittenResource<Shown>, WriteError> {
         let command = PutCalendar {
             name: name.into(),
@@ -65,7 +65,7 @@ impl Service {
         };
         let show = |machine: &Machine| {
             let named = machine.calendar(name)?;
-            Some((Shown::of(name, named, machine.calendar_users(name), remarks), named.updated_index))
+            Some((Shown::of(name, named, machine.calendar_users(name), notes), named.updated_index))
         };
         self.write_named(caller, ("calendar", name), Operation::PutCalendar(command), show).await
     }
@@ -94,14 +94,14 @@ impl Service {
         name: String,
         condition: Precondition,
         calendar: Calendar,
-        remarks: Vec<CalendarWarning>,
+        notes: CalendarNotes,
     ) -> Result<CalendarDryRun, WriteError> {
         let machine = self.read(Consistency::Linearizable).await?;
         condition
             .check(machine.calendar(&name).map(|named| named.updated_index))
             .map_err(|why| refused_named("calendar", &name, why))?;
         let response =
-            self.run_blocking(move |service| Ok(service.dry_run_effects(&machine, &name, calendar, remarks)));
+            self.run_blocking(move |service| Ok(service.dry_run_effects(&machine, &name, calendar, notes)));
         Ok(response.await?)
     }
 
@@ -110,7 +110,7 @@ impl Service {
         machine: &Machine,
         name: &str,
         calendar: Calendar,
-        remarks: Vec<CalendarWarning>,
+        notes: CalendarNotes,
     ) -> CalendarDryRun {
         let now = self.now().max(machine.clock());
         let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
@@ -122,7 +122,7 @@ impl Service {
             Some(_) => Change::Changed,
         };
         let changed = CalendarOverride { state: machine, name, calendar: Arc::new(calendar) };
-        let (mut moved, mut warnings, mut scanned) = (Vec::new(), Vec::new(), 0);
+        let (mut moved, mut warnings, mut scanned) = (Vec::new(), notes.warnings, 0);
         // No schedule uses a new calendar yet, and an unchanged one moves nothing.
         let users = (change == Change::Changed).then(|| {
             referencing_schedules(machine, names_calendar(name.to_owned())).take(MAX_CHECKED_SCHEDULES)
@@ -160,7 +160,8 @@ impl Service {
             checked: scanned,
             changed_schedules: moved,
             warnings,
-            import_warnings: remarks,
+            import_warnings: notes.import_warnings,
+            upcoming: notes.upcoming,
         }
     }
 }

@@ -24,6 +24,7 @@ pub(crate) fn of(status: &ClusterStatus, log: Timestamp, now: Timestamp) -> Vec<
     warnings.extend(status.nodes.iter().filter_map(wrong_data));
     warnings.extend(too_far(status));
     warnings.extend(mixed_tz(status));
+    warnings.extend(old_tz(status, now));
     warnings.extend(certificates(status, now));
     own.into_iter().chain(warnings).collect()
 }
@@ -111,9 +112,18 @@ fn mixed_tz(status: &ClusterStatus) -> Option<String> {
         let each: Vec<String> = each.collect();
         format!(
             "the nodes have different tz data ({}): scheduled times may change when another node leads; install the same \
-             release on all nodes",
+             release on all nodes, and the same data in tzdata_dir",
             each.join(", ")
         )
+    })
+}
+
+/// Warns if even the newest tz data is from before last year. There is a new version every few months.
+fn old_tz(status: &ClusterStatus, now: Timestamp) -> Option<String> {
+    let newest = status.tz_versions().into_iter().max()?;
+    let year = |text: &str| text.get(..4)?.parse::<u32>().ok();
+    (year(&newest)? + 1 < year(&Rfc3339(now).to_string())?).then(|| {
+        format!("the tz data is of version {newest}, so local times can be wrong; upgrade the nodes, or set tzdata_dir")
     })
 }
 

@@ -103,6 +103,7 @@ impl Service {
         let mut warnings = self.warnings(machine, current, definition, &series);
         warnings.extend(lint::of_change(current, definition));
         warnings.extend(lint::of_actions(machine, definition));
+        warnings.extend(lint::of_calendars(machine, definition, now));
         warnings.extend(cut.then(|| lint::cut_short(next.len())));
         Ok(ScheduleDryRun {
             change: change_name(change(current, definition)).into(),

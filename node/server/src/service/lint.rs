@@ -4,7 +4,7 @@ use campanile_core::cron::{CronWarning, timestamp_text};
 use campanile_core::definition::{Action, Definition, Jitter};
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::schedule::{Schedule, ScheduleState};
-use campanile_core::spec::Spec;
+use campanile_core::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
@@ -86,6 +86,21 @@ pub(super) fn of_actions<'a>(
             state.named(name).is_none().then(|| warning("no_such_schedule", pointer, message))
         },
     )
+}
+
+/// Warns about calendars whose dates and spans are all in the past.
+pub(super) fn of_calendars(state: &MachineState, definition: &Definition, now: Timestamp) -> Vec<Warning> {
+    let expired = |(place, exclusion): (usize, &Exclusion)| {
+        let name = exclusion.calendar()?;
+        let calendar = &state.calendar(name)?.calendar;
+        let has_entries = !calendar.dates.is_empty() || !calendar.spans.is_empty();
+        (has_entries && matches!(calendar.remaining(now), ([], []))).then(|| {
+            let message =
+                format!("all of the calendar {name} is in the past, so it excludes nothing; put a newer one");
+            warning("calendar_expired", &format!("/exclude/{place}/calendar"), message)
+        })
+    };
+    definition.exclude.iter().enumerate().filter_map(expired).collect()
 }
 
 /// Warns that a list of scheduled times is incomplete.

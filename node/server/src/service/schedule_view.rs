@@ -58,7 +58,12 @@ impl Service {
         let warnings = (depth == Detail::Full).then(|| {
             let of_series = |series| self.warnings(machine, Some(schedule), &schedule.definition, series);
             let found = series.as_ref().map(of_series).unwrap_or_default();
-            found.into_iter().chain(lint::of_actions(machine, &schedule.definition)).collect()
+            let calendars = lint::of_calendars(machine, &schedule.definition, self.now());
+            found
+                .into_iter()
+                .chain(lint::of_actions(machine, &schedule.definition))
+                .chain(calendars)
+                .collect()
         });
         let (note, until) = match &schedule.state {
             ScheduleState::Active | ScheduleState::Finished => (None, None),

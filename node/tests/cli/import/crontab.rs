@@ -30,7 +30,7 @@ fn options() -> CrontabOptions {
 }
 
 /// Returns options for workers that run the commands.
-fn for_workers() -> CrontabOptions {
+pub(super) fn for_workers() -> CrontabOptions {
     CrontabOptions { target: CommandTarget::Queue("default".into()), ..options() }
 }
 
@@ -207,7 +207,7 @@ fn variables_that_do_not_work_as_in_cron_are_reported() {
     assert_eq!(
         notes(&import, Severity::Info),
         [
-            "2 MAILTO is empty: nobody gets a message about these jobs, not even if they fail",
+            "2 MAILTO is empty: nobody gets the output, and the recipients of the cluster hear of failures",
             "7 TZ applies to the commands, not to their times",
             "8 PGPASSWORD can be a secret, and everyone who can read a schedule sees it",
         ]
@@ -308,7 +308,7 @@ fn a_system_crontab_has_a_user_before_each_command() {
         ["2 SHELL is not carried over", "3 TZ is not carried over"]
     );
 
-    let mistaken = notes(&read(SYSTEM.as_bytes(), &options()), Severity::Info);
+    let mistaken = notes(&read(SYSTEM.as_bytes(), &options()), Severity::Error);
     assert!(mistaken.iter().any(|text| text.starts_with("4 ") && text.contains("root")), "{mistaken:#?}");
 }
 

@@ -14,7 +14,7 @@ fn backslashes_and_ranges_up_to_sunday_are_reported() {
     assert_eq!(
         notes,
         [
-            "-:2: note: cron never runs on \"mon-sun\", because Sunday is 0 in it; the schedule runs",
+            "-:2: note: the schedule runs on \"mon-sun\", as in cronie since March 2025; older crons do not",
             "-:4: note: the command keeps `\\\\`, as in cronie; Debian's cron replaces it with `\\`",
         ]
     );

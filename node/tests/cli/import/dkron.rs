@@ -47,12 +47,12 @@ fn each_field_of_a_job_is_imported_or_reported() {
                 json!({"team": "a"}),
                 "3 Warning the metadata \"a b\"",
             ),
-            ("\"retries\": 2,", "/retry", json!({"max_attempts": 3}), ""),
+            ("\"retries\": 2,", "/retry", json!({"max_attempts": 3, "initial": "1m", "max": "2m"}), ""),
             ("", "/retry", json!({"max_attempts": 1}), ""),
             (
                 "\"retries\": 1000000000000,",
-                "/retry",
-                json!({"max_attempts": 1000}),
+                "/retry/max_attempts",
+                json!(1000),
                 "3 Warning retries is 1000000000000",
             ),
             (
@@ -83,7 +83,7 @@ fn each_field_of_a_job_is_imported_or_reported() {
         with,
     );
     let server = "\"success_count\": 1, \"last_error\": \"2026-01-01T00:00:00Z\", \"status\": \"success\", \"next\": \"x\",";
-    assert_eq!(value_and_notes(&with(server), "").1, [""; 0]);
+    assert_eq!(value_and_notes(&with(server), "").1, value_and_notes(&with(""), "").1);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn the_schedule_of_a_job_is_imported_with_its_time_zone() {
             (
                 "\"schedule\": \"~ 0 0 * * *\", \"timezone\": \"UTC\"",
                 "/specs",
-                cron("40 0 0 * * *", "UTC"),
+                cron("37 0 0 * * *", "UTC"),
                 "Info `~` is a value",
             ),
         ],
@@ -164,8 +164,8 @@ fn http_jobs_become_webhooks_and_other_jobs_are_sent_to_the_given_url() {
         (http(", \"headers\": \"[\\\"A: b:c\\\"]\""), "/target/webhook/headers", json!({"A": "b:c"}), ""),
         (http(", \"headers\": \"[\\\"A\\\"]\""), "/target/webhook/headers", Value::Null, "Warning the header \"A\""),
         (http(", \"headers\": \"A: b\""), "/target/webhook/headers", Value::Null, "Warning the headers are not a JSON"),
-        (http(", \"body\": \"[1, 2]\""), "/payload", json!([1, 2]), ""),
-        (http(", \"body\": \"hi\""), "/payload", json!("hi"), "Info the body is not JSON"),
+        (http(", \"body\": \"[1,2]\""), "/payload", json!([1, 2]), ""),
+        (http(", \"body\": \"hi\""), "/payload", json!("hi"), ""),
         (http(", \"expectCode\": \"200\""), "/payload", Value::Null, "Warning executor_config.expectCode"),
         (http(", \"tlsNoVerifyPeer\": \"true\""), "/payload", Value::Null, "Warning executor_config.tlsNoVerifyPeer"),
         ("\"executor\": \"http\", \"executor_config\": {}".into(), "/target", Value::Null, "Error the HTTP request of \"a\" has no url"),
@@ -210,15 +210,15 @@ fn a_worker_runs_shell_jobs_with_their_settings() {
                 settings,
                 "/target/command",
                 json!({
-                    "run": "a | b", "stdin": "hi", "env": {"A": "b=c", "B": ""}, "user": "app",
-                    "working_dir": "/srv", "timeout": "1h30m", "queue": "q",
+                    "run": "a | b", "stdin": "hi", "env": {"A": "b=c", "B": "", "ENV_JOB_NAME": "a"}, "user": "app",
+                    "working_dir": "/srv", "timeout": "1h30m", "queue": "q", "deliver": "every_worker",
                 }),
                 "",
             ),
             (
                 "\"command\": \"a b\", \"timeout\": \"0s\"",
                 "/target/command",
-                json!({"run": "a b", "shell": false, "queue": "q"}),
+                json!({"run": "a b", "shell": false, "env": {"ENV_JOB_NAME": "a"}, "queue": "q", "deliver": "every_worker"}),
                 "",
             ),
             (
@@ -227,7 +227,12 @@ fn a_worker_runs_shell_jobs_with_their_settings() {
                 json!("app"),
                 "the group \"www\"",
             ),
-            ("\"command\": \"a\", \"env\": \"A\"", "/target/command/env", Value::Null, "the variable \"A\""),
+            (
+                "\"command\": \"a\", \"env\": \"A\"",
+                "/target/command/env/A",
+                Value::Null,
+                "the variable \"A\"",
+            ),
             (
                 "\"command\": \"a\", \"cwd\": \"b\"",
                 "/target/command/working_dir",

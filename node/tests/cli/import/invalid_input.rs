@@ -20,13 +20,13 @@ fn invalid_yaml_or_json_is_one_error() {
         format!("{text}a{n}: &a{n} [{}]\n", [before.as_str(); 10].join(", "))
     });
     for text in ["a: [", "kind: CronJob\n\tx: y", "a: 1\na: 2"] {
-        assert_rejected("k8s", text, "is not YAML");
+        assert_rejected("k8s", text, "cannot be read");
     }
     for (text, limit) in [(deep("[", "]"), "nested"), (deep("{a: ", "}"), "nested"), (bomb, "aliases repeat")]
     {
         assert_rejected("k8s", &text, limit);
     }
-    for text in ["{", "[1,]", "name: a", "[1] [2]", &deep("[", "]"), &deep("{\"a\":", "}"), "[1e999]"] {
+    for text in ["{", "[1,]", "name: a", "[1] [2]", &deep("[", "]"), &deep("{\"a\":", "}")] {
         assert_rejected("dkron", text, "is not JSON");
     }
 }

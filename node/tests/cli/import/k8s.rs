@@ -30,7 +30,7 @@ fn each_field_of_the_spec_is_imported_or_reported() {
     check_table(
         &[
             ("  concurrencyPolicy: Allow", "/overlap", json!("allow"), ""),
-            ("  concurrencyPolicy: Forbid", "/overlap", json!("skip"), ""),
+            ("  concurrencyPolicy: Forbid", "/overlap", json!("queue_one"), ""),
             ("  concurrencyPolicy: Replace", "/overlap", json!("replace"), ""),
             (
                 "  concurrencyPolicy: Maybe",
@@ -126,7 +126,7 @@ fn a_worker_starts_the_cron_job_so_nothing_of_its_template_is_lost() {
         })
     );
     let payloads = import.schedules.iter().map(|found| found.draft.to_json()["payload"].clone());
-    assert_eq!(payloads.collect::<Vec<_>>(), [Value::Null, Value::Null, Value::Null]);
+    assert_eq!(payloads.collect::<Vec<_>>(), [const { Value::Null }; 4]);
     let (advice, lost): (Vec<String>, Vec<String>) =
         notes.into_iter().partition(|note| note.contains(" Info "));
     assert!(advice.iter().any(|note| note.starts_with("85 Info the Job has several pods")), "{advice:#?}");
@@ -136,7 +136,6 @@ fn a_worker_starts_the_cron_job_so_nothing_of_its_template_is_lost() {
             "2 Warning the ConfigMap \"settings\" is not a CronJob, so it is skipped",
             "104 Warning the Deployment \"web\" is not a CronJob, so it is skipped",
             "111 Error the CronJob shop/sync is already above, and a cluster has only one of that name",
-            "118 Error invalid schedule: \"0 0 31 2 *\", column 5: no date matches, so this never fires",
         ]
     );
 }

@@ -43,7 +43,7 @@ impl Setting {
     }
 
     fn subjects(&self) -> Vec<String> {
-        self.slack().iter().map(|message| message["text"].as_str().unwrap().to_owned()).collect()
+        self.slack().iter().map(|message| super::subject(message).to_owned()).collect()
     }
 
     /// Waits until the cluster expects this many workers to stay.

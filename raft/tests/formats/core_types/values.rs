@@ -103,6 +103,7 @@ pub(super) fn definition() -> Arc<Definition> {
             timeout: Span::from_secs(5),
             secret: Some("hook".into()),
             cloud_events: true,
+            ..Webhook::new("")
         })),
         payload: "{\"a\":1}".into(),
         about: Arc::new(Metadata {

@@ -76,10 +76,13 @@ fn definition() -> Arc<Definition> {
         max_cpu_time: Since(Some(Span::from_secs(7))),
         ..definition::Command::new("true", "q")
     };
+    let content_type = Since(Some("text/csv".into()));
+    let webhook = definition::Webhook { content_type, ..definition::Webhook::new("http://a") };
     let catch_up = CatchUp { in_queue: Since(true), ..CatchUp::default() };
     Arc::new(Definition {
         policy: Arc::new(Policy { catch_up, ..Policy::default() }),
         has_limited_author: Since(true),
+        on_failure: Some(definition::Action::Notify(Target::Webhook(Box::new(webhook))).into()),
         ..Definition::new(Vec::new(), Target::Command(Box::new(command)))
     })
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::line::{self, Entry};
 use super::{CommandTarget, Origin, Reader, name, stdin};
-use crate::importers::{ImportedSchedule, Severity, hash, rhythm};
+use crate::importers::{ImportedSchedule, Severity, hash, lasting_retry, rhythm};
 use campanile_api::command::Command;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::spec::Spec;
@@ -22,10 +22,6 @@ impl Reader<'_> {
                 "the leading '-' is not carried over".into(),
                 "it disables logging in cron",
             );
-        }
-        if !self.options.system && entry.command.starts_with("root ") {
-            let hint = "if this is a system crontab, read it with --system";
-            self.report(Severity::Info, None, "the command begins with 'root'".into(), hint);
         }
         let (flags, command) = line::flags(entry.command);
         let (command, stdin) = stdin::split(command);
@@ -48,6 +44,7 @@ impl Reader<'_> {
                 definition.target = Webhook::new(url).into();
                 definition.payload = payload(&command, stdin, user).into();
                 definition.catch_up = rhythm::catch_up_of_webhook(&spec);
+                definition.retry = Some(lasting_retry());
             }
             CommandTarget::Queue(queue) => {
                 definition.target = self.command(&command, stdin, user, queue).into();

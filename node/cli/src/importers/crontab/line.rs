@@ -1,5 +1,10 @@
 //! Splits a line of a crontab into its parts, without validating them.
 
+/// Usual accounts in system crontabs. No usual program has one of these names.
+const ACCOUNTS: [&str; 10] =
+    ["root", "www-data", "nobody", "apache", "wwwrun", "ubuntu", "ec2-user", "postgres", "munin", "logcheck"];
+const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+
 /// Types of lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Line<'a> {
@@ -111,11 +116,24 @@ impl<'a> Entry<'a> {
         let user =
             if system { Some(words.next().ok_or_else(|| without("user and command"))?.1) } else { None };
         let command = words.rest.trim_matches(is_blank);
-        // Cron rejects the whole crontab then. The first field is most likely meant as seconds.
-        if expected == 5 && command.starts_with("* ") {
+        // No user and no program has such a name. The first field is most likely meant as seconds.
+        let mut after = user.into_iter().chain(command.split(is_blank).filter(|word| !word.is_empty()));
+        let (first, second) = (after.next().unwrap_or_default(), after.next());
+        if expected == 5
+            && second.is_some()
+            && is_weekday_field(first)
+            && (!system || first.parse::<u32>().is_err())
+        {
             return Err(ParseError {
-                detail: "has a `*` after its five time fields".to_owned(),
+                detail: format!("has a `{first}` after its five time fields"),
                 hint: "cron has no seconds; if the first field is seconds, add '# campanile: seconds' above",
+            });
+        }
+        // The program `root` of CERN is called with options.
+        if !system && ACCOUNTS.contains(&first) && second.is_some_and(|word| !word.starts_with('-')) {
+            return Err(ParseError {
+                detail: format!("has the user '{first}' before its command"),
+                hint: "this is a system crontab: read it with --system",
             });
         }
         if command.is_empty() {
@@ -123,6 +141,15 @@ impl<'a> Entry<'a> {
         }
         Ok(Self { quiet, when, user, command })
     }
+}
+
+/// Returns true for a word such as `*`, `?`, `1-5` or `MON-FRI`.
+fn is_weekday_field(word: &str) -> bool {
+    let is_part = |part: &str| {
+        let part = part.strip_suffix('L').unwrap_or(part).to_ascii_lowercase();
+        matches!(part.as_bytes(), [b'*' | b'?' | b'0'..=b'7']) || WEEKDAYS.contains(&part.as_str())
+    };
+    word.split([',', '-', '/', '#']).all(is_part)
 }
 
 /// Splits the flags `-n`, `-q` and `-s` from the command. No command starts with a dash.

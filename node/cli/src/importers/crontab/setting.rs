@@ -13,7 +13,8 @@ const ONLY_FAILURES: &str = "MAILTO gets a mail if a job fails, recovers or does
 /// The events that `MAILTO` gets.
 const EVENTS: [&str; 3] = ["failed", "recovered", "missing"];
 /// The effect of an empty `MAILTO`.
-const NO_MESSAGES: &str = "MAILTO is empty: nobody gets a message about these jobs, not even if they fail";
+const NO_MAIL: &str =
+    "MAILTO is empty: nobody gets the output, and the recipients of the cluster hear of failures";
 /// Parts of the names of variables that often contain secrets.
 const SECRETS: [&str; 4] = ["PASS", "SECRET", "TOKEN", "API_KEY"];
 
@@ -28,7 +29,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Sets the recipients of mail for the lines below. An empty `MAILTO` disables mail, as in cron.
+    /// Sets the recipients of mail for the lines below. An empty `MAILTO` is the usual way to stop mail with the output.
     fn set_mail(&mut self, name: &str, value: &str) {
         // Cron passes it to the commands too. Scripts can use it as an address.
         self.env.insert(name.to_owned(), value.to_owned());
@@ -36,8 +37,10 @@ impl Reader<'_> {
             let detail = "MAILFROM is not carried over: all mail has the same sender".to_owned();
             return self.report(Severity::Warning, None, detail, "set smtp.from on the nodes");
         }
+        let value = self.expanded(value);
         let words = value.split(',').map(str::trim).filter(|word| !word.is_empty());
-        let (addresses, users): (Vec<&str>, Vec<&str>) = words.partition(|word| is_address(word));
+        let (addresses, users): (Vec<&str>, Vec<&str>) =
+            words.partition(|word| is_address(word) && !word.contains('$'));
         if let Some(user) = users.first() {
             let detail = format!("MAILTO: {user:?} is not an e-mail address");
             let hint = "write it as user@example.com and import the crontab again";
@@ -48,14 +51,31 @@ impl Reader<'_> {
                 "the nodes need a mail server in [smtp]; remove MAILTO to use the recipients of the cluster";
             self.note_once(ONLY_FAILURES, hint);
         } else if users.is_empty() {
-            self.note_once(NO_MESSAGES, "remove MAILTO to use the recipients of the cluster");
+            self.note_once(NO_MAIL, "for no messages at all, set `notify: {}` in the schedules");
         }
-        // If there are only invalid addresses, the recipients of the cluster apply.
-        self.notify = (!addresses.is_empty() || users.is_empty()).then(|| Notify {
-            on: (!addresses.is_empty()).then(|| EVENTS.map(str::to_owned).to_vec()),
+        self.notify = (!addresses.is_empty()).then(|| Notify {
+            on: Some(EVENTS.map(str::to_owned).to_vec()),
             email: addresses.into_iter().map(str::to_owned).collect(),
             ..Notify::default()
         });
+    }
+
+    /// Replaces `$NAME` and `${NAME}` with the variables above and the user, as cronie does in `MAILTO`.
+    fn expanded(&self, value: &str) -> String {
+        let mut parts = value.split('$');
+        let mut expanded = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let end = part
+                .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+                .unwrap_or(part.len());
+            let braced = part.strip_prefix('{').and_then(|part| part.split_once('}'));
+            let (name, rest) = braced.unwrap_or(part.split_at(end));
+            let user = self.options.user.as_ref().filter(|_| matches!(name, "USER" | "LOGNAME"));
+            expanded += &user
+                .or(self.env.get(name))
+                .map_or_else(|| format!("${part}"), |value| format!("{value}{rest}"));
+        }
+        expanded
     }
 
     fn note_once(&mut self, detail: &str, hint: &str) {

@@ -28,10 +28,11 @@ impl Reader<'_> {
         // Machines with the same line get different times, as in cron.
         let seed = format!("{}{}", self.origin.map_or("", |origin| origin.machine), entry.command);
         let chosen = random_range::resolve_ranges(entry.when.text(), &seed);
-        let text = chosen.as_deref().unwrap_or(entry.when.text());
+        let is_random = chosen.is_some();
+        let text = &ending_on_sunday(chosen.as_deref().unwrap_or(entry.when.text()));
         match Cron::parse(&cron_spec(text, &zone)) {
             Ok(cron) => {
-                self.advise(&cron, entry.when.text(), text);
+                self.advise(&cron, entry.when.text(), is_random.then_some(text));
                 Some(Spec::cron(text, &zone))
             }
             Err(error) => {
@@ -45,15 +46,16 @@ impl Reader<'_> {
         }
     }
 
-    fn advise(&mut self, cron: &Cron, given: &str, written: &str) {
-        if given != written {
+    fn advise(&mut self, cron: &Cron, given: &str, chosen: Option<&str>) {
+        if let Some(written) = chosen {
             let detail = format!("cron chooses a random time from {given:?}; the schedule uses {written:?}");
             self.report(Severity::Info, None, detail, "change it if necessary");
         }
         let days = given.rsplit(' ').next().unwrap_or_default().to_ascii_lowercase();
-        if days.contains("-sun") && !days.contains("sun-sun") {
-            let detail = format!("cron never runs on {days:?}, because Sunday is 0 in it; the schedule runs");
-            self.report(Severity::Info, None, detail, "delete it if the job is not needed");
+        if days.contains("-sun") && !days.contains("sun-sun") || ending_on_sunday(given) != given {
+            let detail =
+                format!("the schedule runs on {days:?}, as in cronie since March 2025; older crons do not");
+            self.report(Severity::Info, None, detail, "check whether the job has run on these days");
         }
         for warning in cron.warnings(self.options.now) {
             self.report(Severity::Info, None, warning.message, "");
@@ -67,4 +69,14 @@ impl Reader<'_> {
         };
         self.report_error(column, error.detail, error.hint);
     }
+}
+
+/// Writes ranges of weekdays such as `6-0` as `6-7`.
+fn ending_on_sunday(fields: &str) -> String {
+    let Some((before, weekdays)) = fields.rsplit_once(' ') else { return fields.to_owned() };
+    let item = |item: &str| match item.as_bytes() {
+        [first @ b'1'..=b'6', b'-', b'0'] => format!("{}-7", char::from(*first)),
+        _ => item.to_owned(),
+    };
+    format!("{before} {}", weekdays.split(',').map(item).collect::<Vec<_>>().join(","))
 }

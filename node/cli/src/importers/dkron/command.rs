@@ -18,13 +18,13 @@ use campanile_api::time::DurationText;
 const TRUE: [&str; 6] = ["1", "t", "T", "true", "TRUE", "True"];
 
 /// Returns the command for the workers of `queue`.
-pub(super) fn convert(mut config: ObjectReader<'_>, queue: &str, import: &mut Import) -> Command {
+pub(super) fn convert(mut config: ObjectReader<'_>, job: &str, queue: &str, import: &mut Import) -> Command {
     let mut setting = |name: &'static str| {
         let entry = config.get(name)?;
         Some((text_of(entry), entry.place)).filter(|(text, _)| !text.is_empty())
     };
     let run = setting("command").map(|(text, _)| text).unwrap_or_default();
-    let command = Command {
+    let mut command = Command {
         shell: setting("shell").is_some_and(|(text, _)| TRUE.contains(&text.as_str())),
         stdin: setting("payload").and_then(|(text, at)| stdin(&text, at, import)).unwrap_or_default(),
         env: setting("env").map(|(text, at)| env(&text, at, import)).unwrap_or_default(),
@@ -34,6 +34,7 @@ pub(super) fn convert(mut config: ObjectReader<'_>, queue: &str, import: &mut Im
         queue: queue.to_owned(),
         ..Command::new(&run)
     };
+    command.env.insert("ENV_JOB_NAME".to_owned(), job.to_owned());
     config.warn_unread(HINT_MACHINE, import);
     command
 }

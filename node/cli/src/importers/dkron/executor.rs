@@ -39,7 +39,7 @@ pub(super) fn read(
         Some(("http", at)) => http(config, at, name, import),
         Some(("shell", _)) => Some(match &settings.target {
             CommandTarget::Queue(queue) => {
-                let target = command::convert(config, queue, import).into();
+                let target = command::convert(config, name, queue, import).into();
                 JobAction { target, payload: Payload::default() }
             }
             CommandTarget::Webhook(url) => shell(config, url, import),
@@ -76,9 +76,9 @@ fn http(
         import.report(at, Severity::Error, detail, format!("supported methods: {}", METHODS.join(", ")));
         return None;
     }
-    let headers = headers(&mut config, import);
+    let mut headers = headers(&mut config, import);
     let timeout = seconds(&mut config, import).unwrap_or(DurationText(HTTP_TIMEOUT));
-    let payload = body(&mut config, import);
+    let (payload, content_type) = body(&mut config, &mut headers, import);
     for field in ["expectCode", "expectBody"] {
         config.warn_unsupported(
             field,
@@ -88,8 +88,9 @@ fn http(
     }
     config.ignore(&["debug"]);
     config.warn_unread("", import);
-    let webhook = Webhook { method: Some(method), headers, timeout: Some(timeout), ..Webhook::new(url) };
-    Some(JobAction { target: webhook.into(), payload: payload.map(Payload::from).unwrap_or_default() })
+    let webhook =
+        Webhook { method: Some(method), headers, timeout: Some(timeout), content_type, ..Webhook::new(url) };
+    Some(JobAction { target: webhook.into(), payload })
 }
 
 /// Parses the headers: a text with a JSON list of `Name: value`.
@@ -119,7 +120,9 @@ fn headers(config: &mut ObjectReader<'_>, import: &mut Import) -> BTreeMap<Strin
 fn seconds(config: &mut ObjectReader<'_>, import: &mut Import) -> Option<DurationText> {
     let entry = config.get("timeout")?;
     match text_of(entry).parse::<u64>() {
-        Ok(seconds) => Some(limited(Span::from_secs(seconds.max(1)), entry.place, import)),
+        // No limit.
+        Ok(0) => Some(DurationText(LONGEST_ATTEMPT)),
+        Ok(seconds) => Some(limited(Span::from_secs(seconds), entry.place, import)),
         Err(_) => {
             let detail = format!("the timeout {:?} is not a number of seconds", text_of(entry));
             import.report(entry.place, Severity::Warning, detail, "");
@@ -128,14 +131,22 @@ fn seconds(config: &mut ObjectReader<'_>, import: &mut Import) -> Option<Duratio
     }
 }
 
-/// Parses the body. A payload is always JSON, so another text is sent as a JSON string.
-fn body(config: &mut ObjectReader<'_>, import: &mut Import) -> Option<Value> {
-    let (text, at) = config.text("body", import)?;
-    Some(serde_json::from_str(text).unwrap_or_else(|_| {
-        let detail = "the body is not JSON: it is sent as a JSON string, in quotes";
-        import.report(at, Severity::Info, detail, "check that the receiver supports this");
-        text.into()
-    }))
+/// Returns the payload and the content type that send the same bytes as the body. The type is taken from `headers`.
+fn body(
+    config: &mut ObjectReader<'_>,
+    headers: &mut BTreeMap<String, String>,
+    import: &mut Import,
+) -> (Payload, Option<String>) {
+    let Some((text, _)) = config.text("body", import) else { return (Payload::default(), None) };
+    let json = serde_json::from_str::<Value>(text).ok();
+    let usual = if json.is_some() { "application/json" } else { "text/plain" };
+    if let Some(payload) =
+        json.filter(|json| !json.is_null()).map(Payload::from).filter(|payload| *payload.0 == *text)
+    {
+        return (payload, None);
+    }
+    let given = headers.extract_if(.., |name, _| name.eq_ignore_ascii_case("content-type")).last();
+    (Value::from(text).into(), Some(given.map_or_else(|| usual.to_owned(), |(_, value)| value)))
 }
 
 fn shell(mut config: ObjectReader<'_>, url: &str, import: &mut Import) -> JobAction {
@@ -156,6 +167,7 @@ fn shell(mut config: ObjectReader<'_>, url: &str, import: &mut Import) -> JobAct
 /// Returns the time limit of the command as the timeout of the webhook, which responds when the command has ended.
 fn time_limit(entry: &Entry, import: &mut Import) -> Option<DurationText> {
     match duration(&text_of(entry)) {
+        Some(Span::ZERO) => Some(DurationText(LONGEST_ATTEMPT)),
         Some(limit) => Some(limited(limit.max(Span::from_secs(1)), entry.place, import)),
         None => {
             let detail = format!("the timeout {:?} is not a duration", text_of(entry));

@@ -1,23 +1,21 @@
 //! Replaces `~` in a schedule of Dkron with a value derived from the job name. It spreads the start times
 //! of many jobs.
 
-use crate::importers::hash;
-
 /// Number of values and first value of the six fields. Days end at 28, so that every month has them.
 const FIELDS: [(u32, u32); 6] = [(60, 0), (60, 0), (24, 0), (28, 1), (12, 1), (7, 0)];
 
-/// Replaces each `~` with a value. Returns `None` if there is none.
+/// Replaces each `~` with the value of Dkron, from the sum of the code points. Returns `None` if there is none.
 pub(super) fn resolve_hashes(text: &str, name: &str) -> Option<String> {
     if !text.contains('~') || text.starts_with('@') {
         return None;
     }
-    let mut fields = FIELDS.iter();
+    let (mut fields, sum) = (FIELDS.iter(), name.chars().map(u32::from).fold(0, u32::wrapping_add));
     let words = text.split_whitespace().map(|word| {
         if word.contains("TZ=") {
             return word.to_owned();
         }
         let (count, first) = fields.next().copied().unwrap_or(FIELDS[0]);
-        word.replace('~', &(hash::fnv1a(name) % count + first).to_string())
+        word.replace('~', &(sum % count + first).to_string())
     });
     Some(words.collect::<Vec<_>>().join(" "))
 }
@@ -39,6 +37,7 @@ mod tests {
                 }
             }
         }
+        assert_eq!(resolve_hashes("0 ~ ~ * * *", "report").as_deref(), Some("0 8 20 * * *"));
         assert_eq!(resolve_hashes("0 0 * * * *", "a"), None);
     }
 }

@@ -1,19 +1,20 @@
 //! Converts a Dkron job to a schedule.
 
 use campanile_core::cron::{parse_timestamp, timestamp_text};
+use campanile_core::time::Span;
 
 use super::follow_up::ConvertedJob;
-use super::{executor, hashed_field};
+use super::{executor, hashed_field, nodes};
 use crate::importers::go_cron::{self, Dialect};
 use crate::importers::names::{UniqueNames, segment_from};
 use crate::importers::spanned::ObjectReader;
 use crate::importers::{
-    CommandTarget, Import, ImportOptions, ImportedSchedule, Severity, SourceLocation, labels,
+    Import, ImportOptions, ImportedSchedule, Severity, SourceLocation, labels, lasting_retry,
 };
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::policy::RetryFields;
 use campanile_api::spec::Spec;
-use campanile_api::time::Rfc3339;
+use campanile_api::time::{DurationText, Rfc3339};
 use campanile_client::draft::NewSchedule;
 
 /// Fields that Dkron adds to a job.
@@ -69,13 +70,7 @@ pub(super) fn convert<'a>(
     policies(&mut job, &mut definition, import);
     lifetime(&mut job, &mut definition, import);
     definition.paused = job.flag("disabled", import).is_some_and(|(disabled, _)| disabled);
-    let tags = match &settings.target {
-        CommandTarget::Queue(_) => "tags select the agent; use one queue for each group of machines",
-        CommandTarget::Webhook(_) => {
-            "tags select the agent; with a webhook, the receiver decides where the job runs"
-        }
-    };
-    job.warn_unsupported("tags", tags, import);
+    nodes::select(&mut job, &mut definition.target, import);
     job.warn_unsupported("processors", "the ledger stores the result of every firing", import);
     let dependents = job.list("dependent_jobs", import);
     job.warn_unread("", import);
@@ -100,13 +95,19 @@ fn when(
     if text == "@manually" {
         return Some(Vec::new());
     }
-    if let Some(instant) = text.strip_prefix("@at ") {
+    let text = if text == "@minutely" { "0 * * * * *" } else { text };
+    if let Some(instant) = text.strip_prefix("@at ").or_else(|| text.strip_prefix("@after ")) {
+        let (instant, grace) = instant.split_once(" <").unwrap_or((instant, ""));
+        if !grace.is_empty() {
+            let detail = format!("the grace period {grace} is not carried over");
+            import.report(at, Severity::Warning, detail, "catch_up.window says how late the job can start");
+        }
         return once(instant, at, name, settings, import).map(|spec| vec![spec]);
     }
     let hashed = hashed_field::resolve_hashes(text, name);
     if let Some(hashed) = &hashed {
         let detail = format!("`~` is a value derived from the job name: {text:?} is written as {hashed:?}");
-        import.report(at, Severity::Info, detail, "Dkron may have chosen another value");
+        import.report(at, Severity::Info, detail, "");
     }
     let text = hashed.as_deref().unwrap_or(text);
     spec(text, at, zone, name, settings, import).map(|spec| vec![spec])
@@ -205,22 +206,30 @@ fn policies(job: &mut ObjectReader<'_>, definition: &mut ScheduleDefinition, imp
         import.report(at, Severity::Warning, detail, "");
     }
     let max_attempts = u32::try_from(attempts.min(MOST_ATTEMPTS)).unwrap_or(u32::MAX);
-    definition.retry = Some(RetryFields { max_attempts, ..RetryFields::default() });
+    let waits = match definition.target.webhook.is_some() && max_attempts > 1 {
+        true => RetryFields {
+            initial: Some(DurationText(Span::from_secs(60))),
+            until_next: false,
+            ..lasting_retry()
+        },
+        false => RetryFields::default(),
+    };
+    definition.retry = Some(RetryFields { max_attempts, ..waits });
 }
 
-/// Converts the settings that end a job.
+/// Converts the settings that begin and end a job.
 fn lifetime(job: &mut ObjectReader<'_>, definition: &mut ScheduleDefinition, import: &mut Import) {
     if let Some((true, at)) = job.flag("ephemeral", import) {
         let detail = "the job is ephemeral: Dkron deletes it after its first success";
         import.report(at, Severity::Warning, detail, "\"max_firings\": 1 ends a schedule after one firing");
     }
-    let Some((text, at)) = job.text("expires_at", import).filter(|(text, _)| *text != NO_INSTANT) else {
-        return;
-    };
-    match parse_timestamp(text) {
-        Some(instant) => definition.end_at = Some(Rfc3339(instant)),
-        None => {
-            let detail = format!("expires_at {text:?} is not a valid time, so it is not carried over");
+    for (name, field) in [("starts_at", &mut definition.start_at), ("expires_at", &mut definition.end_at)] {
+        let Some((text, at)) = job.text(name, import).filter(|(text, _)| *text != NO_INSTANT) else {
+            continue;
+        };
+        *field = parse_timestamp(text).map(Rfc3339);
+        if field.is_none() {
+            let detail = format!("{name} {text:?} is not a valid time, so it is not carried over");
             import.report(at, Severity::Warning, detail, "use a time such as 2026-12-01T08:00:00Z");
         }
     }

@@ -4,7 +4,7 @@ use campanile_core::definition::ScheduleName;
 use campanile_core::time::Span;
 
 use super::webhook::CronJobParts;
-use super::{command, webhook};
+use super::{command, failure_policy, webhook};
 use crate::importers::go_cron::{self, Dialect};
 use crate::importers::names::UniqueNames;
 use crate::importers::spanned::ObjectReader;
@@ -35,7 +35,7 @@ pub(super) fn convert(
     let mut spec = object.inner("spec", import);
     object.warn_unread("", import);
     let Some(cronjob) = identity(&mut metadata, settings, import) else { return };
-    let Some(when) = when(&mut spec, settings, import) else { return };
+    let Some(specs) = when(&mut spec, settings, import) else { return };
     let namespace = settings.namespace.as_deref().unwrap_or(cronjob.namespace());
     if !names.is_free(namespace, cronjob.name()) && has_command(import, &cronjob) {
         let detail =
@@ -53,7 +53,7 @@ pub(super) fn convert(
         import.report(place, Severity::Info, detail, "");
     }
 
-    let mut definition = ScheduleDefinition { specs: vec![when], ..ScheduleDefinition::default() };
+    let mut definition = ScheduleDefinition { specs, ..ScheduleDefinition::default() };
     let entries = metadata.get("labels").map(|entry| entry.value.entries()).unwrap_or_default();
     definition.labels = labels::convert("the label", entries, &settings.labels, import);
     policies(&mut spec, &mut definition, import);
@@ -64,6 +64,7 @@ pub(super) fn convert(
     match &settings.target {
         CommandTarget::Queue(queue) => {
             definition.target = command::convert(&cronjob, queue, &mut job, import).into();
+            definition.retry_on = failure_policy::retry_on(&mut job, import);
         }
         CommandTarget::Webhook(url) => {
             let parts = CronJobParts { metadata, spec, template, job };
@@ -108,7 +109,7 @@ fn has_command(import: &Import, cronjob: &ScheduleName) -> bool {
 }
 
 /// Returns when the job runs, or reports an error and returns `None`.
-fn when(spec: &mut ObjectReader<'_>, settings: &ImportOptions, import: &mut Import) -> Option<Spec> {
+fn when(spec: &mut ObjectReader<'_>, settings: &ImportOptions, import: &mut Import) -> Option<Vec<Spec>> {
     let place = spec.place();
     let zone = spec.text("timeZone", import);
     let Some((text, at)) = spec.text("schedule", import) else {
@@ -137,7 +138,16 @@ fn when(spec: &mut ObjectReader<'_>, settings: &ImportOptions, import: &mut Impo
             for (detail, hint) in when.advice {
                 import.report(at, Severity::Info, detail, hint);
             }
-            Some(when.spec)
+            Some(vec![when.spec])
+        }
+        Err((detail, _)) if detail.contains("never fires") => {
+            import.report(
+                at,
+                Severity::Info,
+                format!("{text:?} never comes: the schedule runs only when it is triggered"),
+                "",
+            );
+            Some(Vec::new())
         }
         Err((detail, hint)) => {
             import.report(at, Severity::Error, format!("invalid schedule: {detail}"), hint);
@@ -151,7 +161,14 @@ fn policies(spec: &mut ObjectReader<'_>, definition: &mut ScheduleDefinition, im
     let policy = spec.text("concurrencyPolicy", import);
     let overlap = match policy {
         None | Some(("Allow", _)) => "allow",
-        Some(("Forbid", _)) => "skip",
+        // The controller starts the blocked Job when the previous one has ended.
+        Some(("Forbid", at)) => {
+            if spec.get("startingDeadlineSeconds").is_some() {
+                let detail = "a run waits for the previous one however long it takes, also after startingDeadlineSeconds";
+                import.report(at, Severity::Info, detail, "to drop it instead, set overlap: skip");
+            }
+            "queue_one"
+        }
         Some(("Replace", _)) => "replace",
         Some((other, at)) => {
             let detail = format!("unknown concurrencyPolicy {other:?}; runs may overlap");

@@ -11,11 +11,8 @@ use crate::yaml;
 
 pub(super) fn read(text: &str) -> Result<Vec<SpannedValue>, Unreadable> {
     let documents = yaml::parse_all::<Spanned<Kind>>(text).map_err(|error| Unreadable {
-        place: error.location().map(place),
-        detail: match yaml::exceeded_limit(&error) {
-            Some(limit) => format!("cannot be read: {limit}"),
-            None => format!("is not YAML: {}", one_line(&error.without_snippet().to_string())),
-        },
+        place: error.location.map(place),
+        detail: format!("cannot be read: {}", error.detail),
     })?;
     Ok(documents.into_iter().map(node).filter(|node| node.kind != Kind::Null).collect())
 }
@@ -27,12 +24,6 @@ fn node(spanned: Spanned<Kind>) -> SpannedValue {
 fn place(location: Location) -> SourceLocation {
     let number = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     SourceLocation { line: number(location.line()), column: Some(number(location.column())) }
-}
-
-/// Returns the message of an error without its position, which is printed separately.
-fn one_line(text: &str) -> String {
-    let text = text.split(" at line ").next().unwrap_or_default();
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 impl<'de> Deserialize<'de> for Kind {
@@ -75,7 +66,7 @@ impl<'de> Visitor<'de> for Reader {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Kind, E> {
-        Ok(Number::from_f64(number).map_or_else(|| Kind::Text(number.to_string()), Kind::Number))
+        Number::from_f64(number).map(Kind::Number).ok_or_else(|| E::custom(yaml::INFINITE))
     }
 
     fn visit_u128<E: Error>(self, number: u128) -> Result<Kind, E> {
@@ -158,8 +149,10 @@ mod tests {
         let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
         for text in ["a: [", "a: b: c", "\u{0}", "*nowhere", bomb.as_str(), deep.as_str(), "a: 1\na: 2"] {
             let error = read(text).expect_err("invalid YAML");
-            let start = if text.len() > 100 { "cannot be read: " } else { "is not YAML: " };
-            assert!(error.detail.starts_with(start) && !error.detail.contains('\n'), "{error:?}");
+            assert!(
+                error.detail.starts_with("cannot be read: ") && !error.detail.contains('\n'),
+                "{error:?}"
+            );
         }
         assert_eq!(read("# nothing\n"), Ok(vec![]));
     }

@@ -52,6 +52,7 @@ impl Issuer {
             issuer: ISSUER.into(),
             audience: "campanile".into(),
             user_claim: "email".into(),
+            session_secret: Secret::new("0123456789abcdef").unwrap(),
             roles: vec![role("platform", Scope::Admin, &[]), role("shop", Scope::Write, &["shop"])],
         };
         let issuer = Arc::clone(self);
@@ -111,7 +112,10 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
         (token(&key, "a", &json!({"aud": "wiki"})), "another audience"),
         (token(&key, "a", &json!({"iss": "https://other.example.com"})), "another issuer"),
         (token(&key, "a", &json!({"email": null})), "no claim \"email\""),
-        (token(&key, "a", &json!({"email": "ada\u{200b}@example.com"})), "no claim \"email\""),
+        (token(&key, "a", &json!({"email": "ada\u{200b}@example.com"})), "visible characters"),
+        (token(&key, "a", &json!({"email_verified": "false"})), "not verified"),
+        (token(&key, "a", &json!({"aud": null})), "no claim \"aud\""),
+        (token(&key, "a", &json!({"exp": null})), "no claim \"exp\""),
         (token(&key, "a", &json!({"email_verified": false})), "not verified"),
         (token(&other, "a", &json!({})), "signature"),
         (token(&key, "b", &json!({})), "not one of the issuer's"),
@@ -146,4 +150,42 @@ async fn replaced_keys_are_read_again_but_not_for_each_unknown_key() {
     tokio::time::advance(KEYS_MAX_AGE_WITHOUT_ISSUER).await;
     let problem = oidc.authenticate(&token(&new, "new", &json!({}))).await.unwrap_err();
     assert_eq!(problem.code, Code::NotReady, "{}", problem.detail);
+}
+
+#[tokio::test]
+async fn names_times_and_roles_are_read_as_real_issuers_write_them() {
+    let issuer = Arc::new(Issuer::default());
+    let (key, mut oidc) = (issuer.add_key("a"), issuer.authenticator());
+    let scope = Role { claim: "scope".into(), ..oidc.options.roles[1].clone() };
+    oidc.options.roles.push(scope);
+    for claims in [
+        json!({"email": "pat.o'brien@example.com", "email_verified": "true"}),
+        json!({"email": "pat_example.com#EXT#@example.onmicrosoft.com"}),
+        json!({"email": "DOMAIN\\pat"}),
+        json!({"exp": get_current_timestamp() as f64 + 600.25}),
+        json!({"realm": {"groups": {"shop": {"1": "example.com"}, "platform": false}}}),
+        json!({"realm": null, "scope": "openid shop"}),
+    ] {
+        let user = oidc.authenticate(&token(&key, "a", &claims)).await.unwrap();
+        assert_eq!(user.access.scopes, [Scope::Write], "{claims}");
+    }
+}
+
+#[tokio::test]
+async fn a_token_with_many_groups_gets_a_short_session_that_only_this_cluster_accepts() {
+    let issuer = Arc::new(Issuer::default());
+    let (key, mut oidc) = (issuer.add_key("a"), issuer.authenticator());
+    assert_eq!(oidc.authenticate(&token(&key, "a", &json!({}))).await.unwrap().session, None);
+    let many = json!({"other": vec!["6f9619ff-8b86-d011-b42d-00cf4fc964ff"; 200]});
+    let user = oidc.authenticate(&token(&key, "a", &many)).await.unwrap();
+    let session = user.session.clone().unwrap();
+    assert!(session.len() < 400 && Oidc::is_jwt(&session), "{session}");
+    assert_eq!(oidc.authenticate(&session).await.unwrap(), Principal { session: None, ..user });
+    let expired =
+        session::for_long_token(&oidc.options, &"x".repeat(5_000), ("a", &oidc.options.roles[0]), 1.0);
+    assert!(oidc.authenticate(&expired.unwrap()).await.unwrap_err().detail.contains("expired"));
+    oidc.options.roles.pop();
+    assert!(oidc.authenticate(&session).await.unwrap_err().detail.contains("role no longer exists"));
+    oidc.options.session_secret = Secret::new("fedcba9876543210").unwrap();
+    assert!(oidc.authenticate(&session).await.unwrap_err().detail.contains("signature"));
 }

@@ -16,9 +16,9 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt};
 use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
-use hyper::header::{ACCEPT, AUTHORIZATION, HeaderValue, RETRY_AFTER, USER_AGENT};
-use hyper::{Request, Response, Uri};
+use hyper::body::Body;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HeaderValue, RETRY_AFTER, USER_AGENT};
+use hyper::{Method, Request, Response, Uri};
 use hyper_rustls::{HttpsConnectorBuilder, MaybeHttpsStream};
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -30,10 +30,11 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt};
 use url::Url;
 
+use super::proxy::ProxyClient;
 use super::tls::{self, ClientBuildError};
 use super::{OutgoingRequest, TransportError, WebhookResponse, WebhookTransport};
 use crate::dispatch::response_verdict::RequestFailure;
-use crate::egress::{ClientKind, EgressPolicy, FilteringResolver, ResolveError};
+use crate::egress::{ClientKind, EgressDenied, EgressPolicy, FilteringResolver, ResolveError};
 
 /// Maximum time for a connection, with its TLS handshake. A running receiver accepts at once, and a longer wait would
 /// block a permit.
@@ -58,6 +59,7 @@ pub struct HttpTransport {
     egress: Arc<EgressPolicy>,
     client: Client,
     cluster_port_client: Client,
+    proxy: Option<ProxyClient>,
 }
 
 impl HttpTransport {
@@ -79,37 +81,60 @@ impl HttpTransport {
         ca_file: Option<&Path>,
     ) -> Result<(Self, Option<String>), ClientBuildError> {
         let (tls, warning) = tls::config(ca_file)?;
+        let proxy = egress
+            .proxy()
+            .map(|url| ProxyClient::new(url, tls.clone(), CONNECT_LIMIT, IDLE_LIMIT))
+            .transpose()?;
         let cluster_port_client = client(&egress, ClientKind::SharesClusterPort, tls.clone());
         let client = client(&egress, ClientKind::Default, tls);
-        Ok((Self { egress, client, cluster_port_client }, warning))
+        Ok((Self { egress, client, cluster_port_client, proxy }, warning))
     }
 
-    /// Returns the client for a URL. Checks the URL each time, because a client does not use its resolver for IP
+    /// Checks a URL, and returns the way to it. It is checked each time, because a client does not use its resolver for IP
     /// addresses. The check may resolve names.
-    async fn client_for(&self, url: &Url, deadline: Instant) -> Result<&Client, TransportError> {
-        match timeout_at(deadline, self.egress.check_request(url)).await {
-            Ok(Ok(ClientKind::Default)) => Ok(&self.client),
-            Ok(Ok(ClientKind::SharesClusterPort)) => Ok(&self.cluster_port_client),
-            Ok(Err(denied)) => Err(TransportError::new(RequestFailure::InvalidRequest, denied.to_string())),
-            Err(_) => Err(TransportError::new(
-                RequestFailure::NotConnected,
-                "the host name was not resolved in time",
-            )),
+    async fn route(&self, url: &Url) -> Result<Route<'_>, TransportError> {
+        let denied =
+            |denied: EgressDenied| TransportError::new(RequestFailure::InvalidRequest, denied.to_string());
+        let kind = self.egress.check_request(url).await.map_err(denied)?;
+        match (self.proxy.as_ref().filter(|_| self.egress.uses_proxy(url)), kind) {
+            (Some(proxy), _) => {
+                let checked = self.egress.check_for_proxy(url, kind).await;
+                checked
+                    .map_err(|error| TransportError::new(RequestFailure::NotConnected, error.to_string()))?;
+                Ok(Route::Proxy(proxy))
+            }
+            (None, ClientKind::Default) => Ok(Route::Direct(&self.client)),
+            (None, ClientKind::SharesClusterPort) => Ok(Route::Direct(&self.cluster_port_client)),
         }
     }
+}
+
+enum Route<'a> {
+    Direct(&'a Client),
+    Proxy(&'a ProxyClient),
 }
 
 impl WebhookTransport for HttpTransport {
     fn send(&self, outgoing: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
         async move {
             let deadline = Instant::now() + outgoing.timeout;
-            let client = self.client_for(&outgoing.url, deadline).await?;
+            let late = |_| {
+                TransportError::new(RequestFailure::NotConnected, "the host name was not resolved in time")
+            };
+            let route = timeout_at(deadline, self.route(&outgoing.url)).await.map_err(late)??;
             let invalid = |error| TransportError::new(RequestFailure::InvalidRequest, error_chain(&error));
-            match timeout_at(deadline, client.request(request(outgoing).map_err(invalid)?)).await {
-                Ok(Ok(response)) => Ok(webhook_response(response, deadline)),
-                Ok(Err(error)) => Err(transport_error(&error)),
-                Err(_) => Err(TransportError::new(RequestFailure::TimedOut, "the request timed out")),
-            }
+            let request = request(outgoing).map_err(invalid)?;
+            let response = async {
+                Ok(match route {
+                    Route::Direct(client) => {
+                        let response = client.request(request.map(Full::new)).await;
+                        webhook_response(response.map_err(|error| transport_error(&error))?, deadline)
+                    }
+                    Route::Proxy(proxy) => webhook_response(Box::pin(proxy.send(request)).await?, deadline),
+                })
+            };
+            let late = |_| TransportError::new(RequestFailure::TimedOut, "the request timed out");
+            timeout_at(deadline, response).await.map_err(late)?
         }
         .boxed()
     }
@@ -136,17 +161,21 @@ fn client(egress: &Arc<EgressPolicy>, way: ClientKind, tls: ClientConfig) -> Cli
         .build(Connector::new(limited))
 }
 
-fn request(outgoing: OutgoingRequest) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
+fn request(outgoing: OutgoingRequest) -> Result<Request<Bytes>, hyper::http::Error> {
     let OutgoingRequest { method, mut url, mut headers, body, timeout: _ } = outgoing;
     if let Some(credentials) = take_credentials(&mut url) {
         let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(credentials)))?;
         value.set_sensitive(true);
         headers.entry(AUTHORIZATION).or_insert(value);
     }
+    // hyper sends no length for an empty body, and some servers then answer 411 (RFC 9110, 8.6).
+    if body.is_empty() && matches!(method, Method::POST | Method::PUT | Method::PATCH) {
+        headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+    }
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
     headers.entry(USER_AGENT).or_insert(AGENT);
     let uri = Uri::try_from(String::from(url))?;
-    let mut request = Request::builder().method(method).uri(uri).body(Full::new(body))?;
+    let mut request = Request::builder().method(method).uri(uri).body(body)?;
     *request.headers_mut() = headers;
     Ok(request)
 }
@@ -163,7 +192,10 @@ fn take_credentials(url: &mut Url) -> Option<Vec<u8>> {
 }
 
 /// Converts a response. Its body fails if it is incomplete at `deadline`.
-fn webhook_response(response: Response<Incoming>, deadline: Instant) -> WebhookResponse {
+fn webhook_response<B>(response: Response<B>, deadline: Instant) -> WebhookResponse
+where
+    B: Body<Data = Bytes, Error: Error + Send> + Unpin + Send + 'static,
+{
     let (head, body) = response.into_parts();
     let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let chunks = try_unfold(body.into_data_stream(), move |mut body| async move {

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use campanile_core::text;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
@@ -11,7 +12,7 @@ use rustls_platform_verifier::Verifier;
 /// Cannot create an HTTP client.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot create an HTTP client for webhooks: {0}")]
-pub struct ClientBuildError(String);
+pub struct ClientBuildError(pub(super) String);
 
 /// Returns the TLS configuration of the client. Also returns a warning if it trusts no CA.
 pub(super) fn config(ca_file: Option<&Path>) -> Result<(ClientConfig, Option<String>), ClientBuildError> {
@@ -41,9 +42,9 @@ pub(crate) fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'stati
     let invalid = |why: String| ClientBuildError(format!("dispatch.ca_file {} {why}", file.display()));
     let pem = std::fs::read(file)
         .map_err(|error| invalid(format!("cannot be read ({error}); make it readable for this user")))?;
-    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem)
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&text::normalize(&pem))
         .collect::<Result<_, _>>()
-        .map_err(|error| invalid(format!("is not a valid PEM file ({error})")))?;
+        .map_err(|_| invalid("is not a valid PEM file; export the certificates again".into()))?;
     if certificates.is_empty() {
         return Err(invalid("has no certificate; write CA certificates in PEM format into it".into()));
     }

@@ -24,7 +24,9 @@ pub(super) fn of(
     let scheduled_at = timestamp_text(firing.id.scheduled_at);
     let ours = ours(order, &id, &scheduled_at, unix_secs);
     let mut headers = HeaderMap::with_capacity(ours.len() + webhook.headers.len() + SPARE_HEADERS);
-    if !body.is_empty() {
+    if let Some(content_type) = &webhook.content_type.0 {
+        headers.insert(CONTENT_TYPE, value_of(content_type)?);
+    } else if !body.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
     for (name, value) in &webhook.headers {

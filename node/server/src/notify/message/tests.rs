@@ -40,6 +40,18 @@ fn compose_without_runs(unsent: &[UnsentNotice]) -> NotifyMessage {
     message
 }
 
+/// Returns a message with events: the schedule, the kind and the time of each.
+pub(in crate::notify) fn sample(
+    events: impl IntoIterator<Item = (impl Into<String>, &'static str, i64)>,
+) -> NotifyMessage {
+    let template = event(&unsent("a/x", NoticeKind::Failed, 1), None, &Machine::default());
+    let events = events.into_iter().map(|(schedule, kind, at)| {
+        let last_at = Rfc3339(Timestamp::from_millis(at));
+        NotifyEvent { schedule: schedule.into(), kind: kind.into(), last_at, ..template.clone() }
+    });
+    NotifyMessage { events: events.collect(), ..compose_without_runs(&[]) }
+}
+
 fn failed_run() -> Firing {
     let attempt = |number: u32, output: &str| {
         json!({
@@ -98,4 +110,11 @@ fn several_schedules_are_counted_in_the_subject() {
     ]);
     assert_eq!(other.subject, "a/x failed 500 times; recovered");
     assert_ne!(message.id, other.id);
+}
+
+#[test]
+fn a_later_failure_has_another_id_while_its_notice_waits_for_another_recipient() {
+    let one_of = |total| id("c", &[UnsentNotice { count: 1, ..unsent("a/x", NoticeKind::Failed, total) }]);
+    assert_eq!(one_of(1), one_of(1));
+    assert_ne!(one_of(1), one_of(2));
 }

@@ -1,0 +1,14 @@
+//! Reads text files for the client, the command line and the node.
+
+use std::path::Path;
+use std::{fs, io};
+
+use campanile_core::text;
+
+/// Reads a file as [`text::decode`] does.
+///
+/// # Errors
+/// Fails if the file cannot be read, or is not text.
+pub fn read(path: &Path) -> io::Result<String> {
+    text::decode(&fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}

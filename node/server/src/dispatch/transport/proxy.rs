@@ -1,0 +1,44 @@
+//! Sends requests through the proxy in `egress.proxy`. The caller checks the target.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::{Request, Response};
+use reqwest::{Body, Client, Proxy, redirect, retry};
+use rustls::ClientConfig;
+
+use super::TransportError;
+use super::tls::ClientBuildError;
+use crate::dispatch::response_verdict::RequestFailure;
+
+/// A client that connects only to the proxy.
+#[derive(Debug)]
+pub(super) struct ProxyClient(Client);
+
+impl ProxyClient {
+    /// Creates a client with limits for the time to connect, and for the time that a connection is idle.
+    pub(super) fn new(
+        url: &str,
+        tls: ClientConfig,
+        connect: Duration,
+        idle: Duration,
+    ) -> Result<Self, ClientBuildError> {
+        let builder =
+            Client::builder().tls_backend_preconfigured(tls).connect_timeout(connect).pool_idle_timeout(idle);
+        let builder = builder.redirect(redirect::Policy::none()).retry(retry::never());
+        let client = Proxy::all(url).and_then(|proxy| builder.proxy(proxy).build());
+        client
+            .map(Self)
+            .map_err(|error| ClientBuildError(format!("{}; check egress.proxy", error.without_url())))
+    }
+
+    pub(super) async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, TransportError> {
+        let sent = async { self.0.execute(request.try_into()?).await };
+        sent.await.map(Response::from).map_err(|error| {
+            let failure =
+                if error.is_connect() { RequestFailure::NotConnected } else { RequestFailure::Broken };
+            let cause = anyhow::Error::new(error.without_url()).root_cause().to_string();
+            TransportError::new(failure, format!("no response through the proxy: {cause}"))
+        })
+    }
+}
