@@ -143,7 +143,7 @@ allow = ["127.0.0.0/8"]
   async api(method, path, body, { node = 0, token = this.token } = {}) {
     const headers = { Authorization: `Bearer ${token}`, "Content-Type": "application/json", "Idempotency-Key": randomUUID() };
     for (const end = Date.now() + 30_000; ; await sleep(200)) {
-      const response = await fetch(this.nodes[node].url + path, { method, headers, body: body && JSON.stringify(body) });
+      const response = await fetch(this.nodes[node].url + path, { method, headers, body: typeof body === "string" ? body : body && JSON.stringify(body) });
       const text = await response.text();
       if (response.ok) return text && JSON.parse(text);
       if (![503, 504].includes(response.status) || Date.now() > end) throw new Error(`${method} ${path}: ${response.status} ${text}`);

@@ -165,3 +165,39 @@ test("the editor and a copy keep the fields that the form does not have", LIMIT,
       assert.ok(yaml.includes(line), yaml);
   });
 });
+
+test("an edit and a copy keep the digits of a payload, and an empty one", LIMIT, async () => {
+  const permissions = ["clipboard-read", "clipboard-write"];
+  for (const [payload, yaml] of [
+    ['{"id":1234567890123456789,"prices":[10.0]}', "payload:\n  id: 1234567890123456789\n  prices:\n    - 10.0"],
+    ["{}", "payload: {}"],
+  ]) {
+    const [path, target] = ["/v1/schedules/tests/digits", '{"command":{"run":"true"}}'];
+    await cluster.api("PUT", path, `{"specs":[],"target":${target},"payload":${payload}}`);
+    await withPage({ path: "schedules/tests/digits", permissions }, async (page, context) => {
+      await press(page, "Edit");
+      await dialog(page).getByLabel("Command line").fill("echo changed");
+      await confirm(page, "Save");
+      const saved = await (await context.request.get(path)).text();
+      assert.ok(saved.includes(`"payload":${payload}`) && saved.includes("echo changed"), saved);
+      for (const [action, expected] of Object.entries({ "Copy as YAML": yaml, "Copy as curl": payload })) {
+        await press(page, "More actions");
+        await find(page, "menuitem", action).click();
+        const copied = () => page.evaluate(() => navigator.clipboard.readText());
+        await waitFor(expected, async () => (await copied()).includes(expected));
+      }
+    });
+  }
+});
+
+test("a new webhook gets a retry rule that outlasts a deployment", LIMIT, async () => {
+  await withPage({}, async (page) => {
+    await press(page, "New schedule");
+    await dialog(page).getByLabel("Name", { exact: true }).fill("tests/lasting");
+    await dialog(page).getByText("Webhook", { exact: true }).click();
+    await dialog(page).getByLabel("URL").fill("http://127.0.0.1:1/");
+    await confirm(page, "Create");
+    const { max_attempts, max } = (await cluster.get("/v1/schedules/tests/lasting")).retry;
+    assert.deepEqual([max_attempts, max], [10, "2m"]);
+  });
+});

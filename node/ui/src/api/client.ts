@@ -1,5 +1,6 @@
 /** Requests to the API of the node that serves this page. The session cookie authenticates them. */
 
+import { parse } from "./json";
 import type { components } from "./schema";
 
 /** The JSON types of the API, by their names in the OpenAPI document. */
@@ -18,6 +19,9 @@ export class ApiError extends Error {
     super(detail);
   }
 }
+
+/** Returns the URL of a path of the API. A proxy can serve the page and the API below a prefix. */
+export const urlOf = (path: string): string => new URL(`.${path}`, location.href).href;
 
 type Query = Record<string, string | number | boolean | string[] | null | undefined>;
 
@@ -87,7 +91,7 @@ export async function requestWithHeaders<T>(method: string, path: string, option
   if (body !== undefined) headers["Content-Type"] ??= method === "PATCH" ? "application/merge-patch+json" : "application/json";
   let response: Response;
   try {
-    response = await fetch(path + queryText(query), {
+    response = await fetch(urlOf(path) + queryText(query), {
       method,
       headers,
       body: body === undefined ? undefined : JSON.stringify(body),
@@ -101,7 +105,7 @@ export async function requestWithHeaders<T>(method: string, path: string, option
     throw offline;
   }
   const text = await response.text();
-  const json = text && response.headers.get("Content-Type")?.includes("json") ? JSON.parse(text) : text;
+  const json = text && response.headers.get("Content-Type")?.includes("json") ? parse(text) : text;
   if (response.ok) {
     listeners.onResult?.(null);
     return [json as T, response.headers];

@@ -1,7 +1,8 @@
 /** Receives the rows of the ledger as they are committed. One stream serves all pages. */
 
 import { signal } from "@preact/signals";
-import type { Api } from "./client";
+import { type Api, urlOf } from "./client";
+import { parse } from "./json";
 
 export type LedgerRow = Api["LedgerEvent"] & { position: string; at: string; type: string };
 type Listener = (rows: LedgerRow[]) => void;
@@ -30,7 +31,7 @@ export function subscribe(listener: Listener): () => void {
 }
 
 function open() {
-  source = new EventSource(`/v1/ledger/stream?after=${encodeURIComponent(last)}`);
+  source = new EventSource(urlOf(`/v1/ledger/stream?after=${encodeURIComponent(last)}`));
   source.onopen = () => (lostSince.value = null);
   source.addEventListener("row", ({ data, lastEventId }) => receive(data, lastEventId));
   // The position was deleted by retention, while this page was suspended.
@@ -57,7 +58,7 @@ function close() {
 function receive(data: string, position: string) {
   if (position) last = position;
   if (waiting.length === 0) setTimeout(deliver, BATCH_MS);
-  waiting.push(JSON.parse(data));
+  waiting.push(parse(data));
 }
 
 function deliver() {

@@ -1,7 +1,7 @@
 /** Verifies the ledger of this node: every scheduled time has exactly one decision, and no row was changed. */
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type Api, ApiError, get } from "../api/client";
+import { type Api, ApiError, get, urlOf } from "../api/client";
 import { count, dateTime, plural, zoneLabel } from "../format";
 import { params, scheduleHref, setParams } from "../router";
 import { cluster, now, user } from "../state";
@@ -39,7 +39,7 @@ export function VerifyPage() {
     const query: Record<string, string> = {};
     if (namespace) query.namespace = namespace;
     if (DAYS[range]) query.after = new Date(now.value - DAYS[range] * 86_400_000).toISOString();
-    const events = (source.current = new EventSource(`/v1/verify?${new URLSearchParams(query)}`));
+    const events = (source.current = new EventSource(urlOf(`/v1/verify?${new URLSearchParams(query)}`)));
     const finish = (result: Run) => {
       events.close();
       setRun(result);

@@ -37,6 +37,9 @@ const OVERLAPS = {
   terminate: "Cancel the old run",
 };
 
+/** Outlasts a deployment of the receiver: five minutes on average. The default of the API ends within 15 seconds. */
+const LASTING_RETRY = { max_attempts: 10, initial: "5s", max: "2m" } as Definition["retry"];
+
 const choicesOf = <T extends string>(labels: Record<T, string>) => (Object.keys(labels) as T[]).map((value) => ({ value, label: labels[value] }));
 
 interface EditorFormProps {
@@ -102,6 +105,13 @@ export function EditorForm({ name, onName, definition, onChange, errors, preview
   const kind = (Object.keys(TARGETS) as (keyof typeof TARGETS)[]).find((key) => target[key]) ?? "command";
   const firstRules = { cron: [{ cron: "0 9 * * *", time_zone: localZone() }], every: [{ every: "1h" }], at: [{ at: new Date(Math.ceil(now.peek() / 3_600_000 + 1) * 3_600_000).toISOString() }], none: [] };
   const firstTargets = { command: { run: "" }, webhook: { url: "" }, queue: { name: "" } };
+  const changeTarget = (to: keyof typeof TARGETS) => {
+    before.current[kind] = target;
+    // Only a new schedule gets the rule, and only while the user has not set one.
+    const isUnset = onName && (!definition.retry || definition.retry === LASTING_RETRY);
+    const retry = isUnset ? (to === "webhook" ? LASTING_RETRY : undefined) : definition.retry;
+    onChange({ ...definition, target: before.current[to] ?? { [to]: firstTargets[to] }, retry } as Definition, "/target");
+  };
 
   return (
     <>
@@ -160,7 +170,7 @@ export function EditorForm({ name, onName, definition, onChange, errors, preview
 
       <fieldset>
         <legend>What</legend>
-        <Choices label="What" value={kind} choices={choicesOf(TARGETS)} onChange={(to) => change("/target", kind, to, { [to]: firstTargets[to] })} />
+        <Choices label="What" value={kind} choices={choicesOf(TARGETS)} onChange={changeTarget} />
         {kind === "command" && (
           <>
             {input("/target/command/run", "Command line", { required: true, rows: 3 })}

@@ -2,6 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, ApiError, requestWithHeaders, send } from "../api/client";
+import { isRounded, parse } from "../api/json";
 import { definitionOf, toYaml } from "../copy-as";
 import { localZone } from "../format";
 import { useDebounced, useLast, useLoad } from "../load";
@@ -79,6 +80,7 @@ function Editor({ stored, onClose }: { stored: Draft; onClose: () => void }) {
 
   const save = async (etag = draft.etag) => {
     const headers: Record<string, string> = etag === null ? { "If-None-Match": "*" } : { "If-Match": etag };
+    if (isRounded(draft.definition.payload)) return setErrors([{ pointer: "/payload", detail: "this browser would round a number of the payload", hint: "use a newer one, or the command line" }]);
     setErrors([]);
     try {
       const { namespace, name, status } = await send<Api["Schedule"]>("PUT", `/v1/schedules/${pathOf(draft.name)}`, { body: draft.definition, headers });
@@ -179,7 +181,7 @@ function JsonView({ definition, onChange, onProblem, errors }: JsonViewProps) {
   const edit = (text: string) => {
     let problem = "";
     try {
-      const parsed = JSON.parse(text);
+      const parsed = parse(text);
       if (Array.isArray(parsed?.specs) && parsed.target) onChange(parsed);
       else problem = 'The definition needs "specs" and "target".';
     } catch (error) {

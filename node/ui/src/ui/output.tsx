@@ -1,7 +1,7 @@
 /** The output of an attempt: follows it while it runs, searches and downloads it. It is untrusted, so it is only text. */
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { ApiError, requestWithHeaders } from "../api/client";
+import { ApiError, requestWithHeaders, urlOf } from "../api/client";
 import { plural } from "../format";
 import { CopyButton, Search } from "./controls";
 import { Icon } from "./icons";
@@ -102,7 +102,7 @@ export function OutputView({ firing, attempt }: { firing: string; attempt: numbe
         </span>
         <div class="end">
           <CopyButton text={text} label="Copy the output" />
-          <a class="button quiet icon-only" href={`${path}?attempt=${attempt}`} download={`${firing}-${attempt}.txt`} aria-label="Download the output" title="Download the output">
+          <a class="button quiet icon-only" href={urlOf(`${path}?attempt=${attempt}`)} download={`${firing}-${attempt}.txt`} aria-label="Download the output" title="Download the output">
             <Icon name="download" />
           </a>
         </div>

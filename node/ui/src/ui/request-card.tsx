@@ -10,15 +10,16 @@ import { Card, Facts } from "./layout";
 type Definition = Api["ScheduleDefinition"];
 
 /** The request of a webhook as a command line. It has no signature, because secrets never leave the nodes. */
-function curlOf(firing: Firing, { url, method, headers }: Api["Webhook"], payload: unknown): string {
-  const all = { "content-type": "application/json", "idempotency-key": firing.id, "campanile-firing": firing.id, "campanile-schedule": firing.schedule ?? "", "campanile-scheduled-at": firing.scheduled_at, ...headers };
+function curlOf(firing: Firing, { url, method, headers, content_type: type }: Api["Webhook"], payload: unknown): string {
+  const all = { "content-type": type ?? "application/json", "idempotency-key": firing.id, "campanile-firing": firing.id, "campanile-schedule": firing.schedule ?? "", "campanile-scheduled-at": firing.scheduled_at, ...headers };
   const lines = [`curl -X ${method ?? "POST"} ${quote(url)}`, ...Object.entries(all).map(([name, value]) => `-H ${quote(`${name}: ${value}`)}`)];
-  if (payload !== undefined && payload !== null) lines.push(`--data ${quote(JSON.stringify(payload))}`);
+  if (payload !== undefined && payload !== null) lines.push(`--data-raw ${quote(type && typeof payload === "string" ? payload : JSON.stringify(payload))}`);
   return lines.join(" \\\n  ");
 }
 
 export function RequestCard({ firing, definition }: { firing: Firing; definition: Definition }) {
-  const { target, payload } = definition;
+  const { target } = definition;
+  const payload = firing.payload ?? definition.payload;
   const { webhook, command, queue } = target;
   const text = webhook ? curlOf(firing, webhook, payload) : (command?.run ?? "");
   const pairs = (values: Record<string, string> | null | undefined) =>
@@ -36,6 +37,7 @@ export function RequestCard({ firing, definition }: { firing: Firing; definition
           facts={[
             ["URL", webhook && <code>{`${webhook.method ?? "POST"} ${webhook.url}`}</code>],
             ["Headers", pairs(webhook?.headers)],
+            ["Content type", webhook?.content_type],
             ["Signed with", webhook?.secret_ref],
             ["Command", command && <pre>{command.run}</pre>],
             ["Environment", pairs(command?.env)],

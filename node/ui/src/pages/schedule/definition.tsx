@@ -84,6 +84,7 @@ export function Target({ schedule }: { schedule: Schedule }) {
             ["Directory", command?.working_dir],
             ["Environment", pairs(command?.env)],
             ["Headers", pairs(webhook?.headers)],
+            ["Content type", webhook?.content_type],
             ["Signed with", webhook?.secret_ref],
             ["Priority", (command ?? queue)?.priority || null],
             ["Payload", payload != null && <pre>{JSON.stringify(payload, null, 2)}</pre>],

@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { type Api, get, type PageOf, send } from "../../api/client";
+import { isNested } from "../../api/json";
 import { useLoad } from "../../load";
 import { Button } from "../../ui/controls";
 import { Ago, Card, Show } from "../../ui/layout";
@@ -17,7 +18,6 @@ interface Change {
 /** Returns the fields that differ. */
 function changes(from: unknown, to: unknown, pointer = ""): Change[] {
   if (JSON.stringify(from) === JSON.stringify(to)) return [];
-  const isNested = (value: unknown) => typeof value === "object" && value !== null;
   if (!isNested(from) || !isNested(to)) return [{ pointer, from, to }];
   const keys = new Set([...Object.keys(from as object), ...Object.keys(to as object)]);
   return [...keys].flatMap((key) => changes(Object(from)[key], Object(to)[key], `${pointer}/${key}`));
