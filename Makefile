@@ -9,7 +9,8 @@
 #   make test-all     run the long versions too: more faults and seeds, and builds with a known bug
 #   make sdks         check and test the Python, Go and TypeScript SDKs; skips a language that is not installed
 #   make compat       upgrade a cluster of the released version under load, and run old workers and SDK programs with it
-#   make test-deploy  test the image, package, manifests and install guide; says what it skips; needs root for containers
+#   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
+#   make test-deploy  test the packages, image and manifests, and against real servers; says what it skips; parts need root
 #   make bench        benchmark three processes of the release build; also writes target/bench.json
 #   make sim          simulate 200 clusters with random faults; SEED=7 runs one of them, TRACE=1 prints its events
 #   make determinism  run ten seeds with a debug and a release build, and compare the traces
@@ -26,7 +27,7 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks compat test-deploy bench sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy bench sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -121,7 +122,10 @@ compat:
 	$(call timed,compatibility,cluster-tests/compat/run.sh)
 
 # BINARY names an existing static binary. Without it, one is built with the profile `dist`, which is slow.
-test-deploy:
+dist:
+	deploy/build-dist.sh $(BINARY)
+
+test-deploy: ui
 	$(call timed,deployment files,deploy/test.sh $(BINARY))
 
 # Built only if it is older than its sources, because a build of one package can recompile what `make test` has built.

@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tools=$PWD/target/deploy-tools
 mkdir -p "$tools/bin"
-export PATH=$PATH:/usr/sbin:/sbin:$tools/bin
+export PATH=$tools/bin:$PATH:/usr/sbin:/sbin:/usr/local/go/bin PYTHONDONTWRITEBYTECODE=1
 
 skipped=()
 skip() {
@@ -21,20 +21,22 @@ has() {
 }
 
 echo "== tools"
-if ! { command -v kustomize && command -v helm && command -v actionlint && command -v docker-compose; } >/dev/null \
-  && command -v micromamba >/dev/null; then
-  micromamba create --yes --quiet --prefix "$tools/conda" --channel conda-forge \
-    kustomize kubernetes-helm actionlint 'docker-compose>=2.20'
-  for tool in kustomize helm actionlint docker-compose; do
-    ln -sf "$tools/conda/bin/$tool" -t "$tools/bin/"
-  done
+# Programs of conda-forge. kubectl has the version of the image in kubernetes/Dockerfile.
+programs=(kustomize helm actionlint docker-compose kube-apiserver kube-controller-manager kubectl etcd weed)
+if [ ! -x "$tools/conda/bin/weed" ] && command -v micromamba >/dev/null; then
+  micromamba create --yes --quiet --prefix "$tools/conda" --override-channels --channel conda-forge kustomize kubernetes-helm \
+    actionlint 'docker-compose>=2.20' kubernetes-server=1.34 kubernetes-client=1.34 etcd seaweedfs nginx
 fi
+for tool in "${programs[@]}"; do
+  [ ! -x "$tools/conda/bin/$tool" ] || ln -sf "$tools/conda/bin/$tool" -t "$tools/bin/"
+done
+[ ! -x "$tools/conda/sbin/nginx" ] || ln -sf "$tools/conda/sbin/nginx" -t "$tools/bin/"
 if ! command -v promtool >/dev/null && command -v apt-get >/dev/null; then
   (cd "$tools" && apt-get download --quiet prometheus && dpkg-deb --extract prometheus_*.deb prometheus) || true
   ln -sf "$tools/prometheus/usr/bin/promtool" -t "$tools/bin/"
 fi
-if ! "$tools/python/bin/python" -c 'import kubernetes_validate' 2>/dev/null; then
-  python3 -m venv "$tools/python" && "$tools/python/bin/pip" install --quiet kubernetes-validate
+if ! "$tools/python/bin/python" -c 'import kubernetes_validate, openapi_python_client, pipx' 2>/dev/null; then
+  python3 -m venv "$tools/python" && "$tools/python/bin/pip" install --quiet kubernetes-validate openapi-python-client pipx
 fi
 
 echo "== scripts and workflow"
@@ -53,11 +55,41 @@ if has kustomize "Kubernetes manifests" && has helm "Helm chart"; then
   "$tools/python/bin/python" deploy/tests/manifests.py
 fi
 
+binary=${1:-$(deploy/build-static.sh)}
+export CAMPANILE_BINARY=$binary
+# check NAME SCRIPT PROGRAM... runs a test of deploy/tests if its programs are installed.
+check() {
+  echo "== $1"
+  for program in "${@:3}"; do
+    has "$program" "$1" || return 0
+  done
+  "$tools/python/bin/python" "deploy/tests/$2"
+}
+check "Kubernetes API server" api_server.py kube-apiserver kube-controller-manager kubectl etcd helm unshare
+check "nginx" nginx.py nginx node chromium
+check "S3" bucket.py weed
+check "systemd timers" timers.py systemd-analyze
+check "generated client" generated_client.py
+
+echo "== packages"
+deploy/build-dist.sh "$binary"
+package=$(echo target/packages/*.deb)
+check "ways to install" installs.py npm go cargo
+
+echo "== names on Debian 11 and 13"
+if [ "$(id -u)" != 0 ]; then
+  skip "names: only root can create a Debian root"
+elif has debootstrap "names" && has ip "names"; then
+  for suite in bullseye trixie; do
+    [ -f "$tools/$suite/etc/nsswitch.conf" ] ||
+      debootstrap --variant=minbase --include=libnss-myhostname "$suite" "$tools/$suite" >/dev/null
+    unshare --net python3 deploy/tests/name_lookup.py "$package" "$tools/$suite"
+  done
+fi
+
 echo "== image and package"
 # Both Dockerfiles describe the same image.
 diff <(sed -n '/^USER/,$p' deploy/Dockerfile) <(sed -n '/^USER/,$p' deploy/Dockerfile.binary)
-binary=${1:-$(deploy/build-static.sh)}
-package=$(deploy/build-deb.sh "$binary")
 dpkg-deb --info "$package"
 
 if [ "$(id -u)" != 0 ]; then

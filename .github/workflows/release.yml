@@ -1,4 +1,4 @@
-# Builds and publishes a release for each tag such as v1.2.3: programs, Debian packages, images and checksums, for x86-64 and
+# Builds and publishes a release for each tag such as v1.2.3: the packages of `make dist`, images and checksums, for x86-64 and
 # arm64. The images go to the registry in the variable REGISTRY, such as registry.example/team. Without it, the release has
 # them as files for `docker load`. Nothing is published unless the tests pass.
 name: release
@@ -34,16 +34,14 @@ jobs:
         run: test "$GITHUB_REF_NAME" = "v$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)"
       - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
       - run: deploy/build-release.sh
-      - run: deploy/build-deb.sh target/static/campanile
+      - run: make dist BINARY=target/static/campanile
       - run: deploy/build-image.sh target/static/campanile "campanile:$GITHUB_REF_NAME-$ARCHITECTURE"
         env: {ARCHITECTURE: "${{ matrix.architecture }}"}
       - name: Collect the files
         env: {ARCHITECTURE: "${{ matrix.architecture }}"}
         run: |
           mkdir release
-          mv target/*.deb release/
-          tar --create --gzip --file="release/campanile-$GITHUB_REF_NAME-linux-$ARCHITECTURE.tar.gz" \
-            --directory=target/static campanile
+          find target/packages -maxdepth 1 -type f -exec mv -t release {} +
           docker save "campanile:$GITHUB_REF_NAME-$ARCHITECTURE" \
             | gzip > "release/campanile-$GITHUB_REF_NAME-image-$ARCHITECTURE.tar.gz"
       - uses: actions/upload-artifact@v4

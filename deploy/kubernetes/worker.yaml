@@ -14,6 +14,7 @@ rules:
   - {apiGroups: [batch], resources: [cronjobs], verbs: [get]}
   - {apiGroups: [batch], resources: [jobs], verbs: [get, list, create, patch, delete]}
   - {apiGroups: [""], resources: [pods, pods/log], verbs: [get, list]}
+  - {apiGroups: [""], resources: [events], verbs: [list]}
 ---
 # For the CronJobs of one namespace only, replace this by a RoleBinding in that namespace.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the pods of kubernetes/base in Docker, because no Kubernetes cluster is available. Called by test.sh.
+"""Runs the pods of kubernetes/base in Docker, because the API server of api_server.py has no kubelet. Called by test.sh.
 
 The secrets come from the commands in kubernetes/README.md, with a small replacement of kubectl. Each container gets the
 files, variables, user and DNS name that Kubernetes would give it. The test does not cover scheduling, disks and probes.

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Validates the Kubernetes manifests with the schema, and checks that the Helm chart has the same objects."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -19,12 +20,19 @@ VALUES = [
     "tolerations[0].operator=Exists",
     "env[0].name=CAMPANILE_LOG__FORMAT",
     "env[0].value=json",
+    "extraVolumes[0].name=mail",
+    "extraVolumes[0].secret.secretName=mail",
+    "extraVolumeMounts[0].name=mail",
+    "extraVolumeMounts[0].mountPath=/etc/mail",
     "tls.issuer.name=internal-ca",
 ]
 
 
 def objects(*command):
     text = subprocess.run(command, check=True, capture_output=True, text=True, cwd=DEPLOY).stdout
+    # Each restarts the pods after a change of the configuration in its own way.
+    text = re.sub(r"name: campanile-[a-z0-9]{10}\n", "name: campanile\n", text)
+    text = re.sub(r"(?m)^      annotations:\n.*\n *checksum/config: .*\n", "", text)
     parsed = [item for item in yaml.safe_load_all(text) if item]
     for item in parsed:
         # The schema has no types of other projects.

@@ -31,6 +31,11 @@ config: |
 # {name: CAMPANILE_API__RATE_LIMIT, value: "5000"}.
 env: []
 
+# More files for the configuration, such as smtp.password_file: [{name: mail, secret: {secretName: mail}}] and
+# [{name: mail, mountPath: /etc/mail, readOnly: true}].
+extraVolumes: []
+extraVolumeMounts: []
+
 storage:
   size: 20Gi
   # Default: the storage class of the cluster.

@@ -68,7 +68,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {scheme: HTTPS, path: /readyz, port: api}
+            httpGet: {scheme: HTTPS, path: "/readyz?for=clients", port: api}
             periodSeconds: 2
             timeoutSeconds: 2
           resources:

@@ -13,6 +13,9 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: {{ .Release.Name }}}
+      annotations:
+        # A node reads its configuration once, so a change must restart the pods.
+        checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
     spec:
       # Variables such as CAMPANILE_PORT, which Kubernetes adds for the service, have another meaning here.
       enableServiceLinks: false
@@ -89,7 +92,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {scheme: HTTPS, path: /readyz, port: api}
+            httpGet: {scheme: HTTPS, path: "/readyz?for=clients", port: api}
             periodSeconds: 2
             timeoutSeconds: 2
           resources: {{- toYaml .Values.resources | nindent 12 }}
@@ -100,6 +103,9 @@ spec:
           volumeMounts:
             - {name: files, mountPath: /etc/campanile, readOnly: true}
             - {name: data, mountPath: /var/lib/campanile}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         # The same files as those of `campanile init`. A renewed certificate is used without a restart.
         - name: files
@@ -118,6 +124,9 @@ spec:
                     - {key: tls.crt, path: node.pem}
                     - {key: tls.key, path: node-key.pem}
                     - {key: ca.crt, path: ca.pem}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

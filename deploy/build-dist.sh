@@ -1,0 +1,51 @@
+#!/usr/bin/env bash
+# Builds everything that people install into target/packages, for `make dist`: build-dist.sh [BINARY]
+#
+# Without BINARY, builds a static one first. Needs dpkg-deb, git, Python with venv, and npm. Publishes nothing.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+binary=${1:-$(deploy/build-static.sh)}
+version=$("$binary" --version | cut -d ' ' -f 2)
+out=$PWD/target/packages
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+rm -rf "$out"
+mkdir -p "$out"
+python3 -m venv target/dist-python
+python=$PWD/target/dist-python/bin/python
+"$python" -m pip install --quiet --disable-pip-version-check build wheel
+
+package=$(deploy/build-deb.sh "$binary")
+mv "$package" "$out/"
+architecture=$(dpkg-deb --field "$out"/*.deb Architecture)
+
+install -D -m 0755 "$binary" "$work/archive/campanile"
+install -m 0644 -t "$work/archive" LICENSE-APACHE LICENSE-MIT
+tar --create --gzip --owner=0 --group=0 --file="$out/campanile-v$version-linux-$architecture.tar.gz" \
+  --directory="$work/archive" campanile LICENSE-APACHE LICENSE-MIT
+
+# pip puts the scripts of a wheel on the PATH. A static program fits every C library.
+wheel=$work/wheel/campanile_scheduler-$version
+machine=$([[ $architecture == arm64 ]] && echo aarch64 || echo x86_64)
+install -D -m 0755 "$binary" "$wheel.data/scripts/campanile"
+install -D -m 0644 -t "$wheel.dist-info/licenses" LICENSE-APACHE LICENSE-MIT
+printf '%s\n' "Metadata-Version: 2.4" "Name: campanile-scheduler" "Version: $version" \
+  "Summary: The program campanile, a highly available cron" "License-Expression: Apache-2.0 OR MIT" >"$wheel.dist-info/METADATA"
+printf '%s\n' "Wheel-Version: 1.0" "Root-Is-Purelib: false" \
+  "Tag: py3-none-"{manylinux_2_17,musllinux_1_2}"_$machine" >"$wheel.dist-info/WHEEL"
+"$python" -m wheel pack --dest-dir "$out" "$work/wheel" >&2
+
+"$python" -m build --outdir "$out" deploy/sdk/python >&2
+(cd deploy/sdk/typescript && npm ci --loglevel=error && npm pack --loglevel=error --pack-destination "$out") >&2
+
+# The layout of a module proxy, for GOPROXY=file://…/go.
+module=$(sed -n 's/^module //p' deploy/sdk/go/go.mod)
+versions=$out/go/$module/@v
+mkdir -p "$versions"
+git archive --format=zip --prefix="$module@v$version/" --output="$versions/v$version.zip" HEAD:deploy/sdk/go
+cp deploy/sdk/go/go.mod "$versions/v$version.mod"
+echo "{\"Version\": \"v$version\"}" >"$versions/v$version.info"
+echo "v$version" >"$versions/list"
+tar --create --gzip --owner=0 --group=0 --file="$out/campanile-v$version-go-proxy.tar.gz" --directory="$out" go
+
+ls "$out"

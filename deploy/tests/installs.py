@@ -1,0 +1,114 @@
+#!/usr/bin/env python3
+"""Installs the program and the SDKs in each documented way, in an empty directory, and runs a job with each.
+
+Needs the files of `make dist`. The ways from git use the last commit. With WITH_CARGO=0, `cargo install` is left out.
+"""
+
+import os
+import re
+import sys
+from pathlib import Path
+
+from lab import ROOT, Lab, wait_for
+
+PACKAGES = ROOT / "target/packages"
+GIT = f"git+file://{ROOT}"
+
+
+def package(pattern):
+    (found,) = PACKAGES.glob(pattern)
+    return found
+
+
+def test_program(way, install):
+    """`install` returns the path of the program."""
+    with Lab() as lab:
+        program = install(lab)
+        lab.start_node(program)
+        lab.start("worker", program, "worker")
+        lab.run(program, "schedule", "create", "job", "--every=1d", "--command", "echo hello")
+        lab.run(program, "schedule", "trigger", "job", "--wait")
+        assert lab.run(program, "logs", "job").strip() == "hello"
+        assert "app.js" in lab.get("/") and len(lab.get("/app.js")) > 100_000, "the program has no dashboard"
+        print(f"{way}: a job ran, and the dashboard is served")
+
+
+def from_archive(lab):
+    lab.run("tar", "--extract", "--file", package("*-linux-*.tar.gz"))
+    return lab.folder / "campanile"
+
+
+def from_deb(lab):
+    lab.run("dpkg-deb", "--extract", package("*.deb"), ".")
+    return lab.folder / "usr/bin/campanile"
+
+
+def with_pipx(lab):
+    env = {f"PIPX_{name}": str(lab.folder / name) for name in ["HOME", "BIN_DIR", "MAN_DIR"]}
+    lab.run(Path(sys.executable).with_name("pipx"), "install", package("campanile_scheduler-*.whl"), env=env)
+    return lab.folder / "BIN_DIR/campanile"
+
+
+def with_cargo(lab, *source):
+    # The profile without optimization, and one folder for both builds, save most of the time.
+    quickly = ["--profile=demo", "--target-dir", ROOT / "target/deploy-tools/cargo"]
+    lab.run("cargo", "install", "--locked", "--root=.", *source, *quickly)
+    return lab.folder / "bin/campanile"
+
+
+def from_clone(lab):
+    lab.run("git", "clone", "--quiet", ROOT, "clone")
+    return with_cargo(lab, "--path", "clone/node")
+
+
+def test_sdk(way, language, file, install):
+    """Runs the first program of the README. `install` returns the command that starts it."""
+    with Lab() as lab:
+        readme = (ROOT / "deploy/sdk" / language / "README.md").read_text()
+        lab.write(file, re.search(r"```(?:python|go|js)\n(.*?)```", readme, re.DOTALL)[1])
+        command = install(lab)
+        lab.start_node()
+        lab.start("program", *command)
+        wait_for("a job", lambda: lab.get("/v1/firings?state=succeeded")["items"])
+        print(f"{way}: a job ran")
+
+
+def with_pip(lab, source):
+    lab.run(sys.executable, "-m", "venv", "venv")
+    lab.run("venv/bin/pip", "install", source)
+    return ["venv/bin/python", "jobs.py"]
+
+
+def with_npm(lab, source):
+    lab.write("package.json", "{}")
+    lab.run("npm", "install", "--no-audit", source)
+    return ["node", "jobs.mjs"]
+
+
+def with_go(lab, env, *edit):
+    env |= {"GOMODCACHE": str(lab.folder / "_modules"), "GOFLAGS": "-modcacherw", "GONOSUMDB": "example.com"}
+    for command in [["mod", "init", "quickstart"], *edit, ["mod", "tidy"], ["build"]]:
+        lab.run("go", *command, env=env)
+    return ["./quickstart"]
+
+
+def with_go_from_git(lab):
+    # git reads this host from the repository on this machine.
+    host = "git.example.test/campanile"
+    env = {"GOPRIVATE": "git.example.test", "GIT_ALLOW_PROTOCOL": "file", "GIT_CONFIG_COUNT": "1"}
+    env |= {"GIT_CONFIG_KEY_0": f"url.file://{ROOT}.insteadOf", "GIT_CONFIG_VALUE_0": f"https://{host}"}
+    return with_go(lab, env, ["mod", "edit", f"-replace=example.com/campanile={host}.git/deploy/sdk/go@HEAD"])
+
+
+test_program("archive", from_archive)
+test_program("Debian package", from_deb)
+test_program("pipx", with_pipx)
+for source in [package("campanile_sdk-*.whl"), package("campanile_sdk-*.tar.gz"), f"{GIT}#subdirectory=deploy/sdk/python"]:
+    test_sdk(f"pip install {source}", "python", "jobs.py", lambda lab, source=source: with_pip(lab, source))
+for source in [package("campanile-*.tgz"), GIT]:
+    test_sdk(f"npm install {source}", "typescript", "jobs.mjs", lambda lab, source=source: with_npm(lab, source))
+test_sdk("Go from a file proxy", "go", "main.go", lambda lab: with_go(lab, {"GOPROXY": f"file://{PACKAGES}/go"}))
+test_sdk("Go from git", "go", "main.go", with_go_from_git)
+if os.environ.get("WITH_CARGO") != "0":
+    test_program("cargo install --git", lambda lab: with_cargo(lab, "--git", f"file://{ROOT}", "campanile"))
+    test_program("cargo install --path", from_clone)

@@ -1,0 +1,95 @@
+"""Starts real programs on loopback for one test, and ends them by their ids. CAMPANILE_BINARY names the program."""
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+import urllib.request
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent.parent
+BINARY = str(Path(os.environ["CAMPANILE_BINARY"]).resolve())
+TOKEN = "the-admin-token-of-the-tests"
+
+
+def free_port():
+    """Returns a port. A connection that has just ended keeps the kernel from choosing it again."""
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
+        server.accept()[0].close()
+        return server.getsockname()[1]
+
+
+def wait_for(what, check, seconds=90):
+    """Returns the first true result of `check`. A refused connection counts as false."""
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        with contextlib.suppress(OSError, http.client.HTTPException, subprocess.CalledProcessError):
+            if found := check():
+                return found
+        time.sleep(0.2)
+    raise AssertionError(f"waited {seconds} s for {what}")
+
+
+class Lab:
+    """A temporary folder with the logs of its processes. They are printed if the test fails."""
+
+    def __enter__(self):
+        self._directory = tempfile.TemporaryDirectory(prefix="campanile-")
+        self.folder = Path(self._directory.name)
+        self.processes = []
+        own = ("CAMPANILE_", "AWS_", "KUBE")
+        self.env = {name: value for name, value in os.environ.items() if not name.startswith(own)}
+        self.env |= {"STATE_DIRECTORY": str(self.folder), "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"}
+        return self
+
+    def __exit__(self, failure, error, _traceback):
+        for process in reversed(self.processes):
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        if failure:
+            for log in self.folder.glob("*.log"):
+                print(f"--- {log.name}", *log.read_text(errors="replace").splitlines()[-8:], sep="\n")
+            print(getattr(error, "stdout", None) or "", getattr(error, "stderr", None) or "")
+        self._directory.cleanup()
+
+    def write(self, name, text):
+        path = self.folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        return path
+
+    def start(self, name, *command, env=None, cwd=None):
+        with (self.folder / f"{name}.log").open("ab") as log:
+            options = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "start_new_session": True}
+            process = subprocess.Popen(command, env=self.env | (env or {}), cwd=cwd or self.folder, **options)
+        self.processes.append(process)
+        return process
+
+    def run(self, *command, env=None, cwd=None, **options):
+        """Runs a command that must succeed, and returns its output."""
+        options = {"check": True, "text": True, "capture_output": True} | options
+        return subprocess.run(command, env=self.env | (env or {}), cwd=cwd or self.folder, **options).stdout
+
+    def start_node(self, binary=BINARY):
+        """Starts a node with a token, which all later commands use. Sets `url`."""
+        port, token = free_port(), self.write("admin.token", TOKEN)
+        self.url = f"http://127.0.0.1:{port}"
+        self.env |= {"CAMPANILE_ENDPOINT": self.url, "CAMPANILE_TOKEN_FILE": str(token)}
+        arguments = ["serve", "--dev", "--listen", f"127.0.0.1:{port}", "--data-dir", f"data-{port}"]
+        self.start("node", binary, *arguments, env={"CAMPANILE_API__TOKEN_FILE": str(token)})
+        self.run(binary, "health", "--wait", "60s")
+
+    def campanile(self, *arguments, **options):
+        return self.run(BINARY, *arguments, **options)
+
+    def get(self, path):
+        request = urllib.request.Request(self.url + path, headers={"Authorization": f"Bearer {TOKEN}"})
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
+            text = response.read().decode()
+            return json.loads(text) if "json" in response.headers["Content-Type"] else text
