@@ -18,15 +18,18 @@ pub(super) fn add(schemas: &mut Schemas) {
         );
         schemas.entry(item).or_insert(inline);
     }
-    let position = schemas["LedgerRow"]["allOf"][1].take();
+    let mut position = schemas["LedgerRow"]["allOf"][1].take();
+    position["description"] = "The place of a row in the ledger.".into();
     let (mut events, mut rows) = (Vec::new(), Vec::new());
     for variant in schemas["LedgerEvent"]["oneOf"].take().as_array().into_iter().flatten() {
         let event = merged(schemas, variant);
         let name = camel_case(event["properties"]["type"]["enum"][0].as_str().unwrap_or_default());
         let (event_name, row_name) = (format!("{name}Event"), format!("{name}Row"));
-        events.push(reference(&event_name));
-        rows.push(reference(&row_name));
-        schemas.insert(row_name, json!({ "allOf": [reference(&event_name), reference("RowPosition")] }));
+        let description = &event["description"];
+        events.push(json!({ "$ref": format!("{PREFIX}{event_name}"), "description": description }));
+        rows.push(json!({ "$ref": format!("{PREFIX}{row_name}"), "description": description }));
+        let parts = [reference(&event_name), reference("RowPosition")];
+        schemas.insert(row_name, json!({ "description": description, "allOf": parts }));
         schemas.insert(event_name, event);
     }
     schemas["LedgerEvent"]["oneOf"] = events.into();
