@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Tests the chart and an imported CronJob with a real kube-apiserver, etcd, controller manager and kubectl.
 
-The worker has the service account of worker.yaml, at the path where a pod has it. No container runs: the test takes the part
-of the kubelet, sets the status of each pod, and serves its log.
+The worker has the service account of worker.yaml, at the path where a pod has it. No container runs: the test takes
+the part of the kubelet, sets the status of each pod, and serves its log.
 """
 
 import http.server

@@ -86,7 +86,7 @@ def with_npm(lab, source):
 
 
 def with_go(lab, env, *edit):
-    env |= {"GOMODCACHE": str(lab.folder / "_modules"), "GOFLAGS": "-modcacherw", "GONOSUMDB": "example.com"}
+    env |= {"GOMODCACHE": str(lab.folder / "_modules"), "GOFLAGS": "-modcacherw"}
     for command in [["mod", "init", "quickstart"], *edit, ["mod", "tidy"], ["build"]]:
         lab.run("go", *command, env=env)
     return ["./quickstart"]
@@ -95,7 +95,7 @@ def with_go(lab, env, *edit):
 def with_go_from_git(lab):
     # git reads this host from the repository on this machine.
     host = "git.example.test/campanile"
-    env = {"GOPRIVATE": "git.example.test", "GIT_ALLOW_PROTOCOL": "file", "GIT_CONFIG_COUNT": "1"}
+    env = {"GOPRIVATE": "git.example.test", "GIT_ALLOW_PROTOCOL": "https:file", "GIT_CONFIG_COUNT": "1"}
     env |= {"GIT_CONFIG_KEY_0": f"url.file://{ROOT}.insteadOf", "GIT_CONFIG_VALUE_0": f"https://{host}"}
     return with_go(lab, env, ["mod", "edit", f"-replace=example.com/campanile={host}.git/deploy/sdk/go@HEAD"])
 
@@ -103,11 +103,16 @@ def with_go_from_git(lab):
 test_program("archive", from_archive)
 test_program("Debian package", from_deb)
 test_program("pipx", with_pipx)
-for source in [package("campanile_sdk-*.whl"), package("campanile_sdk-*.tar.gz"), f"{GIT}#subdirectory=deploy/sdk/python"]:
+for source in [
+    package("campanile_sdk-*.whl"),
+    package("campanile_sdk-*.tar.gz"),
+    f"{GIT}#subdirectory=deploy/sdk/python",
+]:
     test_sdk(f"pip install {source}", "python", "jobs.py", lambda lab, source=source: with_pip(lab, source))
 for source in [package("campanile-*.tgz"), GIT]:
     test_sdk(f"npm install {source}", "typescript", "jobs.mjs", lambda lab, source=source: with_npm(lab, source))
-test_sdk("Go from a file proxy", "go", "main.go", lambda lab: with_go(lab, {"GOPROXY": f"file://{PACKAGES}/go"}))
+proxy = {"GOPROXY": f"file://{PACKAGES}/go", "GONOSUMDB": "example.com"}
+test_sdk("Go from a file proxy", "go", "main.go", lambda lab: with_go(lab, proxy))
 test_sdk("Go from git", "go", "main.go", with_go_from_git)
 if os.environ.get("WITH_CARGO") != "0":
     test_program("cargo install --git", lambda lab: with_cargo(lab, "--git", f"file://{ROOT}", "campanile"))

@@ -8,7 +8,8 @@ from lab import Lab
 
 EVENTS = """minutely; hourly; daily; weekly; monthly; quarterly; semiannually; yearly; Mon..Fri 09:00; Sat,Sun 02:30:15;
 Thu..Sun 12:00; *:0/15; *:5/20; *:0/7:10; 0/6:00; *-*-* 6,18:00; *-*-1/2 04:00; *-1/3-1; Mon *-*-01..07 8..18/2:00;
-Fri *-*-13; *-02~01; *-*~01 23:59; Mon *-05~07/1; 12-24 18:00; *-*-* *:*:0/20; 09:00 Asia/Tokyo; 12:00 America/New_York"""
+Fri *-*-13; *-02~01; *-*~01 23:59; Mon *-05~07/1; 12-24 18:00; *-*-* *:*:0/20;
+09:00 Asia/Tokyo; 12:00 America/New_York"""
 AFTER = "2030-02-27 11:07:00"
 
 with Lab() as lab:
