@@ -220,7 +220,10 @@ mod tests {
         let aliases = format!("a0: &a0 [x]\n{}", (1..10).map(level).collect::<String>());
         assert!(parse(&aliases).is_err_and(|why| why.starts_with("aliases repeat too many values")));
         for depth in [100, 100_000] {
-            let why = parse(&format!("a: {}{}", "[".repeat(depth), "]".repeat(depth))).expect_err("too deep");
+            let text = format!("payload: {}{}", "[".repeat(depth), "]".repeat(depth));
+            // The program parses on its main thread, which has a larger stack than that of a test.
+            let thread = std::thread::Builder::new().stack_size(8 << 20).spawn(move || parse(&text));
+            let why = thread.expect("a thread").join().expect("no panic").expect_err("too deep");
             assert!(why.starts_with("lists and maps are nested more than"), "{why}");
         }
     }
