@@ -62,6 +62,8 @@ pub struct PeerService {
     services: OnceLock<Services>,
     forward: RwLock<Option<ForwardHandler>>,
     installing: Arc<Mutex<()>>,
+    /// Held while the data directory is marked. A leader reports lost entries on each of its links.
+    marking: Mutex<()>,
     /// The time of the last accepted append from a leader. For health only: openraft uses its own clock.
     last_leader_contact: std::sync::Mutex<Option<Instant>>,
     speaks: FormatVersion,
@@ -116,6 +118,7 @@ impl PeerService {
             services: OnceLock::new(),
             forward: RwLock::default(),
             installing: Arc::default(),
+            marking: Mutex::default(),
             last_leader_contact: std::sync::Mutex::default(),
             speaks: FormatVersion::NEWEST,
             certificates: None,
@@ -184,7 +187,7 @@ impl PeerService {
     /// Checks the headers of a request. On a connection with TLS, the certificate must be that of the sender.
     fn authenticate(&self, request: &Request<Body>) -> Result<(), RpcError> {
         let from = self.guard.authenticate(request.headers());
-        if matches!(request.uri().path(), path::APPEND | path::SNAPSHOT)
+        if matches!(request.uri().path(), path::APPEND | path::SNAPSHOT | path::REVERTED)
             && matches!(from, Ok(_) | Err(AuthError::OtherNode | AuthError::Foreign(_)))
         {
             self.check_only_leader()?;

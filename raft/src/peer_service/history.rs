@@ -17,6 +17,7 @@ impl PeerService {
     /// Handles the report of a leader that this node has lost the entry at `index`.
     pub(super) async fn reverted(&self, index: u64) -> Result<Bytes, RpcError> {
         let services = self.services()?;
+        let _alone = self.marking.lock().await;
         let last = services.raft.data_metrics().borrow_watched().last_log.map(|id| id.index);
         if last < Some(index) && services.fatal.reason().is_none() {
             let why = format!(

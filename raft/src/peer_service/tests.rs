@@ -20,8 +20,8 @@ use crate::{Consensus, Options, snapshot};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Starts a cluster with one voter. Its log is written only while `writes` is true.
-async fn alone(data: &Path, writes: Arc<AtomicBool>) -> Consensus {
+/// Starts a cluster with one node. Its log is written only while `writes` is true.
+async fn founder(data: &Path, writes: Arc<AtomicBool>) -> Consensus {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let mut options = Options::new("alpha", data, &address, Arc::new(|| Timestamp::from_millis(1_000)));
@@ -40,10 +40,45 @@ async fn alone(data: &Path, writes: Arc<AtomicBool>) -> Consensus {
     });
     let consensus = Consensus::start(options, listener).await.unwrap();
     timeout(DEADLINE, consensus.proposer().wait_for(Option::is_some)).await.unwrap().unwrap();
+    consensus
+}
+
+/// Starts a cluster with one voter and a learner that never answers.
+async fn alone(data: &Path, writes: Arc<AtomicBool>) -> Consensus {
+    let consensus = founder(data, writes).await;
     // A node that has always been the only member stops when another leader replicates to it.
     let other = Peer { peer_address: "127.0.0.1:1".into(), api_address: "127.0.0.1:1".into() };
     consensus.0.raft.add_learner(7, other, false).await.unwrap();
     consensus
+}
+
+/// Tells a node several times at once that it has lost an entry, and returns why it stops.
+async fn report_lost_entry(node: &Consensus) -> String {
+    let target = Target { address: node.0.options.peer_address.clone(), node: ANY_NODE };
+    let body = message::encode(&100_u64);
+    let report =
+        |_| node.0.dialer.request(&target, Purpose::Heartbeat, path::REVERTED, body.clone(), DEADLINE);
+    futures_util::future::join_all((0..20).map(report)).await;
+    node.0.fatal.reason().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_founded_a_second_cluster_is_not_taken_for_an_old_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = founder(dir.path(), Arc::new(AtomicBool::new(true))).await;
+    let reason = report_lost_entry(&node).await;
+    assert!(reason.contains("write all nodes into cluster.peers"), "{reason}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn simultaneous_reports_of_a_lost_entry_need_no_operator() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone(dir.path(), Arc::new(AtomicBool::new(true))).await;
+    let reason = report_lost_entry(&node).await;
+    assert!(reason.ends_with("it joins under a new id at its next start"), "{reason}");
+    assert!(!node.0.fatal.needs_operator());
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 
 use tokio_util::sync::CancellationToken;
@@ -146,8 +147,13 @@ impl ClusterInit {
         let Some(members) = self.wait_for_founders().await else { return };
         tracing::info!(?members, "bootstrapping the cluster");
         match self.raft.initialize(members).await {
+            Ok(()) => {
+                // The peer service reads the membership from the metrics, which follow a moment later.
+                let mut metrics = self.raft.server_metrics();
+                let _stopped = metrics.wait_until(|it| it.membership_config.log_id().is_some()).await;
+            }
             // Another membership came first, so there is a cluster. That is all that is needed.
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => stopped(&error),
         }
     }
