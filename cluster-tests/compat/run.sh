@@ -22,12 +22,14 @@ if [ ! -d "$cache/source" ]; then
   fi
   mkdir -p "$cache/unpacking"
   git archive "$release" | tar -x -C "$cache/unpacking"
+  # With the option below, its dependencies then have the profile of this tree.
+  sed -i '/^\[profile.dev.package."\*"\]/,/^$/{/^opt-level/d}' "$cache/unpacking/Cargo.toml"
   mv "$cache/unpacking" "$cache/source"
 fi
 
 echo "Building the release (some minutes the first time) ..."
 install -CD cluster-tests/compat/v4/programs/program.rs "$cache/source/node/client/examples/program.rs"
-wanted=(--example program)
+wanted=(--config=profile.dev.opt-level=2 --example program)
 [ -n "$released_binary" ] || wanted+=(--bin campanile)
 # Both trees have one build folder, so that they share their compiled dependencies. Cargo would take a crate of one tree
 # for that of the other, unless their profiles differ.
