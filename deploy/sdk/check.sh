@@ -20,7 +20,7 @@ check_python() {
 
 check_go() {
   cd go
-  test -z "$(gofmt -l . | tee /dev/stderr)"
+  gofmt -d . | diff /dev/null -
   go vet ./...
   go test -count=1 ./...
 }
