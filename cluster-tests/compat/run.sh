@@ -22,7 +22,7 @@ if [ ! -d "$cache/source" ]; then
   fi
   mkdir -p "$cache/unpacking"
   git archive "$release" | tar -x -C "$cache/unpacking"
-  # With the option below, its dependencies then have the profile of this tree.
+  # The release also optimizes procedural macros. Without that, it can use the compiled dependencies of this tree.
   sed -i '/^\[profile.dev.package."\*"\]/,/^$/{/^opt-level/d}' "$cache/unpacking/Cargo.toml"
   mv "$cache/unpacking" "$cache/source"
 fi
