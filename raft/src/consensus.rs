@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_storage::ledger::LedgerReader;
@@ -33,8 +32,7 @@ use crate::snapshot::SnapshotStore;
 use crate::state_machine::Node;
 use crate::transport::Purpose;
 use crate::transport::dialer::{PeerClient, Target};
-use crate::transport::message::{self, ReadIndexResponse};
-use crate::transport::path;
+use crate::transport::message::ReadIndexResponse;
 use crate::transport::peer_info::{PeerClock, Peers};
 use crate::types::Peer;
 use crate::view::AppliedState;
@@ -260,10 +258,7 @@ impl Consensus {
     async fn leaders_read_index(&self, timeout: Duration) -> Result<LogIndex, ReadError> {
         let (leader, peer) = self.leader().filter(|(id, _)| *id != self.0.node).ok_or(ReadError::NoLeader)?;
         let target = Target { address: peer.peer_address, node: leader.0 };
-        let response =
-            self.0.dialer.request(&target, Purpose::Forward, path::READ_INDEX, Bytes::new(), timeout).await;
-        let response = response.map_err(|error| ReadError::NoQuorum(error.to_string()))?;
-        match message::decode(&response).map_err(|error| ReadError::NoQuorum(error.to_string()))? {
+        match peer_service::ask_read_index(&self.0.dialer, &target, timeout).await {
             ReadIndexResponse::At(index) => Ok(LogIndex(index)),
             ReadIndexResponse::NotLeader => Err(ReadError::NoLeader),
             ReadIndexResponse::NoQuorum(why) => Err(ReadError::NoQuorum(why)),

@@ -35,11 +35,12 @@ use crate::state_machine::Node;
 use crate::tls::CertificateStore;
 use crate::transport::auth::{ANY_NODE, AuthError, PeerAuth};
 use crate::transport::certificate::PeerCertificate;
+use crate::transport::dialer::{PeerClient, Target};
 use crate::transport::digest::{self, DigestRequest};
 use crate::transport::message::{self, JoinRequest, JoinResponse, ReadIndexResponse};
 use crate::transport::network::{Body, FullResponse};
 use crate::transport::peer_info::{Peers, WallClock};
-use crate::transport::{body_limit, path, snapshot_stream};
+use crate::transport::{Purpose, body_limit, path, snapshot_stream};
 use crate::types::{Peer, TypeConfig};
 use crate::view::AppliedState;
 
@@ -81,6 +82,7 @@ pub(crate) struct Services {
     pub(crate) join: JoinHandler,
     pub(crate) fatal: Fatal,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) dialer: Arc<PeerClient>,
     /// The data directory.
     pub(crate) data: PathBuf,
 }
@@ -268,10 +270,9 @@ impl PeerService {
         let (services, received, term) =
             (self.services()?, Instant::now(), Term(request.vote.leader_id.term));
         let entries = request.entries.iter().map(|entry| entry.log_id);
-        services.check_history(
-            &request.vote,
-            request.prev_log_id.into_iter().chain(request.leader_commit).chain(entries),
-        )?;
+        let ids: Vec<_> =
+            request.prev_log_id.into_iter().chain(request.leader_commit).chain(entries).collect();
+        services.check_history(&request.vote, ids).await?;
         let response = call_raft(services.raft.append_entries(request)).await?;
         // A rejected append came from a deposed leader.
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
@@ -315,7 +316,7 @@ impl PeerService {
             .map_err(|_| RpcError(StatusCode::SERVICE_UNAVAILABLE, "another snapshot arrives".into()))?;
         let received: io::Result<_> = snapshot_stream::receive(body, services.site.clone(), alone).await;
         let (vote, incoming) = received.map_err(|error| RpcError::failed(&error))?;
-        services.check_history(&vote, incoming.covered.last)?;
+        services.check_history(&vote, incoming.covered.last).await?;
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
             meta: incoming.covered.meta(),
             snapshot: SnapshotData::Incoming(Box::new(incoming)),
@@ -349,6 +350,17 @@ pub async fn read_index(raft: &Node, peers: &Peers) -> ReadIndexResponse {
             Err(error) => ReadIndexResponse::NoQuorum(error.to_string()),
         };
     }
+}
+
+/// Asks another node for its [`read_index`].
+pub(crate) async fn ask_read_index(
+    dialer: &PeerClient,
+    target: &Target,
+    timeout: Duration,
+) -> ReadIndexResponse {
+    let response = dialer.request(target, Purpose::Forward, path::READ_INDEX, Bytes::new(), timeout).await;
+    let decoded = |body: Bytes| message::decode(&body).map_err(|error| error.to_string());
+    response.map_err(|error| error.to_string()).and_then(decoded).unwrap_or_else(ReadIndexResponse::NoQuorum)
 }
 
 #[cfg(test)]

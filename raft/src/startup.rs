@@ -323,6 +323,7 @@ async fn run(
         join: join::handler(&inner),
         fatal: fatal.clone(),
         peers: Arc::clone(&inner.peers),
+        dialer: Arc::clone(&inner.dialer),
         data: inner.options.data.clone(),
     });
     spawn(&tasks, &stop, "the peer monitor", monitor::run(Arc::downgrade(&inner)));

@@ -53,6 +53,19 @@ async fn probed_by(cluster: &Cluster, nodes: &[usize]) {
     }
 }
 
+async fn term(cluster: &Cluster, node: usize) -> u64 {
+    wait_for("the term", WITHIN, async || cluster.status(node).await?["term"].as_u64()).await
+}
+
+/// Makes the node with this id the leader.
+async fn lead(cluster: &mut Cluster, node: usize, id: u64) {
+    wait_for("its leadership", WITHIN, async || {
+        drop(run_to_end(cluster.command(&["cluster", "transfer", "--to", &id.to_string()])));
+        (cluster.leader().await == node).then_some(())
+    })
+    .await;
+}
+
 async fn logged(cluster: &Cluster, node: usize, text: &str) {
     wait_for(text, WITHIN, async || cluster.output(node).contains(text).then_some(())).await;
 }
@@ -140,11 +153,7 @@ async fn a_leader_that_returns_with_an_old_copy_is_found_out_by_the_next_one() {
     let [reverted, one, other] = roles(&mut cluster).await;
     let (id, copy) = (cluster.id_of(reverted).await, cluster.kill_and_copy(reverted));
     cluster.spawn(reverted);
-    wait_for("its leadership", WITHIN, async || {
-        drop(run_to_end(cluster.command(&["cluster", "transfer", "--to", &id.to_string()])));
-        (cluster.leader().await == reverted).then_some(())
-    })
-    .await;
+    lead(&mut cluster, reverted, id).await;
     for number in 0..20 {
         write(&cluster, reverted, &format!("new{number}")).await;
     }
@@ -157,26 +166,52 @@ async fn a_leader_that_returns_with_an_old_copy_is_found_out_by_the_next_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_entries_the_majority_has_lost_stops_before_it_answers_a_read() {
+    lose_entries_of_the_first_leader(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_stops_if_the_majority_follows_a_second_leader_of_its_term() {
+    lose_entries_of_the_first_leader(true).await;
+}
+
+/// A follower confirms writes, and returns with an old copy. If it `leads` meanwhile, it also forgets that election.
+async fn lose_entries_of_the_first_leader(leads: bool) {
     let mut cluster = start(Seed::from_environment()).await;
     let [leader, reverted, behind] = roles(&mut cluster).await;
+    let (id, copy) = (cluster.id_of(reverted).await, cluster.kill_and_copy(reverted));
+    // With this entry, `behind` wins the election among the two.
+    write(&cluster, leader, "kept").await;
     cluster.kill(behind);
-    let copy = cluster.kill_and_copy(reverted);
     cluster.spawn(reverted);
+    if leads {
+        lead(&mut cluster, reverted, id).await;
+    }
     for number in 0..20 {
         write(&cluster, leader, &format!("lost{number}")).await;
     }
+    let lost_term = term(&cluster, leader).await;
     cluster.kill(leader);
     cluster.replace_data(reverted, copy.path());
     cluster.spawn(reverted);
     cluster.spawn(behind);
     write(&cluster, behind, "new").await;
+    // With a higher term, the returning node would win the next election, and the other two would stop.
+    wait_for("the term of the lost entries", WITHIN, async || {
+        let is_reached = term(&cluster, behind).await >= lost_term;
+        if !is_reached {
+            drop(run_to_end(cluster.command(&["cluster", "transfer"])));
+        }
+        is_reached.then_some(())
+    })
+    .await;
 
     cluster.spawn(leader);
-    while cluster.is_running(leader) {
+    wait_for("the stop of the node", WITHIN, async || {
         let status = read(&cluster, leader, "new").await;
         assert!(matches!(status, 0 | 503), "{status}");
-        tokio::task::yield_now().await;
-    }
+        (!cluster.is_running(leader)).then_some(())
+    })
+    .await;
     assert_eq!(cluster.exit_code(leader).await, Some(2));
     assert!(cluster.output(leader).contains("keep a copy of this data directory"));
     assert!(cluster.node_numbers().all(|node| !cluster.has_set_aside(node)));

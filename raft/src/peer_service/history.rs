@@ -3,15 +3,22 @@
 //! Raft rules that out as long as no disk loses what it has acknowledged. A node that is started from an old copy of its
 //! data breaks this, and openraft notices it only in debug builds.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use hyper::{HeaderMap, StatusCode};
 use openraft::async_runtime::WatchReceiver;
 
-use super::{PeerService, RpcError, Services};
+use super::{PeerService, RpcError, Services, ask_read_index};
 use crate::fatal::Fatal;
 use crate::transport::auth;
+use crate::transport::dialer::Target;
+use crate::transport::message::ReadIndexResponse;
 use crate::types::{LogId, Vote};
 use crate::{quarantine, runtime};
+
+/// The time in which a second leader of one term must show that a majority follows it. Its next request asks again.
+const RIVAL_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 impl PeerService {
     /// Handles the report of a leader that this node has lost the entry at `index`.
@@ -70,24 +77,48 @@ impl Services {
 
     /// Stops this node if the leader with this vote lacks an entry that this node knows to be committed. `ids` are in the
     /// log of the leader.
-    pub(super) fn check_history(
+    pub(super) async fn check_history(
         &self,
         vote: &Vote,
         ids: impl IntoIterator<Item = LogId>,
     ) -> Result<(), RpcError> {
-        let (term, committed) = {
+        let (own, committed) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            (metrics.current_term, metrics.local_committed)
+            (metrics.vote, metrics.local_committed)
         };
-        // A deposed leader may lack entries that were committed after its term.
-        let Some(committed) = committed.filter(|_| vote.leader_id.term >= term) else { return Ok(()) };
-        if ids.into_iter().all(|id| fit_one_log(id, committed)) {
-            return Ok(());
+        if are_rivals(&own, vote) {
+            // The followers of both leaders get here. Only those that are a minority stop.
+            if self.has_majority(vote.leader_id.voted_for).await {
+                stop_ahead_of_leader(&self.fatal, committed.map_or(0, |id| id.index));
+            }
+        } else {
+            // A deposed leader may lack entries that were committed after its term.
+            let is_current = vote.leader_id.term >= own.leader_id.term;
+            let Some(committed) = committed.filter(|_| is_current) else { return Ok(()) };
+            if ids.into_iter().all(|id| fit_one_log(id, committed)) {
+                return Ok(());
+            }
+            stop_ahead_of_leader(&self.fatal, committed.index);
         }
-        stop_ahead_of_leader(&self.fatal, committed.index);
         Err(RpcError(StatusCode::SERVICE_UNAVAILABLE, "the logs contradict each other".into()))
     }
+
+    async fn has_majority(&self, leader: u64) -> bool {
+        let peer = self.raft.server_metrics().borrow_watched().membership_config.get_node(&leader).cloned();
+        let Some(target) = peer.map(|peer| Target { address: peer.peer_address, node: leader }) else {
+            return false;
+        };
+        let answer = ask_read_index(&self.dialer, &target, RIVAL_ANSWERS_WITHIN).await;
+        matches!(answer, ReadIndexResponse::At(_))
+    }
+}
+
+/// Returns true if two nodes were elected in one term, because a voter has forgotten its vote. Their entries have equal ids.
+fn are_rivals(one: &Vote, other: &Vote) -> bool {
+    (one.committed && other.committed)
+        && one.leader_id.term == other.leader_id.term
+        && one.leader_id.voted_for != other.leader_id.voted_for
 }
 
 /// Returns true if one log can have both entries. Its terms never decrease.
