@@ -4,12 +4,14 @@
 //! discarded. The ledger keeps the full history.
 
 use imbl::{OrdMap, OrdSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::definition::ScheduleName;
 use crate::firing::{FiringId, FiringKind, FiringResult};
+use crate::format::Since;
 use crate::id::{AttemptNumber, RerunNumber, ScheduleUid};
 use crate::time::Timestamp;
 
@@ -39,6 +41,8 @@ pub struct DeadLetterRecord {
     pub error: Box<str>,
     /// The only worker that could lease it (`deliver: every_worker`).
     pub worker: Option<Box<Arc<str>>>,
+    /// The key of its timer.
+    pub timer: Since<5, Option<Box<str>>>,
 }
 
 /// All dead letters.
@@ -102,39 +106,40 @@ impl DeadLetters {
         removed.is_some()
     }
 
-    /// Removes the runs of one scheduled time, because it is run again. With a worker, removes only those of
-    /// this worker.
-    pub(crate) fn remove_time(
-        &mut self,
-        uid: ScheduleUid,
-        scheduled_at: Timestamp,
-        worker: Option<&Arc<str>>,
-    ) {
-        self.remove_between(uid, scheduled_at, scheduled_at, |letter| {
-            worker.is_none() || letter.worker.as_deref() == worker
-        });
+    /// Returns true if a schedule has a dead letter.
+    pub(crate) fn has_schedule(&self, uid: ScheduleUid) -> bool {
+        self.by_firing.range(of_schedule(uid)).next().is_some()
+    }
+
+    /// Removes the earlier runs of a scheduled time or a timer, because it is run again. With a worker, removes only
+    /// those of this worker.
+    pub(crate) fn remove_runs(&mut self, id: FiringId, worker: Option<&Arc<str>>) {
+        let (first, last) = id.run.all_runs().into_inner();
+        let runs = FiringId { run: RerunNumber(first), ..id }..=FiringId { run: RerunNumber(last), ..id };
+        self.remove_within(runs, |letter| worker.is_none() || letter.worker.as_deref() == worker);
     }
 
     /// Removes all dead letters of a deleted schedule.
     pub(crate) fn remove_schedule(&mut self, uid: ScheduleUid) {
-        self.remove_between(uid, Timestamp::from_millis(i64::MIN), Timestamp::NEVER, |_| true);
+        self.remove_within(of_schedule(uid), |_| true);
     }
 
-    fn remove_between(
+    fn remove_within(
         &mut self,
-        uid: ScheduleUid,
-        from: Timestamp,
-        to: Timestamp,
+        ids: RangeInclusive<FiringId>,
         is_wanted: impl Fn(&DeadLetterRecord) -> bool,
     ) {
-        let first = FiringId { uid, scheduled_at: from, run: RerunNumber(0) };
-        let last = FiringId { uid, scheduled_at: to, run: RerunNumber(u32::MAX) };
-        let letters = self.by_firing.range(first..=last).filter(|(_, letter)| is_wanted(letter));
+        let letters = self.by_firing.range(ids).filter(|(_, letter)| is_wanted(letter));
         let all: Vec<FiringId> = letters.map(|(id, _)| *id).collect();
         for id in all {
             self.remove(id);
         }
     }
+}
+
+fn of_schedule(uid: ScheduleUid) -> RangeInclusive<FiringId> {
+    let first = FiringId { uid, scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
+    first..=FiringId { uid, scheduled_at: Timestamp::NEVER, run: RerunNumber(u32::MAX) }
 }
 
 #[cfg(test)]
@@ -157,6 +162,7 @@ mod tests {
             status: None,
             error: "".into(),
             worker: None,
+            timer: Since(None),
         })
     }
 
@@ -188,7 +194,7 @@ mod tests {
         }
         letters.enter(letter(1, 20, 60));
         assert_eq!((letters.len(), ends(&letters, None, 9)), (4, vec![60, 50, 50, 50]));
-        letters.remove_time(ScheduleUid(1), Timestamp::from_millis(20), None);
+        letters.remove_runs(letter(1, 20, 0).firing, None);
         letters.remove_schedule(ScheduleUid(u64::MAX));
         assert_eq!((letters.len(), ends(&letters, None, 9)), (2, vec![50, 50]));
         letters.remove_schedule(ScheduleUid(1));

@@ -9,7 +9,7 @@ mod sends;
 
 use std::sync::Arc;
 
-use imbl::OrdSet;
+use imbl::{OrdMap, OrdSet};
 
 use crate::backfill::Backfill;
 use crate::definition::{QueueTarget, Target};
@@ -38,6 +38,10 @@ pub struct DueIndex {
     secrets: OrdSet<(Timestamp, Arc<str>)>,
     /// For ticks: when a schedule is reported as missing (`expect_success_within`).
     successes: OrdSet<(Timestamp, ScheduleUid)>,
+    /// For ticks: when the next timer of a schedule fires, unless its timers must wait.
+    timers: OrdSet<(Timestamp, ScheduleUid)>,
+    /// The same entries by schedule.
+    next_timers: OrdMap<ScheduleUid, Timestamp>,
     /// For dispatchers: firings that nodes send.
     sends: DispatchIndex,
     /// For workers: firings in queues.
@@ -149,6 +153,28 @@ impl DueIndex {
         }
     }
 
+    /// Sets or removes the time at which the next timer of a schedule fires.
+    pub(crate) fn set_next_timer(&mut self, uid: ScheduleUid, at: Option<Timestamp>) {
+        let before = self.next_timers.get(&uid).copied();
+        if before == at {
+            return;
+        }
+        if let Some(before) = before {
+            self.timers.remove(&(before, uid));
+            self.next_timers.remove(&uid);
+        }
+        if let Some(at) = at {
+            self.timers.insert((at, uid));
+            self.next_timers.insert(uid, at);
+        }
+    }
+
+    /// Returns when the next timer fires, and its schedule.
+    #[must_use]
+    pub fn next_timer(&self) -> Option<(Timestamp, ScheduleUid)> {
+        self.timers.get_min().copied()
+    }
+
     /// Sets how many firings of one concurrency key can be leased from a queue at the same time.
     pub(crate) fn set_limit_per_key(&mut self, queue: &Arc<str>, most: u32) {
         self.queued.set_limit_per_key(queue, most);
@@ -174,7 +200,8 @@ impl DueIndex {
         let deadline = self.deadlines.get_min().map(|(at, _)| *at);
         let secret = self.secrets.get_min().map(|(at, _)| *at);
         let success = self.successes.get_min().map(|(at, _)| *at);
-        [schedule, lease, deadline, secret, success].into_iter().flatten().min()
+        let timer = self.next_timer().map(|(at, _)| at);
+        [schedule, lease, deadline, secret, success, timer].into_iter().flatten().min()
     }
 
     /// Returns a schedule that should have succeeded by `now`.

@@ -16,7 +16,7 @@ use crate::backfill::{BackfillPlan, BackfillState};
 use crate::calendar::Calendar;
 use crate::definition::{Definition, ScheduleName};
 use crate::firing::{FiringId, FiringKind};
-use crate::format::{FormatVersion, Since};
+use crate::format::{FormatVersion, Needs, Since};
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, NodeId, Revision, ScheduleUid, Term};
 use crate::idempotency::Origin;
 use crate::queue::QueueSettings;
@@ -63,6 +63,8 @@ pub enum Event {
         kind: FiringKind,
         /// The payload that its trigger gave, in place of the definition's.
         payload: Since<5, Option<Box<str>>>,
+        /// The key of its timer.
+        timer: Since<5, Option<Box<str>>>,
     },
     /// Consecutive scheduled times were skipped.
     Skipped {
@@ -430,6 +432,19 @@ pub enum Event {
         origin: Origin,
         /// The name of the operation, such as `put_schedule`.
         operation: Box<str>,
+    },
+    /// Timers were set, moved or cancelled.
+    TimersChanged {
+        /// The schedule.
+        uid: ScheduleUid,
+        /// The keys that were set or moved, with their times.
+        set: Vec<(Box<str>, Timestamp)>,
+        /// The keys that were cancelled.
+        cancelled: Vec<Box<str>>,
+        /// The user who made the changes.
+        by: Box<str>,
+        /// The format version that has this event.
+        needs: Needs<5>,
     },
 }
 

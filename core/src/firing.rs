@@ -13,7 +13,7 @@ use crate::attempt::{AttemptEnd, Lease};
 use crate::definition::{
     CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName, Target,
 };
-use crate::format::Since;
+use crate::format::{Needs, Since};
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::mutant::{self, Mutant};
 use crate::time::{Span, Timestamp};
@@ -95,6 +95,8 @@ pub enum FiringKind {
     FollowUp(FiringId),
     /// It notifies another target that a firing of the schedule ended.
     Notification(FiringId),
+    /// The time of a timer came.
+    Timer(Needs<5>),
 }
 
 impl FiringKind {
@@ -109,7 +111,14 @@ impl FiringKind {
             Self::Rerun => "rerun",
             Self::FollowUp(_) => "follow_up",
             Self::Notification(_) => "notification",
+            Self::Timer(_) => "timer",
         }
+    }
+
+    /// Returns true if the firing was due at its scheduled time, so that a later start is a delay.
+    #[must_use]
+    pub const fn has_own_time(self) -> bool {
+        matches!(self, Self::Scheduled | Self::CatchUp | Self::Timer(_))
     }
 
     /// Returns the firing whose end created this one.
@@ -117,7 +126,12 @@ impl FiringKind {
     pub const fn cause(self) -> Option<FiringId> {
         match self {
             Self::FollowUp(cause) | Self::Notification(cause) => Some(cause),
-            Self::Scheduled | Self::CatchUp | Self::Manual | Self::Backfill(_) | Self::Rerun => None,
+            Self::Scheduled
+            | Self::CatchUp
+            | Self::Manual
+            | Self::Backfill(_)
+            | Self::Rerun
+            | Self::Timer(_) => None,
         }
     }
 }
@@ -175,6 +189,8 @@ pub struct Firing {
     pub worker: Option<Box<Arc<str>>>,
     /// Whether a pause holds it. No attempt starts until the schedule is resumed.
     pub is_on_hold: Since<5, bool>,
+    /// The key of its timer. A re-run keeps it.
+    pub timer: Since<5, Option<Box<str>>>,
     /// The phase.
     pub phase: Phase,
 }

@@ -4,6 +4,7 @@
 //! ones.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +60,7 @@ number! {
 }
 number! {
     /// Zero for the first firing of a scheduled time. Each re-run of the same scheduled time gets the next
-    /// number.
+    /// number. Firings of timers have their own range: see [`RerunNumber::of_timer`].
     RerunNumber(u32)
 }
 number! {
@@ -80,6 +81,42 @@ const INDEX_BITS: u32 = 40;
 impl LogIndex {
     /// Every log index is below this one.
     pub const LIMIT: Self = Self(1 << INDEX_BITS);
+}
+
+/// The maximum number of timers that wait for one schedule. All of them can have the same time.
+pub const MAX_TIMERS_PER_SCHEDULE: usize = 16_000_000;
+
+impl RerunNumber {
+    /// Marks the firings of timers and their re-runs.
+    const TIMER: u32 = 1 << 31;
+    /// The low bits of such a number count the re-runs.
+    const RERUN_BITS: u32 = 7;
+
+    /// Returns the number for the timer at `place` among those of its millisecond. It never equals that of a scheduled
+    /// time, or of a re-run of another timer.
+    #[must_use]
+    pub const fn of_timer(place: u32) -> Self {
+        Self(Self::TIMER | place << Self::RERUN_BITS)
+    }
+
+    /// Returns true for the firing of a timer, and for its re-runs.
+    #[must_use]
+    pub const fn is_of_timer(self) -> bool {
+        self.0 & Self::TIMER != 0
+    }
+
+    /// Returns the numbers of all runs of the same scheduled time, or of the same timer.
+    #[must_use]
+    pub const fn all_runs(self) -> RangeInclusive<u32> {
+        let reruns = if self.is_of_timer() { (1 << Self::RERUN_BITS) - 1 } else { Self::TIMER - 1 };
+        self.0 & !reruns..=self.0 | reruns
+    }
+
+    /// Returns the number that users see: 0 for the first run, and one more for each re-run.
+    #[must_use]
+    pub const fn shown(self) -> u32 {
+        self.0 - *self.all_runs().start()
+    }
 }
 
 /// The maximum number of schedules that one log entry may create.

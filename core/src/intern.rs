@@ -12,7 +12,7 @@ use imbl::OrdMap;
 use serde::Deserializer;
 use serde::de::{SeqAccess, Visitor};
 
-use crate::definition::{Metadata, Policy};
+use crate::definition::{Metadata, Policy, WorkerSelection};
 use crate::schedule::Schedule;
 use crate::spec::Spec;
 
@@ -29,7 +29,9 @@ pub struct Interner {
     specs: ByHash<[Spec]>,
     metadata: ByHash<Metadata>,
     policies: ByHash<Policy>,
-    principals: ByHash<str>,
+    selections: ByHash<WorkerSelection>,
+    /// The names of users and queues.
+    names: ByHash<str>,
 }
 
 /// All interners are equal: sharing is not part of the replicated state.
@@ -57,7 +59,13 @@ impl Interner {
             let definition = Arc::make_mut(&mut schedule.definition);
             (definition.specs, definition.about, definition.policy) = (specs, about, policy);
         }
-        schedule.updated_by = once(&mut self.principals, &schedule.updated_by);
+        if schedule.definition.target.queue_target().is_some()
+            && let Some(target) = Arc::make_mut(&mut schedule.definition).target.queue_target_mut()
+        {
+            target.queue = once(&mut self.names, &target.queue);
+            target.workers = target.workers.as_ref().map(|selection| once(&mut self.selections, selection));
+        }
+        schedule.updated_by = once(&mut self.names, &schedule.updated_by);
     }
 }
 

@@ -22,6 +22,7 @@ pub fn check(machine: &Machine) -> Result<(), String> {
     backfills_are_valid(machine)?;
     follow_ups_are_valid(machine)?;
     tokens_are_valid(machine)?;
+    timers_are_valid(machine)?;
     due_index_matches_state(machine)
 }
 
@@ -193,6 +194,14 @@ fn tokens_are_valid(machine: &Machine) -> Result<(), String> {
     }
 }
 
+fn timers_are_valid(machine: &Machine) -> Result<(), String> {
+    if let Some(uid) = machine.timers.keys().find(|uid| machine.schedule(**uid).is_none()) {
+        return Err(format!("schedule {uid} has timers, but does not exist"));
+    }
+    let bytes: u64 = machine.timers.values().map(|set| set.bytes()).sum();
+    if bytes == machine.timer_usage.bytes { Ok(()) } else { Err("the size of all timers is wrong".into()) }
+}
+
 fn due_index_matches_state(machine: &Machine) -> Result<(), String> {
     let mut due = DueIndex::default();
     for (name, queue) in machine.queues() {
@@ -201,6 +210,7 @@ fn due_index_matches_state(machine: &Machine) -> Result<(), String> {
     machine.secrets_after(None).for_each(|(name, secret)| due.enter_secret(name, secret));
     machine.schedules.values().for_each(|schedule| due.insert(schedule));
     machine.live_firings().for_each(|firing| due.enter_firing(firing));
+    machine.timers.keys().for_each(|uid| due.set_next_timer(*uid, machine.next_timer_of(*uid)));
     machine.backfills.values().for_each(|backfill| due.enter_backfill(backfill));
     machine.success_due.iter().for_each(|(uid, at)| due.enter_success(Some(*at), *uid));
     if let Some(uid) = machine.success_due.keys().find(|uid| machine.schedule(**uid).is_none()) {

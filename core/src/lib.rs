@@ -17,6 +17,8 @@ pub mod text;
 
 mod lru;
 
+mod packed;
+
 pub mod mutant;
 
 pub mod cron;
@@ -39,6 +41,8 @@ pub mod attempt;
 
 pub mod firing;
 
+pub mod timer;
+
 pub mod queue;
 
 pub mod secret;
@@ -56,6 +60,8 @@ pub mod unreported;
 pub mod roster;
 
 pub mod identities;
+
+pub mod deployment;
 
 pub mod schedule;
 

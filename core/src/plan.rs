@@ -25,6 +25,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::command::{Decision, OnTime, PauseEnd, Tick};
 use crate::definition::{CatchUp, Definition, Jitter};
+use crate::format::Since;
 use crate::id::{LogIndex, ScheduleUid};
 use crate::mutant::{self, Mutant};
 use crate::occurrences::{Occurrences, ParseCache, SpecError};
@@ -45,6 +46,8 @@ pub use write::{PauseOptions, ResumeFrom, WriteTarget};
 /// Ended leases can take one eighth of a tick, and deadlines another eighth. They are planned before the
 /// schedules, which could fill the whole tick.
 const LEASE_SHARE: usize = 8;
+/// A tick fires a third as many timers as scheduled times. They take no room in its log entry, only time.
+const TIMER_SHARE: usize = 3;
 
 /// Plans commands. Caches parsed specs, which does not affect the results.
 #[derive(Debug)]
@@ -102,6 +105,9 @@ impl Planner {
         tick.chains = self.plan_follow_ups(state, now);
         let used = tick.lease_ends.len() + tick.overdue.len() + tick.chains.len();
         self.plan_schedules(state, now, all.saturating_sub(used).max(1), taken, &mut tick);
+        if state.due().next_timer().is_some_and(|(at, _)| at <= now) {
+            tick.timers = Since(u32::try_from(all / TIMER_SHARE).unwrap_or(u32::MAX).max(1));
+        }
         // Every command removes replaced secrets that no longer sign, and reports missing schedules. So a
         // tick is needed even if it is empty.
         let due = state.due();
@@ -109,7 +115,7 @@ impl Planner {
         (is_needed || !tick.is_empty()).then_some(tick)
     }
 
-    /// Like [`Planner::tick_without`], for schedules only. Ended leases, deadlines and follow-ups are in the
+    /// Like [`Planner::tick_without`], for schedules only. Ended leases, deadlines, follow-ups and timers are in the
     /// other tick.
     pub fn schedules_without(
         &mut self,

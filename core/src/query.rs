@@ -42,10 +42,10 @@ pub type Taker<'a> = (WorkerRef<'a>, &'a Namespaces);
 pub(crate) fn next_in_queue(
     state: &MachineState,
     name: &Arc<str>,
-    (worker, served): Taker<'_>,
+    taker: Taker<'_>,
     now: Timestamp,
 ) -> Option<FiringId> {
-    state.due().queued().next_ready(name, worker, now, &in_namespaces(state, name, Some(served)))
+    state.due().queued().next_ready(name, taker.0, now, &is_served(state, name, Some(taker)))
 }
 
 /// Returns when a firing of a queue can be leased, by this worker or by any. `None` if that first needs a change of the
@@ -57,8 +57,8 @@ pub fn queue_opens_at(
     taker: Option<Taker<'_>>,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let (worker, served) = taker.unzip();
-    let at = state.due().queued().next_ready_at(name, worker, &in_namespaces(state, name, served))?.max(now);
+    let worker = taker.map(|(worker, _)| worker);
+    let at = state.due().queued().next_ready_at(name, worker, &is_served(state, name, taker))?.max(now);
     let Some(queue) = state.queue(name) else { return Some(at) };
     let leased = state.due().queued().counts(name).leased;
     if queue.paused.is_some() || queue.settings.max_in_flight.is_some_and(|most| leased >= most) {
@@ -73,18 +73,25 @@ pub fn queue_ready_at(state: &MachineState, name: &Arc<str>) -> Option<Timestamp
     state.due().queued().next_ready_at(name, None, &|_| true)
 }
 
-/// Returns a check that both a queue and a worker serve the namespace of a firing.
-fn in_namespaces<'a>(
+/// Returns a check that both a queue and a worker serve the namespace of a firing, and that the worker has its function.
+fn is_served<'a>(
     state: &'a MachineState,
     queue: &str,
-    of_worker: Option<&'a Namespaces>,
+    taker: Option<Taker<'a>>,
 ) -> impl Fn(FiringId) -> bool + use<'a> {
     let of_queue = state.queue(queue).map(|queue| &queue.settings.namespaces.0);
+    let (worker, of_worker) = taker.unzip();
+    let function_of = |id: FiringId| {
+        let handler = state.firing(id)?.definition.target.queue_target()?.handler();
+        handler.or_else(|| Some(state.schedule(id.uid)?.name.as_str()))
+    };
     move |id| {
         let mut limits = of_queue.into_iter().chain(of_worker).filter(|served| !served.is_all());
-        limits.all(|served| {
-            state.schedule(id.uid).is_some_and(|schedule| served.includes(schedule.name.namespace()))
-        })
+        let selective = worker.filter(|worker| !worker.handlers.is_empty());
+        selective.is_none_or(|worker| function_of(id).is_some_and(|name| worker.has_handler(name)))
+            && limits.all(|served| {
+                state.schedule(id.uid).is_some_and(|schedule| served.includes(schedule.name.namespace()))
+            })
     }
 }
 

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use crate::command::{
-    Command, Decision, Operation, PauseQueue, PauseSchedule, Precondition, PutCalendar, PutQueue,
-    PutSchedule, PutSecret, RequestMeta,
+    ChangeTimers, Command, Decision, LeaseOps, Operation, PauseQueue, PauseSchedule, Precondition,
+    PutCalendar, PutQueue, PutSchedule, PutSecret, RequestMeta, SetTimer, TimerChange, When,
 };
 use crate::event::EventRow;
 use crate::format::Since;
@@ -18,6 +18,7 @@ use crate::reply::{Rejection, Reply};
 use crate::schedule::{Schedule, ScheduleState};
 use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
+use crate::timer::{MAX_CHANGES, TimerLimits, TimerSet};
 use crate::token::Token;
 
 /// The note on a schedule that has reached `max_firings`.
@@ -34,7 +35,7 @@ pub struct Recreated {
     pub refused: Vec<(String, Rejection)>,
 }
 
-/// Returns a new state machine with the calendars, secrets, queues and schedules of `old`. Each object is
+/// Returns a new state machine with the calendars, secrets, queues, schedules and timers of `old`. Each object is
 /// created at `at` by its own log entry, starting after `after`. Paused schedules stay paused. Tokens are copied
 /// without a log entry, and stay valid. Firings, backfills and dead letters are not copied.
 #[must_use]
@@ -82,11 +83,32 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
     }
     for schedule in old.names.values().filter_map(|uid| old.schedule(*uid)) {
         new.create(schedule, at);
+        old.timers_of(schedule.uid).into_iter().for_each(|timers| new.set_timers(schedule, timers, at));
     }
     new
 }
 
 impl Recreated {
+    fn set_timers(&mut self, schedule: &Schedule, timers: &TimerSet, at: Timestamp) {
+        let mut all = timers.by_time(Timestamp::from_millis(i64::MIN), "").peekable();
+        while all.peek().is_some() {
+            let changes = all.by_ref().take(MAX_CHANGES).map(|timer| {
+                let set =
+                    SetTimer { when: When::At(timer.at), payload: timer.payload.into(), if_absent: false };
+                TimerChange { key: timer.key.into(), set: Some(set) }
+            });
+            let change = ChangeTimers {
+                name: schedule.name.clone(),
+                staged: None,
+                changes: changes.collect(),
+                limits: TimerLimits { cluster: u64::MAX, namespace: u64::MAX },
+                request: by("campanile"),
+            };
+            let batch = LeaseOps { timers: Since(vec![change]), ..LeaseOps::default() };
+            self.apply(schedule.name.as_str(), at, Operation::LeaseOps(batch));
+        }
+    }
+
     fn apply(&mut self, name: &str, at: Timestamp, body: Operation) -> bool {
         let index = LogIndex(self.machine.applied().0 + 1);
         let command = Command { at, epoch: self.machine.epoch(), body };

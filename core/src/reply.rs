@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::attempt::Lease;
 use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, FiringResult};
+use crate::format::{Needs, Since};
 use crate::id::{BackfillId, Epoch, LogIndex, NodeId, Revision, ScheduleUid};
 use crate::time::Timestamp;
 
@@ -60,6 +61,8 @@ pub enum Reply {
     Token(Change, LogIndex),
     /// This log entry recorded an action.
     Recorded(LogIndex),
+    /// Timers were set or cancelled.
+    Timers(TimersChanged),
 }
 
 impl From<Result<Self, Rejection>> for Reply {
@@ -98,6 +101,31 @@ pub struct LeaseOpsResult {
     pub taken: Vec<Result<Vec<LeasedFiring>, Rejection>>,
     /// The result for each firing of each request to start attempts.
     pub started: Vec<Vec<Result<Lease, LeaseError>>>,
+    /// The result of each request that changes timers.
+    pub timers: Since<5, Vec<Result<TimersChanged, Rejection>>>,
+}
+
+/// The result of a request that changes timers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimersChanged {
+    /// The log's time, from which delays count.
+    pub at: Timestamp,
+    /// One bit for each change, because replies are cached.
+    existed: Box<[u8]>,
+    needs: Needs<5>,
+}
+
+impl TimersChanged {
+    pub(crate) fn new(at: Timestamp, existed: &[bool]) -> Self {
+        let byte = |bits: &[bool]| bits.iter().rev().fold(0, |byte, bit| byte << 1 | u8::from(*bit));
+        Self { at, existed: existed.chunks(8).map(byte).collect(), needs: Needs }
+    }
+
+    /// Returns true if the key of the change at `place` had a timer before.
+    #[must_use]
+    pub fn existed(&self, place: usize) -> bool {
+        self.existed.get(place / 8).is_some_and(|byte| byte >> (place % 8) & 1 == 1)
+    }
 }
 
 /// A firing that a worker has leased.
@@ -140,6 +168,8 @@ pub struct TickResult {
     pub no_worker: u64,
     /// The number of stale decisions, which changed nothing because another command came first.
     pub stale: u32,
+    /// The number of timers that fired.
+    pub timers: Since<5, u32>,
 }
 
 /// The result of a write to a schedule.

@@ -12,6 +12,7 @@ use crate::attempt::AttemptEnd;
 use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetterRecord;
 use crate::definition::Definition;
+use crate::deployment::Deployments;
 use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, Phase, UpstreamResult};
 use crate::follow_up::FollowUp;
 use crate::format::{FormatVersion, Since};
@@ -33,6 +34,7 @@ use crate::state::{
     WorkerGroup,
 };
 use crate::time::Timestamp;
+use crate::timer::TimerSet;
 use crate::token::Token;
 use crate::unreported::{LostFiring, LostFirings};
 
@@ -69,6 +71,8 @@ pub struct MachineSnapshot {
     roster: Since<5, RosterSnapshot>,
     version_4_until: Since<5, LogIndex>,
     identities: Since<5, Identities>,
+    deployments: Since<5, Deployments>,
+    timers: Since<5, Vec<(ScheduleUid, Arc<TimerSet>)>>,
 }
 
 /// An unfinished firing. The definition is included only if it differs from the current one of the schedule.
@@ -88,6 +92,7 @@ struct LiveFiring {
     begin_by: Timestamp,
     worker: Option<Box<Arc<str>>>,
     is_on_hold: Since<5, bool>,
+    timer: Since<5, Option<Box<str>>>,
     phase: Phase,
 }
 
@@ -142,6 +147,8 @@ impl MachineSnapshot {
             roster: Since(state.roster.snapshot()),
             version_4_until: Since(state.version_4_until),
             identities: Since(state.identities.clone()),
+            deployments: Since(state.deployments.clone()),
+            timers: Since(state.timers.iter().map(|(uid, set)| (*uid, set.clone())).collect()),
         }
     }
 
@@ -185,6 +192,7 @@ impl MachineSnapshot {
             roster: Roster::restore(self.roster.0),
             version_4_until: self.version_4_until.0,
             identities: self.identities.0,
+            deployments: self.deployments.0,
             ..MachineState::default()
         };
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));
@@ -210,6 +218,12 @@ impl MachineSnapshot {
                 return Err(InvalidSnapshot(format!("firing {} is in it twice", firing.id)));
             }
             state.insert_firing(firing);
+        }
+        for (uid, set) in self.timers.0 {
+            if state.schedule(uid).is_none() || !set.is_consistent() {
+                return Err(InvalidSnapshot(format!("the timers of schedule {uid} are inconsistent")));
+            }
+            state.change_timers(uid, |timers| *timers = Arc::unwrap_or_clone(set));
         }
         for (key, cached) in self.requests {
             state.requests.enter(key, Arc::unwrap_or_clone(cached));
@@ -248,6 +262,7 @@ impl LiveFiring {
             begin_by: firing.begin_by,
             worker: firing.worker.clone(),
             is_on_hold: firing.is_on_hold,
+            timer: firing.timer.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -279,6 +294,7 @@ impl LiveFiring {
             begin_by: self.begin_by,
             worker: self.worker,
             is_on_hold: self.is_on_hold,
+            timer: self.timer,
             phase,
         })
     }

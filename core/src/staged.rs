@@ -1,4 +1,4 @@
-//! Sets of schedules that are too large for one log entry.
+//! Sets of schedules or timers that are too large for one log entry.
 //!
 //! Their parts are stored here until one command applies the whole set ([`crate::command::ApplyStaged`]).
 //! Until then they have no effect. A new leader starts without them, and stages a set again.
@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::command::TimerChange;
 use crate::definition::{Definition, ScheduleName};
 use crate::firing::CommitPoint;
+use crate::format::Since;
 use crate::id::{LogIndex, MAX_CREATES_PER_ENTRY, ScheduleUid};
 use crate::reply::Rejection;
 use crate::time::{Span, Timestamp};
@@ -42,6 +44,8 @@ pub struct StagedPart {
     pub puts: Vec<StagedSchedule>,
     /// The schedules to delete.
     pub prunes: Vec<ScheduleUid>,
+    /// The changes, if the set is one of timers ([`crate::command::ChangeTimers`]).
+    pub timers: Since<5, Vec<TimerChange>>,
 }
 
 /// The parts of a set that are stored so far.
@@ -90,6 +94,12 @@ impl StagedSets {
         Ok(id)
     }
 
+    /// Removes a set and returns it.
+    pub(crate) fn take(&mut self, id: LogIndex) -> Option<Arc<StagedSet>> {
+        let place = self.0.iter().position(|set| set.id == id)?;
+        Some(self.0.remove(place))
+    }
+
     /// Removes a set.
     pub(crate) fn remove(&mut self, id: LogIndex) {
         self.0.retain(|set| set.id != id);
@@ -116,7 +126,7 @@ mod tests {
 
     fn prunes(count: usize) -> Arc<StagedPart> {
         let prunes = vec![ScheduleUid(1); count];
-        Arc::new(StagedPart { rules_at: LogIndex(0), puts: Vec::new(), prunes })
+        Arc::new(StagedPart { rules_at: LogIndex(0), puts: Vec::new(), prunes, timers: Since::default() })
     }
 
     #[test]

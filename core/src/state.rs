@@ -10,6 +10,7 @@ mod notices;
 mod resources;
 mod retention;
 mod secrets;
+mod timers;
 mod workers;
 
 use std::ops::Bound;
@@ -20,8 +21,9 @@ use imbl::OrdMap;
 use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetters;
 use crate::definition::{Definition, ScheduleName};
+use crate::deployment::Deployments;
 use crate::due::DueIndex;
-use crate::firing::{Firing, FiringId, Phase};
+use crate::firing::{Firing, FiringId, FiringKind, Phase};
 use crate::follow_up::{FollowUp, FollowUpId};
 use crate::format::FormatVersion;
 use crate::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
@@ -36,6 +38,7 @@ use crate::secret::Secret;
 use crate::spec::Exclusion;
 use crate::staged::StagedSets;
 use crate::time::Timestamp;
+use crate::timer::{MAX_UNFINISHED, TimerSet};
 use crate::token::Token;
 use crate::unreported::{LostFirings, Unreported};
 
@@ -44,6 +47,7 @@ pub use ended::EndedFirings;
 pub use resources::RefCounts;
 pub use retention::{Checkpoint, CheckpointProgress, KEPT_CHECKPOINTS, RetentionState};
 pub use secrets::RemovedSecrets;
+pub use timers::TimerUsage;
 pub use workers::{MAX_LIVE_WORKERS, MAX_WORKER_SELECTIONS, WorkerGroup};
 
 /// The first id for a node that joins later. The nodes of the initial configuration have lower ids.
@@ -64,6 +68,9 @@ pub struct MachineState {
     pub(crate) names: OrdMap<ScheduleName, ScheduleUid>,
     pub(crate) schedules: OrdMap<ScheduleUid, Arc<Schedule>>,
     pub(crate) firings: OrdMap<FiringId, Arc<Firing>>,
+    /// The timers that wait. No set is empty.
+    pub(crate) timers: OrdMap<ScheduleUid, Arc<TimerSet>>,
+    pub(crate) deployments: Deployments,
     pub(crate) requests: IdempotencyCache,
     pub(crate) backfills: OrdMap<BackfillId, Arc<Backfill>>,
     pub(crate) calendars: OrdMap<Arc<str>, Arc<CalendarEntry>>,
@@ -99,6 +106,8 @@ pub struct MachineState {
     pub(crate) version_4_until: LogIndex,
     /// Derived: when schedules, leases and firings are due.
     pub(crate) due: DueIndex,
+    /// Derived: the number and the size of all timers.
+    pub(crate) timer_usage: TimerUsage,
     /// Derived: the number of schedules that use each calendar.
     pub(crate) calendar_users: RefCounts,
     /// Derived: the number of schedules that use each secret.
@@ -135,6 +144,8 @@ impl Default for MachineState {
             names: OrdMap::new(),
             schedules: OrdMap::new(),
             firings: OrdMap::new(),
+            timers: OrdMap::new(),
+            deployments: Deployments::default(),
             requests: IdempotencyCache::default(),
             backfills: OrdMap::new(),
             calendars: OrdMap::new(),
@@ -157,6 +168,7 @@ impl Default for MachineState {
             format_level: FormatVersion::OLDEST,
             version_4_until: LogIndex(0),
             due: DueIndex::default(),
+            timer_usage: TimerUsage::default(),
             calendar_users: RefCounts::default(),
             secret_users: RefCounts::default(),
             queue_users: RefCounts::default(),
@@ -285,6 +297,9 @@ impl MachineState {
     }
 
     pub(crate) fn remove(&mut self, uid: ScheduleUid) -> Option<Arc<Schedule>> {
+        if self.timers.contains_key(&uid) {
+            self.change_timers(uid, std::mem::take);
+        }
         let schedule = self.schedules.remove(&uid)?;
         self.due.remove(&schedule);
         self.count_names(&schedule.definition, -1);
@@ -310,8 +325,12 @@ impl MachineState {
     ) -> Option<T> {
         let schedule = Arc::make_mut(self.schedules.get_mut(&uid)?);
         self.due.remove(schedule);
+        let was_paused = schedule.is_paused();
         let result = change(schedule);
         self.due.insert(schedule);
+        if schedule.is_paused() != was_paused {
+            self.index_timers(uid);
+        }
         Some(result)
     }
 
@@ -339,6 +358,24 @@ impl MachineState {
         Some(change(Arc::make_mut(self.schedules.get_mut(&uid)?)))
     }
 
+    /// Inserts a new firing, and counts it in its schedule.
+    pub(crate) fn add_firing(&mut self, firing: Firing) {
+        let FiringId { uid, run, .. } = firing.id;
+        let unfinished = self.update_unindexed(uid, |schedule| {
+            // Counts the scheduled time once, also if it has a firing for each worker.
+            let is_first = run.0 == 0 && matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp);
+            schedule.fired += u64::from(is_first);
+            schedule.unfinished += 1;
+            schedule.held += u32::from(firing.phase == Phase::Blocked);
+            schedule.live_notifications += u32::from(firing.is_notification());
+            schedule.unfinished
+        });
+        if unfinished == Some(MAX_UNFINISHED) {
+            self.index_timers(uid);
+        }
+        self.insert_firing(firing);
+    }
+
     pub(crate) fn insert_firing(&mut self, firing: Firing) {
         self.due.enter_firing(&firing);
         let before = self.firings.insert(firing.id, Arc::new(firing));
@@ -360,11 +397,15 @@ impl MachineState {
         self.due.leave_firing(&firing);
         let (held, notification) =
             (u32::from(firing.phase == Phase::Blocked), u32::from(firing.is_notification()));
-        self.update_unindexed(id.uid, |schedule| {
+        let unfinished = self.update_unindexed(id.uid, |schedule| {
             schedule.unfinished -= 1;
             schedule.held -= held;
             schedule.live_notifications -= notification;
+            schedule.unfinished
         });
+        if unfinished == Some(MAX_UNFINISHED - 1) {
+            self.index_timers(id.uid);
+        }
         Some(firing)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The verifier only reads ledger rows. It computes the scheduled times one by one with
 //! [`crate::occurrences`]. It does not use [`crate::plan`] or [`crate::machine`], because it checks their
-//! results. It keeps only current schedules and unfinished firings, so it verifies a ledger of any length in
+//! results. It keeps only current schedules, waiting timers and unfinished firings, so it verifies a ledger of any length in
 //! one pass.
 
 mod attempts;
@@ -17,6 +17,7 @@ mod report;
 mod rows;
 mod schedule;
 mod scope;
+mod timers;
 
 use std::collections::BTreeMap;
 
@@ -32,6 +33,7 @@ use on_demand::Backfills;
 use range::Parts;
 use report::Findings;
 use schedule::{ScheduleTracker, TrackedState};
+use timers::TimerTrackers;
 
 pub use report::{Counts, MAX_VIOLATIONS, Report, RowPosition, Violation, ViolationKind};
 pub use scope::Scope;
@@ -41,6 +43,7 @@ pub use scope::Scope;
 pub struct Verifier {
     schedules: BTreeMap<ScheduleUid, ScheduleTracker>,
     backfills: Backfills,
+    timers: TimerTrackers,
     checker: CheckerState,
     /// The log entry of the last row.
     entry: LogIndex,
@@ -81,6 +84,7 @@ impl Verifier {
         Self {
             schedules: BTreeMap::new(),
             backfills: Backfills::default(),
+            timers: TimerTrackers::new(),
             checker: CheckerState {
                 scope,
                 findings: Findings::default(),
@@ -118,6 +122,7 @@ impl Verifier {
             *first_row_at = row.at.min(*first_row_at);
         }
         self.checker.order.record(place, row, &mut self.checker.findings);
+        self.track_timers(place, row);
         self.handle_row(place, row);
     }
 
@@ -125,8 +130,9 @@ impl Verifier {
     #[must_use]
     pub fn finish(mut self) -> Report {
         self.close_entry();
+        let horizon = self.checker.order.horizon(self.checker.scope.until);
+        self.close_timers(horizon);
         let Self { mut schedules, mut checker, .. } = self;
-        let horizon = checker.order.horizon(checker.scope.until);
         let end = checker.order.at;
         for tracker in schedules.values_mut().filter(|tracker| tracker.state == TrackedState::Active) {
             tracker.close(horizon, end, &mut checker.context(end, None));

@@ -93,6 +93,7 @@ impl Backlog {
                 most: 100,
                 ttl,
                 request,
+                handlers: Since::default(),
                 namespaces: Since::default(),
             };
             let Reply::LeaseOpsResult(worked) =

@@ -110,7 +110,15 @@ impl SnapshotHeader {
 /// # Errors
 /// Fails if it is larger than a reader accepts.
 pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
-    versioned::encode(Kind::Image, machine.format_level(), &core_image::MachineSnapshot::of(machine))
+    // A buffer that grows needs its old and its new memory at once. Room that is never written costs none.
+    let likely = machine.timer_usage().bytes as usize + machine.schedule_count() * 512;
+    let buffer = Vec::with_capacity(likely + likely / 4);
+    versioned::encode_into(
+        buffer,
+        Kind::Image,
+        machine.format_level(),
+        &core_image::MachineSnapshot::of(machine),
+    )
 }
 
 /// Decodes a machine.

@@ -9,7 +9,9 @@ use tokio::sync::Notify;
 
 /// The pause after a snapshot is one second for this many schedules.
 const SCHEDULES_PER_SECOND: usize = 1_000;
-/// The longest pause in seconds. It limits the entries that a restart replays.
+/// It is one second longer for this many bytes of timers.
+const TIMER_BYTES_PER_SECOND: u64 = 8 << 20;
+/// The longest pause for schedules, in seconds. It limits the entries that a restart replays.
 const MAX_PAUSE_SECONDS: usize = 30;
 
 /// Counts what was applied since the last snapshot, and signals when the next one is due.
@@ -59,14 +61,15 @@ impl SnapshotTrigger {
         self.is_requested.store(false, Ordering::Relaxed);
     }
 
-    /// Waits after a request: longer with more schedules, because each snapshot writes all of them. Ends early when the
-    /// limit of bytes is reached.
+    /// Waits after a request: longer with more schedules and timers, because each snapshot writes all of them. Ends early
+    /// when the limit of bytes is reached, and the log has grown by half the size of the timers.
     ///
     /// The next entry then signals again if a snapshot is still due. openraft may have ignored the last request.
-    pub(crate) async fn pause(&self, schedules: usize) {
-        for _ in 0..(schedules / SCHEDULES_PER_SECOND).clamp(1, MAX_PAUSE_SECONDS) {
+    pub(crate) async fn pause(&self, schedules: usize, timer_bytes: u64) {
+        let for_schedules = (schedules / SCHEDULES_PER_SECOND).clamp(1, MAX_PAUSE_SECONDS) as u64;
+        for _ in 0..for_schedules + timer_bytes / TIMER_BYTES_PER_SECOND {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            if self.bytes.load(Ordering::Relaxed) >= self.every_bytes {
+            if self.bytes.load(Ordering::Relaxed) >= self.every_bytes.max(timer_bytes / 2) {
                 break;
             }
         }
@@ -104,7 +107,7 @@ mod tests {
         let policy = SnapshotTrigger::new(1, 100);
         let seconds = async |schedules| {
             let started = tokio::time::Instant::now();
-            policy.pause(schedules).await;
+            policy.pause(schedules, 0).await;
             started.elapsed().as_secs()
         };
         policy.count(99);
@@ -114,11 +117,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_gigabyte_of_timers_is_written_again_after_two_minutes_or_half_a_gigabyte_of_log() {
+        let policy = SnapshotTrigger::new(1, 64 << 20);
+        for (logged, seconds) in [(511 << 20, 129), (1 << 20, 1)] {
+            let started = tokio::time::Instant::now();
+            policy.count(logged);
+            policy.pause(1, 1 << 30).await;
+            assert_eq!(started.elapsed().as_secs(), seconds);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn the_trigger_signals_again_after_a_pause() {
         let policy = SnapshotTrigger::new(1, 100);
         policy.count(0);
         assert!(is_due(&policy));
-        policy.pause(0).await;
+        policy.pause(0, 0).await;
         policy.count(0);
         assert!(is_due(&policy));
     }

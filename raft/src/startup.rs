@@ -380,6 +380,7 @@ async fn take_snapshots(raft: Node, policy: Arc<SnapshotTrigger>, view: Arc<Appl
             return;
         }
         let schedules = view.machine().schedule_count();
-        policy.pause(schedules).await;
+        let timer_bytes = view.machine().timer_usage().bytes;
+        policy.pause(schedules, timer_bytes).await;
     }
 }

@@ -74,9 +74,19 @@ pub fn encode<T: Serialize + ?Sized>(
     version: FormatVersion,
     value: &T,
 ) -> Result<Vec<u8>, CodecError> {
+    encode_into(Vec::with_capacity(128), kind, version, value)
+}
+
+/// Like [`encode`], into an empty buffer.
+pub(crate) fn encode_into<T: Serialize + ?Sized>(
+    buffer: Vec<u8>,
+    kind: Kind,
+    version: FormatVersion,
+    value: &T,
+) -> Result<Vec<u8>, CodecError> {
     let too_new =
         |NeedsUpgrade { needed, .. }| CodecError::NeedsSchema { kind, schema: version.0, needed: needed.0 };
-    version.scope(|| codec::encode(kind, version.0, value)).map_err(too_new)?
+    version.scope(|| codec::encode_into(buffer, kind, version.0, value)).map_err(too_new)?
 }
 
 /// Checks that a format version has everything in a value. This costs nothing at the newest version.

@@ -118,7 +118,19 @@ pub enum CodecError {
 /// [`CodecError::TooLarge`] if a reader would reject the result, [`CodecError::Unencodable`] if the type
 /// cannot be encoded.
 pub fn encode<T: Serialize + ?Sized>(kind: Kind, schema: u16, value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = Vec::with_capacity(128);
+    encode_into(Vec::with_capacity(128), kind, schema, value)
+}
+
+/// Like [`encode`], into an empty buffer. One that is large enough is never copied while it grows.
+///
+/// # Errors
+/// As [`encode`].
+pub fn encode_into<T: Serialize + ?Sized>(
+    mut bytes: Vec<u8>,
+    kind: Kind,
+    schema: u16,
+    value: &T,
+) -> Result<Vec<u8>, CodecError> {
     bytes.push(kind as u8);
     bytes.extend_from_slice(&schema.to_le_bytes());
     let written = match kind {

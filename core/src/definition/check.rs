@@ -121,6 +121,9 @@ fn check_queue(target: &QueueTarget, at: &str, name: &str, report: &mut impl FnM
     if let Err(why) = check_segment(&target.queue) {
         report(&format!("{at}/{name}"), format!("the name of a queue {why}"), "such as \"batch\"");
     }
+    if let Some(Err(why)) = target.handler().map(check_segment) {
+        report(&format!("{at}/handler"), format!("the name of a handler {why}"), "such as \"send_report\"");
+    }
     if !(-MAX_PRIORITY..=MAX_PRIORITY).contains(&target.priority) {
         report(&format!("{at}/priority"), format!("{}", target.priority), "between -100 and 100");
     }

@@ -61,16 +61,18 @@ pub type WorkerLabels = BTreeMap<Box<str>, Box<str>>;
 pub const MAX_WORKER_LABELS: usize = 16;
 
 /// Selects the workers that can lease the firings of a queue target.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct WorkerSelection {
     /// A worker must have all of these labels.
     pub labels: WorkerLabels,
     /// The number of workers that get a firing of each scheduled time.
     pub deliver: DeliverTo,
+    /// The function that runs the firings. Without it, the name of the schedule selects the function.
+    pub handler: Since<5, Option<Box<str>>>,
 }
 
 /// The number of workers that get a firing of each scheduled time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeliverTo {
     /// One worker: the first one that asks for it.
@@ -140,6 +142,15 @@ impl Target {
         }
     }
 
+    /// Like [`Target::queue_target`], to change it.
+    pub(crate) fn queue_target_mut(&mut self) -> Option<&mut QueueTarget> {
+        match self {
+            Self::Webhook(_) => None,
+            Self::Queue(target) => Some(target),
+            Self::Command(command) => Some(&mut command.queue),
+        }
+    }
+
     /// Returns true if each live worker gets a firing of its own.
     #[must_use]
     pub fn is_for_every_worker(&self) -> bool {
@@ -185,16 +196,23 @@ impl QueueTarget {
         Self { queue: queue.into(), priority, workers: None }
     }
 
+    /// Returns the function that runs the firings, if the target names one.
+    #[must_use]
+    pub fn handler(&self) -> Option<&str> {
+        self.workers.as_ref()?.handler.0.as_deref()
+    }
+
     fn encoded_size(&self) -> usize {
-        self.queue.len() + 32 + self.workers.as_ref().map_or(0, |selection| map_size(&selection.labels))
+        let labels = self.workers.as_ref().map_or(0, |selection| map_size(&selection.labels));
+        self.queue.len() + 32 + labels + self.handler().map_or(0, str::len)
     }
 }
 
 impl WorkerSelection {
     /// Returns the selection for a target. It is `None` if any one worker can lease the firings.
     #[must_use]
-    pub fn of(labels: WorkerLabels, deliver: DeliverTo) -> Option<Arc<Self>> {
-        let selection = Self { labels, deliver };
+    pub fn of(labels: WorkerLabels, deliver: DeliverTo, handler: Option<Box<str>>) -> Option<Arc<Self>> {
+        let selection = Self { labels, deliver, handler: Since(handler) };
         (selection != Self::default()).then(|| Arc::new(selection))
     }
 

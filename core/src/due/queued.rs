@@ -6,7 +6,7 @@
 //!
 //! Firings that need certain workers are grouped by this requirement, and each group has its own order. A
 //! lease compares the first firings of the groups whose requirement the worker meets. A queue has at most
-//! [`crate::state::MAX_WORKER_SELECTIONS`] requirements for labels.
+//! [`crate::state::MAX_WORKER_SELECTIONS`] requirements for labels and handlers.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ type Accepts<'a> = &'a dyn Fn(FiringId) -> bool;
 /// A condition for the worker that leases a firing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Requirement {
-    /// The worker must have the labels of the selection.
+    /// The worker must have the labels and the handler of the selection.
     Labels(Arc<WorkerSelection>),
     /// The worker must have this name.
     Name(Arc<str>),
@@ -44,6 +44,21 @@ pub struct WorkerRef<'a> {
     pub name: &'a Arc<str>,
     /// Its labels.
     pub labels: &'a WorkerLabels,
+    /// Its functions: handlers, and names of schedules without one. Empty if it takes all firings.
+    pub handlers: &'a [Box<str>],
+}
+
+impl WorkerRef<'_> {
+    /// Returns true if it takes the firings of a handler, or of a schedule without one.
+    #[must_use]
+    pub fn has_handler(&self, name: &str) -> bool {
+        self.handlers.is_empty() || self.handlers.iter().any(|own| **own == *name)
+    }
+
+    fn meets(&self, selection: &WorkerSelection) -> bool {
+        selection.matches(self.labels)
+            && selection.handler.0.as_ref().is_none_or(|name| self.has_handler(name))
+    }
 }
 
 /// The index of all queues.
@@ -282,8 +297,7 @@ impl QueueIndex {
         }
         while let Some(group) = self.group_after(queue, last) {
             match (group.as_deref(), worker) {
-                (Some(Requirement::Labels(selection)), Some(worker)) if !selection.matches(worker.labels) => {
-                }
+                (Some(Requirement::Labels(selection)), Some(worker)) if !worker.meets(selection) => {}
                 // Requirements for a name come last, and the worker has only one.
                 (Some(Requirement::Name(_)), Some(worker)) => {
                     groups.push(Some(Arc::new(Requirement::Name(worker.name.clone()))));

@@ -39,6 +39,7 @@ impl Event {
             | Self::WatermarkSet { uid, .. }
             | Self::ScheduleCheckpoint { uid, .. }
             | Self::BackfillCreated { uid, .. }
+            | Self::TimersChanged { uid, .. }
             | Self::NextChanged { uid, .. } => Subject::Schedule(*uid),
             Self::LeaderEpoch { .. }
             | Self::NodeJoined { .. }

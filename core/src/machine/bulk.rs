@@ -73,6 +73,10 @@ fn apply_parts(
     }
     for prune in &command.prunes {
         let uid = prune.seen.map(|seen| seen.uid).unwrap_or_default();
+        // A prune spares a schedule with timers. These were set after the plan.
+        if cx.state.timers_of(uid).is_some() {
+            return Err(Rejection::StalePlan);
+        }
         let reply = schedule::delete(cx, prune).map_err(|why| with_position(written.len(), why))?;
         let change = if reply == Reply::Deleted(true) { Change::Changed } else { Change::Unchanged };
         written.push(WriteResult { uid, revision: Revision(0), updated_index: cx.commit.index, change });

@@ -11,8 +11,8 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::context::ApplyContext;
 use super::{
-    backfill, bulk, calendar, cancel, format, identities, leader, lease_ops, notice, queue, rerun, retention,
-    roster, schedule, staged, tick, token, trigger, watermark, workers,
+    backfill, bulk, calendar, cancel, deployment, format, identities, leader, lease_ops, notice, queue,
+    rerun, retention, roster, schedule, staged, tick, token, trigger, watermark, workers,
 };
 use crate::event::LedgerDigest;
 use crate::format::FormatVersion;
@@ -25,6 +25,7 @@ pub use super::bulk::BulkApply;
 pub use super::calendar::{DeleteCalendar, NextChange, PutCalendar, RecomputeNext, SetTzdbVersion};
 pub use super::cancel::CancelFiring;
 pub use super::decide::{Decision, Fire, Skip};
+pub use super::deployment::ClaimDeployment;
 pub use super::follow_up::FireFollowUp;
 pub use super::identities::RecordIdentities;
 pub use super::leader::{AdmitNode, LeaderEpoch};
@@ -42,6 +43,7 @@ pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSche
 pub use super::settle::SettleAttempt;
 pub use super::staged::{ApplyStaged, StageSchedules};
 pub use super::tick::{OnTime, PauseEnd, Tick};
+pub use super::timers::{ChangeTimers, SetTimer, TimerChange, When};
 pub use super::token::{CreateToken, DeleteToken, RecordAction, RotateToken};
 pub use super::trigger::Trigger;
 pub use super::waiting::WaitingFirings;
@@ -83,7 +85,7 @@ macro_rules! operations {
             }
 
             /// Returns the user's request, which contains the idempotency key. `None` for operations of the
-            /// leader, and for [`Operation::LeaseOps`], where each [`LeaseFromQueue`] has its own request.
+            /// leader, and for [`Operation::LeaseOps`], whose parts have their own requests.
             #[must_use]
             pub fn request(&self) -> Option<&RequestMeta> {
                 match self {
@@ -117,7 +119,7 @@ operations! {
     LeaderEpoch(LeaderEpoch) by leader => leader::start_epoch;
     /// Decides everything that is due.
     Tick(Tick) by leader => tick::tick;
-    /// Applies a batch of lease operations: begin, acquire, extend and settle.
+    /// Applies a batch of lease operations (begin, acquire, extend and settle), and changes of timers.
     LeaseOps(LeaseOps) by leader => lease_ops::apply;
     /// Creates or replaces a schedule.
     PutSchedule(PutSchedule) by user => schedule::put;
@@ -177,7 +179,7 @@ operations! {
     SetFormatVersion(FormatVersion) by leader => format::set_level;
     /// Removes notices that were reported to people.
     RemoveNotices(RemoveNotices) by leader => notice::remove;
-    /// Stores one part of a set of schedules that is too large for one log entry.
+    /// Stores one part of a set of schedules or timers that is too large for one log entry.
     StageSchedules(StageSchedules) by leader => staged::stage;
     /// Applies a staged set of schedules, all or none.
     ApplyStaged(ApplyStaged) by user => staged::apply;
@@ -199,6 +201,8 @@ operations! {
     ForgetWorker(ForgetWorker) by user => roster::forget;
     /// Records the ids of the cluster and of its disks.
     RecordIdentities(RecordIdentities) by leader => identities::record;
+    /// Records that a deployment of an application runs.
+    ClaimDeployment(ClaimDeployment) by user => deployment::claim;
 }
 
 #[cfg(test)]

@@ -119,6 +119,7 @@ fn record_end(
             status,
             error: Box::clone(&error),
             worker: firing.worker.clone(),
+            timer: firing.timer.clone(),
         }));
     }
     let cause =

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use super::context::ApplyContext;
-use super::{finish, results};
+use super::{finish, lifecycle, results};
 use crate::attempt::{AttemptReport, AttemptResult, tail};
 use crate::dead_letter::DeadLetterRecord;
 use crate::event::{Correction, Event};
@@ -80,6 +80,7 @@ fn count(
         let lost = cx.state.lost.remove(id, attempt)?;
         emit(cx, id, attempt, report, Some(Correction { from: lost.state, to: state }));
         correct(cx, &lost, report, state);
+        lifecycle::remove_if_done(cx, id.uid);
     }
     Some(state)
 }

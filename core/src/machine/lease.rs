@@ -53,6 +53,8 @@ pub struct LeaseFromQueue {
     pub labels: WorkerLabels,
     /// The namespaces that the worker serves. It gets no firings of others.
     pub namespaces: Since<5, Namespaces>,
+    /// The functions of the worker, see [`WorkerRef::handlers`].
+    pub handlers: Since<5, Vec<Box<str>>>,
     /// The maximum number of firings, at most [`crate::queue::MAX_LEASES`].
     pub most: u32,
     /// The duration of each lease.
@@ -65,7 +67,10 @@ impl LeaseFromQueue {
     /// Returns what decides which firings the worker can lease.
     #[must_use]
     pub fn taker(&self) -> Taker<'_> {
-        (WorkerRef { name: &self.worker, labels: &self.labels }, &self.namespaces.0)
+        (
+            WorkerRef { name: &self.worker, labels: &self.labels, handlers: &self.handlers.0 },
+            &self.namespaces.0,
+        )
     }
 }
 

@@ -37,8 +37,8 @@ pub(super) fn stamp(schedule: &mut Schedule, at: Timestamp, index: LogIndex, by:
     schedule.updated_by = by.into();
 }
 
-/// Deletes a finished schedule if its definition requires it. Waits for running backfills, which can still
-/// create firings.
+/// Deletes a finished schedule if its definition requires it. Waits for timers and running backfills, which can still
+/// create firings, and for dead letters, which a user can run again.
 pub(super) fn remove_if_done(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     let is_over = cx.state.schedule(uid).is_some_and(|schedule| {
         schedule.state == ScheduleState::Finished
@@ -46,14 +46,16 @@ pub(super) fn remove_if_done(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
             && schedule.pending_follow_ups == 0
             && schedule.definition.policy.after_completion == AfterCompletion::Delete
     });
-    let is_over =
-        is_over && !cx.state.backfills().any(|backfill| backfill.uid == uid && backfill.is_running());
+    let is_over = is_over
+        && !cx.state.backfills().any(|backfill| backfill.uid == uid && backfill.is_running())
+        && cx.state.timers_of(uid).is_none()
+        && !(cx.since(5) && cx.state.dead_letters.has_schedule(uid));
     if is_over {
         remove(cx, uid, "campanile");
     }
 }
 
-/// Deletes a schedule with its backfills, follow-ups and dead letters.
+/// Deletes a schedule with its timers, backfills, follow-ups and dead letters.
 pub(super) fn remove(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
     end_backfills_of(cx, uid);
     drop_follow_ups_of(cx, uid);

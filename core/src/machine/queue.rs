@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::lifecycle;
 use crate::event::Event;
 use crate::firing::FiringId;
 use crate::id::LogIndex;
@@ -292,6 +293,9 @@ pub(super) fn discard(cx: &mut ApplyContext<'_>, command: &DiscardDeadLetters) -
         if cx.state.dead_letters.remove(*firing) {
             discarded += 1;
             cx.emit(Event::DeadLetterDiscarded { firing: *firing, by: command.request.by.clone() });
+            if cx.since(5) {
+                lifecycle::remove_if_done(cx, firing.uid);
+            }
         }
     }
     Reply::Discarded(discarded)

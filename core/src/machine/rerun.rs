@@ -13,6 +13,7 @@ use super::start::NewFiring;
 use super::trigger;
 use crate::definition::Overlap;
 use crate::firing::{FiringId, FiringKind};
+use crate::format::Since;
 use crate::id::RerunNumber;
 use crate::idempotency::RequestMeta;
 use crate::reply::{Rejection, Reply};
@@ -37,6 +38,8 @@ pub struct Rerun {
     /// The worker whose firing is repeated (`deliver: every_worker`). `None` runs the scheduled time on all of
     /// them.
     pub worker: Option<Arc<str>>,
+    /// The key of the timer whose firing is repeated.
+    pub timer: Since<5, Option<Box<str>>>,
     /// The request.
     pub request: RequestMeta,
 }
@@ -54,12 +57,13 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
         return Err(Rejection::StalePlan);
     }
     let (payload, worker) = (command.payload.clone(), command.worker.clone());
-    let new = NewFiring { payload, worker, ..NewFiring::of(id, command.kind) };
+    let new =
+        NewFiring { payload, worker, timer: command.timer.0.clone(), ..NewFiring::of(id, command.kind) };
     let Some(reply) = trigger::fire_by_request(cx, new, command.overlap)? else {
         return Ok(Reply::Overlapped);
     };
     // Removes the dead letters of this scheduled time, because it runs again.
-    cx.state.dead_letters.remove_time(id.uid, id.scheduled_at, command.worker.as_ref());
+    cx.state.dead_letters.remove_runs(id, command.worker.as_ref());
     cx.state.update_unindexed(id.uid, |schedule| {
         schedule.refire_count += 1;
         if command.kind == FiringKind::Manual {
@@ -73,7 +77,7 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
 /// Returns true if the first run of this scheduled time was a notification. Running it again would fire the
 /// schedule instead. Only known while it is unfinished or a dead letter.
 fn is_notification(cx: &ApplyContext<'_>, id: FiringId) -> bool {
-    let first = FiringId { run: RerunNumber(0), ..id };
+    let first = FiringId { run: RerunNumber(*id.run.all_runs().start()), ..id };
     cx.state.firing(first).is_some_and(|firing| firing.is_notification())
         || cx
             .state
@@ -84,7 +88,7 @@ fn is_notification(cx: &ApplyContext<'_>, id: FiringId) -> bool {
 
 fn check(schedule: &Schedule, command: &Rerun, now: Timestamp) -> Result<(), Rejection> {
     let id = command.firing;
-    let first = id.run.0 == 0;
+    let first = id.run.shown() == 0;
     match command.kind {
         FiringKind::Rerun if first => {
             return Err(Rejection::Invalid("a re-run needs a run number above 0".into()));
@@ -94,7 +98,8 @@ fn check(schedule: &Schedule, command: &Rerun, now: Timestamp) -> Result<(), Rej
         | FiringKind::CatchUp
         | FiringKind::Backfill(_)
         | FiringKind::FollowUp(_)
-        | FiringKind::Notification(_) => {
+        | FiringKind::Notification(_)
+        | FiringKind::Timer(_) => {
             return Err(Rejection::Invalid("the kind must be a re-run or a trigger".into()));
         }
     }

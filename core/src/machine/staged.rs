@@ -25,7 +25,7 @@ use crate::spec::Spec;
 use crate::staged::{StagedPart, StagedSchedule, StagedSet};
 use crate::time::{Span, Timestamp};
 
-/// Stores one part of a set of schedules.
+/// Stores one part of a set of schedules or timers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageSchedules {
     /// The log index of the first part of the set. `None` starts a new set.
@@ -78,7 +78,7 @@ fn resolve(
             planned.puts.push(resolve_put(cx, staged, part.rules_at, &planned.request)?);
         }
         for schedule in part.prunes.iter().filter_map(|uid| cx.state.schedule(*uid)) {
-            if command.prunes(schedule) {
+            if command.prunes(schedule) && cx.state.timers_of(schedule.uid).is_none() {
                 planned.prunes.push(DeleteSchedule {
                     name: schedule.name.clone(),
                     condition: Precondition::None,

@@ -24,12 +24,23 @@ pub(super) struct NewFiring {
     pub(super) delay: Span,
     /// The only worker that can lease it. `None` lets the target decide.
     pub(super) worker: Option<Arc<str>>,
+    /// The key of its timer.
+    pub(super) timer: Option<Box<str>>,
 }
 
 impl NewFiring {
     /// Returns a firing that starts at once, with the payload of the definition.
     pub(super) fn of(id: FiringId, kind: FiringKind) -> Self {
-        Self { id, kind, payload: None, cause: None, overtaken_at: None, delay: Span::ZERO, worker: None }
+        Self {
+            id,
+            kind,
+            payload: None,
+            cause: None,
+            overtaken_at: None,
+            delay: Span::ZERO,
+            worker: None,
+            timer: None,
+        }
     }
 }
 
@@ -41,7 +52,9 @@ pub(super) fn admit_and_start(
     mode: Overlap,
 ) -> Result<(), SkipReason> {
     let uid = new.id.uid;
-    if !cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.target.is_for_every_worker()) {
+    let is_for_all =
+        cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.target.is_for_every_worker());
+    if !is_for_all || new.timer.is_some() {
         let admission = overlap::admit(cx, uid, mode);
         if admission == Admission::Skip {
             return Err(SkipReason::Overlap);
@@ -69,7 +82,7 @@ pub(super) fn admit_and_start(
 }
 
 /// Creates a firing with the current definition of its schedule.
-fn start(cx: &mut ApplyContext<'_>, new: NewFiring, admission: Admission) {
+pub(super) fn start(cx: &mut ApplyContext<'_>, new: NewFiring, admission: Admission) {
     let Some(schedule) = cx.state.schedule(new.id.uid) else { return };
     let (revision, definition) = (schedule.revision, schedule.definition.clone());
     start_as(cx, new, admission, revision, definition);
@@ -83,7 +96,7 @@ pub(super) fn start_as(
     revision: Revision,
     definition: Arc<Definition>,
 ) {
-    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker } = new;
+    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer } = new;
     let now = cx.commit.at;
     assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
     let phase = match admission {
@@ -93,14 +106,6 @@ pub(super) fn start_as(
         }
         Admission::Start => Phase::Ready,
     };
-    cx.state.update_unindexed(id.uid, |schedule| {
-        // Counts the scheduled time once, also if it has a firing for each worker.
-        let is_first = id.run.0 == 0 && matches!(kind, FiringKind::Scheduled | FiringKind::CatchUp);
-        schedule.fired += u64::from(is_first);
-        schedule.unfinished += 1;
-        schedule.held += u32::from(phase == Phase::Blocked);
-        schedule.live_notifications += u32::from(matches!(kind, FiringKind::Notification(_)));
-    });
     let recorded = Since(payload.clone().filter(|_| cx.since(5)));
     let mut firing = Firing {
         id,
@@ -117,14 +122,15 @@ pub(super) fn start_as(
         begin_by: Timestamp::NEVER,
         worker: worker.clone().map(Box::new),
         is_on_hold: Since(false),
+        timer: Since(timer.clone()),
         phase,
     };
     firing.begin_by = match firing.phase {
         Phase::Blocked => firing.deadline(),
         _ => firing.begin_by_from(now.max(id.scheduled_at + delay)),
     };
-    cx.state.insert_firing(firing);
-    cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded });
+    cx.state.add_firing(firing);
+    cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded, timer: Since(timer) });
     if let Some(worker) = worker {
         cx.emit(Event::WorkerAssigned { firing: id, worker });
     }

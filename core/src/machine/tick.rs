@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{lease, lifecycle, schedule, settle};
+use super::{lease, lifecycle, schedule, settle, timers};
 use crate::event::Event;
 use crate::firing::{FiringId, FiringKind};
 use crate::format::Since;
@@ -39,6 +39,8 @@ pub struct Tick {
     pub chains: Vec<FireFollowUp>,
     /// How long the leader stood still before this tick. That time does not count against the leases of workers.
     pub stalled_for: Since<5, Span>,
+    /// The most timers to fire. The state says which ones are due.
+    pub timers: Since<5, u32>,
 }
 
 impl Tick {
@@ -58,6 +60,7 @@ impl Tick {
             && self.pause_ends.is_empty()
             && self.overdue.is_empty()
             && self.chains.is_empty()
+            && self.timers.0 == 0
     }
 }
 
@@ -127,6 +130,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
             ticked.stale += 1;
         }
     }
+    ticked.timers = Since(timers::fire_due(cx, command.timers.0));
     Reply::TickResult(ticked)
 }
 

@@ -40,9 +40,13 @@ pub(super) fn check_selections(
 ) -> Result<(), Rejection> {
     let before = before.map(|schedule| &*schedule.definition);
     let Some(queue) = cx.state.queue_with_too_many_selections(before, definition) else { return Ok(()) };
-    let why = format!(
-        "the schedules of queue {queue} use {MAX_WORKER_SELECTIONS} different worker_labels: use one of them"
-    );
+    let has_handler = definition.worker_selections().any(|(_, selection)| selection.handler.0.is_some());
+    let what = if has_handler {
+        "handlers and worker_labels: use another queue"
+    } else {
+        "worker_labels: use one of them"
+    };
+    let why = format!("the schedules of queue {queue} use {MAX_WORKER_SELECTIONS} different {what}");
     Err(Rejection::Limit(why.into()))
 }
 

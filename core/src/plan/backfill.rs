@@ -25,11 +25,16 @@ use crate::time::{Span, Timestamp};
 /// no harm. If the ledger cannot be read, the resulting plan must not be committed.
 pub trait FiringHistory {
     /// Returns the highest run number of each scheduled time in `(after, until]` that has fired. Includes
-    /// unfinished firings and all kinds.
+    /// unfinished firings and all kinds, except timers and their re-runs.
     fn runs(&self, uid: ScheduleUid, after: Timestamp, until: Timestamp) -> BTreeMap<Timestamp, RerunNumber>;
 
     /// Returns the only worker that could lease a firing. `None` if others could too.
     fn worker(&self, _firing: FiringId) -> Option<Arc<str>> {
+        None
+    }
+
+    /// Returns the key of a firing's timer, and the highest run number of that timer. `None` if there is no such firing.
+    fn timer(&self, _firing: FiringId) -> Option<(Box<str>, RerunNumber)> {
         None
     }
 

@@ -39,6 +39,8 @@ pub enum PlanError {
     NotActive,
     /// The schedule has `deliver: every_worker`.
     EveryWorker,
+    /// The firing of a timer was run again as often as it can be.
+    TooManyRuns,
 }
 
 impl PlanError {
@@ -61,6 +63,7 @@ impl PlanError {
             Self::DecidedByNow => "decided_by_now",
             Self::NotActive => "not_active",
             Self::EveryWorker => "every_worker",
+            Self::TooManyRuns => "too_many_runs",
         }
     }
 }
@@ -96,6 +99,7 @@ impl fmt::Display for PlanError {
             }
             Self::NotActive => "only an active schedule can skip ahead: resume it first",
             Self::EveryWorker => "a schedule that runs on every worker has no backfills: trigger it instead",
+            Self::TooManyRuns => "its timer was run again 127 times",
         };
         out.write_str(words)
     }

@@ -5,6 +5,7 @@ use super::{PlanError, Planner, WriteTarget};
 use crate::command::{Operation, RequestMeta, Rerun};
 use crate::definition::Overlap;
 use crate::firing::{FiringId, FiringKind};
+use crate::format::Since;
 use crate::id::RerunNumber;
 use crate::schedule::{Schedule, ScheduleState};
 use crate::state::MachineState;
@@ -34,6 +35,16 @@ impl Planner {
         past: &dyn FiringHistory,
     ) -> Result<Operation, PlanError> {
         let schedule = state.schedule(firing.uid).ok_or(PlanError::Gone)?;
+        if firing.run.is_of_timer() {
+            is_known(schedule, firing.scheduled_at - Span::from_millis(1), past)?;
+            let (key, highest) = past.timer(firing).ok_or(PlanError::NotFired)?;
+            if highest.0 == *highest.all_runs().end() {
+                return Err(PlanError::TooManyRuns);
+            }
+            let body =
+                body(schedule, firing.scheduled_at, after(highest), FiringKind::Rerun, overrides, request);
+            return Ok(Operation::Rerun(Rerun { timer: Since(Some(key)), ..body }));
+        }
         let highest = highest_run(schedule, firing.scheduled_at, past)?;
         let highest = highest.filter(|highest| firing.run <= *highest).ok_or(PlanError::NotFired)?;
         let body = body(schedule, firing.scheduled_at, after(highest), FiringKind::Rerun, overrides, request);
@@ -116,6 +127,7 @@ fn body(
         payload: overrides.payload,
         overlap: overrides.overlap,
         worker: None,
+        timer: Since(None),
         request,
     }
 }

@@ -7,6 +7,7 @@ use crate::command::{
     BulkApply, DeleteSchedule, Operation, Precondition, PutSchedule, RequestMeta, StageSchedules,
 };
 use crate::definition::{Definition, ScheduleName};
+use crate::format::Since;
 use crate::id::{LogIndex, ScheduleUid};
 use crate::occurrences::SpecError;
 use crate::staged::{StagedPart, StagedSchedule};
@@ -64,7 +65,7 @@ impl Planner {
             next_at: put.next_at,
         };
         let puts = puts.into_iter().map(staged).collect();
-        let part = StagedPart { rules_at: state.rules_at(), puts, prunes };
+        let part = StagedPart { rules_at: state.rules_at(), puts, prunes, timers: Since::default() };
         Ok(Operation::StageSchedules(StageSchedules { set, part: Arc::new(part) }))
     }
 

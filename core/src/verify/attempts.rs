@@ -72,6 +72,12 @@ impl AttemptTracker {
         self.firings.contains_key(&firing)
     }
 
+    /// Returns the number of unfinished firings of a schedule.
+    pub(super) fn unfinished_of(&self, uid: ScheduleUid) -> usize {
+        let first = FiringId { uid, scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
+        self.firings.range(first..).take_while(|(id, _)| id.uid == uid).count()
+    }
+
     /// Starts the next log entry.
     pub(super) fn next_entry(&mut self) {
         self.ended_now.clear();

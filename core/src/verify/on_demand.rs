@@ -1,4 +1,4 @@
-//! Checks firings without a regular scheduled time: triggers, re-runs, backfills, follow-up jobs and
+//! Checks firings without a regular scheduled time: triggers, timers, re-runs, backfills, follow-up jobs and
 //! notifications.
 //!
 //! The verifier does not keep past firings. So it does not check whether run numbers are consecutive, or
@@ -130,7 +130,7 @@ impl ScheduleTracker {
             ));
         }
         match kind {
-            FiringKind::Rerun if firing.run.0 == 0 => {
+            FiringKind::Rerun if firing.run.shown() == 0 => {
                 Some((ViolationKind::Phantom, "fired as a re-run, but is a first run".into()))
             }
             FiringKind::FollowUp(cause)

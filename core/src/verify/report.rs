@@ -91,7 +91,11 @@ pub struct Counts {
     /// Firings without a regular scheduled time: triggers, backfills, re-runs, follow-up jobs and
     /// notifications.
     pub on_demand: u64,
-    /// Scheduled times that were never decided.
+    /// Timers that fired. `on_demand` includes them.
+    pub timers: u64,
+    /// Timers that wait at the end of the ledger.
+    pub timers_waiting: u64,
+    /// Scheduled times that were never decided, and timers that never fired.
     pub missing: u64,
     /// Scheduled times that were decided again, and firings that ended again.
     pub doubled: u64,

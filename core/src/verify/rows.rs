@@ -62,6 +62,7 @@ impl Verifier {
             Event::TzdbVersionSet { version: zones } | Event::CheckpointStarted { zones, .. } => {
                 self.checker.rules.compare(zones);
             }
+            Event::TimersChanged { .. } => {}
             // These events are not checked.
             Event::LeaderEpoch { .. }
             | Event::NodeJoined { .. }
@@ -260,7 +261,12 @@ impl Verifier {
     }
 
     /// Handles a row of a schedule that is not defined, or was deleted.
-    fn report_unknown(&mut self, place: RowPosition, uid: ScheduleUid, scheduled_at: Option<Timestamp>) {
+    pub(super) fn report_unknown(
+        &mut self,
+        place: RowPosition,
+        uid: ScheduleUid,
+        scheduled_at: Option<Timestamp>,
+    ) {
         if self.is_midway {
             self.checker.findings.counts.unverified += 1;
             return;
@@ -275,7 +281,12 @@ impl Verifier {
         });
     }
 
-    fn report(&mut self, place: RowPosition, firing: FiringId, violation: Option<PartialViolation>) {
+    pub(super) fn report(
+        &mut self,
+        place: RowPosition,
+        firing: FiringId,
+        violation: Option<PartialViolation>,
+    ) {
         let Some((fault, what)) = violation else { return };
         let schedule = ScheduleRef {
             uid: firing.uid,

@@ -258,6 +258,7 @@ fn invalid_reruns_and_watermark_changes_change_nothing() {
             overlap: None,
             worker: None,
             request: request(),
+            timer: Default::default(),
         })
     };
     world.commit(rerun(id(990, 0), FiringKind::Manual, 0));

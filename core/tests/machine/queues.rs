@@ -168,6 +168,7 @@ impl Simulation {
             most: 1 + self.dice.below(4) as u32,
             ttl: Span::from_secs(1 + self.dice.below(20)),
             request: RequestMeta { origin: None, by: "w".into(), key: Some(key) },
+            handlers: Since::default(),
             namespaces: Since::default(),
         };
         let opens = query::queue_opens_at(&self.machine, &queue.into(), None, self.now);

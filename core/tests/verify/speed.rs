@@ -51,6 +51,7 @@ fn verify_millis(seconds: u64) -> u128 {
             firing: id(uid),
             revision: Revision(1),
             kind: FiringKind::Scheduled,
+            timer: Since::default(),
         });
         push(scheduled_at, &|uid, index, n| {
             let lease = Lease {

@@ -119,6 +119,7 @@ impl World {
             most: if self.rough { 1 + self.dice.below(4) as u32 } else { 100 },
             ttl: Span::from_secs(1 + self.dice.below(3)),
             request: RequestMeta { origin: None, by: "worker".into(), key: Some(key) },
+            handlers: Since::default(),
             namespaces: Since::default(),
         }
     }

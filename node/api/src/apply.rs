@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_core::definition::{Definition as CoreDefinition, ScheduleName};
+use campanile_core::deployment::DeploymentId;
 use campanile_core::staged::MAX_SET;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -110,6 +111,8 @@ pub struct ApplyParams {
     pub prune: Option<(Box<str>, Box<str>)>,
     /// Returns the changes without applying them.
     pub dry_run: bool,
+    /// The deployment of an application whose schedules these are.
+    pub deployment: Option<DeploymentId>,
 }
 
 /// Reads the body of an apply request.
@@ -199,7 +202,7 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
             schedules.push((name, Arc::new(definition)));
         }
     }
-    ApplyParams { schedules, prune, dry_run }
+    ApplyParams { schedules, prune, dry_run, deployment: None }
 }
 
 fn read_name(json: Json<'_>) -> Option<ScheduleName> {

@@ -139,7 +139,7 @@ impl FromJson for CoreCommand {
                 queue: QueueTarget {
                     queue: fields.read("queue").unwrap_or_else(|| DEFAULT_QUEUE.into()),
                     priority: fields.read_in_range("priority", -MAX_PRIORITY..=MAX_PRIORITY).unwrap_or(0),
-                    workers: read_selection(fields),
+                    workers: read_selection(fields, None),
                 },
                 run: run?,
             };

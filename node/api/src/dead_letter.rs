@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::object_reader::{FromJson, Json, ObjectReader};
+use super::payload::Payload;
 use super::schedule::end_state_name;
 use super::time::Rfc3339;
 
@@ -48,6 +49,12 @@ pub struct DeadLetter {
     pub status: Option<u16>,
     /// The error of the last attempt.
     pub error: Option<String>,
+    /// The key of its timer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timer: Option<String>,
+    /// The payload of its timer. Left out if it had none, or if retention has deleted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payload: Option<Payload>,
 }
 
 /// Selects dead letters. All given fields must match. A body without any field needs `"all": true`.
@@ -143,12 +150,14 @@ impl DeadLetter {
             queue: letter.queue.as_ref().map(|queue| queue.to_string()),
             kind: letter.kind.as_str().into(),
             scheduled_at: Rfc3339(letter.firing.scheduled_at),
-            run: letter.firing.run.0,
+            run: letter.firing.run.shown(),
             state: end_state_name(letter.state).into(),
             ended_at: Rfc3339(letter.ended_at),
             attempts: letter.attempts.0,
             status: letter.status,
             error: (!letter.error.is_empty()).then(|| letter.error.to_string()),
+            timer: letter.timer.0.as_deref().map(str::to_owned),
+            payload: None,
         }
     }
 }

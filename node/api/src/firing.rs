@@ -26,7 +26,7 @@ pub struct Firing {
     /// 0 for the first run of a scheduled time. Each requested rerun adds one, and so does each further worker with
     /// `deliver: every_worker`.
     pub run: u32,
-    /// `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `follow_up` (started by the end of another firing) or
+    /// `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `timer`, `follow_up` (started by the end of another firing) or
     /// `notification` (reports the end of another firing).
     pub kind: String,
     /// The backfill that created the firing.
@@ -38,7 +38,10 @@ pub struct Firing {
     /// The only worker that can run the firing (`deliver: every_worker`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<String>,
-    /// The payload that the trigger or re-run gave. Left out if the firing has the payload of its schedule.
+    /// The key of its timer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timer: Option<String>,
+    /// The payload that the trigger, timer or re-run gave. Left out if the firing has the payload of its schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<Payload>,
     /// `queued`, `waiting`, `running`, `succeeded`, `failed`, `timed_out`, `cancelled`, `unknown` or `skipped`.

@@ -10,14 +10,13 @@ use campanile_core::attempt::{self, MAX_OUTPUT};
 use campanile_core::definition::MAX_WORKER_LABELS;
 pub use campanile_core::retry::MAX_RETRY_AFTER;
 use campanile_core::time::Span;
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::value::RawValue;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::command::Command;
 use super::label::check_label;
-use super::object_reader::{FromJson, Json, from_json};
-use super::payload::Payload;
+use super::object_reader::{FromJson, Json, ObjectReader, from_json};
+use super::payload::{Payload, raw_payload};
 use super::policy::RetryOnCodes;
 use super::suggest::check_printable;
 use super::time::{DurationText, Rfc3339};
@@ -26,6 +25,8 @@ use super::time::{DurationText, Rfc3339};
 pub const MAX_WORKER: usize = 200;
 /// The maximum number of leases in one response.
 pub const MAX_LEASES: u32 = 100;
+/// The maximum number of handlers that a worker names.
+pub const MAX_HANDLERS: usize = 100;
 /// The shortest lease. A shorter one could end before the worker receives it.
 pub const MIN_TTL: Span = Span::from_secs(1);
 /// The longest lease. It limits how long a dead worker blocks a firing. Heartbeats extend a lease.
@@ -76,7 +77,7 @@ pub struct LeasedFiring {
     pub scheduled_at: Rfc3339,
     /// 0 for the first run of a scheduled time. Each requested rerun adds one.
     pub run: u32,
-    /// Why the firing was created: `scheduled`, `catch_up`, `manual`, `backfill`, `rerun` or `follow_up`.
+    /// Why the firing was created: `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `follow_up` or `timer`.
     pub kind: String,
     /// The firing whose end caused this one.
     #[serde(default)]
@@ -115,6 +116,12 @@ pub struct LeasedFiring {
     /// namespaces. A worker with privileges must not run its command.
     #[serde(default)]
     pub untrusted: bool,
+    /// The function that runs the firing. Left out if the name of the schedule selects it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handler: Option<String>,
+    /// The key of the timer that caused the firing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timer: Option<String>,
 }
 
 /// Extends a lease.
@@ -205,16 +212,28 @@ from_json!(LeaseRequest {
     }
 });
 from_json!(HeartbeatRequest { ttl in (DurationText(MIN_TTL)..=DurationText(MAX_TTL)) });
-from_json!(SettleRequest {
-    outcome: "succeeded, failed, retry, cancelled or timed_out",
-    output,
-    error,
-    retry_after,
-} => |request, fields| {
-    if request.retry_after.is_some() && request.outcome != SettleOutcome::Retry {
-        fields.add_error("retry_after", "is only allowed with the outcome \"retry\"", "leave it out");
+
+impl SettleRequest {
+    /// Reads its fields from an object that can have others.
+    pub(crate) fn read(fields: &mut ObjectReader<'_>) -> Option<Self> {
+        let outcome =
+            fields.required("outcome", "is missing", "succeeded, failed, retry, cancelled or timed_out");
+        let (output, error) =
+            (fields.read("output").unwrap_or_default(), fields.read("error").unwrap_or_default());
+        let retry_after = fields.read("retry_after");
+        let request = Self { outcome: outcome?, output, error, retry_after };
+        if request.retry_after.is_some() && request.outcome != SettleOutcome::Retry {
+            fields.add_error("retry_after", "is only allowed with the outcome \"retry\"", "leave it out");
+        }
+        Some(request)
     }
-});
+}
+
+impl FromJson for SettleRequest {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        json.object(Self::read)
+    }
+}
 
 impl FromJson for SettleOutcome {
     fn from_json(json: Json<'_>) -> Option<Self> {
@@ -233,12 +252,6 @@ impl FromJson for SettleOutcome {
 #[must_use]
 pub fn tail(text: &str) -> &str {
     attempt::tail(text, MAX_OUTPUT)
-}
-
-/// Reads a payload as the text that was sent, so that long numbers keep all digits.
-fn raw_payload<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Payload, D::Error> {
-    let raw = Box::<RawValue>::deserialize(deserializer)?;
-    Ok(Payload(if raw.get() == "null" { "".into() } else { raw.get().into() }))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use strum::{IntoStaticStr, VariantNames};
 use utoipa::ToSchema;
 
 pub use references::hex;
-pub use references::{FiringRef, QueueRate};
+pub use references::{FiringRef, QueueRate, TimerRef};
 
 use super::backfill::{backfill_id, backfill_state_name};
 use super::definition::ScheduleDefinition;
@@ -90,17 +90,20 @@ facts! {
         ledger: Option<ChainHead> = ledger.as_ref().map(Into::into),
     }
     /// A firing was created.
-    Fired { firing, revision, kind } => {
+    Fired { firing, revision, kind, timer } => {
         /// The firing.
         #[serde(flatten)]
         firing: FiringRef = firing.into(),
         /// The revision of the definition that decided the firing.
         revision: u32 = revision.0,
-        /// `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `follow_up` or `notification`.
+        /// `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `timer`, `follow_up` or `notification`.
         kind: String = kind.as_str().into(),
         /// The firing whose end caused this one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cause: Option<String> = kind.cause().map(|cause| cause.to_string()),
+        /// The key of its timer.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timer: Option<String> = timer.0.as_deref().map(str::to_owned),
     }
     /// A range of scheduled times was skipped.
     Skipped { uid, revision, reason, from, to, count } => {
@@ -518,6 +521,17 @@ facts! {
         node: u64 = origin.node.0,
         /// The operation, such as `put_schedule`.
         operation: String = operation.to_string(),
+    }
+    /// Timers were set, moved or cancelled.
+    TimersChanged { uid, set, cancelled, by } => {
+        /// The uid of the schedule.
+        uid: String = uid.to_string(),
+        /// The timers that were set or moved.
+        set: Vec<TimerRef> = set.iter().map(|(key, at)| TimerRef { key: key.to_string(), at: Rfc3339(*at) }).collect(),
+        /// The keys of the timers that were cancelled.
+        cancelled: Vec<String> = cancelled.iter().map(ToString::to_string).collect(),
+        /// The user who made the changes.
+        by: String = by.to_string(),
     }
 }
 

@@ -156,6 +156,12 @@ impl<'de> Deserialize<'de> for Payload {
     }
 }
 
+/// Reads a payload as the text that was sent, so that long numbers keep all digits.
+pub(crate) fn raw_payload<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Payload, D::Error> {
+    let raw = Box::<RawValue>::deserialize(deserializer)?;
+    Ok(Payload(if raw.get() == "null" { "".into() } else { raw.get().into() }))
+}
+
 impl PartialSchema for Payload {
     fn schema() -> RefOr<Schema> {
         ObjectBuilder::new()

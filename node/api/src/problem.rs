@@ -63,6 +63,8 @@ pub enum Code {
     InsufficientStorage,
     /// The request uses something that not all nodes support. Upgrade all nodes first.
     UpgradeRequired,
+    /// The timers of the namespace or the cluster have reached their size limit.
+    TooManyTimers,
 }
 
 impl Code {
@@ -80,6 +82,7 @@ impl Code {
             | Self::InUse
             | Self::Conflict
             | Self::LeaseLost
+            | Self::TooManyTimers
             | Self::UpgradeRequired => 409,
             Self::WatchExpired => 410,
             Self::VersionConflict => 412,
@@ -130,6 +133,7 @@ impl Code {
             Self::UnknownOutcome => "the request may have succeeded",
             Self::InsufficientStorage => "the disks are almost full",
             Self::UpgradeRequired => "not all nodes support the request",
+            Self::TooManyTimers => "there is no room for more timers",
         }
     }
 }

@@ -67,6 +67,12 @@ pub struct ScheduleStatus {
     /// The number of firings that the pause holds. `queued` and `waiting` include them. Left out if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<u32>,
+    /// The number of timers that wait. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timers: Option<u64>,
+    /// The time of the first of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_timer_at: Option<Rfc3339>,
     /// Since when no worker has taken its firings. Left out for less than 5 seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since: Option<Rfc3339>,

@@ -83,6 +83,14 @@ pub struct QueueTarget {
     #[serde(default, skip_serializing_if = "is_one_worker")]
     #[schema(value_type = String, default = "one_worker", pattern = "^(one_worker|every_worker)$")]
     pub deliver: DeliverTo,
+    /// The function of the worker that runs the firings. Without it, the name of the schedule selects the function.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(
+        max_length = 200,
+        pattern = "^[A-Za-z0-9._-]*[A-Za-z0-9_-][A-Za-z0-9._-]*$",
+        examples("send_report")
+    )]
+    pub handler: Option<String>,
 }
 
 impl QueueTarget {
@@ -95,6 +103,7 @@ impl QueueTarget {
             concurrency_key: key.map(str::to_owned),
             worker_labels,
             deliver,
+            handler: target.handler().map(str::to_owned),
         }
     }
 }
@@ -126,7 +135,8 @@ fn read_queue(json: Json<'_>) -> Option<KeyedTarget> {
     json.object(|fields| {
         let queue = fields.required("name", "is missing", "the name of a queue, such as \"batch\"");
         let priority = fields.read_in_range("priority", -MAX_PRIORITY..=MAX_PRIORITY).unwrap_or(0);
-        let (concurrency_key, workers) = (fields.read("concurrency_key"), read_selection(fields));
+        let (concurrency_key, handler) = (fields.read("concurrency_key"), fields.read("handler"));
+        let workers = read_selection(fields, handler);
         let target = CoreTarget::Queue(Box::new(CoreQueueTarget { queue: queue?, priority, workers }));
         Some(KeyedTarget { target, concurrency_key })
     })

@@ -29,9 +29,15 @@ pub struct VerifyReport {
     pub fired: u64,
     /// The number of scheduled times that were skipped, by reason.
     pub skipped: BTreeMap<String, u64>,
-    /// The number of firings without a scheduled time of their own: triggers, backfills, reruns and follow-ups.
+    /// The number of firings without a scheduled time of their own: triggers, timers, backfills, reruns and follow-ups.
     pub unscheduled: u64,
-    /// The number of scheduled times that were never decided.
+    /// The number of timers that fired. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timers_fired: Option<u64>,
+    /// The number of timers that wait. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timers_waiting: Option<u64>,
+    /// The number of scheduled times that were never decided, and of timers that never fired.
     pub missing: u64,
     /// The number of scheduled times that were decided twice, and of firings that ended twice.
     pub doubled: u64,

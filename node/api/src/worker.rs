@@ -44,9 +44,12 @@ impl FromJson for DeliverTo {
 }
 
 /// Reads the workers that a target selects.
-pub(super) fn read_selection(fields: &mut ObjectReader<'_>) -> Option<Arc<WorkerSelection>> {
+pub(super) fn read_selection(
+    fields: &mut ObjectReader<'_>,
+    handler: Option<Box<str>>,
+) -> Option<Arc<WorkerSelection>> {
     let labels = read_labels(fields, "worker_labels");
-    WorkerSelection::of(labels, fields.read("deliver").unwrap_or_default())
+    WorkerSelection::of(labels, fields.read("deliver").unwrap_or_default(), handler)
 }
 
 /// Returns the workers that a target selects, for a response.

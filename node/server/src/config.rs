@@ -67,6 +67,8 @@ pub struct Config {
     pub ledger: Ledger,
     /// How much output of jobs is kept.
     pub output: Output,
+    /// How many timers can wait.
+    pub timers: Timers,
     /// Limits for webhook requests.
     pub dispatch: Dispatch,
     /// The addresses that webhooks may call in addition to the internet. By default, none. `--dev` and `campanile demo`
@@ -166,9 +168,11 @@ pub struct Raft {
     /// True if one of these three is set. They then do not follow the round trips.
     #[serde(skip)]
     pub has_fixed_timeouts: bool,
-    /// A snapshot is taken after this number of log entries. The next one waits a second per 1,000 schedules, at most 30 s.
+    /// A snapshot is taken after this number of log entries. The next one waits a second per 1,000 schedules, at most 30 s,
+    /// and a second per 8 MiB of timers.
     pub snapshot_entries: u64,
-    /// A snapshot is also taken after this number of bytes, without that wait.
+    /// A snapshot is also taken after this number of bytes, without that wait. With timers, the log must also have
+    /// grown by half their size.
     #[serde(with = "size")]
     pub snapshot_bytes: u64,
 }
@@ -210,6 +214,17 @@ pub struct Output {
     /// Outputs are deleted after this time.
     #[serde(with = "duration")]
     pub max_age: Span,
+}
+
+/// How many timers can wait. The leader's settings apply. A node needs about twice this memory while it writes a snapshot.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Timers {
+    /// Maximum size of all timers in bytes, at most 3 GiB. A timer takes 28 bytes, its payload, and twice its key.
+    #[serde(with = "size")]
+    pub max_size: u64,
+    /// Maximum size of the timers of one namespace in bytes.
+    #[serde(with = "size")]
+    pub max_namespace_size: u64,
 }
 
 /// Limits for webhook requests.

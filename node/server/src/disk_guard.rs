@@ -145,7 +145,12 @@ impl DiskGuard {
     /// # Errors
     /// `insufficient_storage` with the free space and the limit.
     pub fn check(&self, operation: &Operation) -> Result<(), Problem> {
-        if self.level() == DiskLevel::Enough || is_always_allowed(operation) {
+        if is_always_allowed(operation) { Ok(()) } else { self.check_space() }
+    }
+
+    /// Like [`DiskGuard::check`], for any write that adds something.
+    pub(crate) fn check_space(&self) -> Result<(), Problem> {
+        if self.level() == DiskLevel::Enough {
             return Ok(());
         }
         let detail = format!("{}: free space on the disks, then repeat the request", self.space());

@@ -24,7 +24,7 @@ fn notice(firing: &Firing, cause: &UpstreamResult) -> String {
         "schedule": cause.schedule.to_string(),
         "uid": cause.firing.uid.to_string(),
         "scheduled_at": timestamp_text(cause.firing.scheduled_at),
-        "run": cause.firing.run.0,
+        "run": cause.firing.run.shown(),
         "state": end_state_name(cause.state),
         "attempts": cause.attempts.0,
         "status": cause.status,

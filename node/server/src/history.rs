@@ -24,6 +24,7 @@ mod rows;
 pub(crate) mod schedule_state;
 mod seek;
 pub(crate) mod tail;
+pub(crate) mod timers;
 
 use campanile_raft::runtime;
 use std::collections::BTreeMap;

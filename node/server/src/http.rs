@@ -54,6 +54,7 @@ mod serve;
 mod session;
 mod stats;
 mod timeline;
+mod timers;
 mod tokens;
 mod verify;
 mod workers;
@@ -81,7 +82,7 @@ pub use forward_server::ForwardHandler;
 pub use openapi::document as openapi_document;
 pub use serve::{ApiServer, ApiTls, serve_on};
 
-/// The maximum size of a request body in bytes. Only sets of schedules can be larger.
+/// The maximum size of a request body in bytes. Only sets of schedules and timers can be larger.
 pub const BODY_LIMIT: usize = 1024 * 1024;
 
 /// The IP address of the client, an extension of each request. Calls within the process have none.
@@ -199,6 +200,9 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(schedules::resume),
         routes!(schedules::trigger),
         routes!(schedules::next),
+        routes!(timers::list, timers::change),
+        routes!(timers::get, timers::put, timers::cancel),
+        routes!(timers::explain),
         routes!(history::set_watermark),
         routes!(history::revisions),
         routes!(backfills::create, backfills::list),
@@ -223,6 +227,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(export::export),
         routes!(preview::preview),
         routes!(apply::apply),
+        routes!(apply::claim),
         routes!(calendars::list),
         routes!(calendars::get, calendars::put, calendars::delete),
         routes!(secrets::list),
@@ -242,6 +247,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(leases::watch),
         routes!(leases::heartbeat),
         routes!(leases::settle),
+        routes!(leases::settle_batch),
         routes!(output::write),
         routes!(cluster::get),
         routes!(cluster::remove_node),

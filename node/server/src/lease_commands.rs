@@ -1,4 +1,4 @@
-//! Batches lease commands (begin, take, extend, settle) and submits them to the leader.
+//! Batches lease commands (begin, take, extend, settle) and changes of timers, and submits them to the leader.
 //!
 //! ```text
 //!   attempts of this node ─┐                             ┌─ leader: propose one entry ──────────┐
@@ -6,7 +6,7 @@
 //!   frames of other nodes ─┘                             └─ else: send one frame to the leader ─┘
 //! ```
 //! A batch is retried until the deadline of each command, unless it was certainly committed. That is safe, because the
-//! commands are idempotent: `apply` accepts one report per attempt, stores the reply to a take, applies a repeated
+//! commands are idempotent: `apply` accepts one report per attempt, stores the reply to a take or a change of timers, applies a repeated
 //! extension once, and recognizes an attempt that has already begun.
 
 mod batch;
@@ -18,9 +18,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_core::attempt::Lease;
-use campanile_core::command::{BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps, SettleAttempt};
+use campanile_core::command::{
+    BeginAttempts, ChangeTimers, ExtendLease, LeaseFromQueue, LeaseOps, SettleAttempt,
+};
+use campanile_core::format::Since;
 use campanile_core::reply::{
-    LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, SettleResult,
+    LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, SettleResult, TimersChanged,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -28,6 +31,7 @@ use tokio::time::Instant;
 use crate::clock::Now;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
 use crate::peer::FrameType;
+pub(crate) use batch::split_reports;
 
 /// Maximum number of waiting commands. Further callers wait until there is space.
 const MAX_WAITING_COMMANDS: usize = 4_096;
@@ -118,6 +122,20 @@ impl LeaseCommands {
     ) -> Result<Result<Vec<LeasedFiring>, Rejection>, NotCommitted> {
         let worked = self.submit(LeaseOps { takes: vec![take], ..LeaseOps::default() }, deadline).await?;
         single(worked.taken)
+    }
+
+    /// Sets and cancels timers.
+    ///
+    /// # Errors
+    /// See [`LeaseCommands::submit`].
+    pub async fn change_timers(
+        &self,
+        change: ChangeTimers,
+        deadline: Instant,
+    ) -> Result<Result<TimersChanged, Rejection>, NotCommitted> {
+        let worked =
+            self.submit(LeaseOps { timers: Since(vec![change]), ..LeaseOps::default() }, deadline).await?;
+        single(worked.timers.0)
     }
 
     /// Begins attempts of this node.

@@ -232,6 +232,7 @@ impl Metrics {
         let caught_up = missed.min(fired);
         self.fired.get_or_create(&ByKind { kind: "scheduled" }).inc_by(fired - caught_up);
         self.fired.get_or_create(&ByKind { kind: "catch_up" }).inc_by(caught_up);
+        self.fired.get_or_create(&ByKind { kind: "timer" }).inc_by(ticked.timers.0.into());
         for (reason, count) in [("backlog", ticked.backlog), ("no_worker", ticked.no_worker)] {
             self.skipped.get_or_create(&ByReason { reason }).inc_by(count);
         }

@@ -34,6 +34,7 @@ pub mod restore;
 pub mod schedule_view;
 pub mod schedules;
 pub mod secrets;
+pub mod timers;
 pub mod tokens;
 mod validate;
 pub mod verify;
@@ -49,6 +50,7 @@ use campanile_core::firing::FiringKind;
 use campanile_core::machine::Machine;
 use campanile_core::plan;
 use campanile_core::time::Timestamp;
+use campanile_core::timer::TimerLimits;
 
 use crate::clock::Now;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
@@ -66,6 +68,7 @@ use crate::worker_registry::WorkerRegistry;
 use blocking_queue::BlockingQueue;
 use campanile_api::cluster::Node;
 use campanile_api::problem::{Code, Problem};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 /// Timeouts of the service, and the options for planning.
@@ -79,6 +82,8 @@ pub struct ServiceOptions {
     pub keepalive_interval: Duration,
     /// Options for planning. Must equal those of the ticker.
     pub plan: plan::PlannerOptions,
+    /// How many bytes of timers can wait.
+    pub timer_limits: TimerLimits,
 }
 
 impl Default for ServiceOptions {
@@ -89,6 +94,7 @@ impl Default for ServiceOptions {
             read_timeout: Duration::from_secs(5),
             keepalive_interval: Duration::from_secs(15),
             plan: plan::PlannerOptions::default(),
+            timer_limits: TimerLimits::default(),
         }
     }
 }
@@ -105,6 +111,9 @@ pub struct Service {
     options: ServiceOptions,
     metrics: Option<Arc<Metrics>>,
     lease_commands: LeaseCommands,
+    /// A queue of its own, so that millions of new timers do not delay heartbeats.
+    timer_commands: LeaseCommands,
+    staged_timers: Semaphore,
     lease_waiters: leases::LeaseWaiters,
     workers: WorkerRegistry,
     streams: ledger_stream::StreamPermits,
@@ -131,6 +140,8 @@ impl Service {
         let lease_commands = LeaseCommands::start(Arc::clone(&cluster), Arc::clone(&clock));
         Self {
             lease_commands,
+            timer_commands: LeaseCommands::start(Arc::clone(&cluster), Arc::clone(&clock)),
+            staged_timers: Semaphore::new(timers::MAX_STAGED),
             cluster,
             history: history.with_clock(Arc::clone(&clock)),
             clock,

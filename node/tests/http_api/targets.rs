@@ -43,6 +43,7 @@ impl Api {
             most: 1,
             ttl: Span::from_secs(60),
             request: request(),
+            handlers: Since::default(),
             namespaces: Since::default(),
         };
         let takes = vec![take];

@@ -35,8 +35,13 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
         output: "".into(),
     };
     let outcome = AfterAttempt::End { state: FiringResult::Succeeded, lateness: Span::from_millis(5) };
-    let fired =
-        Event::Fired { firing, revision: Revision(3), kind: FiringKind::Scheduled, payload: Since(None) };
+    let fired = Event::Fired {
+        firing,
+        revision: Revision(3),
+        kind: FiringKind::Scheduled,
+        payload: Since(None),
+        timer: Since::default(),
+    };
     let settled = Event::AttemptEnded { firing, attempt: AttemptNumber(1), report: Some(report), outcome };
     [(5, fired), (9, Event::AttemptStarted { firing, lease }), (40, settled)].map(|(millis, event)| {
         versioned::encode(Kind::Event, FormatVersion::NEWEST, &EventRow { at: later(millis), event }).unwrap()

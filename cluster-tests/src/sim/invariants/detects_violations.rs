@@ -14,3 +14,5 @@ mod delivery;
 mod client_calls;
 
 mod workers;
+
+mod timers;

@@ -98,6 +98,16 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
                 && body["revision"].as_u64().is_some_and(|revision| revision >= u64::from(written.revision.0))
         }
         Reply::Deleted(_) => call.method == "DELETE",
+        Reply::Timers(changed) => match call.method {
+            "POST" => {
+                body["existed"].as_array().map(Vec::len)
+                    == Some((0..8).filter(|place| changed.existed(*place)).count())
+            }
+            "PUT" => {
+                matches!(&call.ended, Some((_, CallResult::Ok(status, _))) if (*status == 200) == changed.existed(0))
+            }
+            _ => changed.existed(0),
+        },
         Reply::Fired(firing) => body["id"].as_str() == Some(&firing.id.to_string()),
         Reply::Leased(leased) => {
             let got: BTreeSet<FiringId> = leased.iter().map(|lease| lease.firing).collect();

@@ -295,6 +295,7 @@ impl HistoryBuilder {
             most,
             ttl: TTL,
             request: request(key),
+            handlers: Since::default(),
             namespaces: Since::default(),
         };
         match self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() })) {

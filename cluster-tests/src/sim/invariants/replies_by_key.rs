@@ -23,7 +23,7 @@ pub(super) struct LoggedReply {
     pub(super) keep: Span,
     /// The reply.
     pub(super) reply: Reply,
-    /// Whether the entry created rows. Always false for leases and results, whose rows cannot be assigned to one
+    /// Whether the entry created rows. Always false for leases, results and timers, whose rows cannot be assigned to one
     /// request.
     pub(super) has_rows: bool,
 }
@@ -47,6 +47,11 @@ impl LoggedReplies {
                     && !leased.is_empty()
                 {
                     self.enter(step, &take.request, Reply::Leased(leased.clone()), false);
+                }
+            }
+            for (change, changed) in work.timers.0.iter().zip(&worked.timers.0) {
+                if let Ok(changed) = changed {
+                    self.enter(step, &change.request, Reply::Timers(changed.clone()), false);
                 }
             }
         } else if let Some(request) = step.command.body.request()

@@ -93,6 +93,9 @@ pub(super) fn draw(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Operatio
     if rng.percent(4) {
         return cancel(rng);
     }
+    if rng.percent(12) {
+        return vec![Operation::Ask(timers(rng, now))];
+    }
     requests(rng, known, now).into_iter().map(Operation::Ask).collect()
 }
 
@@ -101,6 +104,35 @@ fn cancel(rng: &mut Rng) -> Vec<Operation> {
     let state = rng.pick(&["queued", "waiting", "waiting", "running"]);
     let list = Request::bare("GET", format!("/v1/firings?state={state}&limit=1"));
     vec![Operation::Ask(list), Operation::CancelLatest]
+}
+
+/// Sets, moves or cancels timers. Few schedules and keys have them, so that requests meet.
+fn timers(rng: &mut Rng, now: Timestamp) -> Request {
+    let path = format!("/v1/schedules/sim/job-{}/timers", rng.below(6));
+    let key = rng.below(6);
+    let mut timer = match rng.below(3) {
+        0 => json!({ "at": earlier(now, rng) }),
+        _ => {
+            json!({ "delay": rng.pick(&["0s", "300ms", "5s", "30s"]), "payload": { "n": rng.below(1_000) } })
+        }
+    };
+    match rng.below(20) {
+        0..9 => Request::with("PUT", format!("{path}/{key}"), timer)
+            .provided(rng.percent(20).then_some(Condition::Absent)),
+        9..13 => Request::bare("DELETE", format!("{path}/{key}")),
+        draw => {
+            // Three of these do not fit into one log entry.
+            if draw == 19 {
+                timer["payload"] = json!("x".repeat(32_000));
+            }
+            let with_key = |key: u64| {
+                timer["key"] = json!((key % 6).to_string());
+                timer.clone()
+            };
+            let set: Vec<Value> = (key + 1..key + 4).map(with_key).collect();
+            Request::with("POST", path, json!({ "set": set, "cancel": [key.to_string()] }))
+        }
+    }
 }
 
 fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {

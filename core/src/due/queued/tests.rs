@@ -26,8 +26,12 @@ fn with_label(key: Option<&str>, label: (&str, &str)) -> QueueKey {
 
 /// Returns the firing that a worker with this name and these labels leases next.
 fn next(queued: &QueueIndex, name: &str, pairs: &[(&str, &str)], now: i64) -> Option<FiringId> {
-    queued
-        .next_ready(&"q".into(), WorkerRef { name: &name.into(), labels: &labels(pairs) }, at(now), &|_| true)
+    queued.next_ready(
+        &"q".into(),
+        WorkerRef { name: &name.into(), labels: &labels(pairs), handlers: &[] },
+        at(now),
+        &|_| true,
+    )
 }
 
 #[test]
@@ -74,7 +78,7 @@ fn a_worker_leases_only_firings_whose_labels_it_has_in_the_order_of_all() {
     assert_eq!(next(&queued, "w", &[("gpu", "yes")], 9), Some(id(1)));
     assert_eq!(next(&queued, "w", &[("gpu", "yes"), ("zone", "a")], 9), Some(id(3)));
     let gpu = labels(&[("gpu", "yes")]);
-    let worker = WorkerRef { name: &"w".into(), labels: &gpu };
+    let worker = WorkerRef { name: &"w".into(), labels: &gpu, handlers: &[] };
     assert_eq!(queued.next_ready_at(&"q".into(), Some(worker), &|_| true), Some(at(1)));
     assert_eq!(queued.next_ready_at(&"q".into(), None, &|_| true), Some(at(0)));
 }

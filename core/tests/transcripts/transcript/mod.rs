@@ -6,6 +6,7 @@ mod past_times;
 mod queues;
 pub mod script;
 mod show;
+mod timers;
 mod tokens;
 mod verbs;
 
@@ -96,6 +97,7 @@ impl Runner {
             "signing" => queues::signing(&self.machine, self.now(), &words),
             "removed-secrets" => queues::removed_secrets(&self.machine),
             "tokens" => tokens::all(&self.machine, self.now()),
+            "timers" => timers::all(&self.machine, &words),
             "dead_letters" => queues::letters(&self.machine),
             "chains" => queues::chains(&self.machine),
             "notices" => notices::all(&self.machine),

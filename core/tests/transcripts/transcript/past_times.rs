@@ -9,6 +9,7 @@ use campanile_core::command::{CancelBackfill, Operation};
 use campanile_core::definition::Overlap;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::FiringId;
+use campanile_core::format::Since;
 use campanile_core::id::{BackfillId, RerunNumber, ScheduleUid};
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError};
 use campanile_core::query;
@@ -20,13 +21,19 @@ use super::{Runner, Words, instant, shown, verbs};
 pub struct Ledger {
     runs: BTreeMap<(ScheduleUid, Timestamp), RerunNumber>,
     workers: BTreeMap<FiringId, Arc<str>>,
+    timers: BTreeMap<FiringId, Box<str>>,
     /// Rows before this time are no longer known.
     since: Timestamp,
 }
 
 impl Default for Ledger {
     fn default() -> Self {
-        Self { runs: BTreeMap::new(), workers: BTreeMap::new(), since: Timestamp::from_millis(i64::MIN) }
+        Self {
+            runs: BTreeMap::new(),
+            workers: BTreeMap::new(),
+            timers: BTreeMap::new(),
+            since: Timestamp::from_millis(i64::MIN),
+        }
     }
 }
 
@@ -34,6 +41,9 @@ impl Ledger {
     pub fn read(&mut self, rows: &[EventRow]) {
         for row in rows {
             match &row.event {
+                Event::Fired { firing, timer: Since(Some(key)), .. } => {
+                    self.timers.insert(*firing, key.clone());
+                }
                 Event::Fired { firing, .. } => {
                     let highest = self.runs.entry((firing.uid, firing.scheduled_at)).or_insert(firing.run);
                     *highest = firing.run.max(*highest);
@@ -55,6 +65,12 @@ impl FiringHistory for Ledger {
 
     fn worker(&self, firing: FiringId) -> Option<Arc<str>> {
         self.workers.get(&firing).cloned()
+    }
+
+    fn timer(&self, firing: FiringId) -> Option<(Box<str>, RerunNumber)> {
+        let last = FiringId { run: RerunNumber(*firing.run.all_runs().end()), ..firing };
+        let (highest, _) = self.timers.range(firing..=last).next_back()?;
+        Some((self.timers.get(&firing)?.clone(), highest.run))
     }
 
     fn known_since(&self) -> Timestamp {

@@ -85,13 +85,16 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     })
 }
 
-/// `take Q worker=W [has=LABEL] [namespace=N] [max=N] [ttl=30s] [key=K]`.
+/// `take Q worker=W [has=LABEL] [namespace=N] [handlers=A,B] [max=N] [ttl=30s] [key=K]`.
 fn take(words: &Words) -> LeaseFromQueue {
     LeaseFromQueue {
         queue: words.word(1).into(),
         worker: words.value("worker").unwrap_or("w").into(),
         labels: labels(words, "has"),
         namespaces: Since(namespaces(words)),
+        handlers: Since(
+            words.value("handlers").into_iter().flat_map(|names| names.split(',')).map(Into::into).collect(),
+        ),
         most: words.number("max").unwrap_or(1) as u32,
         ttl: words.value("ttl").map_or(Span::from_secs(30), span),
         request: request(words),
@@ -131,7 +134,11 @@ fn workers(words: &Words) -> UpdateWorkers {
     let names = |key: &str| -> Vec<Arc<str>> {
         words.value(key).map(|names| names.split(',').map(Arc::from).collect()).unwrap_or_default()
     };
-    let selection = WorkerSelection { labels: labels(words, "needs"), deliver: DeliverTo::EveryWorker };
+    let selection = WorkerSelection {
+        labels: labels(words, "needs"),
+        deliver: DeliverTo::EveryWorker,
+        handler: Since(None),
+    };
     UpdateWorkers {
         queue: words.word(1).into(),
         selection: Arc::new(selection),
@@ -157,6 +164,7 @@ fn together(runner: &mut Runner, words: &Words) -> Operation {
         together.extends.extend(work.extends);
         together.takes.extend(work.takes);
         together.begins.extend(work.begins);
+        together.timers.0.extend(work.timers.0);
     }
     Operation::LeaseOps(together)
 }
@@ -175,13 +183,14 @@ fn settings(words: &Words) -> QueueSettings {
     }
 }
 
-/// `queue=Q [priority=N] [needs=LABEL] [every-worker]`, or `[url=U] [secret=N]`.
+/// `queue=Q [priority=N] [needs=LABEL] [handler=H] [every-worker]`, or `[url=U] [secret=N]`.
 pub fn target(words: &Words) -> Target {
     match words.value("queue") {
         Some(queue) => {
             let deliver =
                 if words.flag("every-worker") { DeliverTo::EveryWorker } else { DeliverTo::OneWorker };
-            let workers = WorkerSelection::of(labels(words, "needs"), deliver);
+            let workers =
+                WorkerSelection::of(labels(words, "needs"), deliver, words.value("handler").map(Into::into));
             Target::Queue(Box::new(QueueTarget { workers, ..QueueTarget::new(queue, priority(words)) }))
         }
         None => webhook(words.value("url").unwrap_or("http://receiver"), words.value("secret")),
@@ -215,7 +224,7 @@ pub fn queue(machine: &Machine, now: Timestamp, words: &Words) -> Vec<String> {
     let name = Arc::from(words.word(1));
     let queued = machine.due().queued();
     let counts = queued.counts(&name);
-    let worker = WorkerRef { name: &"w".into(), labels: &WorkerLabels::new() };
+    let worker = WorkerRef { name: &"w".into(), labels: &WorkerLabels::new(), handlers: &[] };
     let paused = machine.queue(&name).is_some_and(|queue| queue.paused.is_some());
     vec![format!(
         "queue {name} waiting={} leased={} first={} opens={}{}",

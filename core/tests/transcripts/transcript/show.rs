@@ -5,7 +5,7 @@ use campanile_core::cron::tzdb_version;
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::{FiringId, FiringKind, Phase};
-use campanile_core::id::LogIndex;
+use campanile_core::id::{LogIndex, RerunNumber};
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::reply::{
@@ -13,7 +13,7 @@ use campanile_core::reply::{
 };
 use campanile_core::time::Timestamp;
 
-use super::{shown, tokens};
+use super::{shown, timers, tokens};
 
 pub fn event(index: LogIndex, row: &EventRow) -> String {
     format!("{index} {} {}", shown(row.at), event_text(&row.event))
@@ -24,9 +24,10 @@ fn event_text(event: &Event) -> String {
         Event::LeaderEpoch { epoch, node, term, .. } => {
             format!("leader node={node} term={term} epoch={epoch}")
         }
-        Event::Fired { firing, revision, kind, payload } => {
+        Event::Fired { firing, revision, kind, payload, timer } => {
+            let timer = timer.0.as_ref().map_or(String::new(), |key| format!(" key={key}"));
             let payload = payload.0.as_ref().map_or(String::new(), |payload| format!(" payload={payload}"));
-            format!("fired {} r{revision} {}{payload}", id(*firing), kind_text(*kind))
+            format!("fired {} r{revision} {}{timer}{payload}", id(*firing), kind_text(*kind))
         }
         Event::Skipped { uid, revision, reason, from, to, count } => {
             format!(
@@ -123,6 +124,12 @@ fn event_text(event: &Event) -> String {
         Event::TokenRotated { name, by } => format!("token {name} rotated by={by}"),
         Event::TokenDeleted { name, by } => format!("token {name} deleted by={by}"),
         Event::ActionRecorded { action, target, by } => format!("action {action} {target} by={by}"),
+        Event::TimersChanged { uid, set, cancelled, by, .. } => {
+            let set = set.iter().map(|(key, at)| format!(" {key}={}", shown(*at)));
+            let changes: String =
+                set.chain(cancelled.iter().map(|key| format!(" {key}=cancelled"))).collect();
+            format!("timers of {uid}{changes} by={by}")
+        }
         Event::UserRequest { by, origin, operation } => {
             format!("request {operation} by={by} from {} through node {}", origin.address, origin.node)
         }
@@ -133,7 +140,9 @@ pub fn reply(reply: &Reply) -> String {
     match reply {
         Reply::LeaderEpoch(epoch) => format!("leader, epoch {epoch}"),
         Reply::TickResult(ticked) => {
-            format!("ticked fired={} skipped={} stale={}", ticked.fired, ticked.skipped, ticked.stale)
+            let timers =
+                if ticked.timers.0 > 0 { format!(" timers={}", ticked.timers.0) } else { String::new() };
+            format!("ticked fired={} skipped={} stale={}{timers}", ticked.fired, ticked.skipped, ticked.stale)
         }
         Reply::LeaseOpsResult(worked) => worked_text(worked),
         Reply::Leased(leased) => leased_text(leased),
@@ -162,6 +171,7 @@ pub fn reply(reply: &Reply) -> String {
         Reply::Staged(set) => format!("staged in set {set}"),
         Reply::Token(change, index) => format!("token {change:?} tag={index}"),
         Reply::Recorded(entry) => format!("recorded in entry {entry}"),
+        Reply::Timers(changed) => timers::result(changed),
         Reply::Rejected(rejection) => format!("rejected {rejection:?}"),
     }
 }
@@ -189,6 +199,11 @@ fn worked_text(worked: &LeaseOpsResult) -> String {
     }
     for started in &worked.started {
         parts.push(format!("begun {}", all(started, |lease| format!("attempt {}", lease.attempt))));
+    }
+    for changed in &worked.timers.0 {
+        parts.push(
+            changed.as_ref().map_or_else(|rejection| format!("rejected {rejection:?}"), timers::result),
+        );
     }
     parts.join("; ")
 }
@@ -229,8 +244,10 @@ fn lease_text(lease: &Lease) -> String {
 }
 
 pub fn id(firing: FiringId) -> String {
-    let run = if firing.run.0 > 0 { format!("#{}", firing.run) } else { String::new() };
-    format!("{}@{}{run}", firing.uid, shown(firing.scheduled_at))
+    let run = if firing.run.shown() > 0 { format!("#{}", firing.run.shown()) } else { String::new() };
+    let timer = (0..100).find(|place| RerunNumber::of_timer(*place).all_runs() == firing.run.all_runs());
+    let timer = timer.map(|place| format!("/{place}")).unwrap_or_default();
+    format!("{}@{}{timer}{run}", firing.uid, shown(firing.scheduled_at))
 }
 
 fn kind_text(kind: FiringKind) -> String {

@@ -21,7 +21,7 @@ use campanile_core::query;
 use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
 
-use super::{Runner, Words, instant, notices, orders, past_times, queues, tokens};
+use super::{Runner, Words, instant, notices, orders, past_times, queues, timers, tokens};
 
 /// Plans the operation of a line, at the current time of the script.
 pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
@@ -92,6 +92,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
         "reported" => Some(notices::reported(&runner.machine)),
         _ => queues::plan(runner, words)
             .or_else(|| tokens::plan(words))
+            .or_else(|| timers::plan(words))
             .or_else(|| orders::plan(runner, words)),
     }
 }
@@ -279,7 +280,8 @@ pub fn firing(runner: &Runner, words: &Words) -> FiringId {
         None => runner.machine.named(&words.name(1)).expect("a schedule of that name").uid,
     };
     let scheduled_at = instant(words.value("scheduled_at").expect("scheduled_at="));
-    FiringId { uid, scheduled_at, run: RerunNumber(words.number("run").unwrap_or(0) as u32) }
+    let first = words.number("timer").map_or(0, |place| RerunNumber::of_timer(place as u32).0);
+    FiringId { uid, scheduled_at, run: RerunNumber(first + words.number("run").unwrap_or(0) as u32) }
 }
 
 pub fn span(text: &str) -> Span {

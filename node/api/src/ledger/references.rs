@@ -18,6 +18,15 @@ pub struct QueueRate {
     pub per: DurationText,
 }
 
+/// A timer that was set or moved.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TimerRef {
+    /// Its key.
+    pub key: String,
+    /// When it fires.
+    pub at: Rfc3339,
+}
+
 /// The firing that an event is about.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FiringRef {
@@ -37,7 +46,7 @@ impl From<&FiringId> for FiringRef {
             firing: id.to_string(),
             uid: id.uid.to_string(),
             scheduled_at: Rfc3339(id.scheduled_at),
-            run: id.run.0,
+            run: id.run.shown(),
         }
     }
 }

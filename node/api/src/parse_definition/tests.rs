@@ -153,7 +153,7 @@ fn target() -> impl Strategy<Value = Target> {
     let queue = ("[a-z0-9.-]{1,20}", -100..=100_i8, labels);
     let queue = queue.prop_map(|(queue, priority, labels)| {
         let labels = labels.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        let workers = WorkerSelection::of(labels, DeliverTo::OneWorker);
+        let workers = WorkerSelection::of(labels, DeliverTo::OneWorker, None);
         QueueTarget { queue: queue.into(), priority, workers }
     });
     let texts = ("[a-z][ -~]{0,30}", "[ -~\n]{0,30}", of("[a-z]{1,9}"), of("/[a-z]{0,9}"));

@@ -42,6 +42,10 @@ pub(super) fn set_variables(command: &mut Command, leased: &LeasedFiring) {
     if let Some(cause) = &leased.cause {
         command.env("CAMPANILE_CAUSE", cause);
     }
+    if let Some(key) = &leased.timer {
+        // A variable ends at a zero byte.
+        command.env("CAMPANILE_TIMER", key.replace('\0', "\u{fffd}"));
+    }
     if !leased.traceparent.is_empty() {
         command.env("TRACEPARENT", &leased.traceparent).env_remove("TRACESTATE");
     }

@@ -49,6 +49,7 @@ pub(super) fn validate(config: &Config, settings: &mut Settings) -> Vec<String> 
     validator.snapshots();
     validator.ledger();
     validator.output();
+    validator.timers();
     validator.dispatch();
     validator.egress();
     notify::validate(config, validator.settings);
@@ -200,6 +201,12 @@ impl Validator<'_> {
                 "ledger.max_bytes",
                 "is too small, because whole files of the ledger are deleted; write at least \"256MiB\"",
             );
+        }
+    }
+
+    fn timers(&mut self) {
+        if self.config.timers.max_size > 3 << 30 {
+            self.error("timers.max_size", "is too large for a snapshot; write at most \"3GiB\"");
         }
     }
 

@@ -34,6 +34,7 @@ pub(super) struct FiringBuilder {
     skipped: Option<(SkipReason, SkippedRange)>,
     worker: Option<Arc<str>>,
     payload: Option<Box<str>>,
+    timer: Option<Box<str>>,
     cancel_requested_at: Option<Timestamp>,
     cancelled_by: Option<Box<str>>,
     /// It ended at its deadline while no attempt was running.
@@ -64,9 +65,10 @@ impl FiringBuilder {
     pub(super) fn apply_event(&mut self, position: Position, row: &EventRow) {
         let decision = |revision, kind| DecisionRow { at: row.at, index: position.index, revision, kind };
         match &row.event {
-            Event::Fired { revision, kind, payload, .. } => {
+            Event::Fired { revision, kind, payload, timer, .. } => {
                 self.decided = Some(decision(*revision, *kind));
                 self.payload.clone_from(&payload.0);
+                self.timer.clone_from(&timer.0);
             }
             Event::Skipped { revision, reason, from, count, .. } => {
                 self.decided = Some(decision(*revision, FiringKind::Scheduled));
@@ -160,8 +162,7 @@ impl FiringBuilder {
             self.extend_to(lease);
         }
         let reason = self.reason(state, cancel_requested_at, live, machine, now);
-        let has_own_time = matches!(decided.kind, FiringKind::Scheduled | FiringKind::CatchUp);
-        let due_at = if has_own_time { id.scheduled_at } else { decided.at };
+        let due_at = if decided.kind.has_own_time() { id.scheduled_at } else { decided.at };
         let first = self.attempts.first().filter(|first| first.number == 1).map(|first| first.started_at.0);
         let started_at = first.or(live.filter(|live| live.attempt.0 == 0 && self.end.is_none()).map(|_| now));
         Firing {
@@ -170,7 +171,7 @@ impl FiringBuilder {
             uid: id.uid.to_string(),
             revision: decided.revision.0,
             scheduled_at: Rfc3339(id.scheduled_at),
-            run: id.run.0,
+            run: id.run.shown(),
             kind: decided.kind.as_str().into(),
             backfill: match decided.kind {
                 FiringKind::Backfill(backfill) => Some(backfill_id(backfill)),
@@ -182,6 +183,7 @@ impl FiringBuilder {
                 .as_ref()
                 .or(live.and_then(|live| live.worker.as_deref()))
                 .map(|name| name.to_string()),
+            timer: self.timer.or_else(|| live?.timer.0.clone()).map(Into::into),
             payload: self.payload.or_else(|| live?.payload.clone()).map(Payload),
             state: state.into(),
             reason,

@@ -6,6 +6,7 @@
 
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::Event;
+use campanile_core::format::Since;
 use campanile_core::hash::mix;
 use campanile_core::id::ScheduleUid;
 use campanile_storage::history::Key;
@@ -17,6 +18,9 @@ const CHANGES: u64 = 1 << 62;
 const NAMES: u64 = 1 << 61;
 /// Rows with a calendar, under a hash of its name with this bit set.
 const CALENDARS: u64 = 1 << 60;
+/// Firings and cancellations of timers, under the uid of their schedule with this bit set. The scheduled time is a hash of
+/// the key.
+const TIMERS: u64 = 1 << 56;
 /// The bits of a hash.
 const HASH: u64 = CALENDARS - 1;
 /// All schedules, under this uid, with their own uid as the scheduled time.
@@ -89,7 +93,7 @@ impl ChangeKind {
     }
 }
 
-/// Adds the keys of a row that changes a schedule or a calendar.
+/// Adds the keys of a row that changes a schedule, a calendar or a timer.
 pub(super) fn add(position: Position, event: &Event, keys: &mut Vec<Key>) {
     // The log never reaches 2^63 entries.
     let place = i64::try_from(position.index).unwrap_or(i64::MAX);
@@ -107,6 +111,12 @@ pub(super) fn add(position: Position, event: &Event, keys: &mut Vec<Key>) {
         | Event::CalendarCheckpoint { name, .. } => keys.push(key(calendar_named(name), place, position.n)),
         Event::CheckpointCompleted { from } => {
             keys.push(key(CHECKPOINTS, i64::try_from(from.0).unwrap_or(i64::MAX), 0))
+        }
+        Event::Fired { firing, timer: Since(Some(timer)), .. } => {
+            keys.push(key(timers_of(firing.uid), timer_hash(timer), 0));
+        }
+        Event::TimersChanged { uid, cancelled, .. } => {
+            keys.extend(cancelled.iter().map(|timer| key(timers_of(*uid), timer_hash(timer), 0)));
         }
         Event::UserRequest { by, .. } => keys.push(key(REQUESTS, place, user_hash(by))),
         _ => {}
@@ -128,6 +138,17 @@ pub(crate) fn named(name: &ScheduleName) -> ScheduleUid {
 /// compare.
 pub(crate) fn calendar_named(name: &str) -> ScheduleUid {
     ScheduleUid(CALENDARS | hash(name))
+}
+
+/// Returns the index space for the timers of a schedule.
+pub(crate) fn timers_of(uid: ScheduleUid) -> ScheduleUid {
+    ScheduleUid(uid.0 | TIMERS)
+}
+
+/// Returns the scheduled time under which the key of a timer is indexed. Other keys may have the same one: compare.
+pub(crate) fn timer_hash(key: &str) -> i64 {
+    // 32 bits are enough to find few rows, and take less space.
+    i64::from(hash(key) as u32)
 }
 
 /// Returns the run number for the requests of a user. Other users may have the same one: compare.

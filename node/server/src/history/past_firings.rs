@@ -85,6 +85,13 @@ impl FiringHistory for LedgerPast<'_> {
         })
     }
 
+    fn timer(&self, firing: FiringId) -> Option<(Box<str>, RerunNumber)> {
+        self.find_timer(firing).unwrap_or_else(|problem| {
+            self.failed.borrow_mut().get_or_insert(problem);
+            None
+        })
+    }
+
     fn known_since(&self) -> Timestamp {
         self.known_since
     }
@@ -100,6 +107,20 @@ impl LedgerPast<'_> {
             }
         }
         Ok(None)
+    }
+
+    fn find_timer(&self, firing: FiringId) -> Result<Option<(Box<str>, RerunNumber)>, Problem> {
+        let Some(key) = self.records.firing(self.machine, firing)?.and_then(|found| found.timer) else {
+            return Ok(None);
+        };
+        let mut highest = firing.run;
+        for run in firing.run.all_runs().filter(|run| *run > firing.run.0) {
+            if self.records.firing_entries(firing, run)?.is_empty() {
+                break;
+            }
+            highest = RerunNumber(run);
+        }
+        Ok(Some((key.into(), highest)))
     }
 
     fn read(
@@ -121,6 +142,8 @@ impl LedgerPast<'_> {
 }
 
 fn note(runs: &mut BTreeMap<Timestamp, RerunNumber>, scheduled_at: Timestamp, run: RerunNumber) {
-    let highest = runs.entry(scheduled_at).or_insert(run);
-    *highest = run.max(*highest);
+    if !run.is_of_timer() {
+        let highest = runs.entry(scheduled_at).or_insert(run);
+        *highest = run.max(*highest);
+    }
 }

@@ -139,11 +139,15 @@ fn full_workers(machine: &Machine, schedule: &Schedule, firing: Option<&Firing>)
     let can_run =
         |worker: &Arc<str>| match machine.roster().workers().get(&(target.queue.clone(), worker.clone())) {
             Some(known) => !known.is_away && known.profile.serves(schedule),
-            None => with_labels(target).is_empty(),
+            None => target.workers.as_ref().is_none_or(|selection| selection.labels.is_empty()),
         };
     let running = machine.due().leases().take(LOOKED_AT).filter_map(|(_, id)| machine.firing(id));
     let mut jobs: BTreeMap<&Arc<str>, BTreeMap<&str, u32>> = BTreeMap::new();
-    for other in running.filter(|other| other.definition.target.queue() == Some(&target.queue)) {
+    // Only a worker that runs the handler is known to have it.
+    let is_alike = |other: &QueueTarget| {
+        other.queue == target.queue && target.handler().is_none_or(|own| other.handler() == Some(own))
+    };
+    for other in running.filter(|other| other.definition.target.queue_target().is_some_and(is_alike)) {
         if let Some(Holder::Worker(worker)) = other.lease().map(|lease| &lease.holder)
             && is_for(firing, worker)
             && can_run(worker)
@@ -174,10 +178,13 @@ fn is_for(firing: Option<&Firing>, worker: &Arc<str>) -> bool {
     firing.and_then(|firing| firing.worker.as_deref()).is_none_or(|only| only == worker)
 }
 
-/// Returns ` with gpu=yes`, or nothing if the target needs no labels.
+/// Returns ` with gpu=yes and the handler report`, or nothing if the target needs neither.
 fn with_labels(target: &QueueTarget) -> String {
-    let selection = target.workers.as_ref().filter(|selection| !selection.labels.is_empty());
-    selection.map(|selection| format!(" with {selection}")).unwrap_or_default()
+    let labels =
+        target.workers.as_ref().filter(|selection| !selection.labels.is_empty()).map(ToString::to_string);
+    let needs: Vec<String> =
+        labels.into_iter().chain(target.handler().map(|name| format!("the handler {name}"))).collect();
+    if needs.is_empty() { String::new() } else { format!(" with {}", needs.join(" and ")) }
 }
 
 /// Describes what a blocked firing is waiting for.

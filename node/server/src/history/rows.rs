@@ -21,8 +21,8 @@ pub(super) const OUTAGES: ScheduleUid = ScheduleUid(1 << 58);
 /// Definitions are indexed by revision, under the uid of their schedule with this bit set. So the newest one is one
 /// lookup that passes no firings. Uids are below 2^53 ([`ScheduleUid::of`]), so no schedule has such a uid.
 const DEFINITIONS: u64 = 1 << 63;
-/// Ranges of skips are indexed under this run number. No firing has it: each re-run adds one, and no scheduled time is
-/// run again four billion times. So every other run number is a firing, and past firings are known from the keys alone.
+/// Ranges of skips are indexed under this run number. No firing has it: no scheduled time is run again
+/// billions of times, and the numbers of timers end below it. So every other run number is a firing, and past firings are known from the keys alone.
 pub(crate) const SKIPS: u32 = u32::MAX;
 
 /// Returns the index keys of a row: a firing by its scheduled time, a range of skips by its last time, and changes of a

@@ -1,24 +1,33 @@
-//! `/v1/apply`: creates, updates and deletes a set of schedules.
+//! `/v1/apply`: creates, updates and deletes a set of schedules. `/v1/applications`: says whose set is the newest.
 
 use axum::Extension;
-use axum::body::{Body, to_bytes};
-use axum::extract::State;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::{Path, State};
+use campanile_core::deployment::DeploymentId;
 
 use super::App;
-use super::body::SET_LIMIT;
-use super::query::NoParams;
+use super::body::{SET_LIMIT, read_json};
+use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::write::Caller;
-use campanile_api::apply::{ApplyRequest, ApplyResponse, read_apply};
+use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, read_apply};
+use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
+use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
 
 /// Apply a set of schedules.
 ///
-/// Creates or updates all schedules of the set. With `prune_label`, it also deletes schedules that are not in the set.
+/// Creates or updates all schedules of the set. With `prune_label`, it also deletes schedules that are not in the set
+/// and have no timers.
 /// Either all changes succeed or none, also if a node fails meanwhile. The body has at most 64 MiB.
 #[utoipa::path(
     post, path = "/v1/apply", operation_id = "apply", tag = "schedules",
+    params(
+        ("deployment" = Option<String>, Query, description = "`namespace/application/id`, if an application declares the \
+            set. It is refused with `version_conflict` while a newer deployment runs, and with `conflict` if a schedule has \
+            another value in the prune label. One-offs in the past are stored as finished."),
+    ),
     request_body = ApplyRequest,
     responses((status = 200, description = "The result for each schedule.", body = ApplyResponse)),
 )]
@@ -26,15 +35,18 @@ pub(crate) async fn apply(
     State(app): State<App>,
     Extension(principal): Extension<Principal>,
     Extension(caller): Extension<Caller>,
-    _: NoParams,
+    mut params: QueryParams,
     body: Body,
 ) -> ApiResult {
+    let deployment = params.one("deployment")?.map(|text| read_deployment(&text)).transpose()?;
+    params.reject_unknown()?;
+    deployment.iter().try_for_each(|known| principal.check_namespace(known.application.namespace()))?;
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
     let body = to_bytes(body, SET_LIMIT).await.map_err(|_| Problem::bad_request("the body is incomplete"))?;
     let namespaces = principal.namespaces();
     let of_user = namespaces.clone();
     let order = app.service.run_blocking_for_write(move |service| {
-        let mut order = read_apply(&body)?;
+        let mut order = ApplyParams { deployment, ..read_apply(&body)? };
         service.mark_authors(&mut order, &of_user);
         Ok(order)
     });
@@ -45,4 +57,42 @@ pub(crate) async fn apply(
         false => app.service.apply(&caller, order, namespaces).await?,
     };
     ok(&applied)
+}
+
+/// Claim that a deployment of an application runs.
+///
+/// Each replica does so when it starts, and every 30 seconds. An id that the cluster does not know is the newest. An older one
+/// is not current until the newer ones have made no claim for 2 minutes. So a restarted old replica changes nothing, and a
+/// rollback takes effect.
+#[utoipa::path(
+    put, path = "/v1/applications/{namespace}/{name}/deployments/{id}", operation_id = "claim_deployment", tag = "schedules",
+    params(
+        ("namespace" = String, Path), ("name" = String, Path, description = "The name of the application."),
+        ("id" = String, Path, description = "Up to 64 letters and digits, such as a hash of the declared schedules."),
+    ),
+    request_body(content = DeploymentClaim, description = "All fields are optional."),
+    responses((status = 200, description = "Whether the deployment can apply its schedules.", body = DeploymentStatus)),
+)]
+pub(crate) async fn claim(
+    State(app): State<App>,
+    Extension(caller): Extension<Caller>,
+    Path((namespace, name, id)): Path<(String, String, String)>,
+    _: NoParams,
+    body: Bytes,
+) -> ApiResult {
+    let deployment = deployment_id(&namespace, &name, &id).map_err(Problem::bad_request)?;
+    let claim: DeploymentClaim = read_json(&app, body, read).await?;
+    ok(&DeploymentStatus { current: app.service.claim_deployment(&caller, deployment, claim.force).await? })
+}
+
+fn read_deployment(text: &str) -> Result<DeploymentId, Problem> {
+    let read = match text.split('/').collect::<Vec<_>>()[..] {
+        [namespace, application, id] => deployment_id(namespace, application, id),
+        _ => Err("it does not have three parts".to_owned()),
+    };
+    read.map_err(|why| {
+        Problem::bad_request(format!(
+            "the query parameter \"deployment\" must be namespace/application/id: {why}"
+        ))
+    })
 }

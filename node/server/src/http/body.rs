@@ -23,10 +23,19 @@ pub(crate) async fn read_json<T: Send + 'static>(
     body: Bytes,
     read: impl FnOnce(&Json) -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
+    parse_short_or_blocking(app, body, move |body| read(&Json::parse(body)?)).await
+}
+
+/// Parses the body of a write, on a blocking thread unless it is short.
+pub(crate) async fn parse_short_or_blocking<T: Send + 'static>(
+    app: &App,
+    body: Bytes,
+    parse: impl FnOnce(&[u8]) -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
     if body.len() <= SHORT_BODY {
-        return read(&Json::parse(&body)?);
+        return parse(&body);
     }
-    app.service.run_blocking_for_write(move |_| read(&Json::parse(&body)?)).await
+    app.service.run_blocking_for_write(move |_| parse(&body)).await
 }
 
 /// The maximum size of a set of schedules in bytes.
@@ -48,7 +57,7 @@ pub(crate) async fn read_body(body: Body) -> Result<Bytes, Problem> {
     within(BODY_TIMEOUT, collect(body, None)).await.map(|(body, _)| body)
 }
 
-/// Reads a set of schedules of at most [`SET_LIMIT`] bytes. One with more than [`BODY_LIMIT`] bytes needs a
+/// Reads a set of schedules or timers of at most [`SET_LIMIT`] bytes. One with more than [`BODY_LIMIT`] bytes needs a
 /// permit, which the caller keeps until the response.
 pub(crate) async fn read_set(service: &Service, body: Body) -> Result<ReceivedBody, Problem> {
     within(SET_TIMEOUT, collect(body, Some(service))).await

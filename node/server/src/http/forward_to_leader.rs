@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::Request;
+use axum::extract::{MatchedPath, Request};
 use axum::http::{HeaderName, StatusCode, request};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -70,7 +70,8 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
 /// Returns true for the requests of workers. Any node can handle them without forwarding the HTTP request.
 fn is_lease_request(path: &str) -> bool {
     let in_queue = path.strip_prefix("/v1/queues/").map(|rest| rest.split('/').skip(1).collect::<Vec<_>>());
-    path.starts_with("/v1/leases/") || matches!(in_queue.as_deref(), Some(["lease"] | ["workers", _]))
+    path.starts_with("/v1/leases/")
+        || matches!(in_queue.as_deref(), Some(["lease" | "settle"] | ["workers", _]))
 }
 
 /// A write with its complete body, so that it can be retried.
@@ -87,8 +88,10 @@ struct ForwardableWrite {
 impl ForwardableWrite {
     async fn read(app: &App, request: Request) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
-        let (body, permit) = match parts.uri.path() {
-            "/v1/apply" => read_set(&app.service, body).await?,
+        let (body, permit) = match parts.extensions.get::<MatchedPath>().map(MatchedPath::as_str) {
+            Some("/v1/apply" | "/v1/schedules/{namespace}/{name}/timers") => {
+                read_set(&app.service, body).await?
+            }
             _ => (read_body(body).await?, None),
         };
         let Some(Principal { name, access, .. }) = parts.extensions.get::<Principal>().cloned() else {

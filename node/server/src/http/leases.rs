@@ -8,6 +8,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
+use campanile_core::definition::ScheduleName;
 
 use super::App;
 use super::body::read_json;
@@ -17,8 +18,10 @@ use crate::auth::Principal;
 use crate::service::workers::WorkerOptions;
 use crate::service::write::Caller;
 use campanile_api::lease::{
-    HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, MAX_WAIT, SettleRequest, SettleResponse,
+    HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_WAIT, SettleRequest,
+    SettleResponse,
 };
+use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
 use campanile_api::lease_id::LeaseId;
 use campanile_api::object_reader::read;
 use campanile_api::problem::{Code, Problem};
@@ -36,6 +39,8 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
         ("name" = String, Path, description = "The name of the queue."),
         ("namespace" = Option<Vec<String>>, Query, description = "Only firings of this namespace; repeat it for several. \
             The default is all namespaces of the token."),
+        ("handler" = Option<Vec<String>>, Query, description = "Only firings with this handler, or of this schedule \
+            (`namespace/name`) if it has none; repeat it for up to 100. The default is all firings."),
         ("permanent" = Option<bool>, Query, description = "The worker is a machine that is expected to stay. It is \
             reported as away after 60 seconds without this request, so it must also ask while it is full, with `max` 0."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
@@ -49,18 +54,76 @@ pub(crate) async fn lease(
     Extension(principal): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     Path(queue): Path<String>,
-    mut params: QueryParams,
+    params: QueryParams,
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
-    let (named, is_permanent) = (params.all("namespace"), params.flag("permanent")?);
-    params.reject_unknown()?;
-    check_queue_name(&queue)?;
-    let options = WorkerOptions { namespaces: principal.served_namespaces(named)?, is_permanent };
+    let options = worker_options(&principal, &queue, params)?;
     let (queue, order) = (Arc::from(queue), read_json(&app, check_body_size(body)?, read).await?);
-    let client = headers.get(USER_AGENT).and_then(|client| client.to_str().ok());
-    app.service.record_worker(&queue, &order, &options, client);
-    ok(&app.service.lease(&caller, &queue, &order, options.namespaces).await?)
+    app.service.record_worker(&queue, &order, &options, client_of(&headers));
+    ok(&app.service.lease(&caller, &queue, &order, options).await?)
+}
+
+/// Report the results of many attempts, and lease further firings.
+///
+/// Each report counts as if it were sent alone. The request does not wait for work. Any node accepts it.
+#[utoipa::path(
+    post, path = "/v1/queues/{name}/settle", operation_id = "settle_batch", tag = "leases",
+    params(
+        ("name" = String, Path, description = "The name of the queue."),
+        ("namespace" = Option<Vec<String>>, Query, description = "As for a lease request."),
+        ("handler" = Option<Vec<String>>, Query, description = "As for a lease request."),
+        ("permanent" = Option<bool>, Query, description = "As for a lease request."),
+        ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
+            response was lost. You get the same leases, until 30 seconds after their `ttl`."),
+    ),
+    request_body = SettleBatch,
+    responses((status = 200, description = "The result of each report, and the new leases.", body = SettleBatchResult)),
+)]
+pub(crate) async fn settle_batch(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    Extension(caller): Extension<Caller>,
+    Path(queue): Path<String>,
+    params: QueryParams,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult {
+    let options = worker_options(&principal, &queue, params)?;
+    let (queue, batch): (_, SettleBatch) = (Arc::from(queue), read_json(&app, body, read).await?);
+    for report in &batch.reports {
+        principal.check_lease(&app, report.lease).await?;
+    }
+    if let Some(order) = &batch.lease {
+        app.service.record_worker(&queue, order, &options, client_of(&headers));
+    }
+    ok(&app.service.settle_batch(&caller, &queue, batch, options).await?)
+}
+
+fn worker_options(
+    principal: &Principal,
+    queue: &str,
+    mut params: QueryParams,
+) -> Result<WorkerOptions, Problem> {
+    let (named, handlers, is_permanent) =
+        (params.all("namespace"), params.all("handler"), params.flag("permanent")?);
+    params.reject_unknown()?;
+    check_queue_name(queue)?;
+    if handlers.len() > MAX_HANDLERS {
+        return Err(Problem::bad_request(format!(
+            "a worker can name at most {MAX_HANDLERS} handlers: name none"
+        )));
+    }
+    for name in &handlers {
+        ScheduleName::parse(name)
+            .map_err(|bad| Problem::bad_request(format!("the handler {name:?} {}", bad.why)))?;
+    }
+    let handlers = handlers.into_iter().map(Into::into).collect();
+    Ok(WorkerOptions { namespaces: principal.served_namespaces(named)?, is_permanent, handlers })
+}
+
+fn client_of(headers: &HeaderMap) -> Option<&str> {
+    headers.get(USER_AGENT)?.to_str().ok()
 }
 
 /// Wait until a lease must stop.

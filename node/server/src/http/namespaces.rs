@@ -9,6 +9,7 @@ use campanile_core::firing::FiringId;
 use campanile_core::id::BackfillId;
 use campanile_core::machine::Machine;
 use campanile_core::queue::Namespaces;
+use campanile_core::schedule::Schedule;
 use campanile_core::token::Scope;
 
 use super::App;
@@ -47,6 +48,13 @@ impl Principal {
 
     /// Fails if the user has no access to the schedule of a firing.
     pub(crate) async fn check_firing(&self, app: &App, id: FiringId) -> Result<(), Problem> {
+        // Workers ask for each lease, so the usual case does not switch threads.
+        let is_own = |schedule: &Arc<Schedule>| self.access.covers(schedule.name.namespace());
+        if self.access.covers_all()
+            || app.service.cluster_handle().state().schedule(id.uid).is_some_and(is_own)
+        {
+            return Ok(());
+        }
         self.check_schedule(app, id, move |service, machine| {
             let names = service.history_store().names_of(machine, std::iter::once(id.uid))?;
             Ok(names.into_iter().flatten().next())

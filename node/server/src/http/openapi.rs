@@ -26,6 +26,7 @@ use campanile_api::problem::Problem;
     ),
     tags(
         (name = "schedules", description = "Create and manage schedules."),
+        (name = "timers", description = "Delayed triggers of a schedule, each with a key and a payload."),
         (name = "backfills", description = "Run past time ranges again."),
         (name = "calendars", description = "Excluded dates and times that schedules share."),
         (name = "dead letters", description = "Firings that failed for good. Run them again or discard them."),

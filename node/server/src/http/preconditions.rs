@@ -22,16 +22,21 @@ impl<S: Send + Sync> FromRequestParts<S> for SchedulePath {
         let Path((namespace, name)) = Path::<(String, String)>::from_request_parts(parts, state)
             .await
             .map_err(|error| Problem::bad_request(format!("the path cannot be read: {error}")))?;
-        ScheduleName::new(&namespace, &name).map(Self).map_err(|bad| {
-            let error = FieldError {
-                pointer: format!("/{}", bad.segment),
-                detail: format!("the {} {}", bad.segment, bad.why),
-                hint: "a schedule is namespace/name, each of 1-200 letters, digits, '.', '_' and '-'".into(),
-                column: None,
-            };
-            Problem::validation(Code::InvalidSchedule, vec![error]).into()
-        })
+        Ok(Self(schedule_name(&namespace, &name)?))
     }
+}
+
+/// Checks the two parts of a path that name a schedule.
+pub(crate) fn schedule_name(namespace: &str, name: &str) -> Result<ScheduleName, Problem> {
+    ScheduleName::new(namespace, name).map_err(|bad| {
+        let error = FieldError {
+            pointer: format!("/{}", bad.segment),
+            detail: format!("the {} {}", bad.segment, bad.why),
+            hint: "a schedule is namespace/name, each of 1-200 letters, digits, '.', '_' and '-'".into(),
+            column: None,
+        };
+        Problem::validation(Code::InvalidSchedule, vec![error])
+    })
 }
 
 /// The headers that write handlers can read. Other headers are removed, so that a write works the same on this node and

@@ -1,6 +1,9 @@
 //! Combines several commands into one log entry, and splits the reply.
 
-use campanile_core::command::{BeginAttempts, LeaseFromQueue, LeaseOps, SettleAttempt};
+use campanile_core::command::{
+    BeginAttempts, ChangeTimers, LeaseFromQueue, LeaseOps, SettleAttempt, TimerChange,
+};
+use campanile_core::format::Since;
 use campanile_core::id::MAX_LEASES_PER_ENTRY;
 use campanile_core::reply::LeaseOpsResult;
 use tokio::time::Instant;
@@ -32,10 +35,10 @@ impl Batch {
     ///
     /// # Errors
     /// Returns the command if the log entry would get too large.
-    pub(super) fn add(&mut self, command: PendingCommand) -> Result<(), PendingCommand> {
+    pub(super) fn add(&mut self, command: PendingCommand) -> Result<(), Box<PendingCommand>> {
         let (bytes, places) = (self.bytes + bytes_of(&command.work), self.leases + places_of(&command.work));
         if bytes > BYTES || places > MAX_LEASES_PER_ENTRY {
-            return Err(command);
+            return Err(Box::new(command));
         }
         (self.bytes, self.leases) = (bytes, places);
         self.commands.push(command);
@@ -45,12 +48,14 @@ impl Batch {
     /// Returns all commands as one operation.
     pub(super) fn work(&self) -> LeaseOps {
         let mut all = LeaseOps::default();
-        for LeaseOps { settles, extends, takes, begins } in self.commands.iter().map(|command| &command.work)
+        for LeaseOps { settles, extends, takes, begins, timers } in
+            self.commands.iter().map(|command| &command.work)
         {
             all.settles.extend_from_slice(settles);
             all.extends.extend_from_slice(extends);
             all.takes.extend_from_slice(takes);
             all.begins.extend_from_slice(begins);
+            all.timers.0.extend_from_slice(&timers.0);
         }
         all
     }
@@ -73,7 +78,8 @@ impl Batch {
 
     /// Sends each command its part of the reply.
     pub(super) fn send_replies(self, worked: LeaseOpsResult) {
-        let LeaseOpsResult { settled, extended, taken, started: begun } = worked;
+        let LeaseOpsResult { settled, extended, taken, started: begun, timers } = worked;
+        let mut timers = timers.0.into_iter();
         let (mut settled, mut extended) = (settled.into_iter(), extended.into_iter());
         let (mut taken, mut begun) = (taken.into_iter(), begun.into_iter());
         for PendingCommand { work, reply, .. } in self.commands {
@@ -82,20 +88,47 @@ impl Batch {
                 extended: extended.by_ref().take(work.extends.len()).collect(),
                 taken: taken.by_ref().take(work.takes.len()).collect(),
                 started: begun.by_ref().take(work.begins.len()).collect(),
+                timers: Since(timers.by_ref().take(work.timers.0.len()).collect()),
             };
             let _ = reply.send(Ok(worked));
         }
     }
 }
 
+/// Splits the reports and the request of a worker into commands that each fit into a log entry.
+pub(crate) fn split_reports(reports: Vec<SettleAttempt>, take: Option<LeaseFromQueue>) -> Vec<LeaseOps> {
+    let mut last = LeaseOps { takes: take.into_iter().collect(), ..LeaseOps::default() };
+    let (mut commands, mut bytes) = (Vec::new(), bytes_of(&last));
+    for report in reports {
+        bytes += bytes_of_report(&report);
+        if bytes > BYTES && !last.is_empty() {
+            commands.push(std::mem::take(&mut last));
+            bytes = bytes_of_report(&report);
+        }
+        last.settles.push(report);
+    }
+    commands.extend(Some(last).filter(|last| !last.is_empty()));
+    commands
+}
+
+fn bytes_of_report(item: &SettleAttempt) -> usize {
+    PART + item.report.output.len() + item.report.error.len()
+}
+
 fn bytes_of(work: &LeaseOps) -> usize {
-    let settle = |item: &SettleAttempt| PART + item.report.output.len() + item.report.error.len();
+    let timers = |change: &ChangeTimers| {
+        let key = change.request.key.as_ref().map_or(0, |key| key.text.len());
+        let changes = change.changes.iter().map(TimerChange::encoded_size).sum::<usize>();
+        2 * PART + change.name.as_str().len() + change.request.by.len() + key + changes
+    };
     let begin = |begin: &BeginAttempts| PART + begin.items.len() * 48;
     let take = |take: &LeaseFromQueue| {
         let labels = take.labels.iter().map(|(key, value)| key.len() + value.len() + 4);
-        2 * PART + take.queue.len() + take.worker.len() + labels.sum::<usize>()
+        let handlers = take.handlers.0.iter().map(|name| name.len() + 8);
+        2 * PART + take.queue.len() + take.worker.len() + labels.chain(handlers).sum::<usize>()
     };
-    work.settles.iter().map(settle).sum::<usize>()
+    work.settles.iter().map(bytes_of_report).sum::<usize>()
+        + work.timers.0.iter().map(timers).sum::<usize>()
         + work.extends.len() * PART
         + work.takes.iter().map(take).sum::<usize>()
         + work.begins.iter().map(begin).sum::<usize>()
@@ -154,7 +187,8 @@ mod tests {
         let request = campanile_core::command::RequestMeta { origin: None, by: "a".into(), key: None };
         let (queue, worker, labels) = ("q".into(), "w".into(), WorkerLabels::new());
         let take = LeaseFromQueue {
-            namespaces: campanile_core::format::Since::default(),
+            namespaces: Since::default(),
+            handlers: Since::default(),
             queue,
             worker,
             labels,

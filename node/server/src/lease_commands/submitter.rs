@@ -48,7 +48,7 @@ pub(super) async fn run(
             if let Some(command) = refuse_if_too_new(command, &*cluster)
                 && let Err(command) = batch.add(command)
             {
-                left_over = Some(command);
+                left_over = Some(*command);
                 break;
             }
         }

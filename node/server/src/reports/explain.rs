@@ -12,6 +12,7 @@ mod format;
 mod latency;
 mod occurrence;
 mod text;
+mod timer;
 mod verdict;
 
 use campanile_core::definition::ScheduleName;

@@ -65,6 +65,7 @@ impl MetricsSource {
             ("last_log_index", "Index of the last entry in this node's log", status.last_log.0),
             ("term", "Raft term", status.term.0),
             ("schedules", "Number of schedules", view.schedule_count() as u64),
+            ("timers", "Timers that wait", view.timer_usage().count),
             ("live_firings", "Firings without a final result", view.live_count() as u64),
             ("blocked_firings", "Firings that wait for an earlier one to end (overlap policy)", view.due().blocked_count() as u64),
             ("unsent_firings", "Webhook firings that wait to be sent, including retries", view.due().sends().count() as u64),
@@ -98,6 +99,10 @@ impl MetricsSource {
         }
         to.register_with_unit("log_sync", "Duration of writes to the log, with their sync", Unit::Seconds, SyncHistogram(status.log.stats.sync_times));
         to.register_with_unit("ledger", "Size of the ledger on the disk of this node", Unit::Bytes, ConstGauge::new(ledger.size_on_disk()));
+        let (timers, limits) = (view.timer_usage(), self.service.options().timer_limits);
+        let fill = (timers.bytes as f64 / limits.cluster.max(1) as f64).max(timers.largest_namespace() as f64 / limits.namespace.max(1) as f64);
+        to.register_with_unit("timers_size", "Size of the timers that wait", Unit::Bytes, ConstGauge::new(timers.bytes));
+        to.register("timers_fill_ratio", "How close the cluster or its largest namespace is to its limit for timers; at 1, new ones are refused", ConstGauge::new(fill));
         if let Some(free) = free_bytes(&ledger) {
             to.register_with_unit("disk_free", "Free space on the disk of this node", Unit::Bytes, ConstGauge::new(free));
         }

@@ -33,6 +33,7 @@ use crate::secret_cipher::SecretCipher;
 use crate::service::backup::BackupService;
 use crate::service::restore::RestoreService;
 use crate::signals::Signals;
+use campanile_core::timer::TimerLimits;
 
 /// How long open connections may take to finish during a stop.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -233,6 +234,10 @@ fn setting(
             OutputLimits { max_size: config.output.max_size, max_age: config.output.max_age },
             Arc::new(move || clock.now()),
         )),
+        timer_limits: TimerLimits {
+            cluster: config.timers.max_size,
+            namespace: config.timers.max_namespace_size,
+        },
         disk: DiskGuard::of_directory(&config.data_dir, config.watchdog.min_free_disk),
         secrets: SecretCipher::new(&config.secrets.keys),
     })

@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use campanile_core::plan;
+use campanile_core::timer::TimerLimits;
 use campanile_raft::Consensus;
 use campanile_raft::runtime::{self, essential};
 use campanile_raft::tls::CertificateStore;
@@ -59,6 +60,8 @@ pub struct NodeDependencies {
     pub plan: plan::PlannerOptions,
     /// How much of the ledger is kept.
     pub retention: Retention,
+    /// How many bytes of timers can wait.
+    pub timer_limits: TimerLimits,
     /// How many webhooks are sent at once.
     pub limits: DispatchLimits,
     /// Restricts the addresses that webhooks may call.
@@ -117,7 +120,7 @@ impl NodeServices {
                 .with_api_certificate(setting.api_certificate)
                 .with_preferred_leader(setting.is_preferred_leader == Some(true));
         let cluster = Arc::new(cluster);
-        let service = service(clock, plan, records.clone(), Arc::clone(&cluster));
+        let service = service(clock, plan, setting.timer_limits, records.clone(), Arc::clone(&cluster));
         let service = Arc::new(
             service
                 .with_metrics(Arc::clone(&metrics))
@@ -271,10 +274,11 @@ impl NodeServices {
 fn service(
     clock: Clock,
     plan: plan::PlannerOptions,
+    timer_limits: TimerLimits,
     records: HistoryStore,
     cluster: Arc<RaftCluster>,
 ) -> Service {
-    let options = service::ServiceOptions { plan, ..service::ServiceOptions::default() };
+    let options = service::ServiceOptions { plan, timer_limits, ..service::ServiceOptions::default() };
     Service::new(cluster, records, Arc::new(move || clock.now()), options)
 }
 

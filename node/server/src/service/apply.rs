@@ -1,6 +1,7 @@
 //! Applies a set of schedules with one log entry. Validates outside the proposal lock, plans on the leader,
 //! reports by name. A set that does not fit into one entry is staged first.
 
+mod deployment;
 mod dry_run;
 mod staged;
 
@@ -21,7 +22,7 @@ use super::Service;
 use super::dry_run::change;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::schedules::unexpected;
-use super::validate::cannot_evaluate;
+use super::validate::{PastTimes, cannot_evaluate};
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 use crate::cluster_handle::NotCommitted;
 use crate::history::NamespaceFilter;
@@ -29,6 +30,7 @@ use campanile_api::apply::{ApplyParams, ApplyResponse};
 use campanile_api::object_reader::ValidationErrors;
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::schedule::Warning;
+use deployment::check_deployment;
 
 /// The schedule names for the parts of the last planned command: first puts, then prunes.
 type PlannedNames = Arc<Mutex<Vec<ScheduleName>>>;
@@ -129,6 +131,7 @@ impl Service {
         let (errors, mut warnings, mut size) = (ValidationErrors::default(), Vec::new(), 0);
         let of_user = NamespaceCheck::new(machine, namespaces);
         let now = self.now().max(machine.clock());
+        check_deployment(machine, order, now)?;
         for (place, (name, definition)) in order.schedules.iter().enumerate() {
             let pointer = format!("/schedules/{place}");
             let current = machine.named(name).map(|schedule| &**schedule);
@@ -140,7 +143,9 @@ impl Service {
             }
             size += definition.encoded_size();
             let mut found = of_user.errors(name, current, definition);
-            found.extend(self.validate(machine, now, current, definition));
+            // An application must also start after the time of one of its one-offs.
+            let past = if order.deployment.is_some() { PastTimes::Accept } else { PastTimes::Reject };
+            found.extend(self.validate(machine, now, current, definition, past));
             if !found.is_empty() {
                 errors.merge_nested(&pointer, Problem::validation(Code::InvalidSchedule, found));
                 continue;
@@ -154,7 +159,15 @@ impl Service {
                     .map(|warning| Warning { pointer: format!("{pointer}{}", warning.pointer), ..warning }),
             );
         }
-        errors.finish(Some(ValidSet { warnings, prunes: to_prune(machine, order, namespaces), size }))
+        let has_timers = |schedule: &Arc<Schedule>| machine.timers_of(schedule.uid).is_some();
+        let (kept, prunes): (Vec<_>, Vec<_>) =
+            to_prune(machine, order, namespaces).into_iter().partition(has_timers);
+        warnings.extend(kept.iter().map(|schedule| {
+            let message =
+                format!("{} is not pruned while timers wait; delete it to cancel them", schedule.name);
+            super::lint::warning("has_timers", "/prune_label", message)
+        }));
+        errors.finish(Some(ValidSet { warnings, prunes, size }))
     }
 
     /// Returns the response for a committed set. `before` is the state before it.
@@ -215,14 +228,20 @@ fn plan(
 ) -> PlanWrite {
     let request = caller.request();
     Arc::new(move |planner, at: Timestamp, machine| {
+        if let Err(problem) = check_deployment(machine, &order, at) {
+            return PlanOutcome::Refuse(problem);
+        }
         let different = |(name, definition): &&(ScheduleName, Arc<Definition>)| {
             change(machine.named(name).map(|schedule| &**schedule), definition) != Change::Unchanged
         };
         let puts: Vec<_> = order.schedules.iter().filter(different).cloned().collect();
         // The candidates were collected earlier, because that scans all schedules. A schedule that got the label since
         // then is not pruned, and neither is one that lost it.
-        let carries =
-            |name: &&ScheduleName| machine.named(name).is_some_and(|named| is_pruned(&order, named));
+        let carries = |name: &&ScheduleName| {
+            machine
+                .named(name)
+                .is_some_and(|named| is_pruned(&order, named) && machine.timers_of(named.uid).is_none())
+        };
         let names = candidates.iter().map(|schedule| &schedule.name);
         let prunes: Vec<ScheduleName> = names.filter(carries).cloned().collect();
         let names: Vec<ScheduleName> = puts.iter().map(|(name, _)| name).chain(&prunes).cloned().collect();

@@ -76,7 +76,12 @@ impl Service {
         let next_page_token = last.map(|last| {
             encode_page_token(&[&last.ended_at.as_millis().to_string(), &last.firing.to_string()])
         });
-        Ok(Page { items: page.into_iter().map(|letter| DeadLetter::of(letter)).collect(), next_page_token })
+        let shown = |letter: &Arc<DeadLetterRecord>| {
+            let of_timer = letter.timer.0.as_ref().map(|_| self.history.firing(machine, letter.firing));
+            let payload = of_timer.transpose()?.flatten().and_then(|firing| firing.payload);
+            Ok(DeadLetter { payload, ..DeadLetter::of(letter) })
+        };
+        Ok(Page { items: page.into_iter().map(shown).collect::<Result<_, Problem>>()?, next_page_token })
     }
 
     /// Discards the dead letter of a run. Returns `false` if it has none.
@@ -218,15 +223,15 @@ impl Service {
     }
 }
 
-/// Returns the dead letters that can be re-run, oldest first. Returns one per scheduled time and worker, because a re-run
+/// Returns the dead letters that can be re-run, oldest first. Returns one per timer, or scheduled time and worker, because a re-run
 /// repeats the scheduled time and not a single run.
 fn oldest(machine: &Machine, which: &DeadLetterSelection) -> Vec<FiringId> {
     let mut seen = BTreeSet::new();
     let letters = which.newest(machine, None);
     let letters = letters.filter(|letter| !matches!(letter.kind, FiringKind::Notification(_)));
     let newest_runs = letters.filter(|letter| {
-        let FiringId { uid, scheduled_at, .. } = letter.firing;
-        seen.insert((uid, scheduled_at, letter.worker.clone()))
+        let FiringId { uid, scheduled_at, run } = letter.firing;
+        seen.insert((uid, scheduled_at, *run.all_runs().start(), letter.worker.clone()))
     });
     let mut all: Vec<FiringId> = newest_runs.map(|letter| letter.firing).collect();
     all.reverse();

@@ -148,7 +148,7 @@ fn cannot_rerun(refusal: &PlanError, id: FiringId) -> Problem {
         PlanError::NotFired => {
             "to run a time that was skipped, use a backfill, or a trigger with this \"scheduled_at\""
         }
-        PlanError::Forgotten(_) => "trigger the schedule instead",
+        PlanError::Forgotten(_) | PlanError::TooManyRuns => "trigger the schedule instead",
         _ => "try again",
     };
     Problem::new(Code::Conflict, format!("firing {id} cannot be repeated: {refusal}; {hint}"))

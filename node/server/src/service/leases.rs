@@ -9,6 +9,7 @@
 //! gets. If the state of a node is old, a request may be made for nothing, but no run is lost. This module keeps no
 //! leases.
 
+mod batch;
 mod settle;
 mod view;
 mod waiters;
@@ -20,12 +21,11 @@ use std::time::Duration;
 use campanile_core::command::LeaseFromQueue;
 use campanile_core::format::Since;
 use campanile_core::query;
-use campanile_core::queue::Namespaces;
 use campanile_core::reply::{LeasedFiring, Reply};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::schedules::unexpected;
-use super::workers::labels_of;
+use super::workers::{WorkerOptions, labels_of};
 use super::write::{Caller, WriteError, rejection_error};
 use super::{Consistency, Service};
 use crate::cluster_handle::NotCommitted;
@@ -56,25 +56,14 @@ impl Service {
         caller: &Caller,
         queue: &Arc<str>,
         order: &LeaseRequest,
-        namespaces: Namespaces,
+        options: WorkerOptions,
     ) -> Result<Vec<Shown>, WriteError> {
         if order.max == 0 {
             return Ok(Vec::new());
         }
         let until = Instant::now() + Duration::from_millis(order.wait.0.as_millis());
-        let place = self
-            .lease_waiters
-            .enter(&self.line_of(queue, order, &namespaces))
-            .ok_or_else(too_many_waiters)?;
-        let take = LeaseFromQueue {
-            queue: queue.clone(),
-            worker: order.worker.as_str().into(),
-            labels: labels_of(order),
-            namespaces: Since(namespaces),
-            most: order.max,
-            ttl: order.ttl.0,
-            request: caller.request(),
-        };
+        let take = take_of(caller, queue, order, options);
+        let place = self.lease_waiters.enter(&self.line_of(&take)).ok_or_else(too_many_waiters)?;
         let mut leased = match self.recorded_reply(caller)? {
             Some(Reply::Leased(leased)) => leased,
             Some(other) => return Err(unexpected(&other)),
@@ -90,14 +79,17 @@ impl Service {
 
     /// Returns the line in which a request waits. Requests share it if they can lease the same firings. With
     /// `deliver: every_worker`, each worker has firings of its own.
-    fn line_of(&self, queue: &Arc<str>, order: &LeaseRequest, namespaces: &Namespaces) -> Arc<str> {
+    fn line_of(&self, take: &LeaseFromQueue) -> Arc<str> {
+        let LeaseFromQueue {
+            queue, labels, namespaces: Since(namespaces), handlers: Since(handlers), ..
+        } = take;
         let state = self.cluster.state();
         let has_own_firings = state.every_worker_groups().any(|(name, _)| name == queue);
-        if order.labels.is_empty() && namespaces.is_all() && !has_own_firings {
+        if labels.is_empty() && namespaces.is_all() && handlers.is_empty() && !has_own_firings {
             return queue.clone();
         }
-        let worker = if has_own_firings { order.worker.as_str() } else { "" };
-        format!("{queue} {worker} {:?} {:?}", order.labels, namespaces.0).into()
+        let worker = if has_own_firings { &*take.worker } else { "" };
+        format!("{queue} {worker} {labels:?} {:?} {handlers:?}", namespaces.0).into()
     }
 
     /// Requests leases once. The read barrier ensures that an empty result is true, and fails if this node is cut off
@@ -214,6 +206,24 @@ impl Service {
                 self.no_quorum(&undone.to_string()).await
             }
         }
+    }
+}
+
+fn take_of(
+    caller: &Caller,
+    queue: &Arc<str>,
+    order: &LeaseRequest,
+    options: WorkerOptions,
+) -> LeaseFromQueue {
+    LeaseFromQueue {
+        queue: queue.clone(),
+        worker: order.worker.as_str().into(),
+        labels: labels_of(order),
+        namespaces: Since(options.namespaces),
+        handlers: Since(options.handlers),
+        most: order.max,
+        ttl: order.ttl.0,
+        request: caller.request(),
     }
 }
 

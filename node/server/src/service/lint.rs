@@ -45,7 +45,7 @@ pub(super) fn of_parts(
         return Vec::new();
     }
     [
-        nothing_to_come(series, current, now),
+        nothing_to_come(series, current, now).filter(|_| !runs_now(definition, current, now)),
         bare.and_then(|bare| all_excluded(bare, series, now)),
         cut_jitter(definition.policy.jitter, series, now),
         used_up(definition, current),
@@ -120,6 +120,15 @@ fn nothing_to_come(series: &Occurrences, current: Option<&Schedule>, now: Timest
             "there are no future scheduled times: the schedule finishes at once".into(),
         )
     })
+}
+
+/// Returns true for a one-off whose time has come, and that fires at once.
+fn runs_now(definition: &Definition, current: Option<&Schedule>, now: Timestamp) -> bool {
+    let [Spec::At(at)] = &*definition.specs else { return false };
+    match current {
+        Some(current) => current.next_at == Some(*at),
+        None => definition.policy.catch_up.window.is_none_or(|window| *at + window >= now),
+    }
 }
 
 /// Warns if the exclusions remove every scheduled time within a year, and there would be some without them.

@@ -78,6 +78,7 @@ impl Service {
         let (now, roster) = (self.now().max(machine.clock()), machine.roster());
         let waiting_since = pending::waiting_since(machine, schedule, now);
         let away = roster.away_for(schedule).filter(|_| schedule.needs_workers());
+        let timers = machine.timers_of(schedule.uid);
         let status = ScheduleStatus {
             state: state_name(&schedule.state).into(),
             note: note.filter(|note| !note.is_empty()).map(|note| note.to_string()),
@@ -92,6 +93,8 @@ impl Service {
             queued: schedule.unfinished.saturating_sub(schedule.held).saturating_sub(running),
             waiting: schedule.held,
             held: u32::try_from(held).ok().filter(|held| *held > 0),
+            timers: timers.map(|set| set.len() as u64),
+            next_timer_at: timers.and_then(|set| set.first()).map(|timer| ShownInstant(timer.at)),
             waiting_since: waiting_since.map(ShownInstant),
             waiting_reason: waiting_since.and_then(|_| pending::schedule_reason(machine, schedule, now)),
             away_workers: away.take(WORKERS_SHOWN).map(ToString::to_string).collect(),

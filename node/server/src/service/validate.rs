@@ -18,6 +18,14 @@ use crate::egress::EgressDenied;
 use campanile_api::parse_definition;
 use campanile_api::problem::{Code, FieldError, Problem};
 
+/// What happens to an `at` spec that can no longer fire.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PastTimes {
+    Reject,
+    /// The schedule is stored as finished, with a warning.
+    Accept,
+}
+
 impl Service {
     /// Returns every reason why `definition` cannot replace `current` at `now`, with JSON pointers. Slow.
     pub(super) fn validate(
@@ -26,6 +34,7 @@ impl Service {
         now: Timestamp,
         current: Option<&Schedule>,
         definition: &Definition,
+        past: PastTimes,
     ) -> Vec<FieldError> {
         let unknown = unknown_secrets(machine, definition);
         if !unknown.is_empty() {
@@ -33,7 +42,7 @@ impl Service {
         }
         let mut errors = self.validate_targets(current, definition);
         errors.extend(self.validate_notify(current, definition));
-        errors.extend(self.validate_times(machine, now, current, definition));
+        errors.extend(self.validate_times(machine, now, current, definition, past));
         errors
     }
 
@@ -59,6 +68,7 @@ impl Service {
         now: Timestamp,
         current: Option<&Schedule>,
         definition: &Definition,
+        past: PastTimes,
     ) -> Vec<FieldError> {
         if current.is_some_and(|current| has_same_occurrences(&current.definition, definition)) {
             // The times were validated when they were added. Times that have passed since then do not make them
@@ -68,6 +78,7 @@ impl Service {
         // A changed definition applies from its commit, so it never runs past times.
         let reaches = |at| {
             at > now
+                || past == PastTimes::Accept
                 || (current.is_none() && self.planners.with(|planner| planner.reaches(definition, at, now)))
         };
         if let Err(past) = parse_definition::reject_past_times(definition, reaches) {
@@ -90,7 +101,7 @@ impl Service {
         current: Option<&Schedule>,
         definition: &Definition,
     ) -> Result<(), Problem> {
-        match self.validate(machine, now, current, definition) {
+        match self.validate(machine, now, current, definition, PastTimes::Reject) {
             none if none.is_empty() => Ok(()),
             errors => Err(Problem::validation(Code::InvalidSchedule, errors)),
         }

@@ -52,6 +52,8 @@ pub struct WorkerOptions {
     pub namespaces: Namespaces,
     /// Whether its absence is reported.
     pub is_permanent: bool,
+    /// Its functions. Empty if it takes all firings.
+    pub handlers: Vec<Box<str>>,
 }
 
 impl Service {

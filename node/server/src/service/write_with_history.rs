@@ -86,6 +86,7 @@ pub(super) fn plan_problem(refusal: &PlanError, name: &ScheduleName, places: Fie
         | PlanError::DueByItself
         | PlanError::MarkIsThere
         | PlanError::NotActive
+        | PlanError::TooManyRuns
         | PlanError::EveryWorker => Problem::new(Code::Conflict, refusal.to_string()),
         PlanError::Ahead => field_error(places.to, "use a time in the past"),
         PlanError::EmptyRange => field_error(places.to, "use a later time"),

@@ -81,8 +81,13 @@ const FAULTS: &[(&str, Plant)] = &[
         let at = read(&rows[later]).at;
         let scheduled_at = Timestamp::from_millis(at.as_millis() / 10_000 * 10_000);
         let firing = FiringId { uid, scheduled_at, run: RerunNumber(0) };
-        let event =
-            Event::Fired { firing, revision: Revision(1), kind: FiringKind::Scheduled, payload: Since(None) };
+        let event = Event::Fired {
+            firing,
+            revision: Revision(1),
+            kind: FiringKind::Scheduled,
+            payload: Since(None),
+            timer: Since::default(),
+        };
         rows.insert(later, with(&rows[later], &CoreRow { at, event }));
         Planted { fault: "phantom", scheduled_at: Some(scheduled_at), from: later }
     }),

@@ -56,12 +56,14 @@ fn work() -> LeaseOps {
             most: 3,
             ttl,
             request: request(),
+            handlers: Since::default(),
             namespaces: Since::default(),
         }],
         begins: vec![BeginAttempts {
             holder: Holder::Node(NodeId(2)),
             items: vec![BeginAttempt { firing, attempt, ttl }],
         }],
+        timers: Since::default(),
     }
 }
 
@@ -128,6 +130,7 @@ pub(crate) fn commands() -> Vec<Command> {
                 id: FollowUpId { index: LogIndex(9), place: 1 },
                 scheduled_at: Some(at(70)),
             }],
+            timers: Since::default(),
         }),
         Operation::LeaseOps(work()),
         Operation::PutSchedule(put(seen(), Some(decision()))),
@@ -183,6 +186,7 @@ pub(crate) fn commands() -> Vec<Command> {
             overlap: None,
             worker: Some("host/1".into()),
             request: plain(),
+            timer: Since::default(),
         }),
         Operation::CancelFiring(CancelFiring { firing: firing(), request: plain() }),
         Operation::CreateBackfill(CreateBackfill {
@@ -261,6 +265,7 @@ pub(crate) fn commands() -> Vec<Command> {
                 rules_at: LogIndex(3),
                 puts: vec![StagedSchedule { name: name(), definition: definition(), next_at: Some(at(60)) }],
                 prunes: vec![ScheduleUid(UID)],
+                timers: Since::default(),
             }),
         }),
         Operation::ApplyStaged(ApplyStaged {

@@ -30,18 +30,21 @@ pub(crate) fn rows() -> Vec<EventRow> {
             revision: Revision(1),
             kind: FiringKind::Backfill(id),
             payload: Since(None),
+            timer: Since::default(),
         },
         Event::Fired {
             firing: firing(),
             revision: Revision(1),
             kind: FiringKind::FollowUp(firing()),
             payload: Since(None),
+            timer: Since::default(),
         },
         Event::Fired {
             firing: firing(),
             revision: Revision(1),
             kind: FiringKind::Notification(firing()),
             payload: Since(None),
+            timer: Since::default(),
         },
         Event::Skipped {
             uid,

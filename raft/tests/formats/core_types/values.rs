@@ -71,7 +71,7 @@ pub(super) fn calendar() -> Arc<Calendar> {
 /// Returns a selection of workers with a label.
 pub(super) fn selection() -> Arc<WorkerSelection> {
     let labels = WorkerLabels::from([("gpu".into(), "yes".into())]);
-    Arc::new(WorkerSelection { labels, deliver: DeliverTo::OneWorker })
+    Arc::new(WorkerSelection { labels, deliver: DeliverTo::OneWorker, handler: Since::default() })
 }
 
 /// Returns a definition in which no field has its default value.

@@ -3,18 +3,24 @@
 use std::sync::Arc;
 
 use campanile_core::command::{
-    Command, ForgetWorker, LeaseFromQueue, LeaseOps, Operation, PauseSchedule, PutQueue, PutSchedule,
-    RecordIdentities, Tick, UpdateRoster, WaitingFirings,
+    ChangeTimers, ClaimDeployment, Command, ForgetWorker, LeaseFromQueue, LeaseOps, Operation, PauseSchedule,
+    PutQueue, PutSchedule, RecordIdentities, SetTimer, StageSchedules, Tick, TimerChange, UpdateRoster,
+    WaitingFirings, When,
 };
-use campanile_core::definition::{self, CatchUp, Definition, Policy, Target, WorkerLabels};
+use campanile_core::definition::{
+    self, CatchUp, Definition, DeliverTo, Policy, QueueTarget, Target, WorkerLabels, WorkerSelection,
+};
+use campanile_core::deployment::DeploymentId;
 use campanile_core::event::{Correction, Event, EventRow};
 use campanile_core::firing::{FiringKind, FiringResult};
 use campanile_core::format::{Needs, Since};
-use campanile_core::id::{AttemptNumber, Epoch, NodeId, Revision, ScheduleUid};
+use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Revision, ScheduleUid};
 use campanile_core::identities::RandomId;
 use campanile_core::queue::{Namespaces, QueueSettings};
 use campanile_core::roster::WorkerProfile;
+use campanile_core::staged::StagedPart;
 use campanile_core::time::Span;
+use campanile_core::timer::TimerLimits;
 
 use super::commands::{put, put_queue};
 use super::values::{at, firing, name, plain, report, seen, settings};
@@ -36,6 +42,7 @@ pub(super) fn commands() -> Vec<Command> {
         queue: "q".into(),
         worker: "w".into(),
         labels: WorkerLabels::new(),
+        handlers: Since(vec!["h".into()]),
         namespaces: Since(namespaces.clone()),
         most: 1,
         ttl: Span::from_secs(5),
@@ -53,12 +60,38 @@ pub(super) fn commands() -> Vec<Command> {
         served: vec![ScheduleUid(2)],
         needs: Needs,
     };
+    let set = |when| Some(SetTimer { when, payload: "1".into(), if_absent: true });
+    let changes = [("a", set(When::At(at(5)))), ("b", set(When::After(Span::from_secs(6)))), ("c", None)]
+        .map(|(key, set)| TimerChange { key: key.into(), set });
+    let part = StagedPart {
+        rules_at: LogIndex(0),
+        puts: Vec::new(),
+        prunes: Vec::new(),
+        timers: Since(changes.to_vec()),
+    };
+    let limits = TimerLimits { cluster: 1 << 20, namespace: 1 << 19 };
+    let timers = ChangeTimers {
+        name: name(),
+        staged: Some(LogIndex(3)),
+        changes: changes.into(),
+        limits,
+        request: plain(),
+    };
+    let deployment = DeploymentId { application: name(), id: "d".into() };
     let bodies = [
+        Operation::StageSchedules(StageSchedules { set: None, part: Arc::new(part) }),
+        Operation::LeaseOps(LeaseOps { timers: Since(vec![timers]), ..LeaseOps::default() }),
+        Operation::ClaimDeployment(ClaimDeployment {
+            deployment,
+            force: true,
+            request: plain(),
+            needs: Needs,
+        }),
         Operation::PauseSchedule(pause),
         Operation::PutSchedule(PutSchedule { definition: definition(), ..put(None, None) }),
         Operation::PutQueue(PutQueue { settings, ..put_queue() }),
         Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }),
-        Operation::Tick(Tick { stalled_for: Since(Span::from_secs(3)), ..Tick::default() }),
+        Operation::Tick(Tick { stalled_for: Since(Span::from_secs(3)), timers: Since(4), ..Tick::default() }),
         Operation::UpdateRoster(roster),
         Operation::ForgetWorker(ForgetWorker { worker: worker("d"), request: plain(), needs: Needs }),
         Operation::RecordIdentities(RecordIdentities {
@@ -78,10 +111,13 @@ fn definition() -> Arc<Definition> {
     };
     let content_type = Since(Some("text/csv".into()));
     let webhook = definition::Webhook { content_type, ..definition::Webhook::new("http://a") };
+    let workers = WorkerSelection::of(WorkerLabels::new(), DeliverTo::OneWorker, Some("h".into()));
+    let handled = QueueTarget { workers, ..QueueTarget::new("q", 0) };
     let catch_up = CatchUp { in_queue: Since(true), ..CatchUp::default() };
     Arc::new(Definition {
         policy: Arc::new(Policy { catch_up, ..Policy::default() }),
         has_limited_author: Since(true),
+        on_success: Some(definition::Action::Notify(Target::Queue(Box::new(handled))).into()),
         on_failure: Some(definition::Action::Notify(Target::Webhook(Box::new(webhook))).into()),
         ..Definition::new(Vec::new(), Target::Command(Box::new(command)))
     })
@@ -89,9 +125,18 @@ fn definition() -> Arc<Definition> {
 
 pub(super) fn rows() -> Vec<EventRow> {
     let payload = Since(Some("42".into()));
-    let fired = Event::Fired { firing: firing(), revision: Revision(1), kind: FiringKind::Manual, payload };
+    let fired = Event::Fired {
+        firing: firing(),
+        revision: Revision(1),
+        kind: FiringKind::Timer(Needs),
+        payload,
+        timer: Since(Some("k".into())),
+    };
+    let (set, cancelled) = (vec![("a".into(), at(5))], vec!["c".into()]);
+    let changed =
+        Event::TimersChanged { uid: ScheduleUid(1), set, cancelled, by: "ann".into(), needs: Needs };
     let correction = Since(Some(Correction { from: FiringResult::Unknown, to: FiringResult::Succeeded }));
     let late =
         Event::ReportedLate { firing: firing(), attempt: AttemptNumber(1), report: report(), correction };
-    [fired, late].map(|event| EventRow { at: at(1), event }).into()
+    [fired, changed, late].map(|event| EventRow { at: at(1), event }).into()
 }

@@ -50,6 +50,7 @@ fn fired(scheduled_at: Timestamp, at: Timestamp) -> EventRow {
             revision: Revision(1),
             kind: FiringKind::Scheduled,
             payload: Since(None),
+            timer: Since::default(),
         },
     }
 }

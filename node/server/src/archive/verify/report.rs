@@ -22,6 +22,8 @@ impl VerifyResult {
             fired: *fired,
             skipped: skipped.iter().map(|(reason, count)| (reason.as_str().to_owned(), *count)).collect(),
             unscheduled: counts.on_demand,
+            timers_fired: Some(counts.timers).filter(|count| *count > 0),
+            timers_waiting: Some(counts.timers_waiting).filter(|count| *count > 0),
             missing: counts.missing,
             doubled: counts.doubled,
             phantom: counts.phantom,

@@ -3,6 +3,7 @@
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::Webhook;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::{WebhookRequest, cloud_events};
 use crate::firing_request::traceparent;
@@ -10,6 +11,8 @@ use campanile_api::sign::{self, SigningKey};
 
 /// Space for the content type, the signature, and the three headers that the transport adds.
 const SPARE_HEADERS: usize = 5;
+/// The ASCII characters that are percent-encoded in the key of a timer.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+');
 
 /// Returns the headers of the user and those of Campanile. The latter take precedence.
 pub(super) fn of(
@@ -37,8 +40,15 @@ pub(super) fn of(
     let signature = sign::signatures(keys, &id, unix_secs, body.as_bytes());
     let signature = (!signature.is_empty()).then_some(("webhook-signature", signature));
     let cause = firing.cause.as_ref().map(|cause| ("campanile-cause", cause.firing.to_string()));
+    let timer = firing
+        .timer
+        .0
+        .as_deref()
+        .map(|key| ("campanile-timer", utf8_percent_encode(key, ESCAPED).to_string()));
     let event = webhook.cloud_events.then(|| cloud_events::headers(&id, order.name.as_str(), &scheduled_at));
-    for (name, value) in ours.into_iter().chain(signature).chain(cause).chain(event.into_iter().flatten()) {
+    for (name, value) in
+        ours.into_iter().chain(signature).chain(cause).chain(timer).chain(event.into_iter().flatten())
+    {
         headers.insert(HeaderName::from_static(name), value_of(&value)?);
     }
     Ok(headers)
@@ -58,7 +68,7 @@ fn ours(
         ("campanile-scheduled-at", scheduled_at.to_owned()),
         ("campanile-attempt", order.lease.attempt.to_string()),
         ("campanile-kind", firing.kind.as_str().to_owned()),
-        ("campanile-run", firing.id.run.to_string()),
+        ("campanile-run", firing.id.run.shown().to_string()),
         ("campanile-fencing-token", order.lease.fencing_token.to_string()),
         ("campanile-node", order.node.to_string()),
         ("traceparent", traceparent(firing.id, order.lease.attempt)),

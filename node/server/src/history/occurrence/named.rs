@@ -18,7 +18,7 @@ type CreatedAfter = (ScheduleUid, Option<(Timestamp, String)>);
 
 impl HistoryReader<'_> {
     /// Returns the newest incarnation of the name at a time, or else the next one.
-    pub(super) fn incarnation(
+    pub(in crate::history) fn incarnation(
         &self,
         name: &ScheduleName,
         at: Timestamp,

@@ -21,6 +21,7 @@ use campanile_core::time::Timestamp;
 use campanile_raft::COMMAND_LIMIT;
 use tokio::time::timeout_at;
 
+use super::deployment::check_deployment;
 use super::{refuse, refused_part};
 use crate::cluster_handle::NotCommitted;
 use crate::service::Service;
@@ -110,8 +111,11 @@ impl Service {
         let Some(set) = set else { return self.apply_at_once(caller, order, Vec::new()).await };
         self.wait_until_decided(caller, &touched).await?;
         let command = ApplyStaged { set, prune_label: order.prune.clone(), request: caller.request() };
-        let plan: PlanWrite =
-            Arc::new(move |_, _, _| PlanOutcome::Propose(Box::new(Operation::ApplyStaged(command.clone()))));
+        let wanted = order.clone();
+        let plan: PlanWrite = Arc::new(move |_, at, machine| match check_deployment(machine, &wanted, at) {
+            Ok(()) => PlanOutcome::Propose(Box::new(Operation::ApplyStaged(command.clone()))),
+            Err(problem) => PlanOutcome::Refuse(problem),
+        });
         let refused = |why| match why {
             Rejection::NotFound => not_staged(),
             why => {
@@ -138,6 +142,15 @@ impl Service {
                 Err((place, bad)) => refuse(&order, &order.schedules[part.places[place]], &bad),
             }
         });
+        self.write_part(caller, plan).await
+    }
+
+    /// Commits a part of a set of schedules or timers.
+    pub(in crate::service) async fn write_part(
+        self: &Arc<Self>,
+        caller: &Caller,
+        plan: PlanWrite,
+    ) -> Result<Reply, WriteError> {
         let refused = |why| match why {
             Rejection::NotFound => not_staged(),
             why => rejection_error(why),

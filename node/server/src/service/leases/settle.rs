@@ -74,28 +74,53 @@ impl Service {
         lease: LeaseId,
         order: SettleRequest,
     ) -> Result<SettleResponse, WriteError> {
+        let (verdict, item) = self.prepare_report(lease, order).await?;
+        let deadline = Instant::now() + self.options.write_timeout;
+        let reply = match item {
+            None => Err(LeaseError::NotLive),
+            Some(item) => match self.lease_commands.settle(item, deadline).await {
+                Ok(reply) => reply,
+                Err(undone) => return Err(self.submit_error(undone).await.into()),
+            },
+        };
+        Ok(self.answer_report(lease, verdict, reply).await?)
+    }
+
+    /// Stores the output of a report. Returns its result, and the command for it if the log still takes one.
+    pub(super) async fn prepare_report(
+        self: &Arc<Self>,
+        lease: LeaseId,
+        order: SettleRequest,
+    ) -> Result<(AttemptResult, Option<SettleAttempt>), Problem> {
         let firing = self.leased(lease).await?;
         let log_time = self.cluster.state().clock();
         let verdict = verdict_of(&order, self.now().max(log_time));
         if firing.is_none() && !self.cluster.state().awaits_report(lease.firing, lease.attempt) {
-            return Ok(self.recorded_settlement(lease, verdict, LeaseError::NotLive).await?);
+            return Ok((verdict, None));
         }
         let started_at = firing.as_ref().and_then(|firing| firing.lease()).map(|lease| lease.started_at);
         let sent_at = started_at.unwrap_or(log_time);
         let error = tail(&order.error).into();
         let output = self.store_reported_output(lease, order.output).await.into();
         let report = AttemptReport { result: verdict, sent_at, status: None, error, output };
-        let item = SettleAttempt { firing: lease.firing, attempt: lease.attempt, report };
-        let deadline = Instant::now() + self.options.write_timeout;
-        match self.lease_commands.settle(item, deadline).await {
-            Ok(Ok(now)) => {
+        Ok((verdict, Some(SettleAttempt { firing: lease.firing, attempt: lease.attempt, report })))
+    }
+
+    /// Returns the response to a report from the reply of the log.
+    pub(super) async fn answer_report(
+        self: &Arc<Self>,
+        lease: LeaseId,
+        verdict: AttemptResult,
+        reply: Result<SettleResult, LeaseError>,
+    ) -> Result<SettleResponse, Problem> {
+        match reply {
+            Ok(now) => {
                 if let Some(metrics) = &self.metrics {
                     metrics.record_attempt(verdict);
                 }
                 Ok(settled(lease, now))
             }
-            Ok(Err(error)) => Ok(self.recorded_settlement(lease, verdict, error).await?),
-            Err(undone) => Err(self.submit_error(undone).await.into()),
+            Err(error) => self.recorded_settlement(lease, verdict, error).await,
         }
     }
 

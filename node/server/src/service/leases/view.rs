@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use campanile_core::firing::FiringKind;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::queue::Namespaces;
@@ -39,9 +38,7 @@ impl Service {
         if let Some(metrics) = &self.metrics {
             let first = leased.iter().filter(|one| one.lease.attempt.0 == 1);
             let has_time = |one: &&LeasedFiring| {
-                machine
-                    .firing(one.firing)
-                    .is_some_and(|firing| matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp))
+                machine.firing(one.firing).is_some_and(|firing| firing.kind.has_own_time())
             };
             first
                 .filter(has_time)
@@ -88,7 +85,7 @@ fn show(machine: &Machine, leased: &LeasedFiring, served: &Namespaces) -> Option
         revision: firing.revision.0,
         queue: target.queue()?.to_string(),
         scheduled_at: ShownInstant(firing.id.scheduled_at),
-        run: firing.id.run.0,
+        run: firing.id.run.shown(),
         kind: firing.kind.as_str().into(),
         cause: firing.kind.cause().map(|cause| cause.to_string()),
         attempt: attempt.0,
@@ -103,5 +100,7 @@ fn show(machine: &Machine, leased: &LeasedFiring, served: &Namespaces) -> Option
         retry_on: Some((&firing.definition.policy.retry_on).into()),
         may_outlive_lease: firing.may_outlive_lease(),
         untrusted: firing.definition.has_limited_author.0 && served.is_all(),
+        handler: target.queue_target()?.handler().map(str::to_owned),
+        timer: firing.timer.0.as_deref().map(str::to_owned),
     })
 }

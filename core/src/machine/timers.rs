@@ -1,0 +1,240 @@
+//! Sets, cancels and fires timers.
+//!
+//! A timer is removed by the log entry that creates its firing. So it fires once or is cancelled, and no rule skips it.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::context::ApplyContext;
+use super::lifecycle;
+use super::overlap::{self, Admission};
+use super::start::{self, NewFiring};
+use crate::definition::ScheduleName;
+use crate::event::Event;
+use crate::firing::{FiringId, FiringKind};
+use crate::format::Needs;
+use crate::id::{LogIndex, MAX_TIMERS_PER_SCHEDULE, ScheduleUid};
+use crate::idempotency::RequestMeta;
+use crate::reply::{Rejection, Reply, TimersChanged};
+use crate::schedule::Schedule;
+use crate::staged::StagedSet;
+use crate::time::{Span, Timestamp};
+use crate::timer::{DueTimer, MAX_CHANGES, MAX_KEY, MAX_UNFINISHED, Timer, TimerLimits, TimerSet};
+
+/// The most keys in one row of the ledger.
+const KEYS_PER_ROW: usize = 256;
+/// A tick fires no further timers after this many bytes of payloads.
+const BYTES_PER_TICK: usize = 1 << 20;
+
+/// Sets and cancels timers of one schedule, all or none.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeTimers {
+    /// The name of the schedule.
+    pub name: ScheduleName,
+    /// The staged set with the first changes, if they do not fit into one log entry.
+    pub staged: Option<LogIndex>,
+    /// The changes. The request has each key only once.
+    pub changes: Arc<[TimerChange]>,
+    /// The limits of the leader. A request that adds bytes beyond them is rejected.
+    pub limits: TimerLimits,
+    /// The request.
+    pub request: RequestMeta,
+}
+
+/// A change of one timer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimerChange {
+    /// Its key.
+    pub key: Box<str>,
+    /// The new timer. `None` cancels it.
+    pub set: Option<SetTimer>,
+}
+
+/// A new or moved timer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTimer {
+    /// When it fires.
+    pub when: When,
+    /// The JSON text for its firing. Empty means the payload of the schedule.
+    pub payload: Box<str>,
+    /// Whether a timer with this key stays as it is.
+    pub if_absent: bool,
+}
+
+/// When a timer fires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum When {
+    /// At this time.
+    At(Timestamp),
+    /// This long after the command.
+    After(Span),
+}
+
+impl When {
+    /// Returns the time of a timer that is set at `now`. It is always later, so all timers of one millisecond are known
+    /// before the first of them fires, and can be numbered.
+    #[must_use]
+    pub fn resolve(self, now: Timestamp) -> Timestamp {
+        let at = match self {
+            Self::At(at) => at,
+            Self::After(delay) => now + delay,
+        };
+        at.max(now.next_millis())
+    }
+}
+
+impl TimerChange {
+    /// Returns at least its size in a log entry, in bytes.
+    #[must_use]
+    pub fn encoded_size(&self) -> usize {
+        self.key.len() + self.set.as_ref().map_or(0, |set| set.payload.len()) + 32
+    }
+}
+
+/// Applies a request. A retry with the same key gets the first reply, and does not set a timer again that has fired since.
+pub(super) fn change(cx: &mut ApplyContext<'_>, command: &ChangeTimers) -> Result<TimersChanged, Rejection> {
+    let staged = command.staged.map(|set| cx.state.staged.take(set).ok_or(Rejection::StalePlan));
+    match cx.state.requests.lookup(&command.request)? {
+        Some(Reply::Timers(changed)) => return Ok(changed),
+        Some(_) => return Err(Rejection::KeyReused),
+        None => {}
+    }
+    let staged: Option<Arc<StagedSet>> = staged.transpose()?;
+    let parts = staged.iter().flat_map(|set| &set.parts).map(|(_, part)| &part.timers.0[..]);
+    let changes: Vec<&TimerChange> = parts.chain([&*command.changes]).flatten().collect();
+    let schedule = cx.state.named(&command.name).ok_or(Rejection::NotFound)?;
+    let uid = schedule.uid;
+    check(schedule, &changes)?;
+    check_limits(cx, schedule, &changes, command.limits)?;
+
+    let (now, by) = (cx.commit.at, &command.request.by);
+    let existed = cx.state.change_timers(uid, |set| apply_to(set, &changes, now));
+    for (changes, existed) in changes.chunks(KEYS_PER_ROW).zip(existed.chunks(KEYS_PER_ROW)) {
+        record(cx, uid, changes, existed, by);
+    }
+    lifecycle::remove_if_done(cx, uid);
+    let changed = TimersChanged::new(now, &existed);
+    cx.state.requests.store(now, &command.request, &Reply::Timers(changed.clone()));
+    Ok(changed)
+}
+
+fn check(schedule: &Schedule, changes: &[&TimerChange]) -> Result<(), Rejection> {
+    let why = if changes.len() > MAX_CHANGES || changes.iter().any(|change| change.key.len() > MAX_KEY) {
+        "too many timers, or a key that is too long"
+    } else if schedule.definition.target.is_for_every_worker()
+        && changes.iter().any(|change| change.set.is_some())
+    {
+        "a timer goes to one worker: use a schedule without deliver: every_worker"
+    } else {
+        return Ok(());
+    };
+    Err(Rejection::Invalid(why.into()))
+}
+
+/// Rejects changes that add bytes beyond a limit. Those that move or cancel timers always succeed.
+fn check_limits(
+    cx: &ApplyContext<'_>,
+    schedule: &Schedule,
+    changes: &[&TimerChange],
+    limits: TimerLimits,
+) -> Result<(), Rejection> {
+    let (usage, namespace) = (cx.state.timer_usage(), schedule.name.namespace());
+    let current = cx.state.timers_of(schedule.uid);
+    let exceeded = |count: usize, added: u64| {
+        let kib = |bytes: u64| bytes >> 10;
+        if usage.bytes + added > limits.cluster {
+            Some(format!("the cluster has reached timers.max_size, {} KiB", kib(limits.cluster)))
+        } else if usage.bytes_of(namespace) + added > limits.namespace {
+            let most = kib(limits.namespace);
+            Some(format!("the namespace {namespace} has reached timers.max_namespace_size, {most} KiB"))
+        } else {
+            (count > MAX_TIMERS_PER_SCHEDULE)
+                .then(|| format!("a schedule has at most {MAX_TIMERS_PER_SCHEDULE} timers"))
+        }
+    };
+    let sizes =
+        changes.iter().filter_map(|change| Some(Timer::size(&change.key, &change.set.as_ref()?.payload)));
+    let at_most: u64 = sizes.sum();
+    if current.is_some_and(|set| exceeded(set.len() + changes.len(), at_most).is_none()) {
+        return Ok(());
+    }
+    // Near a limit, and for the first timer of a schedule, a copy shows the exact size.
+    let mut copy = current.cloned().unwrap_or_default();
+    let before = copy.bytes();
+    apply_to(&mut copy, changes, cx.commit.at);
+    let added = copy.bytes().saturating_sub(before);
+    match exceeded(copy.len(), added).filter(|_| added > 0 || copy.len() > MAX_TIMERS_PER_SCHEDULE) {
+        Some(why) => Err(Rejection::Limit(why.into())),
+        None => Ok(()),
+    }
+}
+
+/// Returns for each change whether its key had a timer.
+fn apply_to(timers: &mut TimerSet, changes: &[&TimerChange], now: Timestamp) -> Vec<bool> {
+    let apply = |TimerChange { key, set }: &TimerChange| {
+        let before = timers.time_of(key);
+        match (set, before) {
+            (Some(SetTimer { if_absent: true, .. }), Some(_)) | (None, None) => {}
+            (Some(SetTimer { when, payload, .. }), _) => {
+                timers.set(Timer { key, at: when.resolve(now), payload }, before)
+            }
+            (None, Some(at)) => timers.remove(key, at),
+        }
+        before.is_some()
+    };
+    changes.iter().copied().map(apply).collect()
+}
+
+/// Records the changes that had an effect. Payloads reach the ledger only with their firing.
+fn record(cx: &mut ApplyContext<'_>, uid: ScheduleUid, changes: &[&TimerChange], existed: &[bool], by: &str) {
+    let (mut set, mut cancelled) = (Vec::new(), Vec::new());
+    for (change, existed) in changes.iter().zip(existed) {
+        match &change.set {
+            Some(new) if !(new.if_absent && *existed) => {
+                set.push((change.key.clone(), new.when.resolve(cx.commit.at)))
+            }
+            None if *existed => cancelled.push(change.key.clone()),
+            Some(_) | None => {}
+        }
+    }
+    if !set.is_empty() || !cancelled.is_empty() {
+        cx.emit(Event::TimersChanged { uid, set, cancelled, by: by.into(), needs: Needs });
+    }
+}
+
+/// Fires up to `most` timers that are due, and returns their number. Begins with the schedule of the oldest one.
+pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
+    let (now, mut fired, mut bytes) = (cx.commit.at, 0, 0);
+    while fired < most
+        && bytes < BYTES_PER_TICK
+        && let Some((_, uid)) = cx.state.due().next_timer().filter(|(at, _)| *at <= now)
+        && let Some(schedule) = cx.state.schedule(uid)
+    {
+        let room = (most - fired).min(MAX_UNFINISHED - schedule.unfinished);
+        let due: Vec<DueTimer> = cx.state.change_timers(uid, |set| {
+            let next = || {
+                let timer = (bytes < BYTES_PER_TICK).then(|| set.take_due(now))??;
+                bytes += timer.payload.as_deref().map_or(0, str::len);
+                Some(timer)
+            };
+            std::iter::from_fn(next).take(room as usize).collect()
+        });
+        for timer in due {
+            fire(cx, uid, timer);
+            fired += 1;
+        }
+    }
+    fired
+}
+
+fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, run, payload }: DueTimer) {
+    let mode = cx.state.schedule(uid).map(|schedule| schedule.definition.policy.overlap).unwrap_or_default();
+    // Where the overlap rule would skip a scheduled time, a timer waits for its turn.
+    let admission = match overlap::admit(cx, uid, mode) {
+        Admission::Skip => Admission::Hold,
+        admission => admission,
+    };
+    let new = NewFiring::of(FiringId { uid, scheduled_at: at, run }, FiringKind::Timer(Needs));
+    start::start(cx, NewFiring { payload, timer: Some(key), ..new }, admission);
+}

@@ -1,0 +1,187 @@
+//! Timers: delayed triggers of a schedule. A timer is a key, a time and a payload.
+//!
+//! A timer takes 28 bytes more than its payload and twice its key. It leaves the state when it fires or is cancelled. The
+//! rules are in [`crate::machine`].
+
+use std::hash::BuildHasher;
+
+use foldhash::fast::FixedState;
+use serde::{Deserialize, Serialize};
+
+use crate::id::RerunNumber;
+use crate::packed::{PackedMap, RECORD_HEADER};
+use crate::time::Timestamp;
+
+/// The longest key, in bytes.
+pub const MAX_KEY: usize = 256;
+/// The most timers that one request sets and cancels.
+pub const MAX_CHANGES: usize = 10_000;
+/// While a schedule has this many unfinished firings, its timers wait. A firing takes several times the memory of a timer.
+pub const MAX_UNFINISHED: u32 = 10_000;
+/// The bytes that count for a schedule with timers, beside those of the timers.
+const SET_BYTES: u64 = 2_048;
+
+/// A timer that waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Timer<'a> {
+    /// Identifies it within its schedule.
+    pub key: &'a str,
+    /// When it fires.
+    pub at: Timestamp,
+    /// The JSON text for its firing. Empty means the payload of the schedule.
+    pub payload: &'a str,
+}
+
+impl Timer<'_> {
+    /// Returns the bytes that a timer with this key and this payload counts against the limits.
+    #[must_use]
+    pub const fn size(key: &str, payload: &str) -> u64 {
+        (2 * (RECORD_HEADER + size_of::<Timestamp>() + key.len()) + payload.len()) as u64
+    }
+}
+
+/// The most bytes of timers that wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimerLimits {
+    /// In the whole cluster.
+    pub cluster: u64,
+    /// In one namespace.
+    pub namespace: u64,
+}
+
+impl Default for TimerLimits {
+    fn default() -> Self {
+        Self { cluster: 512 << 20, namespace: 256 << 20 }
+    }
+}
+
+/// The timers of one schedule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimerSet {
+    /// From time and key to the payload.
+    by_time: PackedMap,
+    /// From the key to the time. Snapshots have this index too, because sorting millions of keys would delay a start.
+    by_key: PackedMap,
+    /// The time of the timer that fired last, and how many of that time have fired. It is not needed after the set was
+    /// empty, because new timers are always later.
+    fired: (Timestamp, u32),
+}
+
+impl TimerSet {
+    /// Returns the number of timers.
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    /// Returns true if there is no timer.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the bytes that count against the limits.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        if self.is_empty() { 0 } else { SET_BYTES + (self.by_time.bytes() + self.by_key.bytes()) as u64 }
+    }
+
+    /// Returns the timer with this key.
+    #[must_use]
+    pub fn get<'a>(&'a self, key: &'a str) -> Option<Timer<'a>> {
+        self.with_payload(key, self.time_of(key)?)
+    }
+
+    /// Returns the timer that fires next.
+    #[must_use]
+    pub fn first(&self) -> Option<Timer<'_>> {
+        self.by_time.first().map(timer_of)
+    }
+
+    /// Returns the timers in the order in which they fire, starting at this time and key.
+    pub fn by_time<'a>(&'a self, at: Timestamp, key: &str) -> impl Iterator<Item = Timer<'a>> + use<'a> {
+        self.by_time.iter_from(&position(at, key)).map(timer_of)
+    }
+
+    /// Returns the timers in the order of the bytes of their keys, starting at this one.
+    pub fn by_key<'a>(&'a self, key: &str) -> impl Iterator<Item = Timer<'a>> + use<'a> {
+        self.by_key
+            .iter_from(key.as_bytes())
+            .filter_map(|(key, at)| self.with_payload(text(key), read_time(at)))
+    }
+
+    pub(crate) fn time_of(&self, key: &str) -> Option<Timestamp> {
+        self.by_key.get(key.as_bytes()).map(read_time)
+    }
+
+    /// Adds or replaces a timer. `before` is the time of the one that it replaces.
+    pub(crate) fn set(&mut self, Timer { key, at, payload }: Timer<'_>, before: Option<Timestamp>) {
+        if let Some(before) = before {
+            self.by_time.remove(&position(before, key));
+        }
+        self.by_time.insert(&position(at, key), payload.as_bytes());
+        self.by_key.insert(key.as_bytes(), &time_bytes(at));
+    }
+
+    /// Removes the timer with this key and this time.
+    pub(crate) fn remove(&mut self, key: &str, at: Timestamp) {
+        self.by_time.remove(&position(at, key));
+        self.by_key.remove(key.as_bytes());
+    }
+
+    /// Removes the first timer if it is due.
+    pub(crate) fn take_due(&mut self, now: Timestamp) -> Option<DueTimer> {
+        let Timer { key, at, payload } = self.first().filter(|timer| timer.at <= now)?;
+        let place = if self.fired.0 == at { self.fired.1 } else { 0 };
+        let payload = (!payload.is_empty()).then(|| payload.into());
+        let due = DueTimer { key: key.into(), at, run: RerunNumber::of_timer(place), payload };
+        self.remove(&due.key, at);
+        self.fired = (at, place + 1);
+        Some(due)
+    }
+
+    /// Returns true if both maps have the same timers, and all texts are valid. Reads each map once, in its order.
+    pub(crate) fn is_consistent(&self) -> bool {
+        let hash = |at: &[u8], key: &[u8]| FixedState::default().hash_one((at, key));
+        let by_key = self.by_key.iter().fold(0, |sum, (key, at)| sum ^ hash(at, key));
+        let by_time = self.by_time.iter().try_fold(0, |sum, (position, payload)| {
+            let (at, key) = position.split_at_checked(size_of::<Timestamp>())?;
+            str::from_utf8(key).and(str::from_utf8(payload)).ok().map(|_| sum ^ hash(at, key))
+        });
+        !self.is_empty() && by_time == Some(by_key)
+    }
+
+    fn with_payload<'a>(&'a self, key: &'a str, at: Timestamp) -> Option<Timer<'a>> {
+        Some(Timer { key, at, payload: text(self.by_time.get(&position(at, key))?) })
+    }
+}
+
+/// A timer that has left its set to fire.
+pub(crate) struct DueTimer {
+    pub(crate) key: Box<str>,
+    pub(crate) at: Timestamp,
+    pub(crate) run: RerunNumber,
+    pub(crate) payload: Option<Box<str>>,
+}
+
+/// Returns bytes that sort like the time.
+pub(crate) const fn time_bytes(at: Timestamp) -> [u8; 8] {
+    (at.as_millis() ^ i64::MIN).to_be_bytes()
+}
+
+/// Reads the result of [`time_bytes`].
+pub(crate) fn read_time(bytes: &[u8]) -> Timestamp {
+    Timestamp::from_millis(i64::from_be_bytes(*bytes.first_chunk().expect("a time")) ^ i64::MIN)
+}
+
+fn position(at: Timestamp, key: &str) -> Vec<u8> {
+    [&time_bytes(at), key.as_bytes()].concat()
+}
+
+fn timer_of<'a>((position, payload): (&'a [u8], &'a [u8])) -> Timer<'a> {
+    Timer { key: text(&position[size_of::<Timestamp>()..]), at: read_time(position), payload: text(payload) }
+}
+
+fn text(bytes: &[u8]) -> &str {
+    str::from_utf8(bytes).expect("a set has only texts")
+}

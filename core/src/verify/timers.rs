@@ -1,0 +1,114 @@
+//! Checks that each timer fires once, at its time, unless it was cancelled.
+//!
+//! The timers of a schedule fire in the order of their times. So one that still waits after a later one has fired is missing.
+
+use std::collections::BTreeMap;
+
+use super::Verifier;
+use super::attempts::PartialViolation;
+use super::context::ScheduleRef;
+use super::report::{RowPosition, ViolationKind};
+use super::schedule::TrackedState;
+use crate::cron::timestamp_text;
+use crate::event::{Event, EventRow};
+use crate::firing::{FiringId, FiringKind};
+use crate::id::ScheduleUid;
+use crate::packed::PackedMap;
+use crate::time::Timestamp;
+use crate::timer::{MAX_UNFINISHED, read_time, time_bytes};
+
+/// The timers that wait, by schedule.
+pub(super) type TimerTrackers = BTreeMap<ScheduleUid, TimerTracker>;
+
+#[derive(Debug, Default)]
+pub(super) struct TimerTracker {
+    /// From the key to the time.
+    waiting: PackedMap,
+    /// The time of the latest timer that has fired.
+    fired_until: Timestamp,
+    /// When the schedule last fired a timer, or may have become able to.
+    active_at: Timestamp,
+}
+
+impl Verifier {
+    /// Follows the rows that concern timers.
+    pub(super) fn track_timers(&mut self, place: RowPosition, row: &EventRow) {
+        match &row.event {
+            Event::TimersChanged { uid, set, cancelled, .. } => {
+                if !self.schedules.contains_key(uid) {
+                    return self.report_unknown(place, *uid, None);
+                }
+                let waiting = &mut self.timers.entry(*uid).or_default().waiting;
+                set.iter().for_each(|(key, at)| waiting.insert(key.as_bytes(), &time_bytes(*at)));
+                cancelled.iter().for_each(|key| _ = waiting.remove(key.as_bytes()));
+            }
+            Event::Fired { firing, kind: FiringKind::Timer(_), timer, .. } => {
+                let violation = self.timer_fired(*firing, timer.0.as_deref().unwrap_or_default(), row.at);
+                let is_in_scope = self.schedules.get(&firing.uid).is_some_and(|tracker| tracker.is_in_scope);
+                if is_in_scope && self.checker.scope.covers(firing.scheduled_at) {
+                    self.checker.findings.counts.timers += 1;
+                    self.report(place, *firing, violation);
+                }
+            }
+            Event::Resumed { uid, .. } | Event::AttemptEnded { firing: FiringId { uid, .. }, .. } => {
+                self.timers.get_mut(uid).into_iter().for_each(|tracker| tracker.active_at = row.at);
+            }
+            Event::Deleted { uid, .. } => drop(self.timers.remove(uid)),
+            _ => {}
+        }
+    }
+
+    fn timer_fired(&mut self, firing: FiringId, key: &str, now: Timestamp) -> Option<PartialViolation> {
+        let tracker = self.timers.entry(firing.uid).or_default();
+        let set_for = tracker.waiting.get(key.as_bytes()).map(read_time);
+        tracker.waiting.remove(key.as_bytes());
+        (tracker.fired_until, tracker.active_at) = (tracker.fired_until.max(firing.scheduled_at), now);
+        let is_paused =
+            self.schedules.get(&firing.uid).is_some_and(|tracker| tracker.state == TrackedState::Paused);
+        // Checkpoints do not repeat timers. One of an older schedule may have been set in a deleted row.
+        let may_be_older = self.first_row_at.is_some() && firing.uid.index() <= self.first_index;
+        let (kind, what) = match set_for {
+            None if may_be_older => {
+                self.checker.findings.counts.unverified += 1;
+                return None;
+            }
+            None => (ViolationKind::Doubled, "had fired, was cancelled or was never set".to_owned()),
+            Some(at) if at != firing.scheduled_at => {
+                (ViolationKind::Phantom, format!("was set for {}", timestamp_text(at)))
+            }
+            Some(_) if is_paused => (ViolationKind::Phantom, "had to wait for the end of a pause".to_owned()),
+            Some(_) => return None,
+        };
+        Some((kind, format!("fired the timer {key:?}, which {what}")))
+    }
+
+    /// Counts the timers that wait at the end of the ledger, and reports those that had to fire by `horizon`.
+    pub(super) fn close_timers(&mut self, horizon: Timestamp) {
+        let end = self.checker.order.at;
+        for (uid, timers) in &self.timers {
+            let Some(schedule) = self.schedules.get(uid).filter(|tracker| tracker.is_in_scope) else {
+                continue;
+            };
+            // Unfinished firings from deleted rows are unknown, and can fill the schedule.
+            let can_fire = !matches!(schedule.state, TrackedState::Paused | TrackedState::Unknown)
+                && self.checker.work.unfinished_of(*uid) < MAX_UNFINISHED as usize
+                && (self.first_row_at.is_none() || uid.index() > self.first_index);
+            let is_stuck = can_fire && timers.active_at <= horizon;
+            let mut cx = self.checker.context(end, None);
+            for (key, at) in timers.waiting.iter().map(|(key, at)| (key, read_time(at))) {
+                if cx.scope.covers(at) && (at < timers.fired_until || is_stuck && at <= horizon) {
+                    let what = || format!("did not fire the timer {:?}", String::from_utf8_lossy(key));
+                    cx.report(
+                        ViolationKind::Missing,
+                        1,
+                        ScheduleRef { uid: *uid, name: Some(&schedule.name) },
+                        Some(at),
+                        what,
+                    );
+                } else {
+                    cx.findings.counts.timers_waiting += 1;
+                }
+            }
+        }
+    }
+}

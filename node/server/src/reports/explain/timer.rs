@@ -1,0 +1,76 @@
+//! Explains what became of a timer.
+
+use campanile_core::definition::ScheduleName;
+use campanile_core::machine::Machine;
+use campanile_core::schedule::Schedule;
+use campanile_core::time::{Span, Timestamp};
+use campanile_core::timer::MAX_UNFINISHED;
+
+use super::unknown_schedule;
+use crate::history::timers::TimerRecord;
+use crate::reports::Reports;
+use campanile_api::firing::Firing;
+use campanile_api::problem::Problem;
+use campanile_api::time::Rfc3339;
+use campanile_api::timer::{Timer, TimerExplanation};
+
+impl Reports<'_> {
+    /// Explains what happened last to the timer with a key.
+    ///
+    /// # Errors
+    /// `not_found` if the ledger has no schedule of that name.
+    pub fn explain_timer(
+        &self,
+        machine: &Machine,
+        name: &ScheduleName,
+        key: &str,
+    ) -> Result<TimerExplanation, Problem> {
+        let record = self.history.timer_record(machine, name, key)?.ok_or_else(|| unknown_schedule(name))?;
+        let TimerRecord { uid, firings, cancelled } = record;
+        let schedule = machine.schedule(uid);
+        let waiting = machine.timers_of(uid).and_then(|set| set.get(key));
+        let (verdict, what) = match (waiting.zip(schedule), cancelled, firings.first()) {
+            (Some((timer, schedule)), ..) => ("waiting", waits(timer.at, schedule, self.now())),
+            (None, Some((at, by)), _) => ("cancelled", format!("was cancelled by {by} at {}.", Rfc3339(at))),
+            (None, None, Some(firing)) => ("fired", fired(firing)),
+            (None, None, None) if schedule.is_none() => (
+                "unknown",
+                "has not fired. The schedule was deleted, which cancels all of its timers.".to_owned(),
+            ),
+            (None, None, None) => (
+                "unknown",
+                "does not wait, and the ledger has neither its firing nor its cancellation.".to_owned(),
+            ),
+        };
+        Ok(TimerExplanation {
+            schedule: name.to_string(),
+            key: key.to_owned(),
+            verdict: verdict.into(),
+            text: format!("The timer {key:?} of {name} {what}"),
+            timer: waiting.map(Timer::from),
+            firings,
+        })
+    }
+}
+
+fn waits(at: Timestamp, schedule: &Schedule, now: Timestamp) -> String {
+    let why = if schedule.is_paused() {
+        " It cannot fire before the schedule is resumed.".to_owned()
+    } else if at <= now && schedule.unfinished >= MAX_UNFINISHED {
+        format!(
+            " It fires when fewer than {MAX_UNFINISHED} firings of the schedule are unfinished; check its workers."
+        )
+    } else {
+        String::new()
+    };
+    format!("is set for {}.{why}", Rfc3339(at))
+}
+
+fn fired(Firing { id, scheduled_at, run, lateness_ms, state, reason, .. }: &Firing) -> String {
+    let how = match run {
+        0 => format!("fired {} later", Span::from_millis(*lateness_ms)),
+        _ => "was run again".to_owned(),
+    };
+    let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+    format!("was set for {scheduled_at}, and {how}. The state of {id} is {state}{reason}.")
+}
