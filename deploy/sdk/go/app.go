@@ -16,6 +16,9 @@
 //	}
 //
 // Each firing runs in one of the processes of the application. If the process dies, another one runs it again.
+//
+// A [Task] is a function without a time. It runs when one of its timers is due, or from [Schedules] that the program
+// creates while it runs. The package campaniletest tests jobs and tasks without a cluster.
 package campanile
 
 import (
@@ -23,12 +26,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"os/signal"
 	"slices"
-	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -38,11 +40,14 @@ const (
 	applicationLabel   = "application"
 	defaultConcurrency = 10
 	defaultTTL         = time.Minute
+	// maxHandlerNames is the maximum number of functions that a request for leases can name.
+	maxHandlerNames = 100
 )
 
 var errNoName = errors.New("campanile: the application has no name")
 
-// An App is an application with scheduled jobs. Set its fields before you call a method.
+// An App is an application with scheduled jobs. Set its fields before you call a method, and declare all jobs and
+// tasks before you run it.
 type App struct {
 	// Name identifies the application in the cluster. Its schedules have the label "application" with this value.
 	Name string
@@ -55,103 +60,121 @@ type App struct {
 	TTL time.Duration
 	// Namespaces limits this process to the jobs of these namespaces. The default is all that the token allows.
 	Namespaces []string
+	// Namespace is the namespace of names that have none. The default is "default".
+	Namespace string
+	// DrainWithin limits the wait for running jobs at a shutdown. After it, their contexts end with [ErrShutdown], and
+	// they have 2 more seconds to return. The default is no limit.
+	DrainWithin time.Duration
 
+	// schedules have names with a namespace.
 	schedules []Schedule
-	handlers  map[string]Handler
+	handlers  handlers
+	health    health
+	// firstApply is done when the first apply has ended. It is nil until that begins.
+	firstApply atomic.Pointer[context.Context]
+	// claimInterval replaces the constant in tests.
+	claimInterval time.Duration
+}
+
+// handlers has the functions of tasks by their names, and those of other jobs by namespace/name.
+type handlers map[string]Handler
+
+// of returns the function of a job, or nil.
+func (h handlers) of(job *Job) Handler {
+	if job.Kind == "notification" && job.Handler == "" {
+		return nil
+	}
+	return h[job.function()]
+}
+
+// function returns the name that selects the function of a job.
+func (j *Job) function() string {
+	return cmp.Or(j.Handler, j.Schedule)
 }
 
 // Handle declares a job. It panics if the schedule has been declared before, or the handler is nil.
 func (a *App) Handle(schedule Schedule, handler Handler) {
-	name := schedule.fullName()
+	schedule.Name = qualify(schedule.Name, a.Namespace)
+	function := cmp.Or(schedule.handler, schedule.Name)
 	if handler == nil {
-		panic("campanile: no handler for " + name)
+		panic("campanile: no handler for " + function)
 	}
-	if a.handlers[name] != nil {
-		panic("campanile: two handlers for " + name)
+	// A job and a task have different keys in the map, but cannot share a schedule.
+	_, name, _ := strings.Cut(schedule.Name, "/")
+	hasName := func(other Schedule) bool { return other.Name == schedule.Name }
+	isTask := a.handlers[name] != nil && slices.ContainsFunc(a.schedules, hasName)
+	if isTask || a.handlers[function] != nil || a.handlers[schedule.Name] != nil {
+		panic("campanile: two handlers for " + function)
 	}
 	if a.handlers == nil {
-		a.handlers = map[string]Handler{}
+		a.handlers = handlers{}
 	}
-	a.handlers[name] = handler
+	a.handlers[function] = handler
 	a.schedules = append(a.schedules, schedule)
 }
 
-// Run stores the schedules with [App.Apply], and then runs jobs with [App.Work].
-func (a *App) Run(ctx context.Context) error {
-	if _, err := a.Apply(ctx); err != nil {
-		return err
+// Jobs returns the declared jobs and tasks, in the order of their declaration. Their names have a namespace.
+func (a *App) Jobs() []Schedule {
+	return slices.Clone(a.schedules)
+}
+
+// A Result says how a function has ended.
+type Result struct {
+	// Job is the job that the function got.
+	Job *Job
+	// Outcome is "succeeded", "retry", or "failed" after an error from [Permanent].
+	Outcome string
+	// Output is what the function has logged.
+	Output string
+	// Err is the error of the function.
+	Err error
+}
+
+// Call runs the function of a job once, without a cluster. [Job.Handler] selects it, or else [Job.Schedule]. It is
+// meant for tests: see the package campaniletest.
+func (a *App) Call(ctx context.Context, job *Job) Result {
+	var err error
+	if handler := a.handlers.of(job); handler != nil {
+		err = call(ctx, handler, job)
+	} else {
+		err = Permanent(fmt.Errorf("campanile: the application declares no function for %s", job.function()))
 	}
-	return a.Work(ctx)
+	return Result{Job: job, Outcome: newReport(job, err, nil).Outcome, Output: job.output.text(), Err: err}
 }
 
-// Changes lists what [App.Apply] changed. Schedules are listed as namespace/name.
-type Changes struct {
-	Created   []string `json:"created"`
-	Changed   []string `json:"changed"`
-	Unchanged []string `json:"unchanged"`
-	// Pruned lists the schedules that were deleted because the application does not declare them anymore.
-	Pruned   []string  `json:"pruned"`
-	Warnings []Warning `json:"warnings"`
-}
-
-// A Warning is about a definition that is valid, but often a mistake.
-type Warning struct {
-	// Schedule is the schedule, as namespace/name.
-	Schedule string `json:"-"`
-	// Pointer is the position of the field in the schedule, as a JSON pointer.
-	Pointer string `json:"pointer"`
-	// Message explains the problem.
-	Message string `json:"message"`
-}
-
-// Apply stores the declared schedules in the cluster. It deletes the schedules of the application that are not declared
-// anymore, and does not touch others. Either all changes succeed or none.
+// Run stores the schedules like [App.Apply], and then runs jobs like [App.Work].
 //
-// All processes of an application must declare the same schedules. To deploy without an overlap of two versions, call
-// Apply in one step of the deployment, and only [App.Work] in the processes.
-func (a *App) Apply(ctx context.Context) (*Changes, error) {
-	if a.Name == "" {
-		return nil, errNoName
-	}
-	definitions := make([]any, len(a.schedules))
-	for i, schedule := range a.schedules {
-		definitions[i] = schedule.definition(a.Name)
-	}
-	body := map[string]any{
-		"schedules":   definitions,
-		"prune_label": map[string]string{applicationLabel: a.Name},
-	}
-	changes := &Changes{}
-	if err := a.client().Do(ctx, http.MethodPost, "/v1/apply", body, changes); err != nil {
-		var rejected *Error
-		if errors.As(err, &rejected) {
-			for i, field := range rejected.Fields {
-				rejected.Fields[i].Schedule, rejected.Fields[i].Pointer = a.locate(field.Pointer)
-			}
+// It waits for an absent cluster until ctx is done. It fails only if waiting cannot help: for an invalid schedule, a
+// rejected token, or a schedule that belongs to another application.
+//
+// While processes with a newer set of schedules run, it leaves their schedules as they are, and only runs jobs. It
+// stores its own schedules again after those processes have been away for 2 minutes, as after a rollback.
+func (a *App) Run(ctx context.Context) error {
+	endApply := a.beginApply()
+	defer endApply()
+	return a.live(ctx, func(ctx context.Context, stop func()) error {
+		d, err := a.deployment()
+		if err != nil {
+			return err
 		}
-		return nil, err
-	}
-	log := a.client().logger()
-	for i, warning := range changes.Warnings {
-		changes.Warnings[i].Schedule, changes.Warnings[i].Pointer = a.locate(warning.Pointer)
-		log.Warn(warning.Message, "schedule", changes.Warnings[i].Schedule)
-	}
-	log.Info("schedules applied", "application", a.Name, "created", changes.Created, "changed", changes.Changed,
-		"unchanged", len(changes.Unchanged), "pruned", changes.Pruned)
-	return changes, nil
-}
-
-// locate returns the schedule to which a pointer into the set of schedules leads, and the pointer in the schedule.
-func (a *App) locate(pointer string) (schedule, rest string) {
-	parts := strings.SplitN(pointer, "/", 4)
-	if len(parts) < 3 || parts[1] != "schedules" {
-		return "", pointer
-	}
-	index, err := strconv.Atoi(parts[2])
-	if err != nil || index < 0 || index >= len(a.schedules) {
-		return "", pointer
-	}
-	return a.schedules[index].fullName(), pointer[len("/schedules/"+parts[2]):]
+		d.onFailure = a.health.failed
+		if err := d.update(ctx); err != nil {
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return nil
+			}
+			return err
+		}
+		endApply()
+		kept := make(chan error)
+		go func() {
+			err := d.keep(ctx, cmp.Or(a.claimInterval, claimInterval))
+			stop()
+			kept <- err
+		}()
+		err = a.work(ctx, stop, nil)
+		stop()
+		return cmp.Or(err, <-kept)
+	})
 }
 
 // Work runs jobs until ctx is done or the process receives SIGTERM or an interrupt. Then it takes no new jobs, waits
@@ -159,6 +182,22 @@ func (a *App) locate(pointer string) (schedule, rest string) {
 //
 // It works on the given queues, or else on the queues of all declared schedules. While no node responds, it retries.
 func (a *App) Work(ctx context.Context, queues ...string) error {
+	return a.live(ctx, func(ctx context.Context, stop func()) error { return a.work(ctx, stop, queues) })
+}
+
+// live calls run with a context that also ends at a signal or by stop, and tracks the health meanwhile.
+func (a *App) live(ctx context.Context, run func(ctx context.Context, stop func()) error) error {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop)
+	end := a.health.begin(ctx, a.client())
+	err := run(ctx, stop)
+	end(err)
+	return err
+}
+
+// work runs a worker for each queue. If one fails, it stops the others.
+func (a *App) work(ctx context.Context, stop func(), queues []string) error {
 	if a.Name == "" {
 		return errNoName
 	}
@@ -172,39 +211,56 @@ func (a *App) Work(ctx context.Context, queues ...string) error {
 	if len(queues) == 0 {
 		return errors.New("campanile: the application has no jobs")
 	}
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	context.AfterFunc(ctx, stop)
+	drained := context.Background()
+	if a.DrainWithin > 0 {
+		var cancel context.CancelFunc
+		drained, cancel = withGrace(ctx, a.DrainWithin)
+		defer cancel()
+	}
+	results := make(chan error)
+	for _, queue := range queues {
+		w := a.worker(queue, drained)
+		go func() {
+			err := w.run(ctx)
+			stop()
+			w.finish()
+			results <- err
+		}()
+	}
+	var failure error
+	for range queues {
+		failure = cmp.Or(failure, <-results)
+	}
+	return failure
+}
 
+func (a *App) worker(queue string, drained context.Context) *worker {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "unknown"
 	}
-	concurrency := a.Concurrency
-	if concurrency <= 0 {
-		concurrency = defaultConcurrency
+	w := &worker{
+		client:      a.client(),
+		queue:       queue,
+		namespaces:  a.Namespaces,
+		name:        fmt.Sprintf("%s/%d", host, os.Getpid()),
+		concurrency: cmp.Or(max(a.Concurrency, 0), defaultConcurrency),
+		ttl:         cmp.Or(a.TTL, defaultTTL),
+		handlers:    a.handlers,
+		drained:     drained,
+		health:      &a.health,
+		onFailure:   a.health.failed,
 	}
-	results := make(chan error)
-	for _, queue := range queues {
-		w := &worker{
-			client:      a.client(),
-			queue:       queue,
-			namespaces:  a.Namespaces,
-			name:        fmt.Sprintf("%s/%d", host, os.Getpid()),
-			concurrency: concurrency,
-			ttl:         cmp.Or(a.TTL, defaultTTL),
-			handlers:    a.handlers,
-		}
-		go func() { results <- w.run(ctx) }()
-	}
-	var failure error
-	for range queues {
-		if err := <-results; err != nil {
-			failure = cmp.Or(failure, err)
-			stop()
+	if len(a.schedules) <= maxHandlerNames {
+		for _, schedule := range a.schedules {
+			w.handlerNames = append(w.handlerNames, cmp.Or(schedule.handler, schedule.Name))
 		}
 	}
-	return failure
+	return w
+}
+
+func (a *App) namespace() string {
+	return cmp.Or(a.Namespace, "default")
 }
 
 func (a *App) client() *Client {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"runtime/debug"
 	"time"
@@ -28,9 +29,13 @@ type lease struct {
 	MayOutlive bool `json:"may_outlive_lease"`
 
 	timer leaseTimer
+	// hasPassedSlot is true if the request with the report has taken over the room of this job.
+	hasPassedSlot bool
 }
 
 type settleRequest struct {
+	// Lease is set only in a batch.
+	Lease      string `json:"lease,omitempty"`
 	Outcome    string `json:"outcome"`
 	Output     string `json:"output,omitempty"`
 	Error      string `json:"error,omitempty"`
@@ -40,63 +45,90 @@ type settleRequest struct {
 // handle runs the job of a lease that was requested at the time sent, and reports its result. The end of working limits
 // only the retries of the report.
 func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
-	log := w.client.logger().With("schedule", l.Schedule, "firing", l.Firing, "attempt", l.Attempt)
 	l.timer = newLeaseTimer(l, w.ttl, sent, time.Now())
 	ctx := context.WithoutCancel(working)
 	held, lose := context.WithCancelCause(ctx)
 	defer lose(nil)
 	jobCtx, cancelJob := context.WithCancelCause(held)
 	defer cancelJob(nil)
+	defer context.AfterFunc(w.drained, func() { cancelJob(ErrShutdown) })()
 	if err := w.confirm(ctx, l, cancelJob); err != nil && (!l.MayOutlive || isLeaseLost(err)) {
-		log.Warn("job not started", "error", err)
+		w.log(slog.LevelWarn, "job not started", l, "error", err)
 		return
 	}
 
-	heartbeats, stopHeartbeats := context.WithCancel(held)
-	defer stopHeartbeats()
-	kept := make(chan struct{})
-	go func() {
-		defer close(kept)
-		w.keep(heartbeats, l, cancelJob, lose)
-	}()
-	go w.watch(heartbeats, l, cancelJob, lose)
-
+	stopHeartbeats := startAfter(held, time.Until(l.timer.nextCheck()), func(ctx context.Context) {
+		w.keep(ctx, l, cancelJob, lose)
+	})
+	stopWatching := startAfter(held, watchDelay, func(ctx context.Context) { w.watch(ctx, l, cancelJob, lose) })
 	finishUpload := w.startUpload(ctx, l)
 	started := time.Now()
 	err := call(jobCtx, w.handler(&l.Job), &l.Job)
+	took := time.Since(started)
 	// What happens to the lease after this moment has not stopped the job.
 	stopped := context.Cause(jobCtx)
 	stopHeartbeats()
-	<-kept
+	stopWatching()
 	// Most of the lease must be left for the report.
 	uploadTime := min(time.Until(l.timer.end)/4, lastUploadTime)
 	if lost := context.Cause(held); stopped != nil && lost != nil {
 		stopped, uploadTime, l.timer.end = lost, lastUploadTime, time.Now()
 	}
-	report := newReport(&l.Job, err, stopped)
-	log = log.With("outcome", report.Outcome, "took", time.Since(started))
-	if err = cmp.Or(err, stopped); err != nil {
-		log = log.With("error", err)
+	if errors.Is(stopped, ErrShutdown) {
+		// The cluster has not asked for the stop, so the result counts like any other.
+		stopped = nil
 	}
+	report := newReport(&l.Job, err, stopped)
 	finishUpload(uploadTime)
 	why := w.settle(working, l, report, stopped != nil)
-	switch {
-	case why != nil:
-		log.Warn("the result does not count", "why", why)
-	case err != nil:
-		log.Warn("job ended")
-	default:
-		log.Info("job ended")
+
+	level, message, details := slog.LevelInfo, "job ended", []any{"outcome", report.Outcome, "took", took}
+	if err = cmp.Or(err, stopped); err != nil {
+		level, details = slog.LevelWarn, append(details, "error", err)
+	}
+	if why != nil {
+		level, message, details = slog.LevelWarn, "the result does not count", append(details, "why", why)
+	}
+	w.log(level, message, l, details...)
+}
+
+// log writes a message about an attempt.
+func (w *worker) log(level slog.Level, message string, l *lease, details ...any) {
+	if log, ctx := w.client.logger(), context.Background(); log.Enabled(ctx, level) {
+		attempt := []any{"schedule", l.Schedule, "firing", l.Firing, "attempt", l.Attempt}
+		log.Log(ctx, level, message, append(attempt, details...)...)
+	}
+}
+
+// startAfter runs work in a goroutine after a delay, so that a short job needs none. The returned function prevents the
+// work, or cancels its context and waits for it.
+func startAfter(ctx context.Context, delay time.Duration, work func(context.Context)) (stop func()) {
+	stopped, ended := make(chan struct{}), make(chan struct{})
+	timer := time.AfterFunc(delay, func() {
+		defer close(ended)
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		go func() {
+			<-stopped
+			cancel()
+		}()
+		work(ctx)
+	})
+	return func() {
+		if !timer.Stop() {
+			close(stopped)
+			<-ended
+		}
 	}
 }
 
 // handler returns the function that runs a job.
 func (w *worker) handler(job *Job) Handler {
-	if handler := w.handlers[job.Schedule]; handler != nil && job.Kind != "notification" {
+	if handler := w.handlers.of(job); handler != nil {
 		return handler
 	}
 	return func(context.Context, *Job) error {
-		err := fmt.Errorf("worker %s has no function for %s (%s)", w.name, job.Schedule, job.Kind)
+		err := fmt.Errorf("worker %s has no function for %s (%s)", w.name, job.function(), job.Kind)
 		// Another version of the application may have the function.
 		return RetryAfter(err, otherVersionWait)
 	}
@@ -113,7 +145,7 @@ func call(ctx context.Context, handler Handler, job *Job) (err error) {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return handler(ctx, job)
+	return handler(context.WithValue(ctx, jobKey{}, job), job)
 }
 
 // confirm sends a heartbeat before the job starts, if one is due. This is usual after a long wait for work.
@@ -131,8 +163,7 @@ func (w *worker) confirm(ctx context.Context, l *lease, cancelJob context.Cancel
 // keep extends the lease until ctx is done or the lease is lost.
 func (w *worker) keep(ctx context.Context, l *lease, cancelJob, lose context.CancelCauseFunc) {
 	for ctx.Err() == nil {
-		// If the job must stop before the next heartbeat is due, its deadline is reached.
-		sleep(ctx, time.Until(earlier(l.timer.nextHeartbeat, l.timer.stopAt())))
+		sleep(ctx, time.Until(l.timer.nextCheck()))
 		stop, err := w.heartbeat(ctx, l, l.timer.stopAt())
 		switch {
 		case ctx.Err() != nil:
@@ -146,7 +177,7 @@ func (w *worker) keep(ctx context.Context, l *lease, cancelJob, lose context.Can
 
 // watch stops the job as soon as a node knows that it must stop, without waiting for the next heartbeat.
 func (w *worker) watch(ctx context.Context, l *lease, cancelJob, lose context.CancelCauseFunc) {
-	for sleep(ctx, watchDelay); ctx.Err() == nil; sleep(ctx, watchDelay) {
+	for ; ctx.Err() == nil; sleep(ctx, watchDelay) {
 		var answer struct{ Stop bool }
 		err := w.client.send(ctx, request{
 			method:     http.MethodGet,
@@ -154,9 +185,8 @@ func (w *worker) watch(ctx context.Context, l *lease, cancelJob, lose context.Ca
 			tryTimeout: pollWait + tryTimeout,
 		}, &answer)
 		// An old node does not have this route, and answers not_found. Heartbeats then stop the job.
-		var rejected *Error
 		switch {
-		case errors.As(err, &rejected) && rejected.Code == "lease_lost":
+		case hasCode(err, "lease_lost"):
 			lose(fmt.Errorf("%w: %w", ErrLeaseLost, err))
 		case answer.Stop:
 			cancelJob(ErrCancelled)
@@ -185,6 +215,7 @@ func (w *worker) heartbeat(ctx context.Context, l *lease, until time.Time) (stop
 			path:       "/v1/leases/" + l.ID + "/heartbeat",
 			body:       map[string]string{"ttl": durationText(w.ttl)},
 			tryTimeout: timeout,
+			onFailure:  w.onFailure,
 		}, &answer)
 		if err != nil && !isLeaseLost(err) {
 			// The lease is valid until its end, and even a missing permission can be temporary.
@@ -232,7 +263,7 @@ func newReport(job *Job, err, stopped error) settleRequest {
 
 // settle reports the result until a node answers, or working is done.
 func (w *worker) settle(working context.Context, l *lease, report settleRequest, wasStopped bool) error {
-	for {
+	for canShare := !wasStopped; ; canShare = false {
 		left := max(time.Until(l.timer.end), reportTime)
 		// A job that was asked to stop can still succeed, but only within its lease.
 		if wasStopped && report.Outcome == "succeeded" {
@@ -240,13 +271,20 @@ func (w *worker) settle(working context.Context, l *lease, report settleRequest,
 				report.Outcome, left = "cancelled", reportTime
 			}
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(working), left)
+		until := time.Now().Add(left)
+		if canShare {
+			if isAnswered, err := w.settleTogether(working, l, report, until); isAnswered {
+				return err
+			}
+		}
+		ctx, cancel := context.WithDeadline(context.WithoutCancel(working), until)
 		err := w.client.send(ctx, request{
 			method:     http.MethodPost,
 			path:       "/v1/leases/" + l.ID + "/settle",
 			body:       report,
 			key:        newKey(),
 			tryTimeout: shareOf(left),
+			onFailure:  w.onFailure,
 		}, nil)
 		isUnanswered := err != nil && ctx.Err() != nil
 		cancel()

@@ -34,6 +34,8 @@ func TestOutcomeOfAJobThatReturnsNilDependsOnWhyItWasStopped(t *testing.T) {
 				case r.Method == http.MethodGet:
 					w.WriteHeader(test.status)
 					w.Write([]byte(test.body))
+				case strings.HasPrefix(r.URL.Path, "/v1/queues/"):
+					w.WriteHeader(404)
 				case test.isLate && report.Outcome == "succeeded":
 					w.WriteHeader(503)
 				case strings.HasSuffix(r.URL.Path, "/settle"):
@@ -42,7 +44,7 @@ func TestOutcomeOfAJobThatReturnsNilDependsOnWhyItWasStopped(t *testing.T) {
 			})}}
 			l := granted(time.Hour)
 			l.MayOutlive = true
-			w := &worker{client: client, ttl: 3 * time.Second, handlers: map[string]Handler{
+			w := &worker{client: client, ttl: 3 * time.Second, drained: context.Background(), handlers: handlers{
 				l.Schedule: func(ctx context.Context, _ *Job) error {
 					sleep(ctx, 3*time.Second)
 					return nil

@@ -78,17 +78,20 @@ type Client struct {
 // have the same Idempotency-Key, so the cluster executes the request once. If the cluster rejects it, the error is an
 // [*Error].
 func (c *Client) Do(ctx context.Context, method, path string, body, result any) error {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
-		defer cancel()
-	}
-	r := request{method: method, path: path, body: body, tryTimeout: tryTimeout}
-	if method != http.MethodGet {
-		r.key = newKey()
-	}
-	return c.send(ctx, r, result)
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	return c.send(ctx, request{method: method, path: path, body: body}.repeatable(), result)
 }
+
+func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, defaultTimeout)
+}
+
+// An encodedJSON is the body of a request that needs no further encoding.
+type encodedJSON []byte
 
 // A request can be sent more than once.
 type request struct {
@@ -100,6 +103,19 @@ type request struct {
 	tryTimeout time.Duration
 	// until is the end of the retries, after one try of each endpoint. If it is zero, only the context ends them.
 	until time.Time
+	// ifAbsent makes the request fail if the resource exists.
+	ifAbsent bool
+	// onFailure, if set, is called each time that all endpoints have failed.
+	onFailure func(error)
+}
+
+// repeatable returns the request with the usual time limit of a try, and a new key if it writes.
+func (r request) repeatable() request {
+	r.tryTimeout = tryTimeout
+	if r.method != http.MethodGet {
+		r.key = newKey()
+	}
+	return r
 }
 
 // send tries one endpoint after the other until one responds. It returns errors that a retry cannot fix at once.
@@ -107,13 +123,16 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 	if c.setup.Do(c.configure); c.err != nil {
 		return c.err
 	}
-	var body bytes.Buffer
-	if part, ok := r.body.([]byte); ok {
-		body.Write(part)
-	} else if r.body != nil {
-		encoder := json.NewEncoder(&body)
-		encoder.SetEscapeHTML(false)
-		if err := encoder.Encode(r.body); err != nil {
+	var body []byte
+	switch given := r.body.(type) {
+	case nil:
+	case []byte:
+		body = given
+	case encodedJSON:
+		body = given
+	default:
+		var err error
+		if body, err = encodeJSON(given); err != nil {
 			return fmt.Errorf("campanile: cannot write the request as JSON: %w", err)
 		}
 	}
@@ -121,6 +140,9 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 	first, wait := int(c.preferred.Load()), firstWait
 	for try := 0; ctx.Err() == nil; try++ {
 		if try > 0 && try%len(c.endpoints) == 0 {
+			if r.onFailure != nil {
+				r.onFailure(failure)
+			}
 			// A random part keeps workers from retrying at the same moment.
 			pause := wait/2 + mathrand.N(wait/2)
 			if !r.until.IsZero() && time.Until(r.until) < pause {
@@ -134,7 +156,7 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 			wait = min(2*wait, longestWait)
 		}
 		index := (first + try) % len(c.endpoints)
-		err := c.try(ctx, c.endpoints[index], r, body.Bytes(), result)
+		err := c.try(ctx, c.endpoints[index], r, body, result)
 		if err == nil {
 			c.preferred.Store(int64(index))
 			return nil
@@ -167,6 +189,9 @@ func (c *Client) try(ctx context.Context, endpoint string, r request, body []byt
 	}
 	if r.key != "" {
 		httpRequest.Header.Set("Idempotency-Key", r.key)
+	}
+	if r.ifAbsent {
+		httpRequest.Header.Set("If-None-Match", "*")
 	}
 	httpRequest.Header.Set("User-Agent", userAgent)
 	token := c.token.Load().(string)
@@ -277,7 +302,16 @@ func (c *Client) logger() *slog.Logger {
 	return cmp.Or(c.Logger, slog.Default())
 }
 
-// newKey returns a random idempotency key.
+// encodeJSON is [json.Marshal] without escapes for HTML, which would change the bytes of a payload.
+func encodeJSON(value any) ([]byte, error) {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(value)
+	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), err
+}
+
+// newKey returns a random key for a request or a timer.
 func newKey() string {
 	key := make([]byte, 16)
 	if _, err := rand.Read(key); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -72,6 +73,19 @@ func isTemporary(err error) bool {
 
 // isLeaseLost reports whether the cluster rejected a request because the lease has ended.
 func isLeaseLost(err error) bool {
+	return hasCode(err, "lease_lost", "not_found")
+}
+
+// isUnsupported reports whether this is how an old node rejects a route or a parameter, or a cluster with such a node.
+func isUnsupported(err error) bool {
+	return hasCode(err, "bad_request", "not_found", "method_not_allowed", "upgrade_required")
+}
+
+// hasCode reports whether the cluster rejected a request with one of the codes.
+func hasCode(err error, codes ...string) bool {
+	if err == nil {
+		return false
+	}
 	var rejected *Error
-	return errors.As(err, &rejected) && (rejected.Code == "lease_lost" || rejected.Code == "not_found")
+	return errors.As(err, &rejected) && slices.Contains(codes, rejected.Code)
 }

@@ -15,6 +15,9 @@ var (
 	// ErrLeaseLost is the cause of a job's context if a user cancelled the firing, its deadline has passed, or another
 	// worker may run it. The result does not count.
 	ErrLeaseLost = errors.New("the lease is lost")
+	// ErrShutdown is the cause of a job's context if the job still runs at the end of [App.DrainWithin]. The firing is
+	// tried again if the job then returns an error.
+	ErrShutdown = errors.New("the process shuts down")
 )
 
 // A Handler runs a job.
@@ -23,13 +26,13 @@ var (
 // [Permanent] and [RetryAfter] for other results. A panic counts as an error.
 //
 // The context ends if the job must stop. [context.Cause] then returns [ErrCancelled] or an error that wraps
-// [ErrLeaseLost]. It does not end when the worker shuts down: a running job completes.
+// [ErrLeaseLost]. When the worker shuts down, a running job completes, unless [App.DrainWithin] is set.
 //
 // A firing can run more than once, for example after a crash. Use [Job.Firing] as an idempotency key, and pass
 // [Job.FencingToken] to the systems that the job writes to.
 type Handler func(ctx context.Context, job *Job) error
 
-// WithPayload returns a handler that decodes the payload of the schedule into a value of type T. If the payload does
+// WithPayload returns a handler that decodes the payload of the firing into a value of type T. If the payload does
 // not fit, the firing fails and is not tried again.
 func WithPayload[T any](handler func(ctx context.Context, job *Job, payload T) error) Handler {
 	return func(ctx context.Context, job *Job) error {
@@ -41,6 +44,25 @@ func WithPayload[T any](handler func(ctx context.Context, job *Job, payload T) e
 		}
 		return handler(ctx, job, payload)
 	}
+}
+
+// WithResult is like [WithPayload] for a function that returns a value. After a success, the value is added to the
+// output as a line: a string as it is, anything else as JSON.
+func WithResult[T, R any](handler func(ctx context.Context, job *Job, payload T) (R, error)) Handler {
+	return WithPayload(func(ctx context.Context, job *Job, payload T) error {
+		result, err := handler(ctx, job, payload)
+		if err != nil {
+			return err
+		}
+		if text, isText := any(result).(string); isText {
+			job.Log(text)
+		} else if text, err := encodeJSON(result); err != nil {
+			job.Logf("%+v", result)
+		} else if string(text) != "null" {
+			job.Log(string(text))
+		}
+		return nil
+	})
 }
 
 // A Job is one attempt of a firing.
@@ -56,15 +78,19 @@ type Job struct {
 	// FencingToken grows with each attempt of a schedule. A system that remembers the highest token can reject a worker
 	// that was stalled and has lost its lease.
 	FencingToken uint64 `json:"fencing_token"`
-	// Kind says why the firing exists: "scheduled", "catch_up", "manual", "backfill", "rerun" or "follow_up".
+	// Kind says why the firing exists: "scheduled", "catch_up", "manual", "backfill", "rerun", "follow_up" or "timer".
 	Kind string `json:"kind"`
+	// Timer is the key of the timer that caused the firing, if one did.
+	Timer string `json:"timer"`
+	// Handler is the name of the task that runs the firing. It is empty for a job from [App.Handle].
+	Handler string `json:"handler"`
 	// Deadline is the time at which the job must end. It is in the year 9999 if the schedule has no deadline.
 	Deadline time.Time `json:"deadline"`
 	// Labels are the labels of the schedule.
 	Labels map[string]string `json:"labels"`
 	// Traceparent is the W3C trace context of the attempt.
 	Traceparent string `json:"traceparent"`
-	// Payload is the payload of the schedule. [WithPayload] decodes it.
+	// Payload is the payload of the timer or the schedule. [WithPayload] decodes it.
 	Payload json.RawMessage `json:"payload"`
 
 	output output

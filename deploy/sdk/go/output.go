@@ -62,6 +62,13 @@ func (o *output) next(offset int64) (int64, []byte) {
 	return offset, o.tail[len(o.tail)-int(o.total-offset):]
 }
 
+// text returns all bytes that are kept.
+func (o *output) text() string {
+	o.mutex.Lock()
+	defer o.mutex.Unlock()
+	return string(o.head) + string(o.tail)
+}
+
 // report returns the part that is stored with the result: all of it, or the last whole lines below a line that says how
 // much was left out. isComplete is false if the node needs an upload to have the whole output.
 func (o *output) report() (text string, isComplete bool) {
@@ -95,18 +102,14 @@ func tail(text string, most int) string {
 // startUpload uploads the output of a running job. The returned function ends that, and uploads the rest unless the
 // report of the result is enough.
 func (w *worker) startUpload(ctx context.Context, l *lease) (finish func(within time.Duration)) {
-	running, stop := context.WithCancel(ctx)
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		for sleep(running, uploadInterval); running.Err() == nil; sleep(running, uploadInterval) {
+	stop := startAfter(ctx, uploadInterval, func(running context.Context) {
+		for ; running.Err() == nil; sleep(running, uploadInterval) {
 			// An error that matters comes again in the last upload.
 			_ = w.upload(running, l)
 		}
-	}()
+	})
 	return func(within time.Duration) {
 		stop()
-		<-stopped
 		if _, isComplete := l.output.report(); isComplete && l.output.uploaded == 0 {
 			return
 		}

@@ -2,6 +2,7 @@ package campanile
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
@@ -33,7 +34,8 @@ const (
 // A Schedule says when a job runs, and how problems are handled. Fields with a zero value have the defaults of the
 // cluster.
 type Schedule struct {
-	// Name identifies the schedule. It can have a namespace, such as "billing/invoice-run".
+	// Name identifies the schedule. It can have a namespace, such as "billing/invoice-run". The default
+	// is [App.Namespace].
 	Name string
 
 	// Cron is a cron pattern with five fields, six fields with the seconds first, or a nickname such as "@daily".
@@ -62,10 +64,20 @@ type Schedule struct {
 	CatchUp CatchUp
 	// Labels are labels to filter schedules by.
 	Labels map[string]string
+	// Description is a text for people.
+	Description string
 
 	// Extra has other fields of a schedule by their names in the HTTP API, such as "exclude" or "on_failure". It replaces
 	// fields with the same name.
 	Extra map[string]any
+
+	// handler is the name of the task that runs the firings. It is empty if the name of the schedule selects the function.
+	handler string
+}
+
+// IsTask reports whether a schedule from [App.Jobs] was declared with [App.Task].
+func (s Schedule) IsTask() bool {
+	return s.handler != ""
 }
 
 // Retry limits the attempts of a firing and the waits between them.
@@ -92,10 +104,15 @@ type CatchUp struct {
 
 // fullName returns the name with its namespace.
 func (s Schedule) fullName() string {
-	if strings.Contains(s.Name, "/") {
-		return s.Name
+	return qualify(s.Name, "")
+}
+
+// qualify returns a name as namespace/name. If it has no namespace, it gets the given one, or else "default".
+func qualify(name, namespace string) string {
+	if strings.Contains(name, "/") {
+		return name
 	}
-	return "default/" + s.Name
+	return cmp.Or(namespace, "default") + "/" + name
 }
 
 // definition returns the schedule in the format of the HTTP API. The cluster checks the values.
@@ -112,7 +129,11 @@ func (s Schedule) definition(application string) map[string]any {
 	set(spec, "time_zone", s.TimeZone)
 	set(spec, "every", durationText(s.Every))
 	if !s.At.IsZero() {
-		spec["at"] = s.At.UTC().Format("2006-01-02T15:04:05.000Z07:00")
+		spec["at"] = timeText(s.At)
+	}
+	specs := []any{spec}
+	if len(spec) == 0 && s.handler != "" {
+		specs = []any{}
 	}
 	queue := map[string]any{"name": cmp.Or(s.Queue, application)}
 	set(queue, "priority", s.Priority)
@@ -120,11 +141,12 @@ func (s Schedule) definition(application string) map[string]any {
 	definition := map[string]any{
 		"namespace": namespace,
 		"name":      name,
-		"specs":     []any{spec},
+		"specs":     specs,
 		"target":    map[string]any{"queue": queue},
 		"labels":    labels,
 		"payload":   s.Payload,
 	}
+	set(definition, "description", s.Description)
 	set(definition, "overlap", s.Overlap)
 	set(definition, "deadline", durationText(s.Deadline))
 	if s.Retry != (Retry{}) {
@@ -143,7 +165,27 @@ func (s Schedule) definition(application string) map[string]any {
 		definition["catch_up"] = catchUp
 	}
 	maps.Copy(definition, s.Extra)
+	if s.handler != "" {
+		definition["target"] = withHandler(definition["target"], s.handler)
+	}
 	return definition
+}
+
+// withHandler returns a copy of a queue target that names a handler. The target can be any value from [Schedule.Extra].
+func withHandler(target any, handler string) any {
+	var fields map[string]any
+	if text, err := json.Marshal(target); err != nil || json.Unmarshal(text, &fields) != nil {
+		return target
+	}
+	if queue, ok := fields["queue"].(map[string]any); ok {
+		queue["handler"] = handler
+	}
+	return fields
+}
+
+// timeText returns a time in the format of the HTTP API, in whole milliseconds.
+func timeText(t time.Time) string {
+	return t.UTC().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
 // set adds a field unless its value is zero.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +21,10 @@ const (
 	stopGrace = 500 * time.Millisecond
 	// signOffTime limits the request that removes a worker from the list of the cluster.
 	signOffTime = 2 * time.Second
+	// lastReportTime is how long a worker waits for the jobs that it has cancelled at the end of the drain.
+	lastReportTime = 2 * time.Second
+	// fallbackTime is how long a worker does without a feature that a node has rejected.
+	fallbackTime = 10 * time.Second
 )
 
 // A worker runs the jobs of one queue.
@@ -29,44 +35,108 @@ type worker struct {
 	name        string
 	concurrency int
 	ttl         time.Duration
-	handlers    map[string]Handler
+	handlers    handlers
+	// handlerNames selects the firings that the worker asks for. If it is empty, the worker takes all.
+	handlerNames []string
+	// drained ends when running jobs must stop for the shutdown.
+	drained context.Context
+	health  *health
+	// onFailure is called each time that no node has answered.
+	onFailure func(error)
+
+	// free counts the room for further jobs. A request for leases takes its room before it is sent.
+	free                         slots
+	jobs                         sync.WaitGroup
+	reports                      reportQueue
+	withoutNames, withoutBatches fallback
 }
 
-// run leases and runs jobs until ctx is done, and then waits for the running ones. It returns errors that a retry
-// cannot fix, such as a missing permission.
+// A fallback remembers that a node does not support a feature. It expires, because nodes are upgraded.
+type fallback struct{ until atomic.Pointer[time.Time] }
+
+func (f *fallback) start() {
+	until := time.Now().Add(fallbackTime)
+	f.until.Store(&until)
+}
+
+func (f *fallback) isActive() bool {
+	until := f.until.Load()
+	return until != nil && time.Now().Before(*until)
+}
+
+// slots has one element for each job that could start.
+type slots chan struct{}
+
+// take removes at most this many slots without waiting, and returns their number.
+func (s slots) take(most int) int {
+	for taken := range most {
+		select {
+		case <-s:
+		default:
+			return taken
+		}
+	}
+	return most
+}
+
+func (s slots) release(count int) {
+	for range count {
+		s <- struct{}{}
+	}
+}
+
+// run leases and runs jobs until ctx is done. It returns errors that a retry cannot fix, such as a missing permission.
 func (w *worker) run(ctx context.Context) error {
-	running, ended := 0, make(chan struct{}, w.concurrency)
-	defer func() {
-		for ; running > 0; running-- {
-			<-ended
+	w.free = make(slots, w.concurrency)
+	w.free.release(w.concurrency)
+	// The first request does not wait for work, because its response makes the application ready.
+	for wait := time.Duration(0); ctx.Err() == nil; wait = min(pollWait, w.ttl/3) {
+		select {
+		case <-w.free:
+		case <-ctx.Done():
 		}
-		w.signOff(context.WithoutCancel(ctx))
-	}()
-	for ctx.Err() == nil {
-		if running >= w.concurrency || len(ended) > 0 {
-			select {
-			case <-ended:
-				running--
-			case <-ctx.Done():
-			}
-			continue
+		if ctx.Err() != nil {
+			break
 		}
-		leases, sent, err := w.poll(ctx, w.concurrency-running)
+		room := 1 + w.free.take(maxLeases-1)
+		leases, sent, err := w.poll(ctx, room, wait)
 		if err != nil {
 			return err
 		}
-		for _, l := range leases {
-			running++
-			go func() {
-				defer func() { ended <- struct{}{} }()
-				w.handle(ctx, l, sent)
-			}()
-		}
-		if len(leases) == 0 {
+		w.start(ctx, leases, sent, room)
+		if len(leases) == 0 && wait > 0 {
 			sleep(ctx, time.Until(sent.Add(idleWait)))
 		}
 	}
 	return nil
+}
+
+// start runs the leases of a request that was sent with this much room, and releases the rest of the room.
+func (w *worker) start(working context.Context, leases []*lease, sent time.Time, room int) {
+	w.jobs.Add(len(leases))
+	w.health.running.Add(int64(len(leases)))
+	for _, l := range leases {
+		go func() {
+			defer w.jobs.Done()
+			defer w.health.running.Add(-1)
+			w.handle(working, l, sent)
+			if !l.hasPassedSlot {
+				w.free.release(1)
+			}
+		}()
+	}
+	w.free.release(room - len(leases))
+}
+
+// finish waits for the running jobs, until shortly after the end of the drain. Then it signs off.
+func (w *worker) finish() {
+	ctx, ended := withGrace(w.drained, lastReportTime)
+	go func() {
+		w.jobs.Wait()
+		ended()
+	}()
+	<-ctx.Done()
+	w.signOff(context.Background())
 }
 
 // signOff removes the worker from the list of the cluster.
@@ -78,39 +148,53 @@ func (w *worker) signOff(ctx context.Context) {
 	_ = w.client.Do(ctx, http.MethodDelete, path, nil, nil)
 }
 
-// poll requests at most free leases until a node responds or ctx is done. The leases are as old as the returned time.
-func (w *worker) poll(ctx context.Context, free int) ([]*lease, time.Time, error) {
+// A leaseRequest asks for firings.
+type leaseRequest struct {
+	Worker string `json:"worker"`
+	Max    int    `json:"max"`
+	TTL    string `json:"ttl"`
+	Wait   string `json:"wait,omitempty"`
+}
+
+// path returns the path of an action on the queue, with the namespaces and the given handlers.
+func (w *worker) path(action string, handlers []string) string {
+	path := "/v1/queues/" + url.PathEscape(w.queue) + "/" + action
+	if query := (url.Values{"namespace": w.namespaces, "handler": handlers}).Encode(); query != "" {
+		path += "?" + query
+	}
+	return path
+}
+
+// poll requests at most room leases until a node responds or ctx is done. The leases are as old as the returned time.
+func (w *worker) poll(ctx context.Context, room int, wait time.Duration) ([]*lease, time.Time, error) {
 	ctx, cancel := withGrace(ctx, stopGrace)
 	defer cancel()
-	wait := min(pollWait, w.ttl/3)
-	path := "/v1/queues/" + url.PathEscape(w.queue) + "/lease"
-	if len(w.namespaces) > 0 {
-		path += "?" + url.Values{"namespace": w.namespaces}.Encode()
-	}
 	for {
-		sent := time.Now()
+		sent, names := time.Now(), w.handlerNames
+		if w.withoutNames.isActive() {
+			names = nil
+		}
 		// A node whose response was lost returns the same leases for the same key. After a third of the ttl they would
 		// be too old, so the next request has another key.
 		r := request{
-			method: http.MethodPost,
-			path:   path,
-			body: map[string]any{
-				"worker": w.name,
-				"max":    min(free, maxLeases),
-				"ttl":    durationText(w.ttl),
-				"wait":   durationText(wait),
-			},
+			method:     http.MethodPost,
+			path:       w.path("lease", names),
+			body:       leaseRequest{Worker: w.name, Max: room, TTL: durationText(w.ttl), Wait: durationText(wait)},
 			key:        newKey(),
 			tryTimeout: wait + tryTimeout,
 			until:      sent.Add(w.ttl / 3),
+			onFailure:  w.onFailure,
 		}
 		var leases []*lease
 		err := w.client.send(ctx, r, &leases)
 		switch {
 		case err == nil:
+			w.health.answered()
 			return leases, sent, nil
 		case ctx.Err() != nil:
 			return nil, sent, nil
+		case len(names) > 0 && isUnsupported(err):
+			w.withoutNames.start()
 		case !isTemporary(err):
 			return nil, sent, err
 		}

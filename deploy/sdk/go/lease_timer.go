@@ -39,6 +39,11 @@ func (t *leaseTimer) stopAt() time.Time {
 	return t.end
 }
 
+// nextCheck returns when the next heartbeat is due. If the job must stop before that, its deadline is reached.
+func (t *leaseTimer) nextCheck() time.Time {
+	return earlier(t.nextHeartbeat, t.stopAt())
+}
+
 func earlier(a, b time.Time) time.Time {
 	if a.Before(b) {
 		return a

@@ -1,0 +1,219 @@
+package campanile
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// claimInterval is the time between two claims of a deployment. The cluster counts a claim for 2 minutes.
+const claimInterval = 30 * time.Second
+
+// Changes lists what [App.Apply] changed. Schedules are listed as namespace/name.
+type Changes struct {
+	Created   []string `json:"created"`
+	Changed   []string `json:"changed"`
+	Unchanged []string `json:"unchanged"`
+	// Pruned lists the schedules that were deleted because the application does not declare them anymore.
+	Pruned   []string  `json:"pruned"`
+	Warnings []Warning `json:"warnings"`
+}
+
+// A Warning is about a definition that is valid, but often a mistake.
+type Warning struct {
+	// Schedule is the schedule, as namespace/name.
+	Schedule string `json:"-"`
+	// Pointer is the position of the field in the schedule, as a JSON pointer.
+	Pointer string `json:"pointer"`
+	// Message explains the problem.
+	Message string `json:"message"`
+}
+
+// Apply stores the declared schedules in the cluster. It deletes the schedules of the application that are not declared
+// anymore, unless they have timers, and does not touch others. Either all changes succeed or none. It fails with the
+// code "conflict" if a schedule belongs to another application.
+//
+// Unlike [App.Run], it also replaces the schedules of a newer deployment. Call it in one step of a deployment, and only
+// [App.Work] in the processes.
+func (a *App) Apply(ctx context.Context) (*Changes, error) {
+	defer a.beginApply()()
+	d, err := a.deployment()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	if _, err := d.claim(ctx, true); err != nil {
+		return nil, err
+	}
+	return d.apply(ctx)
+}
+
+// beginApply makes calls of tasks wait until the returned function is called, if this is the first apply.
+func (a *App) beginApply() (end func()) {
+	applying, end := context.WithCancel(context.Background())
+	a.firstApply.CompareAndSwap(nil, &applying)
+	return end
+}
+
+// send sends a request that needs the declared schedules, after a first apply that is in progress. It retries until ctx
+// is done.
+func (a *App) send(ctx context.Context, r request, result any) error {
+	applying := a.firstApply.Load()
+	if applying != nil {
+		select {
+		case <-(*applying).Done():
+		case <-ctx.Done():
+			return fmt.Errorf("campanile: the schedules are not applied yet: %w", context.Cause(ctx))
+		}
+	}
+	err := a.client().send(ctx, r.repeatable(), result)
+	// The caller can be faster than the goroutine in which it has started Run.
+	if applying == nil && hasCode(err, "not_found") && a.firstApply.Load() != nil {
+		return a.send(ctx, r, result)
+	}
+	return err
+}
+
+// do is [App.send] with the default time limit.
+func (a *App) do(ctx context.Context, r request, result any) error {
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	return a.send(ctx, r, result)
+}
+
+// A deployment is one version of the declared schedules. The cluster knows which one is the newest.
+type deployment struct {
+	app           *App
+	namespace, id string
+	// body is the request that applies the schedules.
+	body      encodedJSON
+	onFailure func(error)
+
+	// isClaimed is false if the cluster does not support deployments.
+	isClaimed bool
+	// isApplied and isSuperseded describe the time since the deployment last became current or superseded.
+	isApplied, isSuperseded bool
+}
+
+func (a *App) deployment() (*deployment, error) {
+	if a.Name == "" {
+		return nil, errNoName
+	}
+	definitions, namespaces := make([]any, len(a.schedules)), make([]string, len(a.schedules))
+	for i, schedule := range a.schedules {
+		definitions[i] = schedule.definition(a.Name)
+		namespaces[i], _, _ = strings.Cut(schedule.Name, "/")
+	}
+	body, err := encodeJSON(map[string]any{
+		"schedules":   definitions,
+		"prune_label": map[string]string{applicationLabel: a.Name},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("campanile: cannot write the request as JSON: %w", err)
+	}
+	// The token may be limited to the namespaces of the schedules.
+	namespace := a.namespace()
+	if len(namespaces) > 0 && !slices.Contains(namespaces, namespace) {
+		namespace = slices.Min(namespaces)
+	}
+	hash := sha256.Sum256(body)
+	return &deployment{app: a, namespace: namespace, id: hex.EncodeToString(hash[:16]), body: body}, nil
+}
+
+// keep calls update at each interval until ctx is done, or until an error that waiting cannot cure.
+func (d *deployment) keep(ctx context.Context, interval time.Duration) error {
+	for sleep(ctx, interval); ctx.Err() == nil; sleep(ctx, interval) {
+		if err := d.update(ctx); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// update claims the deployment, and applies it if it has become current. It waits for the cluster until ctx is done.
+func (d *deployment) update(ctx context.Context) error {
+	log := d.app.client().logger()
+	for try := 0; ; try++ {
+		isCurrent, err := d.claim(ctx, false)
+		if isCurrent && !d.isApplied {
+			_, err = d.apply(ctx)
+		}
+		switch {
+		case hasCode(err, "upgrade_required"):
+			if d.app.health.record(err); try == 0 {
+				log.Warn("the schedules need an upgrade of all nodes, retrying", "error", err)
+			}
+			sleep(ctx, longestWait)
+			continue
+		case hasCode(err, "version_conflict"):
+			isCurrent = false
+		case err != nil:
+			return err
+		}
+		if !isCurrent && !d.isSuperseded {
+			log.Info("a newer deployment runs, so its schedules stay", "application", d.app.Name, "deployment", d.id)
+		}
+		d.isApplied, d.isSuperseded = isCurrent, !isCurrent
+		return nil
+	}
+}
+
+// claim tells the cluster that the deployment runs, and reports whether it may apply. On old nodes, it always may.
+func (d *deployment) claim(ctx context.Context, force bool) (isCurrent bool, err error) {
+	path := "/v1/applications/" + url.PathEscape(d.namespace) + "/" + url.PathEscape(d.app.Name) + "/deployments/" + d.id
+	r := request{method: http.MethodPut, path: path, body: map[string]bool{"force": force}, onFailure: d.onFailure}
+	var answer struct{ Current bool }
+	err = d.app.client().send(ctx, r.repeatable(), &answer)
+	if d.isClaimed = err == nil; isUnsupported(err) {
+		return true, nil
+	}
+	return answer.Current, err
+}
+
+func (d *deployment) apply(ctx context.Context) (*Changes, error) {
+	a := d.app
+	r := request{method: http.MethodPost, path: "/v1/apply", body: d.body, onFailure: d.onFailure}
+	if d.isClaimed {
+		r.path += "?deployment=" + url.QueryEscape(d.namespace+"/"+a.Name+"/"+d.id)
+	}
+	changes := &Changes{}
+	if err := a.client().send(ctx, r.repeatable(), changes); err != nil {
+		var rejected *Error
+		if errors.As(err, &rejected) {
+			for i, field := range rejected.Fields {
+				rejected.Fields[i].Schedule, rejected.Fields[i].Pointer = a.locate(field.Pointer)
+			}
+		}
+		return nil, err
+	}
+	log := a.client().logger()
+	for i, warning := range changes.Warnings {
+		changes.Warnings[i].Schedule, changes.Warnings[i].Pointer = a.locate(warning.Pointer)
+		log.Warn(warning.Message, "schedule", changes.Warnings[i].Schedule)
+	}
+	log.Info("schedules applied", "application", a.Name, "created", changes.Created, "changed", changes.Changed,
+		"unchanged", len(changes.Unchanged), "pruned", changes.Pruned)
+	return changes, nil
+}
+
+// locate returns the schedule to which a pointer into the set of schedules leads, and the pointer in the schedule.
+func (a *App) locate(pointer string) (schedule, rest string) {
+	parts := strings.SplitN(pointer, "/", 4)
+	if len(parts) < 3 || parts[1] != "schedules" {
+		return "", pointer
+	}
+	index, err := strconv.Atoi(parts[2])
+	if err != nil || index < 0 || index >= len(a.schedules) {
+		return "", pointer
+	}
+	return a.schedules[index].fullName(), pointer[len("/schedules/"+parts[2]):]
+}

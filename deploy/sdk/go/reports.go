@@ -1,0 +1,159 @@
+package campanile
+
+import (
+	"context"
+	"net/http"
+	"runtime"
+	"sync"
+	"time"
+)
+
+const (
+	// maxInFlight is the number of batches that are sent at the same time, for one task or queue.
+	maxInFlight = 4
+	// maxReportBytes limits the texts in a batch of reports. JSON can make them six times as long, and a body has 1 MiB.
+	maxReportBytes = 150 << 10
+)
+
+// A reportQueue holds the reports that wait for a request.
+type reportQueue struct {
+	mutex   sync.Mutex
+	waiting []*queuedReport
+	senders senders
+}
+
+type queuedReport struct {
+	settleRequest
+	// until ends the tries.
+	until time.Time
+	// done is closed when the fields below are set.
+	done       chan struct{}
+	isAnswered bool
+	rejection  error
+}
+
+// senders counts the goroutines that send batches. The mutex of their queue guards it.
+type senders struct {
+	count int
+	// isStarting is true while a new one has not looked at the queue. It takes what arrives until then.
+	isStarting bool
+}
+
+// add reports whether the caller must start another goroutine for a queue that is not empty.
+func (s *senders) add(limit int) bool {
+	if s.isStarting || s.count >= limit {
+		return false
+	}
+	s.count, s.isStarting = s.count+1, true
+	return true
+}
+
+// settleTogether sends a report with the others that are ready. If it is not answered, the caller must send it alone.
+func (w *worker) settleTogether(
+	working context.Context, l *lease, report settleRequest, until time.Time,
+) (isAnswered bool, rejection error) {
+	if w.withoutBatches.isActive() {
+		return false, nil
+	}
+	report.Lease = l.ID
+	queued := &queuedReport{settleRequest: report, until: until, done: make(chan struct{})}
+	w.reports.mutex.Lock()
+	w.reports.waiting = append(w.reports.waiting, queued)
+	w.addSender(working)
+	w.reports.mutex.Unlock()
+	<-queued.done
+	l.hasPassedSlot = queued.isAnswered
+	return queued.isAnswered, queued.rejection
+}
+
+// addSender starts a goroutine for the waiting reports, if one is needed. The caller must hold the mutex.
+func (w *worker) addSender(working context.Context) {
+	if len(w.reports.waiting) == 0 || !w.reports.senders.add(max(maxInFlight, w.concurrency/maxLeases)) {
+		return
+	}
+	go func() {
+		// Lets the jobs that are about to end join the batch.
+		runtime.Gosched()
+		for batch := w.nextReports(working, true); len(batch) > 0; batch = w.nextReports(working, false) {
+			w.sendReports(working, batch)
+			for _, report := range batch {
+				close(report.done)
+			}
+		}
+	}()
+}
+
+// nextReports removes a batch from the queue. If it is empty, the sender must end.
+func (w *worker) nextReports(working context.Context, isFirst bool) []*queuedReport {
+	q := &w.reports
+	q.mutex.Lock()
+	defer q.mutex.Unlock()
+	count := 0
+	for size := 0; count < min(len(q.waiting), maxLeases) && size < maxReportBytes; count++ {
+		size += len(q.waiting[count].Output) + len(q.waiting[count].Error)
+	}
+	batch := q.waiting[:count]
+	q.waiting = q.waiting[count:]
+	if isFirst {
+		q.senders.isStarting = false
+	}
+	if count == 0 {
+		q.senders.count--
+	}
+	w.addSender(working)
+	return batch
+}
+
+// sendReports settles a batch. Unless the worker stops, it also leases firings for the room of these jobs and for the
+// free room. After an error, each job keeps its room.
+func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
+	var body struct {
+		Reports []*settleRequest `json:"reports"`
+		Lease   *leaseRequest    `json:"lease,omitempty"`
+	}
+	until := batch[0].until
+	for _, report := range batch {
+		body.Reports, until = append(body.Reports, &report.settleRequest), earlier(until, report.until)
+	}
+	ctx, room := context.WithoutCancel(working), len(batch)
+	if working.Err() == nil {
+		room += w.free.take(maxLeases - room)
+		body.Lease = &leaseRequest{Worker: w.name, Max: room, TTL: durationText(w.ttl)}
+		// A retry must not take leases long after the worker was stopped.
+		var cancel context.CancelFunc
+		ctx, cancel = withGrace(working, stopGrace)
+		defer cancel()
+	}
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+
+	var answer struct {
+		Lost   []struct{ Lease, Detail string }
+		Leases []*lease
+	}
+	sent := time.Now()
+	err := w.client.send(ctx, request{
+		method:     http.MethodPost,
+		path:       w.path("settle", w.handlerNames),
+		body:       body,
+		key:        newKey(),
+		tryTimeout: shareOf(until.Sub(sent)),
+		onFailure:  w.onFailure,
+	}, &answer)
+	if err != nil {
+		if isUnsupported(err) {
+			w.withoutBatches.start()
+		}
+		w.free.release(room - len(batch))
+		return
+	}
+	w.start(working, answer.Leases, sent, room)
+	for _, report := range batch {
+		report.isAnswered = true
+		for _, lost := range answer.Lost {
+			if lost.Lease == report.Lease {
+				report.rejection = &Error{Status: http.StatusConflict, Code: "lease_lost", Detail: lost.Detail}
+			}
+		}
+	}
+}
