@@ -1,0 +1,7 @@
+module shop
+
+go 1.22
+
+require example.com/campanile v0.1.0
+
+replace example.com/campanile => ../../../sdk/go
