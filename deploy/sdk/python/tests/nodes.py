@@ -54,6 +54,7 @@ LEASED = {
 RENEWED = (200, {"until": "2026-01-01T00:00:03Z", "deadline": "9999-12-31T23:59:59Z", "stop": False})
 STOP = (200, {"until": "2026-01-01T00:00:03Z", "deadline": "9999-12-31T23:59:59Z", "stop": True})
 SETTLED = (200, {"firing": "frg_a", "attempt": 1, "state": "settled", "retry_at": None})
+APPLIED = (200, {"created": [], "changed": ["default/work"], "unchanged": [], "pruned": [], "warnings": []})
 LEASE_LOST = (409, {"code": "lease_lost", "detail": "another attempt has started"})
 NO_ROUTE = (404, {"code": "not_found"})
 UNAVAILABLE = (503, {"code": "no_quorum"})
@@ -72,12 +73,16 @@ class FakeNode(ThreadingHTTPServer):
             "lease": [(200, [LEASED]), (200, [])],
             "heartbeat": [RENEWED],
             "settle": [SETTLED],
-            # The answers of an old node to a request that waits for a cancellation, and to a sign-off.
+            "apply": [APPLIED],
+            # The answers of an old node to a batch of reports, a claim, a wait for a cancellation, and a sign-off.
+            "reports": [NO_ROUTE],
+            "claim": [NO_ROUTE],
             "GET": [NO_ROUTE],
             "DELETE": [NO_ROUTE],
             **answers,
         }
         self.requests: list[tuple[str, dict[str, Any], str]] = []
+        self.paths: list[str] = []
         self.tokens: list[str | None] = []
         self.hangs = threading.Event()
         """While set, a request for leases gets no answer."""
@@ -108,7 +113,18 @@ class _Handler(BaseHTTPRequestHandler):
     server: FakeNode
 
     def do_POST(self) -> None:
-        kind = self.path.rpartition("/")[2]
+        path = self.path.partition("?")[0]
+        is_batch = path.startswith("/v1/queues/") and path.endswith("/settle")
+        self._record("reports" if is_batch else path.rpartition("/")[2])
+
+    def do_PUT(self) -> None:
+        if "/deployments/" in self.path:
+            self._record("claim")
+        else:
+            self.send_error(501)
+
+    def _record(self, kind: str) -> None:
+        self.server.paths.append(self.path)
         body = json.loads(self.rfile.read(int(self.headers["content-length"])))
         self.server.requests.append((kind, body, self.headers["idempotency-key"]))
         while kind == "lease" and self.server.hangs.is_set():

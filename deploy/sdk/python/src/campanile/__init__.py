@@ -15,10 +15,16 @@ app.run()
 ```
 """
 
-from .application import Campanile, Changes
+from .application import Campanile
 from .client import ApiError, CampanileError, Client, FieldError, UnavailableError
+from .deployment import Changes
 from .job import Cancelled, Failed, Job, Retry
+from .job_logging import JobLogHandler
+from .runtime import Health
 from .schedule import CatchUp, RetryPolicy
+from .schedules import Schedule, Schedules
+from .task import Task
+from .timer import NewTimer, Timer
 
 __all__ = [
     "ApiError",
@@ -30,8 +36,15 @@ __all__ = [
     "Client",
     "Failed",
     "FieldError",
+    "Health",
     "Job",
+    "JobLogHandler",
+    "NewTimer",
     "Retry",
     "RetryPolicy",
+    "Schedule",
+    "Schedules",
+    "Task",
+    "Timer",
     "UnavailableError",
 ]

@@ -2,46 +2,50 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import logging
 import signal
 import ssl
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+import time
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar, cast, overload
 
-from .client import ApiError, Client
+from .awaitable import awaitable
+from .client import Client
+from .connection import Connection
+from .deployment import Changes, Deployment
 from .job import Job
+from .job_logging import logs_captured
+from .memory_client import MemoryClient
 from .run_job import EventLoop
+from .runtime import Health, Runtime
 from .schedule import CatchUp, Duration, Overlap, RetryPolicy, definition, full_name
-from .worker import QueueWorker
+from .schedules import Schedules
+from .task import Task
+from .worker import INTERRUPT_GRACE, QueueWorker
 
 logger = logging.getLogger("campanile")
 
-Function = TypeVar("Function", bound=Callable[[], object] | Callable[[Job], object])
-
-
-@dataclass(frozen=True)
-class Changes:
-    """What `Campanile.apply` changed. Each schedule is listed as `namespace/name`."""
-
-    created: list[str]
-    changed: list[str]
-    unchanged: list[str]
-    pruned: list[str]
-    """Schedules that were deleted, because the application does not declare them anymore."""
+JobFunction = Callable[[], object] | Callable[[Job], object]
+Function = TypeVar("Function", bound=JobFunction)
 
 
 class Campanile:
-    """An application. Declare its jobs with `job`, then call `run`.
+    """An application. Declare its functions with `job` and `task`, then call `run`.
 
     `name` identifies the application in the cluster: its schedules have the label `application` with this value, and
     its queue has this name. `endpoints`, `token` and `ssl_context` are those of `Client`. `concurrency` is the number
     of jobs of one queue that run at the same time in this process. If the process dies, its jobs start again after
     `ttl` seconds, from 1 to 3600. With `namespaces`, this process gets only the jobs of these namespaces.
+
+    `namespace` is that of all names without one. After a stop, jobs that still run after `drain_within` seconds are
+    interrupted and tried again elsewhere; by default there is no limit. Calls of tasks and of `schedules` give up after
+    `request_timeout` seconds. With `capture_logs`, what a job logs with `logging` is added to its output.
     """
 
     def __init__(
@@ -54,6 +58,10 @@ class Campanile:
         concurrency: int = 10,
         ttl: float = 60.0,
         namespaces: Sequence[str] = (),
+        namespace: str = "default",
+        drain_within: float | None = None,
+        request_timeout: float = 60.0,
+        capture_logs: bool = True,
     ) -> None:
         if concurrency < 1:
             raise ValueError(f"concurrency is {concurrency}, but must be at least 1")
@@ -61,10 +69,27 @@ class Campanile:
         self.concurrency = concurrency
         self.ttl = ttl
         self.namespaces = namespaces
-        self.client = Client(endpoints, token, ssl_context)
+        self.namespace = namespace
+        self.drain_within = drain_within
+        self.capture_logs = capture_logs
+        self._connection = Connection(Client(endpoints, token, ssl_context), request_timeout)
+        self.schedules = Schedules(self._connection, namespace)
+        """Creates, reads and changes schedules while the application runs."""
         self._schedules: dict[str, dict[str, Any]] = {}
         self._functions: dict[str, Callable[[Job], object]] = {}
         self._stop = threading.Event()
+        self._runtime: Runtime | None = None
+        self._event_loop: EventLoop | None = None
+        """The loop of async functions while the application runs."""
+
+    @property
+    def client(self) -> Client:
+        """The client for any other request of the HTTP API."""
+        return self._connection.client
+
+    @client.setter
+    def client(self, client: Client) -> None:
+        self._connection.client = client
 
     def job(
         self,
@@ -108,46 +133,88 @@ class Campanile:
         """
 
         def declare(function: Function) -> Function:
-            job_name = full_name(name or getattr(function, "__name__", ""))
-            if job_name in self._functions:
-                raise ValueError(f"two jobs have the name {job_name}")
-            summary = (inspect.getdoc(function) or "").partition("\n")[0]
             fields = {"cron": cron, "time_zone": time_zone, "every": every, "at": at, "payload": payload}
             fields |= {"overlap": overlap, "retry": retry, "deadline": deadline, "catch_up": catch_up}
-            fields |= {"labels": labels, "description": summary or None, **(more or {})}
-            self._schedules[job_name] = definition(job_name, self.name, queue or self.name, priority, **fields)
-            self._functions[job_name] = _with_job(function)
+            target = {"name": queue or self.name, "priority": priority}
+            self._declare(function, name, target, {**fields, "labels": labels, **(more or {})}, is_task=False)
             return function
 
         return declare
+
+    @overload
+    def task(self, function: JobFunction, /) -> Task: ...
+
+    @overload
+    def task(
+        self,
+        /,
+        *,
+        name: str | None = None,
+        description: str | None = None,
+        payload: Any = None,
+        overlap: Overlap | None = None,
+        retry: RetryPolicy | None = None,
+        deadline: Duration | None = None,
+        queue: str | None = None,
+        priority: int = 0,
+        labels: Mapping[str, str] | None = None,
+        more: Mapping[str, Any] | None = None,
+    ) -> Callable[[JobFunction], Task]: ...
+
+    def task(
+        self,
+        function: JobFunction | None = None,
+        /,
+        *,
+        name: str | None = None,
+        description: str | None = None,
+        payload: Any = None,
+        overlap: Overlap | None = None,
+        retry: RetryPolicy | None = None,
+        deadline: Duration | None = None,
+        queue: str | None = None,
+        priority: int = 0,
+        labels: Mapping[str, str] | None = None,
+        more: Mapping[str, Any] | None = None,
+    ) -> Task | Callable[[JobFunction], Task]:
+        """Declares a function without a time, as `@app.task` or `@app.task(...)`. Timers and `schedules` run it.
+
+        The parameters are those of `job`. The default `description` is the first line of the docstring.
+        """
+
+        def declare(function: JobFunction) -> Task:
+            fields: dict[str, Any] = {"specs": [], "payload": payload, "overlap": overlap, "retry": retry}
+            fields |= {"deadline": deadline, "labels": labels, **({"description": description} if description else {})}
+            target = {"name": queue or self.name, "priority": priority}
+            schedule = self._declare(function, name, target, {**fields, **(more or {})}, is_task=True)
+            return Task(function, schedule, self._connection)
+
+        if function is not None and not callable(function):
+            raise TypeError(f"{function!r} is not a function; write `@app.task(name={function!r})`")
+        return declare if function is None else declare(function)
 
     def apply(self, *, dry_run: bool = False, timeout: float = 60.0) -> Changes:
         """Stores the declared jobs in the cluster, all or none.
 
         Deletes schedules that have the label of this application and are not declared anymore. Other schedules do not
-        change. With `dry_run`, returns the changes without making them.
+        change. With `dry_run`, returns the changes without making them. Unlike `run`, it also replaces the schedules
+        of a newer deployment.
 
         Raises:
-            ApiError: a schedule is not valid, or the token is wrong.
+            ApiError: a schedule is not valid or belongs to another application, or the token is wrong.
             UnavailableError: no node answered within `timeout` seconds.
         """
         self._check_declared()
-        names = list(self._schedules)
-        body = {
-            "schedules": list(self._schedules.values()),
-            "prune_label": {"application": self.name},
-            "dry_run": dry_run,
-        }
+        deployment = Deployment(self.client, self.name, self.namespace, self._schedules)
+        if dry_run:
+            return deployment.apply(True, time.monotonic() + timeout)
+        self._connection.begin_apply()
         try:
-            answer = self.client.request("POST", "/v1/apply", body, timeout)
-        except ApiError as error:
-            errors = [replace(field, pointer=_with_name(field.pointer, names)) for field in error.errors]
-            raise ApiError(error.status, error.code, error.detail, errors) from None
-        for warning in answer["warnings"]:
-            logger.warning("%s: %s", _with_name(warning["pointer"], names), warning["message"])
-        changes = Changes(answer["created"], answer["changed"], answer["unchanged"], answer["pruned"])
-        logger.info("application %s: %s", self.name, changes)
-        return changes
+            return deployment.apply(False, time.monotonic() + timeout)
+        finally:
+            self._connection.end_apply()
+
+    apply_async = awaitable(apply)
 
     def work(self, *queues: str) -> None:
         """Runs jobs until `stop` is called or the process gets SIGTERM or SIGINT. Then waits for the running jobs.
@@ -157,35 +224,110 @@ class Campanile:
         Raises:
             ApiError: the cluster rejected a request of the worker, for example because the token is wrong.
         """
-        self._check_declared()
-        queues = queues or tuple({job["target"]["queue"]["name"] for job in self._schedules.values()})
-        event_loop = EventLoop()
-        workers = [
-            QueueWorker(
-                self.client, queue, self.namespaces, self._functions, self.concurrency, self.ttl, event_loop, self._stop
-            )
-            for queue in queues
-        ]
-        threads = [threading.Thread(target=worker.run, daemon=True) for worker in workers]
         with _stop_on_signals(self.stop):
-            for thread in threads:
-                thread.start()
             # This thread must not wait for `_stop`, because the signal handler runs in it and sets `_stop`.
-            for thread in threads:
-                thread.join()
-        event_loop.close()
-        for failed in workers:
-            if failed.error:
-                raise failed.error
+            self._start(queues, deploys=False).result()
 
     def run(self) -> None:
-        """Stores the jobs with `apply`, then runs them with `work`."""
-        self.apply()
-        self.work()
+        """Stores the jobs, unless a newer deployment runs. Then runs them like `work`.
+
+        Waits without a limit for a cluster that does not answer.
+
+        Raises:
+            ApiError: waiting does not help, as with an invalid definition or a wrong token.
+        """
+        with _stop_on_signals(self.stop):
+            self._start((), deploys=True).result()
+
+    async def run_async(self) -> None:
+        """Is `run` on the event loop of the caller, where async functions then run. It handles no signals.
+
+        If it is cancelled, it stops the application and waits for the running jobs.
+        """
+        ended = asyncio.wrap_future(self._start((), deploys=True, loop=asyncio.get_running_loop()))
+        try:
+            await asyncio.shield(ended)
+        except asyncio.CancelledError:
+            self.stop()
+            await ended
+            raise
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Runs the application like `run_async` within an `async with` block, such as the lifespan of a web server.
+
+        The block starts at once, also without a cluster. Its end waits for the running jobs. An error that ends the
+        application earlier is logged, shown by `health`, and raised at the end of the block.
+        """
+        if self._stop.is_set():
+            self._stop = threading.Event()
+        ended = self._start((), deploys=True, loop=asyncio.get_running_loop())
+        ended.add_done_callback(self._log_error)
+        try:
+            yield
+        finally:
+            self.stop()
+            await asyncio.wrap_future(ended)
+
+    def health(self) -> Health:
+        """Returns the state of the application in this process. It sends no request, and does not block."""
+        return self._runtime.health() if self._runtime else Health("stopped")
 
     def stop(self) -> None:
         """Makes `work` and `run` return after the running jobs have ended. It can be called from any thread."""
         self._stop.set()
+
+    def _declare(
+        self, function: JobFunction, name: str | None, target: dict[str, Any], fields: dict[str, Any], *, is_task: bool
+    ) -> dict[str, Any]:
+        name = full_name(name or getattr(function, "__name__", ""), self.namespace)
+        handler = name.partition("/")[2] if is_task else name
+        if name in self._schedules:
+            raise ValueError(f"two jobs have the name {name}")
+        if handler in self._functions:
+            raise ValueError(f"two tasks have the name {handler}; rename one, even if their namespaces differ")
+        summary = (inspect.getdoc(function) or "").partition("\n")[0]
+        target = {**target, "handler": handler} if is_task else target
+        self._schedules[name] = definition(name, self.name, target, {"description": summary or None, **fields})
+        self._functions[handler] = _with_job(function)
+        return self._schedules[name]
+
+    def _start(
+        self, queues: Sequence[str], *, deploys: bool, loop: asyncio.AbstractEventLoop | None = None
+    ) -> Future[None]:
+        """Runs the application in a thread. Returns its end."""
+        self._check_declared()
+        queues = queues or tuple({job["target"]["queue"]["name"] for job in self._schedules.values()})
+        if isinstance(self.client, MemoryClient):
+            queues, deploys = (), False
+        stop = self._stop
+        deployment = Deployment(self.client, self.name, self.namespace, self._schedules, stop) if deploys else None
+        event_loop = self._event_loop = EventLoop(loop)
+        settings = (self.namespaces, self._functions, self.concurrency, self.ttl, self.drain_within, event_loop, stop)
+        workers = [QueueWorker(self.client, queue, *settings) for queue in queues]
+        runtime = self._runtime = Runtime(self._connection, deployment, workers, stop)
+        ended: Future[None] = Future()
+        ended.set_running_or_notify_cancel()
+
+        def run() -> None:
+            try:
+                with logs_captured(self.capture_logs):
+                    runtime.run()
+                self._event_loop = None
+                event_loop.close(None if self.drain_within is None else INTERRUPT_GRACE)
+                if error := runtime.error():
+                    raise error
+            except Exception as error:
+                ended.set_exception(error)
+            else:
+                ended.set_result(None)
+
+        threading.Thread(target=run, daemon=True).start()
+        return ended
+
+    def _log_error(self, ended: Future[None]) -> None:
+        if error := ended.exception():
+            logger.error("application %s has stopped: %s", self.name, error)
 
     def _check_declared(self) -> None:
         # Without this check, a missing import would delete all jobs of the application.
@@ -199,14 +341,6 @@ def _with_job(function: Callable[..., object]) -> Callable[[Job], object]:
     if any(parameter.default is parameter.empty for parameter in parameters):
         return cast(Callable[[Job], object], function)
     return lambda _: function()
-
-
-def _with_name(pointer: str, names: list[str]) -> str:
-    """Replaces the index in a pointer such as `/schedules/0/specs/0/cron` with the name of the job."""
-    parts = pointer.removeprefix("/schedules").split("/", 2)
-    if len(parts) > 1 and parts[1].isdigit() and int(parts[1]) < len(names):
-        return "/".join([names[int(parts[1])], *parts[2:]])
-    return pointer
 
 
 @contextmanager

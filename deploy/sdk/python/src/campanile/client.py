@@ -11,7 +11,7 @@ import ssl
 import threading
 import time
 import uuid
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +25,8 @@ RESPONSE_TIMEOUT = 10.0
 """Seconds in which a node answers a write, also if it forwards the write to the leader."""
 FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
 """Seconds between two rounds over all nodes. The wait doubles. After an outage, a lease has only 10 seconds left."""
+SUPPORT_RECHECK = 60.0
+"""Seconds after which a request that the nodes did not support is tried again."""
 
 
 class CampanileError(Exception):
@@ -64,6 +66,39 @@ def is_lease_lost(error: CampanileError) -> bool:
     return isinstance(error, ApiError) and error.code in ("lease_lost", "not_found")
 
 
+def is_unsupported(error: ApiError) -> bool:
+    """Returns true if the error can mean that a node is too old for the route or for a query parameter."""
+    return error.status in (400, 404, 405) or error.code == "upgrade_required"
+
+
+class Support:
+    """Remembers for a minute that the nodes are too old for a request. They can be upgraded at any time."""
+
+    def __init__(self) -> None:
+        self._denied_until = 0.0
+
+    def is_likely(self) -> bool:
+        """Returns true if the request should be tried."""
+        return time.monotonic() >= self._denied_until
+
+    def deny(self) -> None:
+        """Notes that a node did not support the request."""
+        self._denied_until = time.monotonic() + SUPPORT_RECHECK
+
+
+@dataclass(frozen=True)
+class Outage:
+    """A time in which no node answers."""
+
+    since: float
+    """A time of `time.monotonic`."""
+    reason: str
+
+
+class Json(bytes):
+    """A body that is JSON already."""
+
+
 class Call:
     """A request that the client can repeat. All tries have the same idempotency key, so it takes effect once."""
 
@@ -74,11 +109,16 @@ class Call:
         body: object = None,
         timeout: float = RESPONSE_TIMEOUT,
         aborted: threading.Event | None = None,
+        *,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         self.method = method
         self.path = path
         self.body = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        self.content_type = "application/octet-stream" if isinstance(body, bytes) else "application/json"
+        self.content_type = "application/json"
+        if isinstance(body, bytes) and not isinstance(body, Json):
+            self.content_type = "application/octet-stream"
+        self.headers = headers or {}
         self.timeout = timeout
         """Seconds in which one node must answer."""
         self.key = uuid.uuid4().hex
@@ -109,7 +149,7 @@ class Call:
             connection.connect()
             connection.sock.settimeout(timeout)
             self._connection = connection
-            headers = {**headers, "content-type": self.content_type}
+            headers = {**headers, **self.headers, "content-type": self.content_type}
             if self.method != "GET":
                 headers["idempotency-key"] = self.key
             connection.request(self.method, node.path.rstrip("/") + self.path, self.body, headers)
@@ -151,6 +191,8 @@ class Client:
         self._ssl_context = ssl_context
         self._current = 0
         """The node that answered last. It is tried first."""
+        self.outage: Outage | None = None
+        """Set after a request has failed on every node, until one answers."""
 
     def request(self, method: str, path: str, body: object = None, timeout: float = 60.0) -> Any:
         """Sends any request of the HTTP API, and returns the JSON of the response.
@@ -171,6 +213,7 @@ class Client:
             for _ in self._nodes:
                 left = until - time.monotonic()
                 if left <= 0 or call.aborted.is_set():
+                    self._note_outage(call, failures)
                     raise _unavailable(failures)
                 place = self._current
                 node = self._nodes[place]
@@ -183,11 +226,17 @@ class Client:
                 # Another thread may have switched to the next node already.
                 if self._current == place and not call.aborted.is_set():
                     self._current = (place + 1) % len(self._nodes)
+            self._note_outage(call, failures)
             # A random wait, so that workers do not all retry at the same time.
             pause = wait * random.uniform(0.5, 1.0)
             if time.monotonic() + pause >= until or call.aborted.wait(pause):
                 raise _unavailable(failures)
             wait = min(wait * 2, LONGEST_WAIT)
+
+    def _note_outage(self, call: Call, failures: dict[str, str]) -> None:
+        if not call.aborted.is_set() and all(node.geturl() in failures for node in self._nodes):
+            outage = self.outage
+            self.outage = Outage(outage.since if outage else time.monotonic(), str(_unavailable(failures)))
 
     def _try(self, call: Call, node: SplitResult, timeout: float) -> Any:
         headers = {"connection": "close", "user-agent": f"campanile-python/{VERSION}"}
@@ -210,12 +259,14 @@ class Client:
         except ValueError:
             answer, is_json = None, False
         if 200 <= status < 300 and is_json:
+            self.outage = None
             return answer
         problem = answer if isinstance(answer, dict) else {}
         code = str(problem.get("code", "unexpected_response"))
         # 503: there is no leader. 504: the request may have taken effect. 429: too many requests.
         if status >= 500 or status == 429:
             raise _RetryableError(f"HTTP {status} {code}")
+        self.outage = None
         detail = str(problem.get("detail", f"{node.geturl()} answered with HTTP {status}, and is no node"))
         errors = [
             FieldError(error["pointer"], error["detail"], error.get("hint") or "")

@@ -35,7 +35,7 @@ class Job:
     """One attempt of a run. To test a function, call it with `Job(payload=...)`."""
 
     payload: Any = None
-    """The payload of the schedule."""
+    """The payload of the timer, or else of the schedule."""
     schedule: str = "default/test"
     """The name of the schedule, with its namespace."""
     scheduled_at: datetime = field(default_factory=lambda: datetime.now(timezone.utc))
@@ -46,7 +46,7 @@ class Job:
     fencing_token: int = 1
     """A number that grows with each attempt of the schedule. Systems to which the job writes can reject lower ones."""
     kind: str = "scheduled"
-    """Why it runs, such as `scheduled`, `catch_up`, `manual` or `backfill`."""
+    """Why it runs, such as `scheduled`, `catch_up`, `timer`, `manual` or `backfill`."""
     deadline: datetime = NO_DEADLINE
     """The time at which the job must end. It is in the year 9999 if the run has no deadline."""
     labels: Mapping[str, str] = field(default_factory=dict)
@@ -55,6 +55,8 @@ class Job:
     cancelled: threading.Event = field(default_factory=threading.Event, repr=False, compare=False)
     """Set when the job must stop: the firing was cancelled, its deadline has passed, or another worker may have it."""
     output: JobOutput = field(default_factory=JobOutput, repr=False, compare=False)
+    timer: str | None = None
+    """The key of the timer that has fired."""
 
     def log(self, text: object) -> None:
         """Adds a line to the output of the run, which can be read while the job runs.
@@ -82,4 +84,5 @@ def read_job(leased: Mapping[str, Any]) -> Job:
         deadline=parse_time(leased["deadline"]),
         labels=leased.get("labels") or {},
         traceparent=leased.get("traceparent") or "",
+        timer=leased.get("timer"),
     )

@@ -11,7 +11,16 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Any
 
-from .client import LONGEST_WAIT, RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, is_lease_lost
+from .client import (
+    LONGEST_WAIT,
+    RESPONSE_TIMEOUT,
+    ApiError,
+    Call,
+    CampanileError,
+    Client,
+    UnavailableError,
+    is_lease_lost,
+)
 from .lease_timer import LeaseTimer
 from .output import JobOutput, OutputUpload
 
@@ -34,6 +43,11 @@ def duration_text(duration: timedelta) -> str:
     """Formats a duration for the API, such as `90s` or `1500ms`."""
     milliseconds = round(duration / timedelta(milliseconds=1))
     return f"{milliseconds}ms" if milliseconds % 1000 else f"{milliseconds // 1000}s"
+
+
+def report_timeout(until: float) -> float:
+    """Returns the seconds in which one node must answer a report. They leave time to try other nodes."""
+    return min(max((until - time.monotonic()) / 6, 0.5), RESPONSE_TIMEOUT)
 
 
 class Lease:
@@ -136,8 +150,8 @@ class Lease:
             logger.warning("%s: the lease is lost, stopping the job: %s", self.name, reason)
             self._stop()
 
-    def settle(self, outcome: str, error: str, delay: timedelta | None, shutdown: threading.Event) -> None:
-        """Reports the result until a node answers, or the worker stops.
+    def finish(self, outcome: str, error: str, delay: timedelta | None) -> dict[str, str]:
+        """Uploads the rest of the output, and returns the report of the result.
 
         After the lease was lost, the report only stores the output, and tells readers that it is complete.
         """
@@ -150,19 +164,23 @@ class Lease:
         report = {"outcome": outcome, "output": self._output.report(), "error": error}
         if delay:
             report["retry_after"] = duration_text(delay)
+        return report
+
+    def report_until(self) -> float:
+        """Returns the time until which a worker that stops tries to report."""
+        return max(time.monotonic() + LAST_REPORT, 0 if self._lost else self._timer.end)
+
+    def settle(self, report: dict[str, str], shutdown: threading.Event) -> str:
+        """Sends a report alone until a node answers, or the worker stops. Returns the state of the attempt."""
         while True:
             try:
-                state = self._report(report, max(time.monotonic() + LAST_REPORT, 0 if self._lost else self._timer.end))
-            except CampanileError as failure:
-                if not isinstance(failure, ApiError) and not shutdown.is_set():
-                    continue
-                logger.warning("%s: the result %r does not count: %s", self.name, outcome, failure)
-            else:
-                logger.info("%s: %s%s", self.name, state, f": {error}" if error else "")
-            return
+                return self._report(report, self.report_until())
+            except UnavailableError:
+                if shutdown.is_set():
+                    raise
 
     def _report(self, report: dict[str, str], until: float) -> str:
-        timeout = min(max((until - time.monotonic()) / 6, 0.5), RESPONSE_TIMEOUT)
+        timeout = report_timeout(until)
         path = f"{self._path}/settle"
         try:
             answer = self._client.send(Call("POST", path, report, timeout), until)

@@ -54,6 +54,11 @@ class JobOutput:
             offset = max(offset, tail_offset)
             return offset, bytes(self._tail[offset - tail_offset :])
 
+    def text(self) -> str:
+        """Returns all that is kept."""
+        with self._lock:
+            return (self._head + self._tail).decode(errors="replace")
+
     def report(self) -> str:
         """Returns all of a short output, or its last whole lines below a line that says how much was left out."""
         with self._lock:

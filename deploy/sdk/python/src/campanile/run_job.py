@@ -8,11 +8,13 @@ import inspect
 import threading
 import traceback
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 from .job import Cancelled, Failed, Job, Retry
+from .job_logging import current_job
 from .output import error_text
 
 TASK_CANCELLED = (asyncio.CancelledError, concurrent.futures.CancelledError)
@@ -30,12 +32,16 @@ class Outcome:
 
 
 class EventLoop:
-    """A thread with an event loop. The async functions of all jobs share it, and so can their connections."""
+    """The event loop that the async functions of all jobs share: that of the caller, or one in a new thread."""
 
-    def __init__(self) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
+        self._is_own = loop is None
+        if loop:
+            self.loop, self.thread = loop, threading.current_thread()
+            return
         self._started = threading.Event()
-        self._thread = threading.Thread(target=lambda: asyncio.run(self._run()), daemon=True)
-        self._thread.start()
+        self.thread = threading.Thread(target=lambda: asyncio.run(self._run()), daemon=True)
+        self.thread.start()
         self._started.wait()
 
     async def _run(self) -> None:
@@ -44,10 +50,11 @@ class EventLoop:
         self._started.set()
         await self._end.wait()
 
-    def close(self) -> None:
-        """Ends the loop after all jobs have ended."""
-        self.loop.call_soon_threadsafe(self._end.set)
-        self._thread.join()
+    def close(self, timeout: float | None = None) -> None:
+        """Ends a loop of its own after all jobs have ended."""
+        if self._is_own:
+            self.loop.call_soon_threadsafe(self._end.set)
+            self.thread.join(timeout)
 
 
 class JobRun:
@@ -60,9 +67,27 @@ class JobRun:
         # Only the thread of the event loop uses these two.
         self._task: asyncio.Task[object] | None = None
         self._is_task_cancelled = False
+        self._is_interrupted = False
 
     def run(self) -> Outcome:
         """Calls the function, and returns when it has ended."""
+        # The task of an async function gets a copy of the context.
+        token = current_job.set(self._job)
+        try:
+            outcome = self._call()
+        finally:
+            current_job.reset(token)
+        if self._is_interrupted and outcome.name == "cancelled":
+            return Outcome("retry", "the worker stopped before the job had ended")
+        return outcome
+
+    def interrupt(self) -> None:
+        """Asks the function to stop, so that another worker can run the next attempt."""
+        if not self._job.cancelled.is_set():
+            self._is_interrupted = True
+            self.stop()
+
+    def _call(self) -> Outcome:
         try:
             result = self._function(self._job)
             if inspect.iscoroutine(result):
@@ -84,7 +109,9 @@ class JobRun:
     def stop(self) -> None:
         """Asks the function to stop. An async function is cancelled as an asyncio task."""
         self._job.cancelled.set()
-        self._loop.call_soon_threadsafe(self._cancel_task)
+        # A function that outlasts the shutdown also outlasts the loop.
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._cancel_task)
 
     async def _guard(self, coroutine: Coroutine[Any, Any, object]) -> object:
         self._task = asyncio.current_task()

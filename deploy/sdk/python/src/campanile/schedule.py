@@ -37,15 +37,30 @@ class CatchUp(TypedDict, total=False):
     """Applies the rule also to firings that wait for a worker."""
 
 
-def full_name(name: str) -> str:
-    """Returns the name of a schedule with its namespace."""
-    return name if "/" in name else f"default/{name}"
+def full_name(name: str, namespace: str) -> str:
+    """Returns the name of a schedule with its namespace. `namespace` is for a name that has none."""
+    return name if "/" in name else f"{namespace}/{name}"
 
 
-def definition(name: str, application: str, queue: str, priority: int, **fields: Any) -> dict[str, Any]:
+def definition(name: str, application: str, target: dict[str, Any], fields: dict[str, Any]) -> dict[str, Any]:
     """Returns a schedule as the API expects it. Leaves out fields that are `None`. The cluster checks the values."""
     payload = fields.pop("payload", None)
-    fields = {key: _to_json(value) for key, value in fields.items() if value is not None}
+    fields = {key: to_json(value) for key, value in fields.items() if value is not None}
+    specs = take_specs(f"the job {name}", fields)
+    namespace, _, short_name = name.partition("/")
+    return {
+        "namespace": namespace,
+        "name": short_name,
+        "specs": specs,
+        "target": {"queue": target},
+        "payload": payload,
+        **fields,
+        "labels": {**fields.get("labels", {}), "application": application},
+    }
+
+
+def take_specs(subject: str, fields: dict[str, Any]) -> list[dict[str, Any]]:
+    """Removes `cron`, `time_zone`, `every` and `at` from the fields, and returns them as specs."""
     cron, every, at = (fields.pop(key, None) for key in ("cron", "every", "at"))
     specs: list[dict[str, Any]] = [{"every": every}] if every else []
     if cron:
@@ -53,22 +68,14 @@ def definition(name: str, application: str, queue: str, priority: int, **fields:
     if at:
         specs.append({"at": at})
     if not specs and "specs" not in fields:
-        raise ValueError(f"the job {name} needs `cron`, `every` or `at`")
+        raise ValueError(f"{subject} needs `cron`, `every` or `at`")
     if "time_zone" in fields:
-        raise ValueError(f"the job {name} has a time zone, but no cron pattern")
-    namespace, _, short_name = full_name(name).partition("/")
-    return {
-        "namespace": namespace,
-        "name": short_name,
-        "specs": specs,
-        "target": {"queue": {"name": queue, "priority": priority}},
-        "payload": payload,
-        **fields,
-        "labels": {**fields.get("labels", {}), "application": application},
-    }
+        raise ValueError(f"{subject} has a time zone, but no cron pattern")
+    return specs
 
 
-def _to_json(value: Any) -> Any:
+def to_json(value: Any) -> Any:
+    """Replaces durations and times with their texts."""
     if isinstance(value, timedelta):
         return duration_text(value)
     if isinstance(value, datetime):
@@ -76,5 +83,7 @@ def _to_json(value: Any) -> Any:
             raise ValueError(f"{value} has no time zone; add one, such as `tzinfo=timezone.utc`")
         return value.isoformat(timespec="milliseconds")
     if isinstance(value, dict):
-        return {key: _to_json(item) for key, item in value.items()}
+        return {key: to_json(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [to_json(item) for item in value]
     return value

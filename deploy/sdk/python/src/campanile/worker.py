@@ -14,21 +14,26 @@ from datetime import timedelta
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from .client import RESPONSE_TIMEOUT, Call, CampanileError, Client, UnavailableError
+from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, Support, UnavailableError, is_unsupported
 from .job import Failed, Job, Retry, read_job
 from .lease import Lease, duration_text
+from .reports import Reported, Reports
 from .run_job import EventLoop, JobRun
 
 logger = logging.getLogger("campanile")
 
 MAX_LEASES = 100
 """Leases that the API grants in one response."""
+MAX_HANDLERS = 100
+"""Functions that a request can name. A worker with more gets all firings of its queue."""
 MAX_WAIT = 20.0
 """Seconds for which a node waits for work before it answers."""
 IDLE = 1.0
 """Shortest time in seconds between two requests without a result. A node answers at once for a paused queue."""
 SHUTDOWN_GRACE = 0.5
 """Seconds to wait for a pending request when the worker stops. The node may be granting leases at this moment."""
+INTERRUPT_GRACE = 2.0
+"""Seconds after `drain_within` in which interrupted jobs can end and be reported."""
 SIGN_OFF_TIMEOUT = 2.0
 """Seconds for the request that removes a worker from the list of the cluster."""
 UNKNOWN_DELAY = timedelta(seconds=30)
@@ -43,9 +48,10 @@ class QueueWorker:
     queue: str
     namespaces: Sequence[str]
     functions: Mapping[str, Callable[[Job], object]]
-    """The function of each schedule, by its name with the namespace."""
+    """The function of each task by its handler, and of each job by `namespace/name`."""
     concurrency: int
     ttl: float
+    drain_within: float | None
     event_loop: EventLoop
     stop: threading.Event
     error: Exception | None = None
@@ -55,24 +61,46 @@ class QueueWorker:
         self._name = f"{socket.gethostname()}/{os.getpid()}"
         self._slots = threading.Semaphore(self.concurrency)
         self._request: Call | None = None
+        self._handlers = Support()
+        self._reports = Reports(self.client, lambda free: (self._path("settle"), self._order(free)), self.stop)
+        self._runs: set[JobRun] = set()
+        self._is_interrupted = False
+
+    def running(self) -> int:
+        """Returns the number of jobs that run."""
+        return len(self._runs)
 
     def run(self) -> None:
         """Runs jobs until `stop` is set, then waits for the running ones. Their heartbeats continue."""
         poller = threading.Thread(target=self._poll, daemon=True)
         poller.start()
         self.stop.wait()
+        stopped = time.monotonic()
         poller.join(SHUTDOWN_GRACE)
-        while poller.is_alive():
-            if self._request:
-                self._request.abort()
-            poller.join(SHUTDOWN_GRACE)
-        logger.info("queue %s: stopped, waiting for running jobs", self.queue)
-        for _ in range(self.concurrency):
-            self._slots.acquire()
+        drain = threading.Thread(target=self._drain, args=(poller,), daemon=True)
+        drain.start()
+        drain.join(None if self.drain_within is None else stopped + self.drain_within - time.monotonic())
+        if drain.is_alive():
+            self._is_interrupted = True
+            for run in self._runs.copy():
+                run.interrupt()
+            drain.join(INTERRUPT_GRACE)
+        if drain.is_alive():
+            logger.warning("queue %s: %d jobs have not ended within `drain_within`", self.queue, self.running())
         # An old node does not have this route. A worker that does not sign off leaves the list later.
         with suppress(CampanileError):
             path = f"/v1/queues/{self.queue}/workers/{quote(self._name, safe='')}"
             self.client.request("DELETE", path, timeout=SIGN_OFF_TIMEOUT)
+
+    def _drain(self, poller: threading.Thread) -> None:
+        while poller.is_alive():
+            if self._request:
+                self._request.abort()
+            # The poller can wait for a slot, and then ends without a request.
+            poller.join(SHUTDOWN_GRACE)
+        logger.info("queue %s: stopped, waiting for running jobs", self.queue)
+        for _ in range(self.concurrency):
+            self._slots.acquire()
 
     def _poll(self) -> None:
         try:
@@ -91,55 +119,89 @@ class QueueWorker:
         try:
             sent = time.monotonic()
             for leased in [] if self.stop.is_set() else self._lease(free, sent):
-                threading.Thread(target=self._run_job, args=(leased, sent), daemon=True).start()
+                self._start(leased, sent)
                 free -= 1
         finally:
             for _ in range(free):
                 self._slots.release()
 
+    def _path(self, action: str) -> str:
+        names_handlers = len(self.functions) <= MAX_HANDLERS and self._handlers.is_likely()
+        query = {"namespace": self.namespaces, "handler": list(self.functions) if names_handlers else []}
+        return f"/v1/queues/{self.queue}/{action}?{urlencode(query, doseq=True)}".removesuffix("?")
+
+    def _order(self, free: int) -> dict[str, Any]:
+        return {"worker": self._name, "max": free, "ttl": duration_text(timedelta(seconds=self.ttl))}
+
     def _lease(self, free: int, sent: float) -> list[dict[str, Any]]:
         # The timer of a lease starts before the wait. At least two thirds of it are then left.
         wait = min(MAX_WAIT, self.ttl / 3)
-        body = {
-            "worker": self._name,
-            "max": free,
-            "ttl": duration_text(timedelta(seconds=self.ttl)),
-            "wait": duration_text(timedelta(seconds=wait)),
-        }
+        body = {**self._order(free), "wait": duration_text(timedelta(seconds=wait))}
         timeout = wait + RESPONSE_TIMEOUT
-        query = "?" + urlencode({"namespace": self.namespaces}, doseq=True) if self.namespaces else ""
-        self._request = Call("POST", f"/v1/queues/{self.queue}/lease{query}", body, timeout)
+        path = self._path("lease")
+        self._request = Call("POST", path, body, timeout)
         try:
             leases: list[dict[str, Any]] = self.client.send(self._request, sent + timeout)
-        except UnavailableError as error:
-            if not self.stop.is_set():
-                logger.warning("queue %s: %s", self.queue, error)
+        except UnavailableError:
+            return []
+        except ApiError as error:
+            if "handler=" not in path or not is_unsupported(error):
+                raise
+            self._handlers.deny()
             return []
         if not leases:
             self.stop.wait(sent + IDLE - time.monotonic())
         # A lease above the requested number would have no slot. It ends by itself.
         return leases[:free]
 
-    def _run_job(self, leased: Mapping[str, Any], sent: float) -> None:
+    def _start(self, leased: Mapping[str, Any], sent: float) -> None:
+        threading.Thread(target=self._use_slot, args=(leased, sent), daemon=True).start()
+
+    def _use_slot(self, leased: Mapping[str, Any], sent: float) -> None:
+        """Runs a job. Then passes its slot to the lease that came with the answer to its report, or frees it."""
         try:
-            job = read_job(leased)
-            run = JobRun(self._function_of(job), job, self.event_loop)
-            lease = Lease(self.client, leased, self.ttl, sent, output=job.output, stop=run.stop)
-            if not lease.may_start():
+            if following := self._run_job(leased, sent).next:
+                self._start(*following)
                 return
-            with lease:
-                outcome = run.run()
-            lease.settle(outcome.name, outcome.error, outcome.delay, self.stop)
         except Exception:
             logger.exception("%s: the result was not reported", leased.get("firing"))
-        finally:
-            self._slots.release()
+        self._slots.release()
 
-    def _function_of(self, job: Job) -> Callable[[Job], object]:
+    def _run_job(self, leased: Mapping[str, Any], sent: float) -> Reported:
+        job = read_job(leased)
+        run = JobRun(self._function_of(job, leased.get("handler")), job, self.event_loop)
+        lease = Lease(self.client, leased, self.ttl, sent, output=job.output, stop=run.stop)
+        if not lease.may_start():
+            return Reported()
+        self._runs.add(run)
+        try:
+            if self._is_interrupted:
+                run.interrupt()
+            with lease:
+                outcome = run.run()
+        finally:
+            self._runs.remove(run)
+        return self._report(lease, leased["lease"], lease.finish(outcome.name, outcome.error, outcome.delay))
+
+    def _report(self, lease: Lease, lease_id: str, report: dict[str, str]) -> Reported:
+        reported = Reported()
+        state: str | CampanileError
+        try:
+            reported = self._reports.send(lease_id, report, lease.report_until())
+            state = reported.state or lease.settle(report, self.stop)
+        except CampanileError as error:
+            state = error
+        if isinstance(state, CampanileError):
+            logger.warning("%s: the result %r does not count: %s", lease.name, report["outcome"], state)
+        else:
+            logger.info("%s: %s%s", lease.name, state, f": {report['error']}" if report["error"] else "")
+        return reported
+
+    def _function_of(self, job: Job, handler: str | None) -> Callable[[Job], object]:
         # A notification has the name of the schedule that it reports about. It must not run that schedule again.
         if job.kind == "notification":
             return _reject_notification
-        return self.functions.get(job.schedule, _reject_unknown)
+        return self.functions.get(handler or job.schedule, _reject_unknown)
 
 
 def _reject_notification(job: Job) -> None:

@@ -1,0 +1,107 @@
+"""A client that answers requests for timers and schedules from memory, for `campanile.testing`."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections import ChainMap
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+from urllib.parse import parse_qs, unquote
+
+from .client import ApiError, Call, CampanileError, Client
+from .lease_timer import parse_time
+from .timer import Timer, read_delay
+
+
+class MemoryClient(Client):
+    """Sends nothing. It does not check definitions."""
+
+    def __init__(self, declared: dict[str, dict[str, Any]], now: datetime) -> None:
+        super().__init__(["memory.invalid"], "")
+        self.now = now
+        self._created: dict[str, dict[str, Any]] = {}
+        self.schedules = ChainMap(self._created, declared)
+        self._timers: dict[tuple[str, str], Timer] = {}
+        self._lock = threading.RLock()
+
+    def waiting(self, schedule: str | None) -> list[Timer]:
+        """Returns the timers of one schedule or of all, by time."""
+        with self._lock:
+            timers = [timer for (name, _), timer in self._timers.items() if schedule in (None, name)]
+        return sorted(timers, key=lambda timer: (timer.at, timer.key))
+
+    def take_due(self, end: datetime) -> tuple[str, Timer] | None:
+        """Moves the time to the first timer, and removes it. If none is due until `end`, moves the time to `end`."""
+        with self._lock:
+            first = min(self._timers, key=lambda place: (self._timers[place].at, place), default=None)
+            if first is None or self._timers[first].at > end:
+                self.now = end
+                return None
+            timer = self._timers.pop(first)
+            self.now = max(self.now, timer.at)
+            return first[0], timer
+
+    def send(self, call: Call, until: float) -> Any:
+        """Returns what a node would answer."""
+        path, _, parameters = call.path.partition("?")
+        query, body = parse_qs(parameters), json.loads(call.body or b"null")
+        with self._lock:
+            match call.method, *map(unquote, path.split("/")[2:]):
+                case "POST", "schedules", namespace, name, "timers":
+                    answer: Any = self._change_timers(f"{namespace}/{name}", body)
+                case "GET", "schedules", namespace, name, "timers":
+                    answer = self._list_timers(f"{namespace}/{name}", query.get("prefix", [""])[0])
+                case "GET", "schedules", namespace, name, "timers", key:
+                    timer = self._timers.get((f"{namespace}/{name}", key))
+                    answer = timer and _timer_json(timer)
+                case "GET", "schedules":
+                    stored = map(self._schedule_json, sorted(self.schedules))
+                    answer = {"items": [schedule for schedule in stored if _matches(schedule, query)]}
+                case "GET" | "PUT" | "DELETE", "schedules", namespace, name:
+                    answer = self._access_schedule(call, f"{namespace}/{name}", body)
+                case _:
+                    raise CampanileError(f"the test mode has no {call.method} {path}; test it with a node")
+            return json.loads(json.dumps(answer))
+
+    def _change_timers(self, name: str, body: Mapping[str, Any]) -> dict[str, Any]:
+        keys = [new["key"] for new in body["set"]] + body["cancel"]
+        existed = [key for key in keys if (name, key) in self._timers]
+        for new in body["set"]:
+            if not (new.get("if_absent") and (name, new["key"]) in self._timers):
+                at = parse_time(new["at"]) if "at" in new else self.now + read_delay(new["delay"])
+                self._timers[name, new["key"]] = Timer(new["key"], at, new["payload"])
+        for key in body["cancel"]:
+            self._timers.pop((name, key), None)
+        return {"existed": existed}
+
+    def _list_timers(self, name: str, prefix: str) -> dict[str, Any]:
+        timers = [timer for timer in self.waiting(name) if timer.key.startswith(prefix)]
+        if prefix:
+            timers.sort(key=lambda timer: timer.key)
+        return {"items": [_timer_json(timer) for timer in timers]}
+
+    def _access_schedule(self, call: Call, name: str, body: dict[str, Any]) -> dict[str, Any] | None:
+        if "if-none-match" in call.headers and name in self.schedules:
+            raise ApiError(409, "already_exists", f"the schedule {name} already exists")
+        if call.method == "PUT":
+            self._created[name] = body
+        elif call.method == "DELETE":
+            self._created.pop(name, None)
+        return self._schedule_json(name) if name in self.schedules else None
+
+    def _schedule_json(self, name: str) -> dict[str, Any]:
+        namespace, _, short_name = name.partition("/")
+        status = {"state": "active", "next": [], "timers": len(self.waiting(name))}
+        return {**self.schedules[name], "namespace": namespace, "name": short_name, "status": status}
+
+
+def _timer_json(timer: Timer) -> dict[str, Any]:
+    return {"key": timer.key, "at": timer.at.isoformat(), "payload": timer.payload}
+
+
+def _matches(schedule: Mapping[str, Any], query: Mapping[str, list[str]]) -> bool:
+    labels = {f"{key}={value}" for key, value in schedule["labels"].items()}
+    values = {"namespace": {schedule["namespace"]}, "state": {"active"}, "label": labels}
+    return all(present.issuperset(query.get(parameter, [])) for parameter, present in values.items())

@@ -1,0 +1,76 @@
+"""Reports results that are ready together in one request, which also asks for the next firings."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from .batcher import Batcher, Item
+from .client import ApiError, Call, Client, Json, Support, UnavailableError, is_unsupported
+from .lease import LAST_REPORT, report_timeout
+
+MAX_REPORTS = 100
+"""Reports that the API accepts in one request."""
+
+
+@dataclass(frozen=True)
+class Reported:
+    """The answer to one report."""
+
+    state: str | ApiError | None = None
+    """The state of the attempt, or why the report does not count. `None` if it must be sent alone."""
+    next: tuple[Mapping[str, Any], float] | None = None
+    """A lease for the slot of the job that has ended, and the time of its request."""
+
+
+class Reports:
+    """The reports for one queue. `request` returns the path, and what to lease for a number of free slots."""
+
+    def __init__(
+        self, client: Client, request: Callable[[int], tuple[str, Mapping[str, Any]]], stop: threading.Event
+    ) -> None:
+        self._client = client
+        self._request = request
+        self._stop = stop
+        self._batches = Support()
+        self._batcher = Batcher(self._send, max_items=MAX_REPORTS, max_bytes=1_000_000, max_in_flight=2)
+
+    def send(self, lease: str, report: Mapping[str, str], until: float) -> Reported:
+        """Waits for the answer. Raises `UnavailableError` only if the worker stops, and not before `until`."""
+        if not self._batches.is_likely():
+            return Reported()
+        return self._batcher.submit(Item(lease, json.dumps({"lease": lease, **report}).encode(), until)).result()
+
+    def _send(self, reports: list[Item[Reported]]) -> None:
+        sent = time.monotonic()
+        try:
+            answer = self._exchange(reports)
+        except ApiError as error:
+            if is_unsupported(error):
+                self._batches.deny()
+            # The error can concern a single report. To repeat the others is harmless.
+            for report in reports:
+                report.result.set_result(Reported())
+            return
+        lost = {item["lease"]: ApiError(409, "lease_lost", item["detail"]) for item in answer["lost"]}
+        settled, leases = iter(answer["settled"]), iter(answer["leases"])
+        for report in reports:
+            state, leased = lost.get(report.key) or next(settled)["state"], next(leases, None)
+            report.result.set_result(Reported(state, (leased, sent) if leased else None))
+
+    def _exchange(self, reports: list[Item[Reported]]) -> Any:
+        path, lease = self._request(len(reports))
+        body = b'{"reports":[%b]' % b",".join(report.body for report in reports)
+        body += b"}" if self._stop.is_set() else b',"lease":%b}' % json.dumps(lease).encode()
+        # All tries are the same call, so that a lost response loses no leases.
+        call = Call("POST", path, Json(body), report_timeout(min(report.until for report in reports)))
+        while True:
+            try:
+                return self._client.send(call, max(time.monotonic() + LAST_REPORT, *(item.until for item in reports)))
+            except UnavailableError:
+                if self._stop.is_set():
+                    raise

@@ -1,0 +1,166 @@
+"""A function without a time, and its timers."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from datetime import datetime
+from typing import Any
+from urllib.parse import quote
+
+from .awaitable import async_iterable, awaitable
+from .batcher import Batcher, Item
+from .client import ApiError, Call, Json, UnavailableError
+from .connection import Connection, schedule_path
+from .schedule import Duration
+from .timer import NewTimer, Timer, encode_key, encode_timer, read_timer
+
+MAX_MANY = 10_000
+"""Timers that the API accepts in one request."""
+
+
+class Task:
+    """A function that timers and other schedules run. `Campanile.task` creates it. Calling it calls the function.
+
+    Each method returns when the cluster has committed the change. Each has a form with `_async` for an event loop.
+    Concurrent calls share requests.
+
+    The methods raise `ValueError` for a wrong argument, `ApiError` if the cluster rejects the change, and
+    `UnavailableError` if no node answers in time. After the last one, the change may have taken effect.
+    """
+
+    def __init__(self, function: Callable[..., object], definition: Mapping[str, Any], connection: Connection) -> None:
+        functools.update_wrapper(self, function, updated=())
+        self.name = f"{definition['namespace']}/{definition['name']}"
+        """The name of its schedule, with the namespace."""
+        self.definition = definition
+        """Its schedule, as in the HTTP API."""
+        self._function = function
+        self._connection = connection
+        self._path = f"{schedule_path(self.name)}/timers"
+        # A node puts requests up to this size into a shared log entry.
+        self._batcher = Batcher(self._send_waiting, max_items=500, max_bytes=60_000, max_in_flight=4)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self._function(*args, **kwargs)
+
+    def later(self, delay: Duration, *, key: str | None = None, payload: Any = None, if_absent: bool = False) -> str:
+        """Sets a timer that runs the function once, after a delay such as `"20m"`. Returns its key.
+
+        Args:
+            key: any text of 1 to 256 bytes. A timer that waits under this key is replaced. The default is random.
+            payload: any JSON, up to 64 KiB. The default is the payload of the task.
+            if_absent: keeps a timer that waits under this key.
+        """
+        key, done = self._set(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
+        done.result()
+        return key
+
+    def at(self, time: datetime, *, key: str | None = None, payload: Any = None, if_absent: bool = False) -> str:
+        """Is like `later`, for a time with a time zone. A past time means now."""
+        key, done = self._set(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
+        done.result()
+        return key
+
+    def cancel(self, key: str) -> bool:
+        """Cancels a timer. Returns false if none waits under this key, for example because it has fired."""
+        return self._submit(key, encode_key(key)).result()
+
+    def later_many(self, timers: Iterable[NewTimer]) -> list[str]:
+        """Sets up to 10,000 timers with different keys, all or none. Returns their keys."""
+        encoded = [encode_timer(timer) for timer in timers]
+        keys = [key for key, _ in encoded]
+        if len(keys) > MAX_MANY:
+            raise ValueError(f"one call sets at most {MAX_MANY} timers, not {len(keys)}; make several calls")
+        if twice := [key for key, count in Counter(keys).items() if count > 1]:
+            raise ValueError(f"several timers have the key {twice[0]!r}; keep one of them")
+        if keys:
+            self._change([body for _, body in encoded], [], self._connection.deadline())
+        return keys
+
+    def get(self, key: str) -> Timer | None:
+        """Returns the timer that waits under a key."""
+        encode_key(key)
+        answer = self._connection.find(f"{self._path}/{quote(key, safe='')}")
+        return read_timer(answer) if answer else None
+
+    def timers(self, *, prefix: str = "") -> Iterator[Timer]:
+        """Returns the timers that wait, by time. With `prefix`, returns those whose key starts with it, by key."""
+        return map(read_timer, self._connection.items(self._path, {"prefix": prefix}))
+
+    async def later_async(
+        self, delay: Duration, *, key: str | None = None, payload: Any = None, if_absent: bool = False
+    ) -> str:
+        """Is `later` for an event loop."""
+        key, done = self._set(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
+        await asyncio.wrap_future(done)
+        return key
+
+    async def at_async(
+        self, time: datetime, *, key: str | None = None, payload: Any = None, if_absent: bool = False
+    ) -> str:
+        """Is `at` for an event loop."""
+        key, done = self._set(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
+        await asyncio.wrap_future(done)
+        return key
+
+    async def cancel_async(self, key: str) -> bool:
+        """Is `cancel` for an event loop."""
+        return await asyncio.wrap_future(self._submit(key, encode_key(key)))
+
+    later_many_async = awaitable(later_many)
+    get_async = awaitable(get)
+    timers_async = async_iterable(timers)
+
+    def _set(self, timer: NewTimer) -> tuple[str, Future[bool]]:
+        key, body = encode_timer(timer)
+        return key, self._submit(key, body)
+
+    def _submit(self, key: str, body: bytes) -> Future[bool]:
+        """Queues a timer to set, or a key to cancel. The result is true if a timer waited under the key."""
+        return self._batcher.submit(Item(key, body, self._connection.deadline()))
+
+    def _send_waiting(self, changes: list[Item[bool]]) -> None:
+        now = time.monotonic()
+        for change in changes:
+            if change.until <= now:
+                change.result.set_exception(UnavailableError("no node answered in time (earlier calls still waited)"))
+        self._send([change for change in changes if change.until > now])
+
+    def _send(self, changes: list[Item[bool]]) -> None:
+        if not changes:
+            return
+        sets = [change for change in changes if change.body.startswith(b"{")]
+        cancels = [change for change in changes if not change.body.startswith(b"{")]
+        until = max(change.until for change in changes)
+        try:
+            existed = self._change([change.body for change in sets], [change.body for change in cancels], until)
+        except ApiError as error:
+            # A request is all or nothing, but one call must not fail the others.
+            if error.status in (400, 413, 422) and len(changes) > 1:
+                self._send(changes[: len(changes) // 2])
+                self._send(changes[len(changes) // 2 :])
+            elif error.code == "too_many_timers" and sets and cancels:
+                self._send(cancels)
+                self._send(sets)
+            else:
+                for change in changes:
+                    change.result.set_exception(error)
+        else:
+            for change in changes:
+                change.result.set_result(change.key in existed)
+
+    def _change(self, sets: Sequence[bytes], cancels: Sequence[bytes], until: float) -> set[str]:
+        """Sends one request, and returns the keys that had a timer."""
+        body = Json(b'{"set":[%b],"cancel":[%b]}' % (b",".join(sets), b",".join(cancels)))
+        try:
+            return set(self._connection.send(Call("POST", self._path, body), until)["existed"])
+        except ApiError as error:
+            if error.code != "not_found":
+                raise
+            remedy = f"store the task {self.name} with `apply` or `run` first, on nodes that support timers"
+            raise ApiError(error.status, error.code, f"{error.detail}; {remedy}") from None

@@ -1,0 +1,90 @@
+"""Timers, and the checks of their values. A call with a wrong value fails before it shares a request with others."""
+
+from __future__ import annotations
+
+import json
+import re
+import uuid
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from .lease_timer import parse_time
+from .schedule import Duration, to_json
+
+MAX_KEY = 256
+MAX_PAYLOAD = 64 * 1024
+MAX_DELAY = timedelta(days=36_525)
+DURATION = re.compile("".join(f"(?:([0-9]{{1,9}}){unit})?" for unit in ("d", "h", "m", "s", "ms")))
+MILLISECONDS = (86_400_000, 3_600_000, 60_000, 1000, 1)
+
+
+@dataclass(frozen=True)
+class Timer:
+    """A timer that waits."""
+
+    key: str
+    at: datetime
+    payload: Any = None
+    """`None` means the payload of the task."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class NewTimer:
+    """A timer for `Task.later_many`. It has either `delay` or `at`."""
+
+    delay: Duration | None = None
+    at: datetime | None = None
+    key: str | None = None
+    payload: Any = None
+    if_absent: bool = False
+
+
+def read_timer(answer: Mapping[str, Any]) -> Timer:
+    """Creates a timer from its JSON."""
+    return Timer(answer["key"], parse_time(answer["at"]), answer.get("payload"))
+
+
+def read_delay(delay: Duration) -> timedelta:
+    """Returns a duration from 0 to 100 years."""
+    if isinstance(delay, timedelta):
+        milliseconds = delay // timedelta(milliseconds=1)
+    elif isinstance(delay, str) and delay and (parts := DURATION.fullmatch(delay)):
+        milliseconds = sum(int(part) * unit for part, unit in zip(parts.groups("0"), MILLISECONDS, strict=True))
+    else:
+        raise ValueError(f'{delay!r} is not a duration; use a timedelta, or a text such as "1h30m"')
+    if not 0 <= milliseconds <= MAX_DELAY // timedelta(milliseconds=1):
+        raise ValueError(f"the delay {delay} is out of range; use one from 0 to 100 years")
+    return timedelta(milliseconds=milliseconds)
+
+
+def encode_key(key: str) -> bytes:
+    """Returns a key as JSON."""
+    if not isinstance(key, str):
+        raise TypeError(f"the key {key!r} is not a text; use str(key)")
+    if not 1 <= (length := len(key.encode())) <= MAX_KEY:
+        raise ValueError(f"a key has 1 to {MAX_KEY} bytes, not {length}; use an id, or a hash of a longer text")
+    return _encode(key)
+
+
+def encode_timer(timer: NewTimer) -> tuple[str, bytes]:
+    """Returns the key of a timer, which is random if it has none, and its JSON."""
+    key = uuid.uuid4().hex if timer.key is None else timer.key
+    if timer.delay is not None and timer.at is None:
+        # Each number of a duration has at most 9 digits.
+        delay = read_delay(timer.delay)
+        time = b'"delay":"%dd%ds%dms"' % (delay.days, delay.seconds, delay.microseconds // 1000)
+    elif isinstance(timer.at, datetime) and timer.delay is None:
+        time = b'"at":' + _encode(to_json(timer.at))
+    else:
+        raise ValueError("a timer needs either a `delay`, or a datetime as `at`")
+    payload = _encode(timer.payload)
+    if len(payload) > MAX_PAYLOAD:
+        raise ValueError(f"a payload has at most {MAX_PAYLOAD} bytes, not {len(payload)}; pass the id of the data")
+    condition = b',"if_absent":true' if timer.if_absent else b""
+    return key, b'{"key":%b,%b,"payload":%b%b}' % (encode_key(key), time, payload, condition)
+
+
+def _encode(value: object) -> bytes:
+    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
