@@ -1,13 +1,14 @@
 /** Runs one leased job, from the check of its lease to the report of its result. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { inspect } from "node:util";
 
 import { type Client, COMMAND_TIMEOUT, MAX_DELAY } from "./client.js";
-import { ApiError, isLeaseLost, UnavailableError } from "./errors.js";
-import { Job, JobStopped, type Logger, PermanentError, RetryError, type StopReason } from "./job.js";
+import { ApiError, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
+import { execute, type JobHandler, type Report } from "./execute.js";
+import { JobStopped, type Logger, type StopReason } from "./job.js";
 import { type LeasedFiring, LeaseTimer } from "./lease.js";
 import { errorText, JobOutput, OutputUpload } from "./output.js";
+import { type Settle, settleAlone } from "./reporter.js";
 
 /** Minimum milliseconds for one request that reports a result. A worker that stops sends no further one. */
 const MIN_REPORT_TIME = 10_000;
@@ -16,14 +17,7 @@ const WATCH_DELAY = 500;
 /** Milliseconds for which a node waits for a cancellation before it responds. */
 const WATCH_WAIT = 20_000;
 
-/** Runs a job. A text that it returns is added to the output. */
-export type JobHandler<Payload = unknown> = (job: Job<Payload>) => unknown;
-
-interface Report {
-  outcome: "succeeded" | "failed" | "retry" | "cancelled" | "timed_out";
-  error?: string;
-  retry_after?: string;
-}
+const SHUTDOWN = "the worker stopped before the job ended";
 
 /** One attempt of a firing, from its lease to its result. */
 export class Attempt {
@@ -34,6 +28,8 @@ export class Attempt {
   readonly #output = new JobOutput();
   /** Set if the result does not count. */
   #lost: JobStopped | undefined;
+  /** Ends the wait for the function. */
+  #leave = () => {};
 
   /** `sent` is the time of `performance.now()` before the lease was requested for `ttl` milliseconds. */
   constructor(
@@ -42,6 +38,7 @@ export class Attempt {
     private readonly logger: Logger,
     ttl: number,
     sent: number,
+    private readonly settle: Settle = (lease, body, timeout) => settleAlone(client, lease, body, timeout),
   ) {
     this.#timer = new LeaseTimer(leased, ttl, sent, performance.now());
   }
@@ -59,8 +56,12 @@ export class Attempt {
       void this.#keepLease();
       void this.#watch();
       const upload = new OutputUpload(this.client, this.#path("output"), this.#output, this.logger);
-      const report = await this.#execute(handler);
+      const report = await new Promise<Report | undefined>((resolve, reject) => {
+        this.#leave = () => resolve(undefined);
+        execute(handler, this.leased, this.#stop.signal, this.#output, this.logger).then(resolve, reject);
+      }).catch((): Report => ({ outcome: "retry", error: "the error of the job cannot be printed" }));
       this.#ended.abort();
+      if (report === undefined) return await upload.finish(0);
       // Most of the lease must be left for the report.
       await upload.finish(this.#lost ? MIN_REPORT_TIME : (this.#timer.end - performance.now()) / 4);
       await this.#settle(report, shutdown);
@@ -69,26 +70,19 @@ export class Attempt {
     }
   }
 
-  get #name(): string {
-    return `${this.leased.schedule} ${this.leased.firing}, attempt ${this.leased.attempt}`;
+  /** Asks the job to stop because the worker stops. If it does, the firing is tried again. */
+  interrupt(): void {
+    if (!this.#ended.signal.aborted) this.#stop.abort(new JobStopped("shutdown", SHUTDOWN));
   }
 
-  async #execute(handler: JobHandler): Promise<Report> {
-    const { signal } = this.#stop;
-    const job = new Job(this.leased, signal, this.#output, this.logger);
-    try {
-      signal.throwIfAborted();
-      const result = await handler(job);
-      if (typeof result === "string" && result !== "") job.log(result);
-      return { outcome: "succeeded" };
-    } catch (error) {
-      if (signal.aborted) return { outcome: "cancelled", error: messageOf(signal.reason) };
-      if (error instanceof PermanentError) return { outcome: "failed", error: error.message };
-      if (error instanceof RetryError) return { outcome: "retry", error: error.message, retry_after: error.after };
-      // The stack and the causes.
-      job.log(inspect(error));
-      return { outcome: "retry", error: messageOf(error) };
-    }
+  /** Stops the heartbeats, and reports nothing. The function still runs, so no other worker may start before the ttl. */
+  abandon(): void {
+    this.#lose("shutdown", SHUTDOWN);
+    this.#leave();
+  }
+
+  get #name(): string {
+    return `${this.leased.schedule} ${this.leased.firing}, attempt ${this.leased.attempt}`;
   }
 
   /** Sends heartbeats until the job has ended. If the lease is lost, stops the job. Never rejects. */
@@ -178,9 +172,7 @@ export class Attempt {
 
   async #report(report: Report, timeout: number): Promise<void> {
     const output = this.#output.report();
-    const options = { timeout, nodeTimeout: Math.min(Math.max(timeout / 6, 500), COMMAND_TIMEOUT) };
-    const send = (body: object) =>
-      this.client.request<{ state: string; retry_at?: string | null }>("POST", this.#path("settle"), body, options);
+    const send = (body: object) => this.settle(this.leased.lease, body, timeout);
     const { outcome, error = "" } = report;
     const settled = await send({ ...report, error: errorText(error), output }).catch((refusal: unknown) => {
       if (isLeaseLost(refusal) || !(refusal instanceof ApiError)) throw refusal;
@@ -195,8 +187,4 @@ export class Attempt {
   #path(verb: string): string {
     return `/v1/leases/${this.leased.lease}/${verb}`;
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message || error.name : String(error);
 }

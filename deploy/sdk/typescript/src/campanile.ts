@@ -1,24 +1,25 @@
 /** An application whose functions are scheduled jobs. */
 
-import type { JobHandler } from "./attempt.js";
+import { setMaxListeners } from "node:events";
+
 import { Client, type ClientOptions } from "./client.js";
-import { ApiError } from "./errors.js";
-import { type Logger, RetryError } from "./job.js";
-import { type Definition, definition, fullName, type JobOptions } from "./schedule.js";
+import { Connection } from "./connection.js";
+import { type Changes, Deployment } from "./deployment.js";
+import { messageOf } from "./errors.js";
+import type { JobHandler } from "./execute.js";
+import { type Health, healthOf, probe, type Session } from "./health.js";
+import type { Logger } from "./job.js";
+import { internals, Registry } from "./registry.js";
+import { definition, fullName, type JobOptions, type TaskOptions } from "./schedule.js";
+import { Schedules } from "./schedules.js";
+import { Task } from "./task.js";
 import { Worker } from "./worker.js";
 
 export interface CampanileOptions extends ClientOptions {
   /** Receives one line for each event. The default is `console`. */
   readonly logger?: Logger;
-}
-
-/** What `apply` changed. Schedules are listed as `namespace/name`. */
-export interface Changes {
-  readonly created: readonly string[];
-  readonly changed: readonly string[];
-  readonly unchanged: readonly string[];
-  /** Schedules that were deleted, because the application does not declare them anymore. */
-  readonly pruned: readonly string[];
+  /** The namespace of jobs, tasks and schedules whose names have none. The default is `default`. */
+  readonly namespace?: string;
 }
 
 export interface WorkOptions {
@@ -35,13 +36,22 @@ export interface WorkOptions {
   readonly ttl?: number;
   /** Stops the worker when it aborts. The default is to stop at the first SIGTERM or SIGINT. */
   readonly signal?: AbortSignal;
+  /**
+   * Maximum milliseconds to wait for running jobs after the stop, up to one day. Then their signals abort, and their
+   * firings are tried again. The default is no limit.
+   */
+  readonly drainWithin?: number;
 }
 
-/** An application. Declare its jobs with `job`, then call `run`. */
+/** An application. Declare its jobs with `job` and `task`, then call `run`. */
 export class Campanile {
   readonly client: Client;
+  /** Creates, reads and changes schedules while the application runs. */
+  readonly schedules: Schedules;
   readonly #logger: Logger;
-  readonly #jobs = new Map<string, { definition: Definition; handler: JobHandler }>();
+  readonly #registry: Registry;
+  readonly #connection: Connection;
+  #session: Session | undefined;
 
   /**
    * `name` identifies the application in the cluster: its schedules have the label `application` with this value, and
@@ -53,6 +63,10 @@ export class Campanile {
   ) {
     this.client = new Client(options);
     this.#logger = options.logger ?? console;
+    this.#registry = new Registry(name, options.namespace ?? "default");
+    this.#connection = new Connection(this.client);
+    this.schedules = new Schedules(this.#connection, this.#registry);
+    internals.set(this, { registry: this.#registry, connection: this.#connection });
   }
 
   /**
@@ -61,36 +75,30 @@ export class Campanile {
    * After an error, the run is tried again while attempts are left. Throw a `PermanentError` to fail it for good.
    */
   job<Payload = unknown>(name: string, options: JobOptions<Payload>, handler: JobHandler<Payload>): void {
-    const key = fullName(name);
-    if (this.#jobs.has(key)) throw new TypeError(`two jobs have the name ${key}`);
-    this.#jobs.set(key, { definition: definition(name, this.name, options), handler: handler as JobHandler });
+    const full = fullName(name, this.#registry.namespace);
+    this.#registry.add(definition(full, this.name, options), handler as JobHandler);
+  }
+
+  /** Declares a function without a time. Timers call it, and so do the schedules that `schedules` creates for it. */
+  task<Payload = unknown>(name: string, options: TaskOptions<Payload>, handler: JobHandler<Payload>): Task<Payload> {
+    const full = fullName(name, this.#registry.namespace);
+    const task = new Task(full, full.slice(full.indexOf("/") + 1), options, this.#connection);
+    this.#registry.add(definition(full, this.name, { ...options, specs: [] }, task.handler), handler as JobHandler);
+    return task;
   }
 
   /**
-   * Stores the declared jobs in the cluster, all or none. Deletes the schedules of this application that are not
-   * declared anymore, and does not change others. With `dryRun`, returns the changes without making them.
+   * Stores the declared jobs and tasks in the cluster, all or none, also if a newer deployment runs. Deletes the
+   * schedules of this application that are not declared anymore, and does not change others. With `dryRun`, returns the
+   * changes without making them.
    */
   async apply({ dryRun = false }: { readonly dryRun?: boolean } = {}): Promise<Changes> {
-    if (this.#jobs.size === 0) throw new TypeError("no job is declared; import the modules with the jobs first");
-    const body = {
-      schedules: Array.from(this.#jobs.values(), (job) => job.definition),
-      prune_label: { application: this.name },
-      dry_run: dryRun,
-    };
-    type Response = Changes & { warnings: { pointer: string; message: string }[] };
-    const { warnings, created, changed, unchanged, pruned } = await this.client
-      .request<Response>("POST", "/v1/apply", body, { timeout: 60_000 })
-      .catch((error: unknown) => {
-        if (!(error instanceof ApiError)) throw error;
-        const errors = error.errors.map((field) => ({ ...field, pointer: this.#withName(field.pointer) }));
-        throw new ApiError(error.status, error.code, error.detail, errors);
-      });
-    for (const { pointer, message } of warnings) this.#logger.warn(`${this.#withName(pointer)}: ${message}`);
-    const counts = Object.entries({ created, changed, unchanged, pruned }).map(
-      ([key, { length }]) => `${length} ${key}`,
-    );
-    this.#logger.info(`schedules of ${this.name}: ${counts.join(", ")}`);
-    return { created, changed, unchanged, pruned };
+    this.#refuseInTestMode();
+    const deployment = new Deployment(this.client, this.#registry, this.#logger);
+    if (dryRun) return deployment.dryRun();
+    const changes = deployment.force();
+    this.#connection.holdDuring(changes);
+    return changes;
   }
 
   /**
@@ -100,47 +108,81 @@ export class Campanile {
    * the token is wrong.
    */
   async work(options: WorkOptions = {}): Promise<void> {
-    const { concurrency = 10, ttl = 60_000, namespaces = [], signal } = options;
+    await this.#serve(options, undefined);
+  }
+
+  /**
+   * Stores the jobs unless a newer deployment runs, and runs them like `work`. Waits for an absent cluster without a
+   * limit. Rejects if a definition is invalid or belongs to another application.
+   */
+  async run(options: WorkOptions = {}): Promise<void> {
+    await this.#serve(options, new Deployment(this.client, this.#registry, this.#logger));
+  }
+
+  /** Returns the state of the last call of `run` or `work`. Sends no request. */
+  health(): Health {
+    return healthOf(this.client, this.#session);
+  }
+
+  async #serve(options: WorkOptions, deployment: Deployment | undefined): Promise<void> {
+    this.#refuseInTestMode();
+    const stop = new AbortController();
+    // Each worker listens.
+    setMaxListeners(0, stop.signal);
+    const workers = this.#workers(options, stop);
+    const session: Session = { stop: stop.signal, deployment, workers, hasEnded: false };
+    this.#session = session;
+    const release = connectStop(stop, options.signal);
+    try {
+      if (deployment) {
+        const started = deployment.reconcile(stop.signal);
+        this.#connection.holdDuring(started.then(() => stop.signal.throwIfAborted()));
+        await started;
+      }
+      if (stop.signal.aborted || workers.length === 0) return;
+      const parts = [...workers.map((worker) => worker.run()), probe(this.client, stop.signal)];
+      if (deployment) parts.push(deployment.keep(stop.signal));
+      const results = await Promise.allSettled(parts.map((part) => part.finally(() => stop.abort())));
+      for (const result of results) if (result.status === "rejected") throw result.reason;
+    } catch (error) {
+      session.error = messageOf(error);
+      throw error;
+    } finally {
+      session.hasEnded = true;
+      release();
+    }
+  }
+
+  #workers(options: WorkOptions, stop: AbortController): Worker[] {
+    const { concurrency = 10, ttl = 60_000, namespaces = [], drainWithin } = options;
     if (!(Number.isInteger(concurrency) && concurrency >= 1)) throw new RangeError("concurrency must be at least 1");
     if (!(Number.isInteger(ttl) && ttl >= 1_000 && ttl <= 3_600_000)) {
       throw new RangeError("ttl must be from 1,000 to 3,600,000 milliseconds");
     }
-    const own = Array.from(this.#jobs.values(), (job) => job.definition.target.queue.name);
-    const stop = new AbortController();
-    const abort = () => stop.abort();
-    if (signal?.aborted) abort();
-    signal?.addEventListener("abort", abort);
-    // Only the first signal is handled. The second one ends the process at once.
-    const signals = signal ? [] : (["SIGTERM", "SIGINT"] as const);
-    for (const name of signals) process.once(name, abort);
-    const workers = [...new Set(options.queues ?? own)].map((queue) => {
-      const worker = new Worker(this.client, { queue, namespaces, concurrency, ttl, logger: this.#logger }, this.#call);
-      return worker.run(stop.signal).finally(abort);
-    });
-    const results = await Promise.allSettled(workers);
+    if (drainWithin !== undefined && !(drainWithin >= 0 && drainWithin <= 86_400_000)) {
+      throw new RangeError("drainWithin must be from 0 to 86,400,000 milliseconds");
+    }
+    const { definitions, functions, call } = this.#registry;
+    const queues = options.queues ?? Array.from(definitions.values(), ({ target }) => target.queue.name);
+    const shared = { namespaces, handlers: [...functions.keys()], concurrency, ttl, drainWithin, logger: this.#logger };
+    return Array.from(new Set(queues), (queue) => new Worker(this.client, { ...shared, queue }, call, stop));
+  }
+
+  #refuseInTestMode(): void {
+    if (this.#connection.substitute) throw new TypeError("the test mode has no cluster; use its advance and run");
+  }
+}
+
+/** Aborts `stop` with `signal`, or else at SIGTERM and SIGINT. Returns a function that removes the listeners. */
+function connectStop(stop: AbortController, signal: AbortSignal | undefined): () => void {
+  const abort = () => stop.abort();
+  if (signal?.aborted) abort();
+  signal?.addEventListener("abort", abort);
+  // Only the first signal is handled. The second one ends the process at once.
+  const names = signal ? [] : (["SIGTERM", "SIGINT"] as const);
+  for (const name of names) process.once(name, abort);
+  return () => {
     signal?.removeEventListener("abort", abort);
-    for (const name of signals) process.off(name, abort);
-    for (const result of results) if (result.status === "rejected") throw result.reason;
-  }
-
-  /** Stores the jobs with `apply`, then runs them with `work`. */
-  async run(options: WorkOptions = {}): Promise<void> {
-    await this.apply();
-    await this.work(options);
-  }
-
-  readonly #call: JobHandler = (job) => {
-    const { kind } = job.leased;
-    // A notification about the end of a run has the name of that run's schedule, but is not a run of it.
-    const declared = kind === "notification" ? undefined : this.#jobs.get(job.name);
-    // Another process of the application can have a newer version with this job.
-    if (declared === undefined) throw new RetryError(`${this.name} has no function for ${job.name} (${kind})`, "30s");
-    return declared.handler(job);
+    for (const name of names) process.off(name, abort);
   };
-
-  /** Replaces the index in a pointer such as `/schedules/0/specs/0/cron` with the name of the job. */
-  #withName(pointer: string): string {
-    const names = [...this.#jobs.keys()];
-    return pointer.replace(/^(?:\/schedules)?\/(\d+)/, (all, index: string) => names[Number(index)] ?? all);
-  }
 }

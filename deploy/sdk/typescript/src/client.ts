@@ -12,7 +12,8 @@ import { ApiError, type FieldError, UnavailableError } from "./errors.js";
 
 /** Milliseconds in which a node answers a command, including the way to the leader. */
 export const COMMAND_TIMEOUT = 10_000;
-const DEFAULT_TIMEOUT = 30_000;
+/** Milliseconds for a request and its retries. */
+export const DEFAULT_TIMEOUT = 30_000;
 const FIRST_DELAY = 100;
 /** Maximum milliseconds between two rounds over all nodes. After an outage, a lease has only 10 seconds left. */
 export const MAX_DELAY = 2_000;
@@ -52,6 +53,16 @@ export interface RequestOptions {
   readonly idempotencyKey?: string | null;
   /** Ends the request and its retries. */
   readonly signal?: AbortSignal;
+  /** Further headers, with names in lower case, such as `if-match`. */
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
+/** A time in which no node has processed a request. */
+export interface Outage {
+  /** When all nodes had failed for the first time, as `performance.now()`. */
+  readonly since: number;
+  /** The last failure of each node. */
+  readonly detail: string;
 }
 
 /** Client for the HTTP API of a cluster. */
@@ -62,6 +73,7 @@ export class Client {
   readonly #agents: Agents;
   /** Index of the endpoint that responded last. Requests start with it. */
   #preferred = 0;
+  #outage: Outage | undefined;
 
   constructor(options: ClientOptions = {}) {
     const endpoints = options.endpoints ?? (process.env.CAMPANILE_ENDPOINT || "http://127.0.0.1:7700").split(",");
@@ -73,6 +85,11 @@ export class Client {
     };
     this.#tokenFile = options.token == null ? process.env.CAMPANILE_TOKEN_FILE : undefined;
     this.#token = this.#tokenFile ? tokenOf(readFileSync(this.#tokenFile, "utf8")) : (options.token ?? "").trim();
+  }
+
+  /** Set after a request has failed on all nodes, until a node answers one. */
+  get outage(): Outage | undefined {
+    return this.#outage;
   }
 
   /**
@@ -88,9 +105,10 @@ export class Client {
     if (key) headers["idempotency-key"] = key;
     if (body instanceof Uint8Array) headers["content-type"] = "application/octet-stream";
     const content = body === undefined || body instanceof Uint8Array ? body : JSON.stringify(body);
-    const call = { method, path, headers, content, agents: this.#agents };
+    const call = { method, path, headers: { ...headers, ...options.headers }, content, agents: this.#agents };
     const until = performance.now() + timeout;
     const failures = new Map<string, string>();
+    const details = () => Array.from(failures, ([endpoint, message]) => `${endpoint}: ${message}`).join("; ");
     const first = this.#preferred;
     for (let count = 0, delay = FIRST_DELAY; ; count += 1) {
       const index = (first + count) % this.#endpoints.length;
@@ -100,8 +118,10 @@ export class Client {
       try {
         const response = await this.#sendWithToken(endpoint, call, Math.min(nodeTimeout, remaining), signal);
         this.#preferred = index;
+        this.#outage = undefined;
         return response as T;
       } catch (error) {
+        if (error instanceof ApiError) this.#outage = undefined;
         if (!(error instanceof TemporaryError)) throw error;
         // The failure of a try that the time limit cut short says less than the one before.
         if (remaining >= nodeTimeout || !failures.has(endpoint)) failures.set(endpoint, error.message);
@@ -109,6 +129,7 @@ export class Client {
         if (this.#preferred === index) this.#preferred = (index + 1) % this.#endpoints.length;
       }
       if ((count + 1) % this.#endpoints.length === 0) {
+        this.#outage = { since: this.#outage?.since ?? performance.now(), detail: details() };
         // A random part, so that many workers do not retry at the same moment.
         const wait = delay * (0.5 + Math.random() / 2);
         const left = Math.max(0, until - performance.now());
@@ -117,8 +138,7 @@ export class Client {
         delay = Math.min(delay * 2, MAX_DELAY);
       }
     }
-    const details = Array.from(failures, ([endpoint, message]) => `${endpoint}: ${message}`).join("; ");
-    throw new UnavailableError(`no node processed the request within ${seconds(timeout)} (${details})`);
+    throw new UnavailableError(`no node processed the request within ${seconds(timeout)} (${details()})`);
   }
 
   /** Sends a request to one node. Repeats it if the node rejects the token, and the file has another one. */
@@ -134,6 +154,14 @@ export class Client {
       return this.#sendWithToken(endpoint, call, timeout, signal);
     }
   }
+}
+
+/** Returns the query of a path with its `?`, or an empty text. A list repeats its parameter. */
+export function query(parameters: Readonly<Record<string, string | readonly string[] | undefined>>): string {
+  const pairs = Object.entries(parameters).flatMap(([name, values = []]) =>
+    [values].flat().map((value) => `${name}=${encodeURIComponent(value)}`),
+  );
+  return pairs.length > 0 ? `?${pairs.join("&")}` : "";
 }
 
 /** A retry can succeed. */

@@ -6,10 +6,24 @@
  *     await app.run();
  */
 
-export type { JobHandler } from "./attempt.js";
-export { Campanile, type CampanileOptions, type Changes, type WorkOptions } from "./campanile.js";
-export { Client, type ClientOptions, type RequestOptions } from "./client.js";
+export { Campanile, type CampanileOptions, type WorkOptions } from "./campanile.js";
+export { Client, type ClientOptions, type Outage, type RequestOptions } from "./client.js";
+export { captureConsole } from "./console.js";
+export type { Changes } from "./deployment.js";
+export type { Duration } from "./duration.js";
 export { ApiError, type FieldError, UnavailableError } from "./errors.js";
+export type { JobHandler } from "./execute.js";
+export type { Health } from "./health.js";
 export { type Job, JobStopped, type Logger, PermanentError, RetryError, type StopReason } from "./job.js";
 export type { LeasedFiring } from "./lease.js";
-export type { JobOptions, Timing } from "./schedule.js";
+export type { JobOptions, TaskOptions, Timing } from "./schedule.js";
+export type {
+  Backfill,
+  BackfillOptions,
+  Firing,
+  Schedule,
+  ScheduleFilter,
+  ScheduleState,
+  Schedules,
+} from "./schedules.js";
+export type { NewTimer, Task, Timer, TimerOptions } from "./task.js";

@@ -2,6 +2,7 @@
 
 import { format } from "node:util";
 
+import { withOutput } from "./console.js";
 import type { LeasedFiring } from "./lease.js";
 import type { JobOutput } from "./output.js";
 
@@ -37,10 +38,11 @@ export class RetryError extends Error {
  * - `lease_lost`: a user cancelled the run, or another worker has it.
  * - `expired`: no heartbeat succeeded in time, and the schedule forbids two runs at once. Another worker can start it.
  * - `deadline`: the deadline of the run has passed.
+ * - `shutdown`: the worker stops, and its `drainWithin` has passed.
  *
  * Except after `cancelled`, the result of the job does not count.
  */
-export type StopReason = "cancelled" | "lease_lost" | "expired" | "deadline";
+export type StopReason = "cancelled" | "lease_lost" | "expired" | "deadline" | "shutdown";
 
 /** The reason of `Job.signal` after it was aborted. */
 export class JobStopped extends Error {
@@ -58,8 +60,10 @@ export class JobStopped extends Error {
 export class Job<Payload = unknown> {
   /** Name of the schedule, as `namespace/name`. */
   readonly name: string;
-  /** Payload of the schedule, or the one that a user sent with a trigger. */
+  /** Payload of the schedule, or the one of a timer or a trigger. */
   readonly payload: Payload;
+  /** The key of the timer that caused the firing, if one did. */
+  readonly timer: string | undefined;
   readonly scheduledAt: Date;
   /** Number of the attempt. The first is 1. */
   readonly attempt: number;
@@ -81,6 +85,7 @@ export class Job<Payload = unknown> {
   ) {
     this.name = leased.schedule;
     this.payload = leased.payload as Payload;
+    this.timer = leased.timer ?? undefined;
     this.scheduledAt = new Date(leased.scheduled_at);
     this.attempt = leased.attempt;
     this.idempotencyKey = leased.firing;
@@ -95,6 +100,7 @@ export class Job<Payload = unknown> {
   log(...values: unknown[]): void {
     const line = format(...values);
     this.output.write(`${line}\n`);
-    this.logger.info(`${this.name}: ${line}`);
+    // The logger can be a captured console, which would add the line again.
+    withOutput(undefined, () => this.logger.info(`${this.name}: ${line}`));
   }
 }

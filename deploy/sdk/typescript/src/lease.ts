@@ -20,6 +20,10 @@ export interface LeasedFiring {
   readonly traceparent: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly payload: unknown;
+  /** The name of the task. Without it, the name of the schedule selects the function. */
+  readonly handler?: string | null;
+  /** The key of the timer that caused the firing. */
+  readonly timer?: string | null;
   /** True if the job continues while no node extends the lease. Old nodes leave it out. */
   readonly may_outlive_lease?: boolean;
 }

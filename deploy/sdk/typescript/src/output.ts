@@ -22,12 +22,13 @@ const MAX_UPLOADS = 8;
 /** The output of a job: the first 64 KiB, and at least the last 64 KiB. */
 export class JobOutput {
   /** The first 64 KiB, and then the end. If the buffer is full, the older half of the end is removed. */
-  readonly #bytes = Buffer.allocUnsafe(3 * KEPT);
+  #bytes = Buffer.alloc(0);
   #length = 0;
   /** Number of bytes that were removed behind the first 64 KiB. */
   #removed = 0;
 
   write(text: string): void {
+    if (this.#bytes.length === 0) this.#bytes = Buffer.allocUnsafe(3 * KEPT);
     for (let rest = Buffer.from(text); rest.length > 0; ) {
       if (this.#length === this.#bytes.length) {
         this.#bytes.copyWithin(KEPT, 2 * KEPT);
@@ -45,6 +46,11 @@ export class JobOutput {
     if (this.#removed > 0 && offset < KEPT) return { offset, part: Buffer.from(this.#bytes.subarray(offset, KEPT)) };
     const start = this.#removed > 0 ? Math.max(offset - this.#removed, KEPT) : offset;
     return { offset: start + this.#removed, part: Buffer.from(this.#bytes.subarray(start, this.#length)) };
+  }
+
+  /** Returns all that is kept. */
+  text(): string {
+    return this.#bytes.toString("utf8", 0, this.#length);
   }
 
   /** Returns true if a report has the whole output. */

@@ -15,8 +15,11 @@ export type Timing =
   /** Up to 16 rules in the format of the HTTP API, such as `{ rrule: "FREQ=MONTHLY;BYDAY=-1FR", start: "…" }`. */
   | { readonly specs: readonly object[] };
 
-/** Options of a job. Durations are texts such as `90s` or `1h30m`. The cluster has the defaults. */
-export type JobOptions<Payload = unknown> = Timing & {
+/** Options of a job: a time, and those of a task. */
+export type JobOptions<Payload = unknown> = Timing & TaskOptions<Payload>;
+
+/** Options of a task. Durations are texts such as `90s` or `1h30m`. The cluster has the defaults. */
+export type TaskOptions<Payload = unknown> = {
   /** Any JSON, up to 64 KiB. The function gets it as `job.payload`. */
   readonly payload?: Payload;
   /** What happens at a scheduled time while another run of the job is active. The default is `allow`. */
@@ -56,20 +59,32 @@ export type JobOptions<Payload = unknown> = Timing & {
 export interface Definition {
   readonly namespace: string;
   readonly name: string;
-  readonly target: { readonly queue: { readonly name: string; readonly priority: number } };
+  readonly target: { readonly queue: { readonly name: string; readonly priority: number; readonly handler?: string } };
+  readonly labels: Readonly<Record<string, string>>;
   readonly [field: string]: unknown;
 }
 
-/** Returns the name of a schedule with its namespace. */
-export function fullName(name: string): string {
-  return name.includes("/") ? name : `default/${name}`;
+/** Returns the name of a schedule as `namespace/name`. */
+export function fullName(name: string, namespace: string): string {
+  return name.includes("/") ? name : `${namespace}/${name}`;
 }
 
-export function definition(name: string, application: string, options: JobOptions): Definition {
+/** Returns the path of the schedule `namespace/name`. */
+export function schedulePath(name: string): string {
+  const segments = name.split("/");
+  // Such a name would select another route. The cluster checks the other rules.
+  if (segments.length !== 2 || segments.some((segment) => /^\.*$/.test(segment))) {
+    throw new TypeError(`${JSON.stringify(name)} is not a name of a schedule; use "name" or "namespace/name"`);
+  }
+  return `/v1/schedules/${segments.map(encodeURIComponent).join("/")}`;
+}
+
+/** Returns the schedule `namespace/name`, with the label of its application. */
+export function definition(name: string, application: string, options: JobOptions, handler?: string): Definition {
   const { queue = application, priority = 0, labels, retry = {}, catchUp, more, ...fields } = options;
   const { maxAttempts, ...delays } = retry;
   const { inQueue, ...rule } = catchUp ?? {};
-  const [namespace = "", shortName = ""] = fullName(name).split(/\/(.*)/s);
+  const [namespace = "", shortName = ""] = name.split(/\/(.*)/s);
   return {
     ...withSpecs(fields),
     retry: { max_attempts: maxAttempts, ...delays },
@@ -77,7 +92,7 @@ export function definition(name: string, application: string, options: JobOption
     ...more,
     namespace,
     name: shortName,
-    target: { queue: { name: queue, priority } },
+    target: { queue: { name: queue, priority, ...(handler !== undefined && { handler }) } },
     labels: { ...labels, application },
   };
 }

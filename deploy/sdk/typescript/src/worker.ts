@@ -1,13 +1,16 @@
 /** Takes runs from a queue and executes them until it is stopped. */
 
+import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Attempt, type JobHandler } from "./attempt.js";
-import { type Client, COMMAND_TIMEOUT } from "./client.js";
-import { UnavailableError } from "./errors.js";
+import { Attempt } from "./attempt.js";
+import { type Client, COMMAND_TIMEOUT, query } from "./client.js";
+import { isUnsupported, UnavailableError } from "./errors.js";
+import type { JobHandler } from "./execute.js";
 import type { Logger } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
+import { MAX_LEASES, RECHECK, Reporter, type Room } from "./reporter.js";
 
 /** Maximum milliseconds that a node waits for new runs before it responds. */
 const MAX_WAIT = 20_000;
@@ -15,101 +18,177 @@ const MAX_WAIT = 20_000;
 const IDLE = 1_000;
 /** Milliseconds to wait for a pending request after the stop. The node may be granting leases, which would expire. */
 const SHUTDOWN_GRACE = 500;
-/** Maximum number of leases in one response. */
-const MAX_LEASES = 100;
+/** Milliseconds in which jobs can stop and report after `drainWithin`. */
+const INTERRUPT_GRACE = 1_000;
+/** Maximum number of handlers in a request. A worker with more names none. */
+const MAX_HANDLERS = 100;
 /** Maximum milliseconds for the request that removes a worker from the list of the cluster. */
 const SIGN_OFF_TIMEOUT = 2_000;
 
 export interface WorkerOptions {
   readonly queue: string;
   readonly namespaces: readonly string[];
+  /** The names of the tasks, and `namespace/name` of the jobs. */
+  readonly handlers: readonly string[];
   /** Maximum number of jobs at the same time. */
   readonly concurrency: number;
   /** Milliseconds until a lease ends without a heartbeat. */
   readonly ttl: number;
+  /** Maximum milliseconds to wait for the running jobs after the stop. */
+  readonly drainWithin: number | undefined;
   readonly logger: Logger;
 }
 
 /** A worker for one queue. */
 export class Worker {
+  /** True after a node has answered a request for leases. */
+  isConnected = false;
   readonly #name = `${hostname()}/${process.pid}`;
-  #running = 0;
-  /** Ends the current wait for a job that ends. */
+  readonly #path: string;
+  /** The attempts that have not been reported. Each takes one place. */
+  readonly #attempts = new Set<Attempt>();
+  /** The number of places that pending requests can fill. */
+  #reserved = 0;
+  /** Until this time, requests name no handlers, because a node was too old for them. */
+  #unnamedUntil = 0;
+  /** Ends the reports when the worker does not wait for them anymore. */
+  readonly #abandon = new AbortController();
+  readonly #reporter: Reporter;
+  /** Ends the current wait for a free place. */
   #wake = () => {};
 
+  /** The worker aborts `stop` itself after an error that a retry cannot fix. */
   constructor(
     private readonly client: Client,
     private readonly options: WorkerOptions,
     private readonly handler: JobHandler,
-  ) {}
+    private readonly stop: AbortController,
+  ) {
+    this.#path = `/v1/queues/${encodeURIComponent(options.queue)}`;
+    setMaxListeners(0, this.#abandon.signal);
+    this.#reporter = new Reporter(client, (ended) => this.#reserve(ended), this.#abandon.signal);
+  }
+
+  /** The number of jobs that run, or whose result is being reported. */
+  get running(): number {
+    return this.#attempts.size;
+  }
 
   /**
    * Runs jobs until `stop` aborts, then waits for the running ones.
    *
    * Retries while no node responds. Rejects with errors that a retry cannot fix, after the running jobs have ended.
    */
-  async run(stop: AbortSignal): Promise<void> {
+  async run(): Promise<void> {
+    const { signal } = this.stop;
     const wake = () => this.#wake();
-    stop.addEventListener("abort", wake);
+    signal.addEventListener("abort", wake);
     try {
-      while (!stop.aborted) {
-        if (this.#running < this.options.concurrency) await this.#poll(stop);
-        else await this.#jobEnd();
+      while (!signal.aborted) {
+        if (this.#free > 0) await this.#poll();
+        else await this.#change();
       }
     } finally {
-      stop.removeEventListener("abort", wake);
-      while (this.#running > 0) await this.#jobEnd();
+      signal.removeEventListener("abort", wake);
+      this.stop.abort();
+      await this.#drain();
       // An old node does not have this route. A worker that does not sign off leaves the list later.
-      const path = `/v1/queues/${encodeURIComponent(this.options.queue)}/workers/${encodeURIComponent(this.#name)}`;
+      const path = `${this.#path}/workers/${encodeURIComponent(this.#name)}`;
       await this.client.request("DELETE", path, undefined, { timeout: SIGN_OFF_TIMEOUT }).catch(() => {});
     }
   }
 
-  /** Waits until a job ends or the worker is stopped. */
-  #jobEnd(): Promise<void> {
+  get #free(): number {
+    return this.options.concurrency - this.#attempts.size - this.#reserved;
+  }
+
+  /** Waits until a place may be free or the worker is stopped. */
+  #change(): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;
     });
   }
 
-  async #poll(stop: AbortSignal): Promise<void> {
-    const free = this.options.concurrency - this.#running;
-    // The leases are measured from here.
-    const sent = performance.now();
-    const leases = await this.#lease(Math.min(free, MAX_LEASES), stop);
-    for (const leased of leases) void this.#start(leased, sent, stop);
-    const rest = IDLE - (performance.now() - sent);
-    if (leases.length === 0 && rest > 0) await sleep(rest, undefined, { signal: stop }).catch(() => {});
+  async #drain(): Promise<void> {
+    const { drainWithin } = this.options;
+    const abandon = () => {
+      for (const attempt of this.#attempts) attempt.abandon();
+      this.#abandon.abort(new Error("the worker has stopped"));
+    };
+    const interrupt = () => {
+      for (const attempt of this.#attempts) attempt.interrupt();
+      timer = setTimeout(abandon, INTERRUPT_GRACE);
+    };
+    let timer = drainWithin === undefined ? undefined : setTimeout(interrupt, drainWithin);
+    while (this.#attempts.size > 0) await this.#change();
+    clearTimeout(timer);
   }
 
-  async #start(leased: LeasedFiring, sent: number, stop: AbortSignal): Promise<void> {
+  /** Reserves the free places for one request, which also reports `ended` attempts and so frees their places. */
+  #reserve(ended: number): Room {
+    const { namespaces, handlers, ttl } = this.options;
+    const max = this.stop.signal.aborted ? 0 : Math.min(this.#free + ended, MAX_LEASES);
+    const reserved = Math.max(0, max - ended);
+    this.#reserved += reserved;
+    const isNamed = handlers.length <= MAX_HANDLERS && performance.now() >= this.#unnamedUntil;
+    // The leases are measured from here.
+    const sent = performance.now();
+    return {
+      path: (verb) => `${this.#path}/${verb}${query({ namespace: namespaces, handler: isNamed ? handlers : [] })}`,
+      request: max > 0 ? { worker: this.#name, max, ttl: `${ttl}ms` } : undefined,
+      isNamed,
+      fill: (leases) => {
+        this.#reserved -= reserved;
+        for (const leased of leases) void this.#start(leased, sent);
+        this.#wake();
+      },
+    };
+  }
+
+  async #poll(): Promise<void> {
+    const started = performance.now();
+    // The first request does not wait, so that the health is known at once.
+    const wait = this.isConnected ? Math.floor(Math.min(MAX_WAIT, this.options.ttl / 3)) : 0;
+    const room = this.#reserve(0);
+    let leases: LeasedFiring[] = [];
+    try {
+      leases = await this.#lease(room, wait);
+      this.isConnected = true;
+      if (wait === 0) return;
+    } catch (error) {
+      if (this.stop.signal.aborted) return;
+      if (room.isNamed && isUnsupported(error)) {
+        this.#unnamedUntil = performance.now() + RECHECK;
+        return;
+      }
+      if (!(error instanceof UnavailableError)) throw error;
+      this.options.logger.warn(`queue ${this.options.queue}: ${error.message}`);
+    } finally {
+      room.fill(leases);
+    }
+    const rest = IDLE - (performance.now() - started);
+    if (leases.length === 0 && rest > 0) await sleep(rest, undefined, { signal: this.stop.signal }).catch(() => {});
+  }
+
+  async #start(leased: LeasedFiring, sent: number): Promise<void> {
     const { ttl, logger } = this.options;
-    this.#running += 1;
-    await new Attempt(this.client, leased, logger, ttl, sent).run(this.handler, stop);
-    this.#running -= 1;
+    const attempt = new Attempt(this.client, leased, logger, ttl, sent, this.#reporter.settle);
+    this.#attempts.add(attempt);
+    await attempt.run(this.handler, this.stop.signal);
+    this.#attempts.delete(attempt);
     this.#wake();
   }
 
-  async #lease(max: number, stop: AbortSignal): Promise<LeasedFiring[]> {
-    const { queue, namespaces, ttl, logger } = this.options;
-    const wait = Math.floor(Math.min(MAX_WAIT, ttl / 3));
-    const body = { worker: this.#name, max, ttl: `${ttl}ms`, wait: `${wait}ms` };
-    const query = namespaces.map((name) => `namespace=${encodeURIComponent(name)}`).join("&");
-    const path = `/v1/queues/${encodeURIComponent(queue)}/lease${query && `?${query}`}`;
+  async #lease(room: Room, wait: number): Promise<LeasedFiring[]> {
     const cancel = new AbortController();
     const cancelSoon = () => setTimeout(() => cancel.abort(), SHUTDOWN_GRACE).unref();
-    stop.addEventListener("abort", cancelSoon);
+    this.stop.signal.addEventListener("abort", cancelSoon);
     try {
       // After one ttl, the leases in a response would have ended.
-      const options = { timeout: ttl, nodeTimeout: wait + COMMAND_TIMEOUT, signal: cancel.signal };
-      return await this.client.request("POST", path, body, options);
-    } catch (error) {
-      if (stop.aborted) return [];
-      if (!(error instanceof UnavailableError)) throw error;
-      logger.warn(`queue ${queue}: ${error.message}`);
-      return [];
+      const options = { timeout: this.options.ttl, nodeTimeout: wait + COMMAND_TIMEOUT, signal: cancel.signal };
+      return await this.client.request("POST", room.path("lease"), { ...room.request, wait: `${wait}ms` }, options);
     } finally {
-      stop.removeEventListener("abort", cancelSoon);
+      this.stop.signal.removeEventListener("abort", cancelSoon);
     }
   }
 }

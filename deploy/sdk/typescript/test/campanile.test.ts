@@ -67,6 +67,8 @@ async function runOnce(
   }
   stop.abort();
   await working;
+  // The next application cannot take it over.
+  await app.schedules.delete("job");
   return firing;
 }
 

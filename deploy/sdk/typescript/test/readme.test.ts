@@ -31,11 +31,14 @@ test("the programs of the documentation work, and end after SIGTERM", { timeout:
     assert(program, page);
     writeFileSync(join(folder, `${name}.mts`), program);
   }
+  const tests = /```ts\n(import [^`]*campanile\/testing.*?)```/s.exec(readFileSync(join(PACKAGE, "README.md"), "utf8"));
+  writeFileSync(join(folder, "tests.mts"), tests?.[1] ?? assert.fail("the README shows no test"));
   const compiler = join(PACKAGE, "node_modules/typescript/bin/tsc");
   const types = ["--types", "node", "--typeRoots", join(PACKAGE, "node_modules/@types")];
   const options = ["--strict", "--target", "es2022", "--module", "nodenext", ...types];
-  const files = PROGRAMS.map(({ name }) => `${name}.mts`);
+  const files = [...PROGRAMS.map(({ name }) => `${name}.mts`), "tests.mts"];
   execFileSync(process.execPath, [compiler, ...options, ...files], { cwd: folder, stdio: ["ignore", 2, 2] });
+  execFileSync(process.execPath, ["tests.mjs"], { cwd: folder, timeout: 30_000 });
 
   const node = await Node.start();
   t.after(() => node.remove());

@@ -1,0 +1,56 @@
+/** The way of tasks and of the client for schedules to the cluster. */
+
+import { type Client, DEFAULT_TIMEOUT, query, type RequestOptions } from "./client.js";
+import { UnavailableError } from "./errors.js";
+
+/** Answers requests in place of a cluster. */
+export type Substitute = (method: string, path: string, body: unknown) => unknown;
+
+/** Sends requests, but not before a first apply that is in progress has created the schedules. */
+export class Connection {
+  /** Set in the test mode. */
+  substitute: Substitute | undefined;
+  #applying: Promise<void> | undefined;
+  #hasApplied = false;
+
+  constructor(private readonly client: Client) {}
+
+  /** Holds back requests until an apply has ended, unless an earlier one has succeeded. */
+  holdDuring(apply: Promise<unknown>): void {
+    if (this.#hasApplied) return;
+    const end = (hasApplied: boolean) => {
+      this.#hasApplied ||= hasApplied;
+      if (this.#applying === applying) this.#applying = undefined;
+    };
+    const applying = apply.then(
+      () => end(true),
+      () => end(false),
+    );
+    this.#applying = applying;
+  }
+
+  async request<T>(method: string, path: string, body?: unknown, options?: RequestOptions): Promise<T> {
+    if (this.substitute) return this.substitute(method, path, body) as T;
+    if (this.#applying) await withinTimeout(this.#applying);
+    return this.client.request(method, path, body, options);
+  }
+
+  /** Returns the items of a list. Requests each page when it is needed. */
+  async *items<T>(path: string, parameters: Parameters<typeof query>[0]): AsyncGenerator<T, void> {
+    let token: string | undefined;
+    do {
+      const search = query({ limit: "1000", ...parameters, page_token: token });
+      const page = await this.request<{ items: T[]; next_page_token?: string | null }>("GET", path + search);
+      yield* page.items;
+      token = page.next_page_token ?? undefined;
+    } while (token);
+  }
+}
+
+function withinTimeout(applying: Promise<void>): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const detail = `the application could not store its schedules within ${DEFAULT_TIMEOUT / 1000} s; see its health()`;
+    const timer = setTimeout(() => reject(new UnavailableError(detail)), DEFAULT_TIMEOUT);
+    void applying.then(resolve).finally(() => clearTimeout(timer));
+  });
+}

@@ -1,0 +1,57 @@
+/** Calls the function of a job, and turns its result into a report. */
+
+import { inspect } from "node:util";
+
+import { withOutput } from "./console.js";
+import { messageOf } from "./errors.js";
+import { Job, JobStopped, type Logger, PermanentError, RetryError } from "./job.js";
+import type { LeasedFiring } from "./lease.js";
+import type { JobOutput } from "./output.js";
+
+/** Runs a job. What it returns is added to the output: a text as it is, and other values as JSON. */
+export type JobHandler<Payload = unknown> = (job: Job<Payload>) => unknown;
+
+export interface Report {
+  outcome: "succeeded" | "failed" | "retry" | "cancelled" | "timed_out";
+  error?: string;
+  retry_after?: string;
+}
+
+export async function execute(
+  handler: JobHandler,
+  leased: LeasedFiring,
+  signal: AbortSignal,
+  output: JobOutput,
+  logger: Logger,
+): Promise<Report> {
+  const job = new Job(leased, signal, output, logger);
+  try {
+    signal.throwIfAborted();
+    const result = await withOutput(output, () => handler(job));
+    // The function may have returned early. No newer firing would do the rest.
+    if (isShutdown(signal)) signal.throwIfAborted();
+    if (typeof result !== "string" && result != null) output.write(`${valueText(result)}\n`);
+    if (typeof result === "string" && result !== "") job.log(result);
+    return { outcome: "succeeded" };
+  } catch (error) {
+    if (signal.aborted) return { outcome: isShutdown(signal) ? "retry" : "cancelled", error: messageOf(signal.reason) };
+    if (error instanceof PermanentError) return { outcome: "failed", error: error.message };
+    if (error instanceof RetryError) return { outcome: "retry", error: error.message, retry_after: error.after };
+    // The stack and the causes.
+    job.log(inspect(error));
+    return { outcome: "retry", error: messageOf(error) };
+  }
+}
+
+function isShutdown({ reason }: AbortSignal): boolean {
+  return reason instanceof JobStopped && reason.reason === "shutdown";
+}
+
+function valueText(value: unknown): string {
+  try {
+    return JSON.stringify(value) ?? inspect(value);
+  } catch {
+    // A cycle or a BigInt.
+    return inspect(value);
+  }
+}

@@ -1,0 +1,120 @@
+/** Sends the results that are ready together in one request, which also takes new leases. */
+
+import { type Client, COMMAND_TIMEOUT, type RequestOptions } from "./client.js";
+import { ApiError, isUnsupported, UnavailableError } from "./errors.js";
+import type { LeasedFiring } from "./lease.js";
+
+/** Maximum number of leases in one response, and of reports in one request. */
+export const MAX_LEASES = 100;
+/** Milliseconds after which a worker tries again what a node was too old for. */
+export const RECHECK = 60_000;
+const MAX_IN_FLIGHT = 4;
+
+export interface Settled {
+  readonly state: string;
+  readonly retry_at?: string | null;
+}
+
+/** Reports the result of a lease within `timeout` milliseconds. Rejects like `Client.request`. */
+export type Settle = (lease: string, body: object, timeout: number) => Promise<Settled>;
+
+/** The places of a worker that one request can fill with leases. */
+export interface Room {
+  path(verb: "lease" | "settle"): string;
+  /** The request for leases, unless the worker takes none. */
+  readonly request: object | undefined;
+  /** True if the path names the handlers of the worker. */
+  readonly isNamed: boolean;
+  /** Starts these leases, and frees the other places. The caller must call it once. */
+  fill(leases: readonly LeasedFiring[]): void;
+}
+
+interface Waiting {
+  readonly lease: string;
+  readonly body: object;
+  /** The end of its time, as `performance.now()`. */
+  readonly until: number;
+  resolve(settled: Settled | Promise<Settled>): void;
+  reject(error: unknown): void;
+}
+
+interface BatchResult {
+  readonly settled: Settled[];
+  readonly lost: readonly { lease: string; detail: string }[];
+  readonly leases: readonly LeasedFiring[];
+}
+
+export class Reporter {
+  readonly #waiting: Waiting[] = [];
+  #inFlight = 0;
+  /** Until this time, each report is sent alone, because a node was too old for batches. */
+  #aloneUntil = 0;
+
+  /** `reserve` gets the number of reports in a request. `signal` ends all requests. */
+  constructor(
+    private readonly client: Client,
+    private readonly reserve: (ended: number) => Room,
+    private readonly signal: AbortSignal,
+  ) {}
+
+  readonly settle: Settle = (lease, body, timeout) => {
+    const now = performance.now();
+    if (now < this.#aloneUntil) return settleAlone(this.client, lease, body, timeout, this.signal);
+    return new Promise((resolve, reject) => {
+      if (this.#waiting.push({ lease, body, until: now + timeout, resolve, reject }) === 1) this.#flushSoon();
+    });
+  };
+
+  /** Sends after the current turn of the event loop, in which further jobs can end and reported ones free places. */
+  #flushSoon(): void {
+    setImmediate(() => {
+      while (this.#waiting.length > 0 && this.#inFlight < MAX_IN_FLIGHT) {
+        void this.#send(this.#waiting.splice(0, MAX_LEASES));
+      }
+    });
+  }
+
+  async #send(batch: readonly Waiting[]): Promise<void> {
+    this.#inFlight += 1;
+    const room = this.reserve(batch.length);
+    let leases: readonly LeasedFiring[] = [];
+    try {
+      const body = { reports: batch.map(({ lease, body }) => ({ lease, ...body })), lease: room.request };
+      const options = limits(Math.min(...batch.map(({ until }) => until)) - performance.now(), this.signal);
+      const result = await this.client.request<BatchResult>("POST", room.path("settle"), body, options);
+      leases = result.leases;
+      for (const { lease, resolve, reject } of batch) {
+        const lost = result.lost.find((lost) => lost.lease === lease);
+        if (lost) reject(new ApiError(409, "lease_lost", lost.detail));
+        else resolve(result.settled.shift() as Settled);
+      }
+    } catch (error) {
+      if (isUnsupported(error)) this.#aloneUntil = performance.now() + RECHECK;
+      // Each report has its own time, and one that is invalid must not fail the others. A repeat changes nothing.
+      for (const { lease, body, until, resolve, reject } of batch) {
+        const left = until - performance.now();
+        if (left < 1 && error instanceof UnavailableError) reject(error);
+        else resolve(settleAlone(this.client, lease, body, left, this.signal));
+      }
+    }
+    room.fill(leases);
+    this.#inFlight -= 1;
+    if (this.#waiting.length > 0) this.#flushSoon();
+  }
+}
+
+/** Reports the result of one lease in a request of its own. */
+export function settleAlone(
+  client: Client,
+  lease: string,
+  body: object,
+  timeout: number,
+  signal?: AbortSignal,
+): Promise<Settled> {
+  return client.request("POST", `/v1/leases/${lease}/settle`, body, limits(timeout, signal));
+}
+
+/** Leaves time to try other nodes. */
+function limits(timeout: number, signal: AbortSignal | undefined): RequestOptions {
+  return { timeout, nodeTimeout: Math.min(Math.max(timeout / 6, 500), COMMAND_TIMEOUT), ...(signal && { signal }) };
+}

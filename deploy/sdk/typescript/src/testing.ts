@@ -1,0 +1,157 @@
+/**
+ * Tests of an application without a node.
+ *
+ *     const mode = new TestMode(app);
+ *     await remind.later("20m", { key: "42" });
+ *     const [result] = await mode.advance("20m");
+ */
+
+import type { Campanile } from "./campanile.js";
+import { type Duration, millisOf } from "./duration.js";
+import { ApiError } from "./errors.js";
+import { execute } from "./execute.js";
+import type { LeasedFiring } from "./lease.js";
+import { JobOutput } from "./output.js";
+import { internals, type Registry } from "./registry.js";
+import { type Definition, fullName } from "./schedule.js";
+import type { Task, Timer } from "./task.js";
+
+/** Maximum number of timers that one `advance` runs. */
+const MAX_RUNS = 20_000;
+const QUIET = { info: () => {}, warn: () => {}, error: () => {} };
+
+/** The result of one call of a function. */
+export interface TestResult {
+  /** Name of the job or task, as `namespace/name`. */
+  readonly name: string;
+  /** The key of the timer, if one caused the call. */
+  readonly timer: string | undefined;
+  /** With `retry`, a cluster would try again. The test mode does not. */
+  readonly outcome: "succeeded" | "failed" | "retry";
+  readonly error: string | undefined;
+  readonly output: string;
+}
+
+export interface TestTimer<Payload = unknown> extends Timer<Payload> {
+  /** Name of the task, as `namespace/name`. */
+  readonly task: string;
+}
+
+interface Batch {
+  set: { key: string; at?: string; delay?: string; payload?: unknown; if_absent?: boolean }[];
+  cancel: string[];
+}
+
+/** Keeps the timers of an application in memory, with a clock that only `advance` moves. */
+export class TestMode {
+  readonly #registry: Registry;
+  /** The timers by `task/key`. */
+  readonly #timers = new Map<string, TestTimer>();
+  #now: number;
+  #runs = 0;
+
+  /** Disconnects the tasks of an application from the cluster. A new test mode replaces the one before. */
+  constructor(app: Campanile, { now = new Date() }: { readonly now?: Date } = {}) {
+    const parts = internals.get(app);
+    if (!parts) throw new TypeError("the test mode needs a Campanile of the same copy of this package");
+    this.#registry = parts.registry;
+    this.#now = now.getTime();
+    parts.connection.substitute = (method, path, body) => this.#answer(method, path, body);
+  }
+
+  get now(): Date {
+    return new Date(this.#now);
+  }
+
+  /** The declared jobs and tasks, as schedules of the HTTP API. */
+  get jobs(): Definition[] {
+    return [...this.#registry.definitions.values()];
+  }
+
+  /** Returns the timers that wait, of one task or of all, ordered by time. */
+  timers<Payload = unknown>(task?: Task<Payload>): TestTimer<Payload>[] {
+    const timers = [...this.#timers.values()].filter((timer) => !task || timer.task === task.name);
+    return timers.sort((a, b) => a.at.getTime() - b.at.getTime()) as TestTimer<Payload>[];
+  }
+
+  /** Moves the clock, and runs the timers that become due, one after another. Jobs with a time do not run. */
+  async advance(duration: Duration): Promise<TestResult[]> {
+    const end = this.#now + millisOf(duration);
+    const results: TestResult[] = [];
+    for (let [timer] = this.timers(); timer && timer.at.getTime() <= end; [timer] = this.timers()) {
+      if (results.length === MAX_RUNS) throw new RangeError(`more than ${MAX_RUNS} timers are due; check for a loop`);
+      this.#timers.delete(`${timer.task}/${timer.key}`);
+      this.#now = Math.max(this.#now, timer.at.getTime());
+      results.push(await this.#run(timer.task, timer.payload, timer.key));
+    }
+    this.#now = end;
+    return results;
+  }
+
+  /** Calls the function of a task, or of the job or task with a name. The default payload is the declared one. */
+  run<Payload, Given extends Payload>(task: Task<Payload> | string, payload?: Given): Promise<TestResult> {
+    return this.#run(typeof task === "string" ? fullName(task, this.#registry.namespace) : task.name, payload);
+  }
+
+  async #run(name: string, payload: unknown, timer?: string): Promise<TestResult> {
+    const declared = this.#registry.definitions.get(name);
+    if (!declared) throw new TypeError(`${name} is not declared; import the module that declares it`);
+    const output = new JobOutput();
+    const leased = this.#lease(declared, payload, timer);
+    const { outcome, error } = await execute(this.#registry.call, leased, new AbortController().signal, output, QUIET);
+    return { name, timer, outcome: outcome as TestResult["outcome"], error, output: output.text() };
+  }
+
+  #lease(declared: Definition, payload: unknown, timer: string | undefined): LeasedFiring {
+    this.#runs += 1;
+    const [now, end] = [this.now.toISOString(), new Date(this.#now + 3_600_000).toISOString()];
+    return {
+      lease: `lse_test_${this.#runs}`,
+      firing: `frg_test_${this.#runs}`,
+      schedule: `${declared.namespace}/${declared.name}`,
+      uid: "sch_test",
+      revision: 1,
+      queue: declared.target.queue.name,
+      scheduled_at: now,
+      run: 0,
+      kind: timer === undefined ? "manual" : "timer",
+      cause: null,
+      attempt: 1,
+      fencing_token: this.#runs,
+      started_at: now,
+      until: end,
+      deadline: end,
+      traceparent: "",
+      labels: declared.labels,
+      // As from a cluster, where a date becomes a text.
+      payload: JSON.parse(JSON.stringify(payload ?? declared.payload ?? null)),
+      handler: declared.target.queue.handler ?? null,
+      timer: timer ?? null,
+    };
+  }
+
+  #answer(method: string, path: string, body: unknown): unknown {
+    const [, task, search] = /^\/v1\/schedules\/([^/]+\/[^/]+)\/timers(?:\?(.*))?$/.exec(path) ?? [];
+    if (!task) throw new TypeError("the test mode has only timers; mock the method of app.schedules, or use a node");
+    if (method === "POST") return this.#change(task, JSON.parse(String(body)));
+    const prefix = new URLSearchParams(search).get("prefix");
+    const items = this.timers().filter((timer) => timer.task === task && timer.key.startsWith(prefix ?? ""));
+    if (prefix) items.sort((a, b) => Buffer.compare(Buffer.from(a.key), Buffer.from(b.key)));
+    return { items };
+  }
+
+  #change(task: string, { set, cancel }: Batch): { existed: string[] } {
+    const keys = [...set.map(({ key }) => key), ...cancel];
+    if (new Set(keys).size < keys.length) {
+      throw new ApiError(422, "invalid_schedule", "a key is in the request twice: keep its last change");
+    }
+    const existed = keys.filter((key) => this.#timers.has(`${task}/${key}`));
+    for (const { key, at, delay = 0, payload = null, if_absent } of set) {
+      if (if_absent && this.#timers.has(`${task}/${key}`)) continue;
+      const time = Math.max(this.#now, at ? Date.parse(at) : this.#now + millisOf(delay));
+      this.#timers.set(`${task}/${key}`, { task, key, at: new Date(time), payload });
+    }
+    for (const key of cancel) this.#timers.delete(`${task}/${key}`);
+    return { existed };
+  }
+}

@@ -1,0 +1,127 @@
+/** Tests the start, the deployments and the end of an application, with a real node. */
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, before, test } from "node:test";
+
+import { Deployment } from "../src/deployment.js";
+import type { Campanile, Firing } from "../src/index.js";
+import { internals } from "../src/registry.js";
+import { all, application, LIMIT, NEVER, proxy, type Refuse, start, until } from "./application.js";
+import { Node } from "./node.js";
+
+let node: Node;
+before(async () => {
+  node = await Node.start();
+});
+after(() => node.remove());
+
+function withJobs(app: Campanile, ...names: string[]): Campanile {
+  for (const name of names) app.job(name, NEVER, () => {});
+  return app;
+}
+
+async function stored(app: Campanile): Promise<string[]> {
+  return (await all(app.schedules.list({ namespace: app.name }))).map(({ name }) => name);
+}
+
+/** Returns the state of a firing, and the outcomes of its attempts. */
+async function progress(app: Campanile, { id }: Firing): Promise<string> {
+  type Read = { state: string; attempts: { outcome: string | null }[] };
+  const { state, attempts } = await app.client.request<Read>("GET", `/v1/firings/${id}`);
+  return [state, ...attempts.flatMap(({ outcome }) => outcome ?? [])].join();
+}
+
+test("an old process that restarts changes nothing, and takes only its own jobs", LIMIT, async (t) => {
+  const lines: string[] = [];
+  const old = withJobs(application("roll", node.url, lines), "both", "old");
+  await old.apply();
+  await withJobs(application("roll", node.url), "both", "new").apply();
+  const stop = start(t, old);
+  const [foreign, own] = [await old.schedules.trigger("new"), await old.schedules.trigger("both")];
+  await until(t, async () => (await progress(old, own)) === "succeeded,succeeded");
+  await stop();
+  assert.deepEqual([await stored(old), await progress(old, foreign)], [["both", "new"], "queued"]);
+  assert.equal(lines.filter((line) => line.includes("a newer deployment")).length, 1);
+  assert.deepEqual((await old.apply({ dryRun: true })).created, ["roll/old"]);
+  await old.apply();
+  assert.deepEqual(await stored(old), ["both", "old"]);
+});
+
+test("a deployment applies once each time that it becomes current", LIMIT, async (t) => {
+  const { url, seen } = await proxy(t, node.url);
+  const app = withJobs(application("back", url), "old");
+  const count = (start: string) => seen.filter(({ path }) => path.startsWith(start)).length;
+  const claims = (more: number, from = count("/v1/applications")) =>
+    until(t, () => count("/v1/applications") >= from + more);
+  const stop = new AbortController();
+  t.after(() => stop.abort());
+  const quiet = { info: () => {}, warn: () => {}, error: () => {} };
+  const kept = new Deployment(app.client, internals.get(app)?.registry ?? assert.fail(), quiet).keep(stop.signal, 10);
+  await claims(3);
+  await withJobs(application("back", node.url), "new").apply();
+  await claims(3);
+  assert.deepEqual([count("/v1/apply"), await stored(app)], [1, ["new"]]);
+  // Makes the old one current without the wait of 2 minutes.
+  await application("back", node.url).client.request("PUT", seen[0]?.path ?? "", { force: true });
+  await claims(3);
+  assert.deepEqual([count("/v1/apply"), await stored(app)], [2, ["old"]]);
+  stop.abort();
+  await kept;
+});
+
+test("an application does not take the schedule of another", LIMIT, async (t) => {
+  await withJobs(application("first", node.url), "shared/cleanup").apply();
+  const second = withJobs(application("second", node.url), "shared/cleanup");
+  await assert.rejects(second.run({ signal: t.signal }), { code: "conflict" });
+  assert.equal(second.health().state, "stopped");
+  assert.match(second.health().lastError ?? "", /shared\/cleanup belongs to application=first/);
+});
+
+const OLD: Record<string, Refuse> = {
+  old: ({ path }) => {
+    if (/^\/v1\/(applications|queues\/\w+\/settle)/.test(path)) return [404, "not_found"];
+    return /handler=|deployment=/.test(path) ? [400, "bad_request"] : undefined;
+  },
+  upgrading: ({ path }) => (/applications|handler=|deployment=/.test(path) ? [409, "upgrade_required"] : undefined),
+};
+for (const [name, refuse] of Object.entries(OLD)) {
+  test(`jobs run with ${name} nodes`, LIMIT, async (t) => {
+    const app = withJobs(application(name, (await proxy(t, node.url, refuse)).url), "job");
+    const stop = start(t, app);
+    const firing = await app.schedules.trigger("job");
+    await until(t, async () => (await progress(app, firing)) === "succeeded,succeeded");
+    await stop();
+  });
+}
+
+test("the start waits for the cluster, and the health follows it", LIMIT, async (t) => {
+  let isAway = true;
+  const { url } = await proxy(t, node.url, () => (isAway ? [503, "no_quorum"] : undefined));
+  const app = withJobs(application("health", url), "job");
+  const stop = start(t, app, { ttl: 1_000 });
+  await until(t, () => app.health().lastError !== undefined);
+  assert.deepEqual(app.health(), { state: "starting", ok: false, running: 0, lastError: `${url}: no_quorum` });
+  isAway = false;
+  await until(t, () => app.health().ok);
+  isAway = true;
+  await until(t, () => app.health().state === "unreachable");
+  isAway = false;
+  await until(t, () => app.health().ok);
+  const stopped = stop();
+  assert.equal(app.health().state, "stopping");
+  await stopped;
+  assert.equal(app.health().state, "stopped");
+});
+
+test("after drainWithin, a job that stops is tried again, and one that does not keeps its lease", LIMIT, async (t) => {
+  const app = application("limit", node.url);
+  app.job("stops", NEVER, (job) => once(job.signal, "abort"));
+  app.job("hangs", NEVER, () => new Promise(() => {}));
+  const stop = start(t, app, { drainWithin: 10 });
+  const [stops, hangs] = [await app.schedules.trigger("stops"), await app.schedules.trigger("hangs")];
+  await until(t, () => app.health().running === 2);
+  await stop();
+  await until(t, async () => /^(waiting|queued),/.test(await progress(app, stops)));
+  assert.equal(await progress(app, hangs), "running");
+});
