@@ -11,6 +11,9 @@ from typing import Generic, TypeVar
 
 Result = TypeVar("Result")
 
+IDLE = 1.0
+"""Seconds for which a thread without calls stays. To start a thread blocks the caller, which can be an event loop."""
+
 
 @dataclass(frozen=True)
 class Item(Generic[Result]):
@@ -25,10 +28,7 @@ class Item(Generic[Result]):
 
 
 class Batcher(Generic[Result]):
-    """Passes batches to `send`, which sets the results. Its exception is the result of the calls that have none.
-
-    It has threads only while it has calls.
-    """
+    """Passes batches to `send`, which sets the results. Its exception is the result of the calls that have none."""
 
     def __init__(
         self, send: Callable[[list[Item[Result]]], None], *, max_items: int, max_bytes: int, max_in_flight: int
@@ -37,11 +37,12 @@ class Batcher(Generic[Result]):
         self._max_items = max_items
         self._max_bytes = max_bytes
         self._max_in_flight = max_in_flight
-        self._lock = threading.Lock()
+        self._lock = threading.Condition()
         self._ready: deque[Item[Result]] = deque()
         self._later: dict[str, deque[Item[Result]]] = {}
         """For each key that is ready or in flight, the calls that come after it."""
         self._senders = 0
+        self._in_flight = 0
 
     def submit(self, item: Item[Result]) -> Future[Result]:
         """Queues a call. If its result is cancelled before its turn, it is not sent."""
@@ -49,9 +50,7 @@ class Batcher(Generic[Result]):
             if item.key in self._later:
                 self._later[item.key].append(item)
                 return item.result
-            if self._senders < self._max_in_flight:
-                threading.Thread(target=self._run, daemon=True).start()
-                self._senders += 1
+            self._wake()
             self._later[item.key] = deque()
             self._ready.append(item)
         return item.result
@@ -76,6 +75,8 @@ class Batcher(Generic[Result]):
                     self._ready.append(later.popleft())
                 else:
                     del self._later[item.key]
+            self._in_flight -= bool(sent)
+            self._lock.wait_for(lambda: self._ready, IDLE)
             batch: list[Item[Result]] = []
             size = 0
             while self._ready and len(batch) < self._max_items:
@@ -85,4 +86,15 @@ class Batcher(Generic[Result]):
                 batch.append(self._ready.popleft())
             if not batch:
                 self._senders -= 1
+                return batch
+            self._in_flight += 1
+            if self._ready:
+                self._wake()
             return batch
+
+    def _wake(self) -> None:
+        """Finds a thread for the calls that are ready, unless the limit of batches is in flight."""
+        if self._senders == self._in_flight < self._max_in_flight:
+            threading.Thread(target=self._run, daemon=True).start()
+            self._senders += 1
+        self._lock.notify()

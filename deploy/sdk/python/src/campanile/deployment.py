@@ -111,7 +111,10 @@ class Deployment:
             errors = [replace(field, pointer=_with_name(field.pointer, names)) for field in error.errors]
             raise ApiError(error.status, error.code, error.detail, errors) from None
         for warning in answer["warnings"]:
-            logger.warning("%s: %s", _with_name(warning["pointer"], names), warning["message"])
+            # An application that starts stores its schedules before it asks for work.
+            if not (self._stop and warning.get("code") == "no_worker"):
+                subject = _with_name(warning["pointer"], names) or f"application {self._application}"
+                logger.warning("%s: %s", subject, warning["message"])
         changes = Changes(answer["created"], answer["changed"], answer["unchanged"], answer["pruned"])
         logger.info("application %s: %s", self._application, changes)
         return changes

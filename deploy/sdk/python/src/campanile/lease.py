@@ -30,7 +30,7 @@ LAST_REPORT = 10.0
 """Shortest time in seconds for one request that reports a result. A worker that stops sends no further one."""
 
 WATCH_DELAY = 0.5
-"""Seconds before each request that waits for a cancellation. A shorter job sends none."""
+"""Seconds before the first upload, and before each request that waits for a cancellation. A shorter job sends none."""
 
 WATCH_WAIT = 20
 """Seconds for which a node waits for a cancellation before it answers."""
@@ -88,15 +88,23 @@ class Lease:
         return may_start
 
     def __enter__(self) -> None:
-        for work in (self._renew, self._expire, self._watch):
-            threading.Thread(target=work, daemon=True).start()
-        self._upload.start()
+        threading.Thread(target=self._keep, daemon=True).start()
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._closed.set()
         self._watch_call.abort()
+
+    def _keep(self) -> None:
+        """Starts the other threads when the first one has work. Most jobs end before that."""
+        first_due = min(self._timer.next_heartbeat, self._timer.stop_at)
+        if self._closed.wait(min(WATCH_DELAY, first_due - time.monotonic())):
+            return
+        for work in (self._expire, self._watch):
+            threading.Thread(target=work, daemon=True).start()
+        self._upload.start()
+        self._renew()
 
     def _renew(self) -> None:
         while not self._closed.wait(max(0.0, self._timer.next_heartbeat - time.monotonic())):
@@ -112,7 +120,7 @@ class Lease:
 
     def _watch(self) -> None:
         """Stops the job as soon as a node knows that it must stop, without waiting for the next heartbeat."""
-        while not self._closed.wait(WATCH_DELAY):
+        while not self._closed.is_set():
             try:
                 response = self._client.send(self._watch_call, math.inf)
             except CampanileError as error:
@@ -123,6 +131,7 @@ class Lease:
             if response["stop"] and not self._closed.is_set():
                 self._stop()
                 return
+            self._closed.wait(WATCH_DELAY)
 
     def _heartbeat(self, until: float) -> bool:
         """Extends the lease. Returns false if no node has answered until then, or the lease is lost."""

@@ -96,15 +96,19 @@ class OutputUpload:
         self._job_ended = threading.Event()
         self._aborted = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
+        self._starting = threading.Lock()
 
     def start(self) -> None:
-        """Starts the thread that uploads."""
-        self._thread.start()
+        """Starts the thread that uploads, unless it has started."""
+        with self._starting:
+            if self._thread.ident is None:
+                self._thread.start()
 
     def finish(self, timeout: float) -> None:
         """Uploads the rest after the job has ended, unless the report of the result has the whole output."""
         if self._next or not self._output.is_short():
             self._job_ended.set()
+            self.start()
             self._thread.join(max(0.0, timeout))
             if self._thread.is_alive():
                 logger.warning("%s: the end of the output was not uploaded in time", self._path)
@@ -112,9 +116,9 @@ class OutputUpload:
         self._job_ended.set()
 
     def _run(self) -> None:
-        is_last = False
+        is_last, wait = False, 0.0
         while not is_last and not self._aborted.is_set():
-            is_last = self._job_ended.wait(UPLOAD_INTERVAL)
+            is_last, wait = self._job_ended.wait(wait), UPLOAD_INTERVAL
             try:
                 self._upload()
             except UnavailableError:
