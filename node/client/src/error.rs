@@ -70,6 +70,12 @@ impl Error {
             _ => None,
         }
     }
+
+    /// Returns true if a node has rejected the request with this code, such as `already_exists`.
+    #[must_use]
+    pub fn has_code(&self, code: &str) -> bool {
+        matches!(self, Self::Problem(problem) if problem.code == code)
+    }
 }
 
 /// Formats an error with the failure of each endpoint.

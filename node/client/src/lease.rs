@@ -14,6 +14,7 @@ use super::{ApiRequest, ApiResponse, Client, Error};
 use campanile_api::lease::{
     HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, SettleRequest, SettleResponse,
 };
+use campanile_api::lease_batch::SettleBatch;
 use campanile_api::output::{OutputPart, OutputProgress};
 
 /// Maximum time for a node to run one command, including forwarding to the leader.
@@ -105,6 +106,11 @@ impl Client {
         )
     }
 
+    /// Returns a request with several reports that can be retried.
+    pub(super) fn batch_call(&self, queue: &str, batch: &SettleBatch) -> Result<ApiRequest, Error> {
+        self.with_key(&ApiRequest::post(format!("/v1/queues/{}/settle", segment(queue)?), body(batch)?).raw())
+    }
+
     /// Returns a lease request that can be retried.
     pub(super) fn lease_call(&self, queue: &str, request: &LeaseRequest) -> Result<ApiRequest, Error> {
         let wait = Duration::from_millis(request.wait.0.as_millis());
@@ -141,7 +147,11 @@ pub(super) fn sign_off_call(queue: &str, worker: &str) -> Result<ApiRequest, Err
 
 /// Parses a response.
 pub(super) fn read<T: DeserializeOwned>(response: &ApiResponse) -> Result<T, Error> {
-    let text = response.body.as_str().unwrap_or_default();
+    parse(response.body.as_str().unwrap_or_default())
+}
+
+/// Parses a part of a response.
+pub(super) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
     serde_json::from_str(text).map_err(|error| {
         Error::InvalidConfig(format!("the node's response has an unexpected format: {error}"))
     })

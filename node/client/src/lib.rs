@@ -1,4 +1,4 @@
-//! HTTP client of the command line and of workers.
+//! HTTP client of the command line, of workers and of applications.
 //!
 //! A request goes to the endpoint that responded last, then to the others. Every write has an
 //! `Idempotency-Key`, which stays the same in all retries. A retry on another node after a lost response
@@ -7,11 +7,13 @@
 //!
 //! Responses stay JSON values, so that the command line can print fields of newer versions. The API for
 //! workers is typed: [`Client::lease`], [`Client::heartbeat`], [`Client::settle`], and [`worker`], which
-//! runs the whole loop.
+//! runs the whole loop. Applications start with [`app`]: it has tasks, timers and schedules.
 
+pub mod app;
 mod download;
 pub mod draft;
 mod endpoint;
+mod environment;
 mod error;
 mod events;
 mod json;
@@ -219,13 +221,18 @@ impl Client {
     fn with_key(&self, call: &ApiRequest) -> Result<ApiRequest, Error> {
         let mut call = call.clone();
         if !call.is_read() && call.key.is_none() {
-            let mut random = [0; 16];
-            getrandom::fill(&mut random)
-                .map_err(|error| Error::InvalidConfig(format!("cannot create a random key: {error}")))?;
-            call.key = Some(hex(&random));
+            call.key = Some(random_key()?);
         }
         Ok(call)
     }
+}
+
+/// Returns 32 random hex digits.
+fn random_key() -> Result<String, Error> {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random)
+        .map_err(|error| Error::InvalidConfig(format!("cannot create a random key: {error}")))?;
+    Ok(hex(&random))
 }
 
 /// Returns the common settings of all HTTP clients. `is_encrypted` is true if an address starts with `https`.

@@ -83,6 +83,12 @@ impl ApiRequest {
         Self::new(Method::POST, path.into(), Some(RequestBody::Text(text, media_type)))
     }
 
+    /// Creates a PATCH request with a JSON merge patch.
+    #[must_use]
+    pub(super) fn merge_patch(path: impl Into<String>, patch: Value) -> Self {
+        Self::new(Method::PATCH, path.into(), Some(RequestBody::Json(patch)))
+    }
+
     /// Creates a DELETE request.
     #[must_use]
     pub fn delete(path: impl Into<String>) -> Self {

@@ -36,6 +36,25 @@ impl Client {
         }
     }
 
+    /// Like [`Client::send`], but tries until `until`, also while no node accepts connections.
+    pub(super) async fn send_until(&self, call: &ApiRequest, until: Instant) -> Result<ApiResponse, Error> {
+        // One log for all rounds, so that the error says whether any of them may have acted.
+        let (call, mut failed, mut waits) = (self.with_key(call)?, FailureLog::default(), Backoff::default());
+        loop {
+            if let Some(response) = self.try_each_endpoint(&call, until, &mut failed).await? {
+                return Ok(response);
+            }
+            failed.may_have_acted |=
+                failed.problem.as_ref().is_some_and(|last| last.code == "unknown_outcome");
+            failed.lost |= failed.may_have_acted;
+            let wait = waits.next();
+            if Instant::now() + wait >= until {
+                return Err(failed.into_error());
+            }
+            tokio::time::sleep(wait).await;
+        }
+    }
+
     /// Sends a request unchanged to each endpoint once, starting with the one that responded last.
     ///
     /// # Errors

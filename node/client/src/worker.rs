@@ -10,6 +10,8 @@
 //! process stalls, [`LeasedFiring::fencing_token`] protects the data: everything that the job writes to should
 //! compare it.
 //!
+//! Outcomes that are ready together are reported in one request, which also leases firings for their places.
+//!
 //! Jobs run at least once. The same firing can come again as another attempt, with a greater fencing token. A worker
 //! does not run it beside its own earlier attempt, nor after its own success.
 //!
@@ -52,10 +54,13 @@
 //! ```
 
 mod attempts;
+mod batch;
+mod contact;
 mod handover;
 mod holder;
 mod job;
 mod lease_timer;
+mod log_writer;
 mod output;
 mod poll;
 mod renew;
@@ -75,6 +80,7 @@ pub mod parts {
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::definition::ScheduleName;
@@ -87,13 +93,16 @@ use campanile_api::lease::{DEFAULT_TTL, MAX_TTL, MAX_WAIT, MAX_WORKER, MIN_TTL};
 use campanile_api::suggest::check_printable;
 
 use attempts::{Attempts, Entry};
+use batch::{Ended, Reporter};
+pub(crate) use contact::Contact;
 use holder::Holder;
 pub use job::{Job, Outcome, StopReason};
 use lease_timer::Grant;
+pub use log_writer::LogWriter;
 pub use output::JobOutput;
 use poll::Poller;
 use report::JobResult;
-use run_job::Shutdown;
+pub(crate) use run_job::Shutdown;
 
 /// Maximum number of jobs that one worker runs at the same time.
 pub const MAX_CONCURRENCY: usize = 1000;
@@ -165,11 +174,14 @@ pub struct WorkerStats {
 }
 
 impl WorkerStats {
-    fn count(&mut self, ended: &Result<JobResult, JoinError>) {
-        match ended {
-            Ok(JobResult::Settled) => self.settled += 1,
-            Ok(JobResult::Lost) | Err(_) => self.lost += 1,
+    /// Counts a job, and returns the next lease for its place.
+    fn count(&mut self, ended: Result<impl Into<Ended>, JoinError>) -> Option<(Grant, Entry)> {
+        let Ended { result, next } = ended.map_or(JobResult::Lost.into(), Into::into);
+        match result {
+            JobResult::Settled => self.settled += 1,
+            JobResult::Lost => self.lost += 1,
         }
+        next
     }
 }
 
@@ -196,6 +208,21 @@ impl Worker {
         self
     }
 
+    /// Takes only firings with these handlers. `namespace/name` stands for a schedule without a handler.
+    ///
+    /// The worker takes all firings if the list is empty or has more than 100 names, or if the nodes are too old.
+    #[must_use]
+    pub fn with_handlers(mut self, handlers: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.poller.handlers = handlers.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Records in `contact` whether the cluster responds.
+    pub(crate) fn with_contact(mut self, contact: Contact) -> Self {
+        self.poller.contact = contact;
+        self
+    }
+
     /// Says whether the name of the worker is a machine that should stay. The cluster reports a permanent worker
     /// that is away for a minute. The default is false.
     #[must_use]
@@ -214,22 +241,40 @@ impl Worker {
     /// # Errors
     /// Returns errors that a retry cannot fix, such as a missing permission or queue, after the running
     /// jobs have ended.
-    pub async fn run<H, F>(mut self, handler: H, stop: CancellationToken) -> Result<WorkerStats, Error>
+    pub async fn run<H, F>(self, handler: H, stop: CancellationToken) -> Result<WorkerStats, Error>
     where
         H: Fn(Job) -> F,
         F: Future<Output = Outcome> + Send + 'static,
     {
+        self.run_until(handler, Shutdown { ending: stop.child_token(), requested: stop }).await
+    }
+
+    /// Like [`Worker::run`]. Workers that share `shutdown` end together.
+    pub(crate) async fn run_until<H, F>(
+        mut self,
+        handler: H,
+        shutdown: Shutdown,
+    ) -> Result<WorkerStats, Error>
+    where
+        H: Fn(Job) -> F,
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        for name in &self.poller.handlers {
+            ScheduleName::parse(name)
+                .map_err(|bad| Error::InvalidConfig(format!("the handler {name:?} {}", bad.why)))?;
+        }
         self.poller.user_agent = Some(USER_AGENT);
-        let (client, ending) = (self.poller.client.clone(), stop.child_token());
-        let shutdown = Shutdown { requested: stop, ending: ending.clone() };
+        let poller = Arc::new(self.poller);
+        let (reporter, _senders) = Reporter::start(&poller, &shutdown.ending);
+        let (client, for_jobs) = (poller.client.clone(), shutdown.clone());
         let start = move |grant: Grant, entry| {
             let holder = Holder::new(client.clone(), &grant, GRACE);
             // The future does not run before `run_job` has checked the lease.
             let handling = handler(holder.job().clone());
-            run_job::run(holder, entry, handling, shutdown.clone())
+            run_job::run(holder, entry, handling, reporter.clone(), for_jobs.clone())
         };
-        let done = self.serve(start, &ending).await;
-        self.sign_off().await;
+        let done = serve(&poller, start, &shutdown.ending).await;
+        poller.sign_off().await;
         done
     }
 
@@ -240,34 +285,7 @@ impl Worker {
         S: Fn(Grant, Entry) -> F,
         F: Future<Output = JobResult> + Send + 'static,
     {
-        let Poller { options, attempts, .. } = &self.poller;
-        let (mut totals, mut jobs) = (WorkerStats::default(), JoinSet::new());
-        let end = loop {
-            while let Some(ended) = jobs.try_join_next() {
-                totals.count(&ended);
-            }
-            match self.poller.poll(stop).await {
-                Ok(Some(grants)) => {
-                    for grant in grants {
-                        let entry = attempts.enter(&grant.leased.firing, grant.leased.attempt, true);
-                        jobs.spawn(start(grant, entry));
-                    }
-                }
-                end => break end,
-            }
-        };
-        stop.cancel();
-        while let Some(ended) = jobs.try_join_next() {
-            totals.count(&ended);
-        }
-        tracing::info!(queue = options.queue, running = jobs.len(), "draining, no new leases requested");
-        let drained = async {
-            while let Some(ended) = jobs.join_next().await {
-                totals.count(&ended);
-            }
-        };
-        self.poller.keep_alive_during(drained).await;
-        end.map(|_| totals)
+        serve(&self.poller, start, stop).await
     }
 
     /// Takes the worker off the list of its queue. Ignores errors.
@@ -284,7 +302,53 @@ impl Worker {
     }
 }
 
+/// See [`Worker::serve`]. A job can end with the next lease for its place.
+async fn serve<S, F>(poller: &Poller, start: S, stop: &CancellationToken) -> Result<WorkerStats, Error>
+where
+    S: Fn(Grant, Entry) -> F,
+    F: Future<Output: Into<Ended> + Send> + Send + 'static,
+{
+    let (mut totals, mut jobs) = (WorkerStats::default(), JoinSet::new());
+    let mut polling = Box::pin(poller.poll(stop));
+    let end = loop {
+        tokio::select! {
+            polled = &mut polling => {
+                let Ok(Some(grants)) = polled else { break polled };
+                for grant in grants {
+                    let entry = poller.attempts.enter(&grant.leased.firing, grant.leased.attempt, true);
+                    jobs.spawn(start(grant, entry));
+                }
+                polling.set(poller.poll(stop));
+            }
+            Some(ended) = jobs.join_next() => {
+                if let Some((grant, entry)) = totals.count(ended) {
+                    jobs.spawn(start(grant, entry));
+                }
+            }
+        }
+    };
+    stop.cancel();
+    while let Some(ended) = jobs.try_join_next() {
+        if let Some((grant, entry)) = totals.count(ended) {
+            jobs.spawn(start(grant, entry));
+        }
+    }
+    tracing::info!(queue = poller.options.queue, running = jobs.len(), "draining, no new leases requested");
+    // The block owns `start`, so that it need not be `Sync`.
+    let drained = async move {
+        while let Some(ended) = jobs.join_next().await {
+            // This lease was requested before the stop, and would expire unused.
+            if let Some((grant, entry)) = totals.count(ended) {
+                jobs.spawn(start(grant, entry));
+            }
+        }
+        totals
+    };
+    let totals = poller.keep_alive_during(drained).await;
+    end.map(|_| totals)
+}
+
 /// Converts a duration to the type of the API.
-fn span(duration: Duration) -> Span {
+pub(crate) fn span(duration: Duration) -> Span {
     Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }

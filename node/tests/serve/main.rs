@@ -1,5 +1,6 @@
 //! Tests a node as an operator runs it: its configuration, its start, and the real binary.
 
+mod application;
 mod backup;
 #[path = "../cli_support/mod.rs"]
 mod cli_support;

@@ -69,6 +69,10 @@ impl Attempts {
         self.wait(|state| (state.open.values().any(|open| open.is_overdue) == any).then_some(())).await;
     }
 
+    pub(super) fn has_overdue(&self) -> bool {
+        self.0.borrow().open.values().any(|open| open.is_overdue)
+    }
+
     /// Stops waiting for the attempts that are overdue now.
     pub(super) fn ignore_overdue(&self) {
         self.0.send_modify(|state| state.open.values_mut().for_each(|open| open.is_overdue = false));

@@ -138,11 +138,19 @@ impl Holder {
 
     /// Uploads the rest of the output, and reports the outcome until the cluster accepts or rejects it.
     pub async fn report(&self, outcome: &Outcome) -> JobResult {
+        match self.prepare_report(outcome).await {
+            true => self.deliver(outcome).await,
+            false => JobResult::Lost,
+        }
+    }
+
+    /// Uploads the rest of the output. Returns false if a report would have no effect.
+    pub(super) async fn prepare_report(&self, outcome: &Outcome) -> bool {
         let last_lines = &outcome.request().output;
         let is_lost = *self.renewer.stop.borrow() == Some(StopReason::LeaseLost);
         if is_lost && last_lines.is_empty() && !outcome.is_success() {
             // The attempt has ended in the log, and the report would add no output to it.
-            return JobResult::Lost;
+            return false;
         }
         // Most of the lease must be left for the report.
         let left = || self.renewer.timer().end().saturating_duration_since(Instant::now());
@@ -158,6 +166,11 @@ impl Holder {
                 );
             }
         }
+        true
+    }
+
+    /// Reports the outcome in a request of its own.
+    pub(super) async fn deliver(&self, outcome: &Outcome) -> JobResult {
         deliver(&self.renewer.client, &Attempt::from(self.job.leased()), outcome).await
     }
 }

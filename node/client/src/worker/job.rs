@@ -1,9 +1,11 @@
 //! The input and the result of a job handler.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -46,6 +48,11 @@ impl StopReason {
     }
 }
 
+tokio::task_local! {
+    /// The job whose handler runs in this task.
+    static CURRENT: Job;
+}
+
 /// One attempt of a firing.
 #[derive(Debug, Clone)]
 pub struct Job {
@@ -57,8 +64,38 @@ pub struct Job {
 }
 
 impl Job {
-    pub(super) fn new(leased: Arc<LeasedFiring>, stop: watch::Receiver<Option<StopReason>>) -> Self {
+    pub(crate) fn new(leased: Arc<LeasedFiring>, stop: watch::Receiver<Option<StopReason>>) -> Self {
         Self { leased, stop, was_told: Arc::default(), output: JobOutput::default() }
+    }
+
+    /// Returns the job whose handler calls this. Tasks and threads that the handler spawns have none.
+    #[must_use]
+    pub fn current() -> Option<Self> {
+        CURRENT.try_with(Self::clone).ok()
+    }
+
+    /// Runs `work` with this job as the current one.
+    pub(crate) fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(self.clone(), work)
+    }
+
+    /// Returns the key of the timer that caused the firing.
+    #[must_use]
+    pub fn timer(&self) -> Option<&str> {
+        self.leased.timer.as_deref()
+    }
+
+    /// Reads the payload. A firing without one has `null`.
+    ///
+    /// # Errors
+    /// Fails if the payload is not a `P`.
+    pub fn payload<P: DeserializeOwned>(&self) -> Result<P, serde_json::Error> {
+        serde_json::from_str(if self.leased.payload.0.is_empty() { "null" } else { &self.leased.payload.0 })
+    }
+
+    /// Adds a line to the output.
+    pub fn log(&self, line: impl Display) {
+        self.output.write(format!("{line}\n").as_bytes());
     }
 
     /// Returns the leased firing, with its payload.
@@ -167,7 +204,7 @@ impl Outcome {
     }
 
     /// Completes the report with the last lines of the output. Adds the text of [`Outcome::output`] to `output`.
-    pub(super) fn with_last_lines(mut self, output: &JobOutput) -> Self {
+    pub(crate) fn with_last_lines(mut self, output: &JobOutput) -> Self {
         let own = std::mem::take(&mut self.0.output);
         output.write(own.as_bytes());
         self.0.output = match own.as_bytes() {

@@ -52,6 +52,11 @@ impl JobOutput {
         self.buffer().last_lines()
     }
 
+    /// Returns all kept bytes as text.
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.buffer().read(0).text()).into_owned()
+    }
+
     /// Returns the first kept bytes at or after `offset`.
     fn next_part(&self, offset: u64) -> Option<OutputPart> {
         self.buffer().read(offset).parts.into_iter().next()

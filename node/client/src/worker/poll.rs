@@ -9,13 +9,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::attempts::Attempts;
+use super::contact::Contact;
 use super::lease_timer::Grant;
 use super::{Options, span};
 use crate::error::describe;
 use crate::lease::{read, sign_off_call};
 use crate::retry::Backoff;
 use crate::{ApiRequest, Client, Error};
-use campanile_api::lease::{LeaseRequest, LeasedFiring, MAX_LEASES};
+use campanile_api::lease::{LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES};
 use campanile_api::time::DurationText;
 
 /// How long to wait for a pending lease request after `stop`. In a busy queue the node may be granting
@@ -31,7 +32,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const OVERDUE_REPORTS: Duration = Duration::from_secs(15);
 /// How long a worker waits for a new token in its file, after the cluster has accepted the old one before.
 const NEW_TOKEN: Duration = Duration::from_secs(60);
-/// How long a worker leaves out `permanent` after a node of an older release has rejected it.
+/// How long a worker leaves out a part of the API after a node of an older release has rejected it.
 const OLD_NODE: Duration = Duration::from_secs(60);
 /// Maximum time for signing off.
 const SIGN_OFF: Duration = Duration::from_secs(2);
@@ -43,19 +44,34 @@ pub(super) struct Poller {
     pub(super) options: Options,
     pub(super) attempts: Attempts,
     pub(super) namespaces: Vec<String>,
+    pub(super) handlers: Vec<String>,
+    pub(super) contact: Contact,
     pub(super) is_permanent: bool,
     pub(super) user_agent: Option<&'static str>,
     /// True after a node has responded to a lease request.
     was_accepted: AtomicBool,
-    /// When a node last rejected `permanent`.
-    met_old_node: Mutex<Option<Instant>>,
+    permanence: NewFeature,
+    naming: NewFeature,
+}
+
+/// A part of the API that older nodes reject. Holds the time of the last rejection.
+#[derive(Debug, Default)]
+pub(super) struct NewFeature(Mutex<Option<Instant>>);
+
+impl NewFeature {
+    pub(super) fn is_usable(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none_or(|at| at.elapsed() > OLD_NODE)
+    }
+
+    pub(super) fn set_rejected(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
 }
 
 /// A lease request that can be repeated. It keeps its key, so that a node whose response was lost returns
 /// the same leases.
 struct Request {
     call: ApiRequest,
-    is_permanent: bool,
     /// Time of the first try, and start of the lease timers.
     sent: Instant,
 }
@@ -67,10 +83,13 @@ impl Poller {
             options,
             attempts: Attempts::default(),
             namespaces: Vec::new(),
+            handlers: Vec::new(),
+            contact: Contact::default(),
             is_permanent: false,
             user_agent: None,
             was_accepted: AtomicBool::new(false),
-            met_old_node: Mutex::new(None),
+            permanence: NewFeature::default(),
+            naming: NewFeature::default(),
         }
     }
 
@@ -101,6 +120,7 @@ impl Poller {
             let error = match response {
                 None => return Ok(None),
                 Some(Ok(leases)) => {
+                    self.contact.record(None);
                     if waits.has_waited() {
                         tracing::info!(queue = self.options.queue, "the cluster responds again");
                     }
@@ -108,10 +128,10 @@ impl Poller {
                 }
                 Some(Err(error)) => error,
             };
-            if error.status() == Some(400) && request.is_permanent {
-                *self.met_old_node.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            if self.leaves_out_rejected(&request.call, &error) {
                 continue;
             }
+            self.contact.record(Some(&error));
             if !error.is_retryable() && !self.awaits_token(&error, &mut rejected_at) {
                 return Err(self.explain(error));
             }
@@ -201,17 +221,40 @@ impl Poller {
     }
 
     fn request(&self, free: usize, wait: Duration) -> Result<Request, Error> {
+        let call = self.client.lease_call(&self.options.queue, &self.order(free, wait))?;
+        Ok(Request { call: self.with_selection(call), sent: Instant::now() })
+    }
+
+    /// Returns the body of a request for `free` leases.
+    pub(super) fn order(&self, free: usize, wait: Duration) -> LeaseRequest {
         let max = u32::try_from(free).unwrap_or(MAX_LEASES).min(MAX_LEASES);
         let (ttl, wait) = (DurationText(span(self.options.ttl)), DurationText(span(wait)));
         let (worker, labels) = (self.options.name.clone(), self.options.labels.clone());
-        let met_old_node = *self.met_old_node.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_permanent = self.is_permanent && met_old_node.is_none_or(|at| at.elapsed() > OLD_NODE);
-        let mut call =
-            self.client.lease_call(&self.options.queue, &LeaseRequest { worker, max, ttl, wait, labels })?;
+        LeaseRequest { worker, max, ttl, wait, labels }
+    }
+
+    /// Adds to a request what the worker is, and which firings it takes.
+    pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
         let call = self.namespaces.iter().fold(call, |call, namespace| call.query("namespace", namespace));
-        let call = call.query_if("permanent", is_permanent.then_some(true));
-        Ok(Request { call, is_permanent, sent: Instant::now() })
+        let is_named = self.handlers.len() <= MAX_HANDLERS && self.naming.is_usable();
+        let handlers = self.handlers.iter().filter(|_| is_named);
+        let call = handlers.fold(call, |call, handler| call.query("handler", handler));
+        call.query_if("permanent", (self.is_permanent && self.permanence.is_usable()).then_some(true))
+    }
+
+    /// Returns true if an older node may have rejected a parameter, which the next requests leave out.
+    fn leaves_out_rejected(&self, call: &ApiRequest, error: &Error) -> bool {
+        let has = |parameter: &str| call.query.iter().any(|(name, _)| name == parameter);
+        let is_unknown = error.status() == Some(400);
+        if has("handler") && (is_unknown || error.has_code("upgrade_required")) {
+            self.naming.set_rejected();
+        } else if has("permanent") && is_unknown {
+            self.permanence.set_rejected();
+        } else {
+            return false;
+        }
+        true
     }
 
     fn wait(&self) -> Duration {

@@ -13,9 +13,9 @@ use crate::{Client, Error};
 use campanile_api::lease::{LeasedFiring, SettleRequest, SettleResponse};
 
 /// Time for a node to respond to the first try. It leaves time for other nodes, and doubles after each round.
-const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum duration of one round over all nodes.
-const MAX_ROUND: Duration = Duration::from_secs(60);
+pub(super) const MAX_ROUND: Duration = Duration::from_secs(60);
 
 /// Identifies an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,8 +48,7 @@ pub enum JobResult {
 
 /// Reports an outcome, and retries without a time limit: it counts as long as no later attempt has started.
 pub async fn deliver(client: &Client, of: &Attempt, outcome: &Outcome) -> JobResult {
-    let (Attempt { firing, schedule, attempt, .. }, request) = (of, outcome.request());
-    let mut result = settle(client, of, request).await;
+    let (firing, mut result) = (&of.firing, settle(client, of, outcome.request()).await);
     if let Err(error) = &result
         && !error.is_lease_lost()
     {
@@ -57,14 +56,19 @@ pub async fn deliver(client: &Client, of: &Attempt, outcome: &Outcome) -> JobRes
         tracing::error!(firing, error = describe(error), "report rejected, sending only the outcome");
         result = settle(client, of, &outcome.without_output()).await;
     }
-    let SettleRequest { outcome, error, .. } = request;
+    conclude(of, outcome, result.map_err(|why| describe(&why)))
+}
+
+/// Logs what the cluster has responded to a report.
+pub(super) fn conclude(of: &Attempt, outcome: &Outcome, result: Result<SettleResponse, String>) -> JobResult {
+    let (Attempt { firing, schedule, attempt, .. }, SettleRequest { outcome, error, .. }) =
+        (of, outcome.request());
     match result {
         Ok(SettleResponse { state, .. }) => {
             tracing::info!(firing, schedule, attempt, ?outcome, error, state, "settled");
             JobResult::Settled
         }
         Err(why) => {
-            let why = describe(&why);
             tracing::warn!(firing, schedule, attempt, ?outcome, error, why, "outcome rejected");
             JobResult::Lost
         }

@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Outcome;
 use super::attempts::Entry;
+use super::batch::{Ended, Reporter};
 use super::holder::Holder;
 use super::report::JobResult;
 use campanile_api::lease::LeasedFiring;
@@ -18,11 +19,11 @@ const LAST_REPORT: Duration = Duration::from_secs(10);
 
 /// Says whether the worker shuts down, and why.
 #[derive(Debug, Clone)]
-pub(super) struct Shutdown {
+pub(crate) struct Shutdown {
     /// The program has stopped the worker.
-    pub(super) requested: CancellationToken,
+    pub(crate) requested: CancellationToken,
     /// The same, or the cluster has refused the worker.
-    pub(super) ending: CancellationToken,
+    pub(crate) ending: CancellationToken,
 }
 
 /// Runs `handling` while renewing the lease, then reports the outcome.
@@ -30,11 +31,12 @@ pub(super) async fn run(
     holder: Holder,
     entry: Entry,
     handling: impl Future<Output = Outcome> + Send + 'static,
+    reporter: Reporter,
     shutdown: Shutdown,
-) -> JobResult {
+) -> Ended {
     tokio::select! {
         biased;
-        result = Box::pin(attempt(&holder, &entry, handling, &shutdown)) => result,
+        result = Box::pin(attempt(&holder, &entry, handling, &reporter, &shutdown)) => result,
         never = holder.track_overdue(|is_overdue| entry.set_overdue(is_overdue)) => match never {},
     }
 }
@@ -43,10 +45,11 @@ async fn attempt(
     holder: &Holder,
     entry: &Entry,
     handling: impl Future<Output = Outcome> + Send + 'static,
+    reporter: &Reporter,
     shutdown: &Shutdown,
-) -> JobResult {
+) -> Ended {
     if let Some(result) = holder.after_earlier(entry).await {
-        return result;
+        return result.into();
     }
     let is_started = tokio::select! {
         biased;
@@ -54,10 +57,10 @@ async fn attempt(
         () = shutdown.gives_up(holder) => false,
     };
     if !is_started {
-        return JobResult::Lost;
+        return JobResult::Lost.into();
     }
     // Use a separate task, so that a handler that blocks or panics does not stop the heartbeats.
-    let outcome = holder.hold(AbortOnDropHandle::new(tokio::spawn(handling))).await;
+    let outcome = holder.hold(AbortOnDropHandle::new(tokio::spawn(holder.job().scope(handling)))).await;
     let outcome = outcome.unwrap_or_else(|_| Outcome::failed("the handler panicked"));
     let outcome = holder.conclude(outcome, holder.job().known_stop());
     entry.set_outcome(&outcome);
@@ -68,19 +71,19 @@ async fn attempt(
             std::future::pending::<()>().await;
         }
     };
-    let result = tokio::select! {
+    let ended = tokio::select! {
         biased;
-        result = holder.report(&outcome) => result,
+        ended = reporter.report(holder, &outcome) => ended,
         () = gives_up => {
             let (LeasedFiring { firing, schedule, attempt, .. }, report) = (holder.job().leased(), outcome.request());
             tracing::warn!(firing, schedule, attempt, outcome = ?report.outcome, error = report.error, "outcome dropped");
-            JobResult::Lost
+            JobResult::Lost.into()
         }
     };
-    if result == JobResult::Settled {
+    if ended.result == JobResult::Settled {
         entry.set_accepted();
     }
-    result
+    ended
 }
 
 impl Shutdown {

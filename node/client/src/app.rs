@@ -1,0 +1,337 @@
+//! Applications: functions that the cluster runs on a schedule, or when a timer fires.
+//!
+//! A **job** has a time. A **task** has none: timers run it, and so do schedules that the application creates while
+//! it runs. [`App::run`] stores both in the cluster, and runs their firings.
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use campanile_client::app::{App, Definition};
+//! use campanile_client::{Client, Error};
+//! use tokio_util::sync::CancellationToken;
+//!
+//! # async fn send_mail(_customer: u64) -> std::io::Result<()> { Ok(()) }
+//! # async fn example() -> Result<(), Error> {
+//! let mut app = App::new("shop", Client::from_env()?).with_namespace("shop");
+//! app.job("clean-up", Definition::cron("0 3 * * *"), async |job| {
+//!     job.log("nothing to do");
+//!     Ok(())
+//! })?;
+//! let remind = app.task("remind", Definition::new(), async |_job, customer: u64| {
+//!     send_mail(customer).await?;
+//!     Ok(())
+//! })?;
+//! let stop = CancellationToken::new();
+//! let running = tokio::spawn(app.run(stop.clone()));
+//!
+//! remind.later(Duration::from_secs(20 * 60), &42).with_key("order-42").await?;
+//! remind.cancel("order-42").await?;
+//! let weekly = Definition::cron("0 7 * * MON").with_time_zone("Europe/Berlin");
+//! app.schedules().put("remind-42", &remind, weekly, &42).await?;
+//!
+//! stop.cancel();
+//! running.await.expect("no panic")
+//! # }
+//! ```
+//!
+//! # Functions
+//!
+//! | the function | result |
+//! |---|---|
+//! | returns `Ok` | The firing succeeded. A value other than `()` is added to its output. |
+//! | returns an error | The firing is tried again while attempts are left. [`Failure`] can change that. |
+//! | panics | The firing failed. |
+//! | must stop ([`Job::cancelled`]) | Its future is dropped at the next `await` that waits. |
+//!
+//! A firing can run more than once; see [`worker`](crate::worker). [`Job::log`] adds a line to its output, and
+//! [`LogWriter`](crate::worker::LogWriter) adds those of a logger. [`testing`] runs functions without a node.
+//!
+//! # Requests
+//!
+//! Requests for timers and schedules wait for the first apply of this process, if it is in progress. They retry until
+//! the time limit of the [`Client`], also while no node accepts connections.
+
+mod definition;
+mod deployment;
+mod function;
+mod health;
+mod link;
+mod listing;
+mod memory;
+mod schedules;
+mod task;
+pub mod testing;
+mod timer_queue;
+mod work;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use campanile_core::definition::ScheduleName;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use crate::worker::{Job, Options};
+use crate::{Client, Error};
+use campanile_api::apply::ApplyResponse;
+
+pub use campanile_core::definition::Overlap;
+pub use definition::Definition;
+use deployment::Deployment;
+pub use function::Failure;
+use function::Function;
+pub use health::{Health, State};
+use link::{Backend, Link, schedule_name};
+pub use listing::Listing;
+pub use schedules::{Schedule, ScheduleFilter, Schedules};
+pub use task::{SetTimer, Task, Timer};
+
+/// The default number of jobs of one queue that run at the same time.
+const CONCURRENCY: usize = 10;
+
+/// An application. Declare its jobs and tasks, then call [`App::run`]. Clones share their [`App::health`].
+#[derive(Debug, Clone)]
+pub struct App {
+    name: String,
+    namespace: String,
+    link: Arc<Link>,
+    declared: BTreeMap<ScheduleName, Declared>,
+    /// The options of the worker of each queue.
+    worker: Options,
+    served_namespaces: Vec<String>,
+    drain_within: Option<Duration>,
+}
+
+/// A job or a task.
+#[derive(Debug, Clone)]
+struct Declared {
+    /// The schedule, as the API expects it.
+    schedule: Value,
+    /// The handler of a task, or `namespace/name` of a job.
+    selector: String,
+    function: Option<Function>,
+}
+
+impl App {
+    /// Creates an application without sending a request.
+    ///
+    /// Its schedules have the label `application` with the value `name`, and its queue has this name.
+    #[must_use]
+    pub fn new(name: impl Into<String>, client: Client) -> Self {
+        Self::with_backend(name.into(), Backend::Cluster(client))
+    }
+
+    fn with_backend(name: String, backend: Backend) -> Self {
+        Self {
+            worker: Options { concurrency: CONCURRENCY, ..Options::new(&name, work::worker_name()) },
+            name,
+            namespace: "default".into(),
+            link: Arc::new(Link::new(backend)),
+            declared: BTreeMap::new(),
+            served_namespaces: Vec::new(),
+            drain_within: None,
+        }
+    }
+
+    /// Sets the namespace of names without one. Call it before the declarations. The default is `default`.
+    #[must_use]
+    pub fn with_namespace(mut self, namespace: impl Into<String>) -> Self {
+        self.namespace = namespace.into();
+        self
+    }
+
+    /// Sets how many jobs of one queue run at the same time, 1 to 1,000. The default is 10.
+    #[must_use]
+    pub fn with_concurrency(mut self, concurrency: usize) -> Self {
+        self.worker.concurrency = concurrency;
+        self
+    }
+
+    /// Sets how long the jobs of a dead process wait for another one, 1 s to 1 h. The default is 60 s.
+    #[must_use]
+    pub fn with_ttl(mut self, ttl: Duration) -> Self {
+        self.worker.ttl = ttl;
+        self
+    }
+
+    /// Sets the name that is shown with each attempt. The default is `host/pid`.
+    #[must_use]
+    pub fn with_worker_name(mut self, name: impl Into<String>) -> Self {
+        self.worker.name = name.into();
+        self
+    }
+
+    /// Adds a label that schedules can require in `worker_labels`.
+    #[must_use]
+    pub fn with_worker_label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.worker.labels.insert(key.into(), value.into());
+        self
+    }
+
+    /// Runs only firings of these namespaces. The default is all.
+    #[must_use]
+    pub fn with_served_namespaces(mut self, namespaces: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.served_namespaces = namespaces.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Limits how long a shutdown waits for jobs. The default is no limit.
+    ///
+    /// After the limit, the functions are dropped and their firings are tried again. Their reports get 5 more seconds.
+    #[must_use]
+    pub fn with_drain_within(mut self, limit: Duration) -> Self {
+        self.drain_within = Some(limit);
+        self
+    }
+
+    /// Declares a function with a time. `name` is that of its schedule, with or without a namespace.
+    ///
+    /// # Errors
+    /// [`Error::InvalidConfig`] if the name is invalid or taken, or the definition has no time.
+    pub fn job<F, T>(
+        &mut self,
+        name: &str,
+        definition: Definition,
+        function: impl Fn(Job) -> F + Send + Sync + 'static,
+    ) -> Result<(), Error>
+    where
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
+        T: Serialize,
+    {
+        let name = schedule_name(&self.namespace, name)?;
+        let fields = definition.into_job(&name, &self.name)?;
+        self.add(&name, fields, name.as_str(), Some(Function::new(function)))
+    }
+
+    /// Declares a function without a time, whose firings have a payload of the type `P`.
+    ///
+    /// It is stored as a schedule without specs. Its name, without the namespace, is also its handler.
+    ///
+    /// # Errors
+    /// See [`App::declare`].
+    pub fn task<P, F, T>(
+        &mut self,
+        name: &str,
+        definition: Definition,
+        function: impl Fn(Job, P) -> F + Send + Sync + 'static,
+    ) -> Result<Task<P>, Error>
+    where
+        P: DeserializeOwned,
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
+        T: Serialize,
+    {
+        let task = self.declare(name, definition)?;
+        self.handle(&task, function)?;
+        Ok(task)
+    }
+
+    /// Declares a task without its function, for a process that only sets timers.
+    ///
+    /// [`App::handle`] can add the function later, so that it can set timers of its own task.
+    ///
+    /// # Errors
+    /// [`Error::InvalidConfig`] if the name is invalid or taken, or the definition has a time.
+    pub fn declare<P>(&mut self, name: &str, definition: Definition) -> Result<Task<P>, Error> {
+        let name = schedule_name(&self.namespace, name)?;
+        let fields = definition.into_task(&name, &self.name)?;
+        self.add(&name, fields.clone(), name.name(), None)?;
+        Ok(Task::new(self.link.clone(), name, fields))
+    }
+
+    /// Sets the function of a task.
+    ///
+    /// # Errors
+    /// [`Error::InvalidConfig`] if the application has not declared the task.
+    pub fn handle<P, F, T>(
+        &mut self,
+        task: &Task<P>,
+        function: impl Fn(Job, P) -> F + Send + Sync + 'static,
+    ) -> Result<(), Error>
+    where
+        P: DeserializeOwned,
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
+        T: Serialize,
+    {
+        let declared = self.declared.get_mut(task.schedule()).ok_or_else(|| {
+            Error::InvalidConfig(format!("{} is not a task of {}: declare it first", task.name(), self.name))
+        })?;
+        declared.function = Some(Function::with_payload(function));
+        Ok(())
+    }
+
+    fn add(
+        &mut self,
+        name: &ScheduleName,
+        mut schedule: Value,
+        selector: &str,
+        function: Option<Function>,
+    ) -> Result<(), Error> {
+        if let Some((other, _)) =
+            self.declared.iter().find(|(other, declared)| *other == name || declared.selector == selector)
+        {
+            return Err(Error::InvalidConfig(format!("{name} has the same name as {other}: rename one")));
+        }
+        schedule["namespace"] = name.namespace().into();
+        schedule["name"] = name.name().into();
+        schedule["labels"][definition::APPLICATION] = self.name.as_str().into();
+        self.declared.insert(name.clone(), Declared { schedule, selector: selector.into(), function });
+        Ok(())
+    }
+
+    /// Returns the client for schedules that the application creates while it runs.
+    #[must_use]
+    pub fn schedules(&self) -> Schedules {
+        Schedules::new(self.link.clone(), self.namespace.clone())
+    }
+
+    /// Returns the state of [`App::run`] or [`App::work`], without a request.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.link.status.health()
+    }
+
+    /// Stores the jobs and tasks, all or none, even if a newer deployment runs.
+    ///
+    /// Deletes the schedules with the label of the application that it no longer declares, unless they have timers.
+    ///
+    /// # Errors
+    /// Fails if a definition is invalid, with the code `conflict` if a schedule belongs to another application, and
+    /// if the cluster does not respond within the time limit of the client.
+    pub async fn apply(&self) -> Result<ApplyResponse, Error> {
+        let applying = self.link.begin_apply();
+        self.deployment()?.force(self.link.client()?).await.inspect(|_| applying.finish())
+    }
+
+    /// Stores the jobs and tasks, and runs their firings until `stop` is cancelled. Then waits for the running ones.
+    ///
+    /// It waits for an absent cluster without a limit. While a replica with newer declarations runs, it stores
+    /// nothing and only runs firings. A rollback takes effect 2 minutes after the last such replica has ended.
+    ///
+    /// The future does not borrow the application, so that it can be spawned.
+    ///
+    /// # Errors
+    /// Returns errors that waiting cannot fix: an invalid definition, a rejected token, or a schedule of another
+    /// application.
+    pub fn run(&self, stop: CancellationToken) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        // This is not in the future: a timer that is set right after a spawn must wait too.
+        let (app, applying) = (self.clone(), self.link.begin_apply());
+        async move { work::run(&app, Some(applying), stop).await }
+    }
+
+    /// Like [`App::run`], but stores nothing.
+    ///
+    /// # Errors
+    /// Returns errors that waiting cannot fix, such as a rejected token.
+    pub fn work(&self, stop: CancellationToken) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        let app = self.clone();
+        async move { work::run(&app, None, stop).await }
+    }
+
+    fn deployment(&self) -> Result<Deployment, Error> {
+        let set = self.declared.iter().map(|(name, declared)| (name.clone(), declared.schedule.clone()));
+        Deployment::new(&self.name, &self.namespace, set.collect())
+    }
+}

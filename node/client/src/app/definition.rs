@@ -1,0 +1,156 @@
+//! The time and the options of a job, a task or a schedule. The cluster checks their values.
+
+use std::time::{Duration, SystemTime};
+
+use campanile_core::definition::{Overlap, ScheduleName};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::link::time_text;
+use crate::Error;
+use crate::worker::span;
+use campanile_api::merge_patch::merge;
+
+/// The label of the schedules that an application declares.
+pub(super) const APPLICATION: &str = "application";
+
+/// When a function runs, and what happens if it fails. Options that are not set have the defaults of the cluster.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+#[must_use]
+pub struct Definition {
+    /// Merge patches, in the order of the calls.
+    patches: Vec<Value>,
+    time_zone: Option<String>,
+    /// It is not a patch, because its `null` values must stay.
+    payload: Option<Result<Value, String>>,
+}
+
+impl Definition {
+    /// Returns a definition without a time, for a task.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Runs at the times of a cron pattern, such as `0 3 * * *`.
+    pub fn cron(pattern: &str) -> Self {
+        Self::new().with_fields(json!({ "specs": [{ "cron": pattern }] }))
+    }
+
+    /// Runs at an interval of at least one second.
+    pub fn every(interval: Duration) -> Self {
+        Self::new().with_fields(json!({ "specs": [{ "every": span(interval).to_string() }] }))
+    }
+
+    /// Runs once.
+    pub fn at(time: SystemTime) -> Self {
+        Self::new().with_fields(json!({ "specs": [{ "at": time_text(time) }] }))
+    }
+
+    /// Sets the IANA time zone of the cron pattern. The default is UTC.
+    pub fn with_time_zone(mut self, zone: impl Into<String>) -> Self {
+        self.time_zone = Some(zone.into());
+        self
+    }
+
+    /// Sets the payload of firings that have none of their own, at most 64 KiB of JSON.
+    pub fn with_payload(mut self, payload: &impl Serialize) -> Self {
+        self.payload = Some(serde_json::to_value(payload).map_err(|error| error.to_string()));
+        self
+    }
+
+    /// Sets the description for people.
+    pub fn with_description(self, description: &str) -> Self {
+        self.with_fields(json!({ "description": description }))
+    }
+
+    /// Adds a label. The label `application` is reserved.
+    pub fn with_label(self, key: &str, value: &str) -> Self {
+        self.with_fields(json!({ "labels": { key: value } }))
+    }
+
+    /// Sets what happens while another firing of the schedule is active. The default is [`Overlap::Allow`].
+    pub fn with_overlap(self, overlap: Overlap) -> Self {
+        self.with_fields(json!({ "overlap": overlap.as_str() }))
+    }
+
+    /// Sets the number of attempts, including the first one. The default is 5.
+    pub fn with_max_attempts(self, attempts: u32) -> Self {
+        self.with_fields(json!({ "retry": { "max_attempts": attempts } }))
+    }
+
+    /// Limits the time of a firing with all its attempts.
+    pub fn with_deadline(self, deadline: Duration) -> Self {
+        self.with_fields(json!({ "deadline": span(deadline).to_string() }))
+    }
+
+    /// Sets the queue. The default is the name of the application.
+    pub fn with_queue(self, queue: &str) -> Self {
+        self.with_fields(json!({ "target": { "queue": { "name": queue } } }))
+    }
+
+    /// Sets the priority in the queue, -100 to 100. Higher ones start first.
+    pub fn with_priority(self, priority: i8) -> Self {
+        self.with_fields(json!({ "target": { "queue": { "priority": priority } } }))
+    }
+
+    /// Sets any fields of a schedule in the HTTP API, as a merge patch, such as `{"pause_after_failures": 3}`.
+    pub fn with_fields(mut self, fields: Value) -> Self {
+        self.patches.push(fields);
+        self
+    }
+
+    /// Returns the schedule of a job.
+    pub(super) fn into_job(self, name: &ScheduleName, queue: &str) -> Result<Value, Error> {
+        let fields = self.over(json!({ "target": { "queue": { "name": queue } } }), name, None)?;
+        match fields.get("specs") {
+            Some(_) => Ok(fields),
+            None => Err(invalid(name, "has no time: use Definition::cron, every or at, or declare a task")),
+        }
+    }
+
+    /// Returns the schedule of a task.
+    pub(super) fn into_task(self, name: &ScheduleName, queue: &str) -> Result<Value, Error> {
+        let base = json!({ "specs": [], "target": { "queue": { "name": queue } } });
+        let fields = self.over(base, name, Some(name.name()))?;
+        match fields["specs"] == json!([]) {
+            true => Ok(fields),
+            false => Err(invalid(name, "is a task with a time: use Definition::new, or declare a job")),
+        }
+    }
+
+    /// Returns `fields` with these options, and with `handler` in the target.
+    pub(super) fn over(
+        self,
+        fields: Value,
+        name: &ScheduleName,
+        handler: Option<&str>,
+    ) -> Result<Value, Error> {
+        if !self.patches.iter().all(Value::is_object) {
+            return Err(invalid(name, "has fields that are not a JSON object: give with_fields an object"));
+        }
+        let mut fields = self.patches.iter().fold(fields, merge);
+        if fields.get("labels").is_some_and(|labels| !labels.is_object() || labels.get(APPLICATION).is_some())
+        {
+            return Err(invalid(name, "has invalid labels: use with_label, and not the key `application`"));
+        }
+        if !fields["target"]["queue"]["name"].is_string() {
+            return Err(invalid(name, "has no queue: leave the target out, or use with_queue"));
+        }
+        if let Some(zone) = self.time_zone {
+            let spec = fields.pointer_mut("/specs/0").filter(|spec| spec.get("cron").is_some());
+            let spec =
+                spec.ok_or_else(|| invalid(name, "has a time zone, but no cron pattern: leave it out"))?;
+            spec["time_zone"] = zone.into();
+        }
+        if let Some(payload) = self.payload {
+            fields["payload"] =
+                payload.map_err(|why| invalid(name, &format!("has a payload that is not JSON: {why}")))?;
+        }
+        Ok(merge(fields, &json!({ "target": { "queue": { "handler": handler } } })))
+    }
+}
+
+fn invalid(name: &ScheduleName, why: &str) -> Error {
+    Error::InvalidConfig(format!("{name} {why}"))
+}

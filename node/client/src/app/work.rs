@@ -1,0 +1,181 @@
+//! Runs an application: waits for the cluster, keeps its deployment claimed, and runs a worker for each queue.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::App;
+use super::deployment::Deployment;
+use super::function::Function;
+use super::health::State;
+use super::link::{Applying, Link};
+use crate::error::describe;
+use crate::retry::Backoff;
+use crate::worker::{Contact, Job, Options, Outcome, Shutdown, Worker};
+use crate::{ApiRequest, Client, Error};
+
+/// Time between two claims of a deployment.
+const CLAIM_INTERVAL: Duration = Duration::from_secs(30);
+/// Time between two checks whether the cluster is back, and time limit of one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for the last reports after `drain_within`.
+const LAST_REPORTS: Duration = Duration::from_secs(5);
+/// Minimum wait of a firing without a function. A replica of another deployment may have one.
+const UNKNOWN_DELAY: Duration = Duration::from_secs(30);
+
+/// Runs the application until `stop`. With `applying`, it also stores the schedules.
+pub(super) async fn run(app: &App, applying: Option<Applying>, stop: CancellationToken) -> Result<(), Error> {
+    let status = &app.link.status;
+    let _started = status.start();
+    let result = start_and_work(app, applying, stop).await;
+    result.inspect_err(|error| status.contact.record(Some(error)))
+}
+
+async fn start_and_work(app: &App, applying: Option<Applying>, stop: CancellationToken) -> Result<(), Error> {
+    let (client, status, workers) = (app.link.client()?, &app.link.status, workers(app)?);
+    let mut deployment = None;
+    if let Some(applying) = applying {
+        let renewed = renew(deployment.insert(app.deployment()?), client, &status.contact);
+        let Some(renewed) = stop.run_until_cancelled(renewed).await else { return Ok(()) };
+        renewed?;
+        applying.finish();
+        status.set(State::Ready);
+    }
+    let shutdown = Shutdown { ending: stop.child_token(), requested: stop };
+    let (ending, dropping, mut refusal) = (shutdown.ending.clone(), CancellationToken::new(), None);
+    let mut running = JoinSet::new();
+    for worker in workers {
+        let dispatcher = Arc::new(Dispatcher::new(app, dropping.clone()));
+        running.spawn(worker.run_until(move |job| dispatcher.clone().run(job), shutdown.clone()));
+    }
+    let supervised = async {
+        tokio::select! {
+            biased;
+            () = ending.cancelled() => {}
+            error = keep_claiming(deployment, client, &status.contact) => refusal = Some(error),
+            never = keep_checking(&app.link, client) => match never {},
+        }
+        ending.cancel();
+        status.set(State::Stopping);
+        let Some(limit) = app.drain_within else { return pending().await };
+        sleep(limit).await;
+        dropping.cancel();
+        sleep(LAST_REPORTS).await;
+    };
+    let result = tokio::select! {
+        ended = running.join_all() => ended.into_iter().try_for_each(|result| result.map(drop)),
+        () = supervised => Ok(()),
+    };
+    refusal.map_or(result, Err)
+}
+
+/// Returns a worker for each queue that has a function. It names their handlers.
+fn workers(app: &App) -> Result<Vec<Worker>, Error> {
+    let mut queues: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for declared in app.declared.values().filter(|declared| declared.function.is_some()) {
+        let queue = declared.schedule["target"]["queue"]["name"].as_str().unwrap_or_default();
+        queues.entry(queue).or_default().push(&declared.selector);
+    }
+    if queues.is_empty() {
+        return Err(Error::InvalidConfig(format!(
+            "{} has no function to run: add a job or a task",
+            app.name
+        )));
+    }
+    let client = app.link.client()?;
+    let worker = |(queue, handlers): (&str, Vec<&str>)| {
+        let options = Options { queue: queue.to_owned(), ..app.worker.clone() };
+        let worker = Worker::new(client.with_own_preference(), options)?.with_handlers(handlers);
+        Ok(worker.with_namespaces(&app.served_namespaces).with_contact(app.link.status.contact.clone()))
+    };
+    queues.into_iter().map(worker).collect()
+}
+
+/// Claims and applies a deployment, and retries as long as waiting can help.
+async fn renew(deployment: &mut Deployment, client: &Client, contact: &Contact) -> Result<(), Error> {
+    let mut waits = Backoff::default();
+    loop {
+        let result = deployment.renew(client).await;
+        contact.record(result.as_ref().err());
+        match result {
+            Err(error) if error.is_retryable() || error.has_code("upgrade_required") => {
+                if !waits.has_waited() {
+                    tracing::warn!(error = describe(&error), "waiting for the cluster");
+                }
+                sleep(waits.next()).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Renews the claim until the cluster refuses the deployment.
+async fn keep_claiming(deployment: Option<Deployment>, client: &Client, contact: &Contact) -> Error {
+    let Some(mut deployment) = deployment else { return pending().await };
+    loop {
+        sleep(CLAIM_INTERVAL).await;
+        match renew(&mut deployment, client, contact).await {
+            // The workers know whether a new token can still come.
+            Err(error) if error.status() != Some(401) => return error,
+            _ => {}
+        }
+    }
+}
+
+/// Finds out when the cluster responds. A request for leases would show that only after its long wait.
+async fn keep_checking(link: &Link, client: &Client) -> Infallible {
+    let (client, contact) = (client.with_timeout(CHECK_TIMEOUT), &link.status.contact);
+    loop {
+        if contact.is_up() {
+            link.status.set(State::Ready);
+            contact.down().await;
+            sleep(CHECK_INTERVAL).await;
+            continue;
+        }
+        match client.try_once(&ApiRequest::get("/readyz").query("for", "clients")).await {
+            Err(error) if error.is_retryable() => sleep(CHECK_INTERVAL).await,
+            // Older nodes and proxies can reject the request, but they respond.
+            _ => contact.record(None),
+        }
+    }
+}
+
+/// Selects the function of a firing.
+struct Dispatcher {
+    link: Arc<Link>,
+    functions: BTreeMap<String, Function>,
+    /// Cancelled when the shutdown has had its time.
+    dropping: CancellationToken,
+}
+
+impl Dispatcher {
+    fn new(app: &App, dropping: CancellationToken) -> Self {
+        let functions =
+            app.declared.values().filter_map(|one| Some((one.selector.clone(), one.function.clone()?)));
+        Self { link: app.link.clone(), functions: functions.collect(), dropping }
+    }
+
+    async fn run(self: Arc<Self>, job: Job) -> Outcome {
+        let selector = job.leased().handler.as_ref().unwrap_or(&job.leased().schedule);
+        let Some(function) = self.functions.get(selector) else {
+            return Outcome::retry(format!("this worker has no function for {selector}"))
+                .retry_after(UNKNOWN_DELAY);
+        };
+        let _running = self.link.status.count_job();
+        let outcome = self.dropping.run_until_cancelled(function.call(job)).await;
+        outcome.unwrap_or_else(|| Outcome::retry("the application has shut down before the job ended"))
+    }
+}
+
+/// Returns `host/pid`.
+pub(super) fn worker_name() -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::env::var("HOSTNAME"));
+    format!("{}/{}", host.as_deref().map_or("localhost", str::trim), std::process::id())
+}

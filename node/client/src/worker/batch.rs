@@ -1,0 +1,203 @@
+//! Reports outcomes that are ready together in one request, which also leases firings for their places.
+//!
+//! A batch asks for one lease for each report, and a job hands its place to that lease. The poller never counts
+//! these places as free, so the worker takes no lease without room. If a batch fails, each job reports alone.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::attempts::Entry;
+use super::holder::Holder;
+use super::lease_timer::Grant;
+use super::poll::{NewFeature, Poller};
+use super::report::{Attempt, FIRST_TIMEOUT, JobResult, MAX_ROUND, conclude};
+use super::{MAX_CONCURRENCY, Outcome};
+use crate::ApiRequest;
+use crate::error::describe;
+use crate::lease::read;
+use crate::retry::Backoff;
+use campanile_api::lease::{MAX_LEASES, SettleResponse};
+use campanile_api::lease_batch::{LeaseReport, SettleBatch, SettleBatchResult};
+
+/// Maximum number of batches in flight.
+const SENDERS: usize = 4;
+/// A batch is full with this much output and error text. Escaped, it still fits into a body of 1 MiB.
+const MAX_TEXT: usize = 150 * 1024;
+
+/// The end of a job.
+pub(super) struct Ended {
+    pub(super) result: JobResult,
+    /// The lease that takes its place.
+    pub(super) next: Option<(Grant, Entry)>,
+}
+
+impl From<JobResult> for Ended {
+    fn from(result: JobResult) -> Self {
+        Self { result, next: None }
+    }
+}
+
+/// Takes the reports of the jobs of one worker.
+#[derive(Clone)]
+pub(super) struct Reporter(mpsc::Sender<Waiting>);
+
+/// A report that waits for its batch.
+struct Waiting {
+    report: LeaseReport,
+    firing: String,
+    since: Instant,
+    /// Dropped if the job must report alone.
+    answer: oneshot::Sender<Answer>,
+}
+
+struct Answer {
+    /// The error says why the lease is lost. `None` if the response does not mention the report.
+    result: Option<Result<SettleResponse, String>>,
+    next: Option<(Grant, Entry)>,
+}
+
+impl Reporter {
+    /// Starts the tasks that send batches. They end when they are dropped.
+    pub(super) fn start(poller: &Arc<Poller>, ending: &CancellationToken) -> (Self, JoinSet<()>) {
+        let (reporter, waiting) = mpsc::channel(MAX_CONCURRENCY);
+        let (poller, ending, batches) = (poller.clone(), ending.clone(), NewFeature::default());
+        let sender = Arc::new(Sender { poller, ending, batches, waiting: Mutex::new(waiting) });
+        (Self(reporter), (0..SENDERS).map(|_| sender.clone().run()).collect())
+    }
+
+    /// Like [`Holder::report`].
+    pub(super) async fn report(&self, holder: &Holder, outcome: &Outcome) -> Ended {
+        if !holder.prepare_report(outcome).await {
+            return JobResult::Lost.into();
+        }
+        let of = Attempt::from(holder.job().leased());
+        let (result, next) = self.send(&of, outcome).await.map_or((None, None), |got| (got.result, got.next));
+        let result = match result {
+            Some(result) => conclude(&of, outcome, result),
+            None => holder.deliver(outcome).await,
+        };
+        Ended { result, next }
+    }
+
+    async fn send(&self, of: &Attempt, outcome: &Outcome) -> Option<Answer> {
+        let report = LeaseReport { lease: of.lease.parse().ok()?, result: outcome.request().clone() };
+        let (answer, answered) = oneshot::channel();
+        self.0
+            .send(Waiting { report, firing: of.firing.clone(), since: Instant::now(), answer })
+            .await
+            .ok()?;
+        answered.await.ok()
+    }
+}
+
+struct Sender {
+    poller: Arc<Poller>,
+    ending: CancellationToken,
+    batches: NewFeature,
+    waiting: Mutex<mpsc::Receiver<Waiting>>,
+}
+
+impl Sender {
+    async fn run(self: Arc<Self>) {
+        while let Some(reports) = self.collect().await {
+            // Leases are not renewed while their reports wait.
+            let until = reports[0].since + self.poller.options.ttl / 3;
+            if self.batches.is_usable() && Instant::now() < until {
+                self.send(reports, until).await;
+            }
+        }
+    }
+
+    /// Waits for a report, and returns it with the others that are ready.
+    async fn collect(&self) -> Option<Vec<Waiting>> {
+        let mut waiting = self.waiting.lock().await;
+        let mut reports = vec![waiting.recv().await?];
+        yield_now().await;
+        let mut text = 0;
+        while reports.len() < MAX_LEASES as usize
+            && text < MAX_TEXT
+            && let Ok(next) = waiting.try_recv()
+        {
+            text += next.report.result.output.len() + next.report.result.error.len();
+            reports.push(next);
+        }
+        Some(reports)
+    }
+
+    async fn send(&self, reports: Vec<Waiting>, until: Instant) {
+        let Poller { client, options, attempts, .. } = &*self.poller;
+        let mut batch = SettleBatch::default();
+        batch.reports = reports.iter().map(|waiting| waiting.report.clone()).collect();
+        batch.lease = self.may_lease().then(|| self.poller.order(reports.len(), Duration::ZERO));
+        let Ok(call) = client.batch_call(&options.queue, &batch) else { return };
+        let (call, sent) = (self.poller.with_selection(call), Instant::now());
+        let response = tokio::select! {
+            biased;
+            response = self.repeat(call, batch.lease.is_some(), until) => response,
+            // The request could start the next attempt of a firing that still runs here.
+            () = attempts.overdue(true), if batch.lease.is_some() => None,
+        };
+        let Some(SettleBatchResult { settled, lost, leases, .. }) = response else { return };
+        let mut settled: HashMap<_, _> =
+            settled.into_iter().map(|settled| ((settled.firing.clone(), settled.attempt), settled)).collect();
+        let (mut leases, received) = (leases.into_iter(), Instant::now());
+        for Waiting { report, firing, answer, .. } in reports {
+            let lost = || lost.iter().find(|lost| lost.lease.parse() == Ok(report.lease));
+            let result = settled.remove(&(firing, report.lease.attempt.0)).map(Ok);
+            let result = result.or_else(|| lost().map(|lost| Err(lost.detail.clone())));
+            // The new entry exists before the old one ends, so the place is never free.
+            let next = leases.next().map(|leased| {
+                let entry = attempts.enter(&leased.firing, leased.attempt, true);
+                (Grant { leased: Arc::new(leased), ttl: options.ttl, sent, received }, entry)
+            });
+            let _ = answer.send(Answer { result, next });
+        }
+    }
+
+    fn may_lease(&self) -> bool {
+        !self.ending.is_cancelled() && !self.poller.attempts.has_overdue()
+    }
+
+    /// Sends a batch with one idempotency key, so that a lost response loses no leases. Starts no round after `until`.
+    async fn repeat(
+        &self,
+        mut call: ApiRequest,
+        has_order: bool,
+        until: Instant,
+    ) -> Option<SettleBatchResult> {
+        let (client, mut waits, mut limit) = (&self.poller.client, Backoff::default(), FIRST_TIMEOUT);
+        loop {
+            limit = limit.min(client.rpc_timeout());
+            call = call.attempt_timeout(limit);
+            let response = client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await;
+            let error = match response.and_then(|response| read(&response)) {
+                Ok(result) => {
+                    self.poller.contact.record(None);
+                    return Some(result);
+                }
+                Err(error) => error,
+            };
+            tracing::debug!(
+                queue = self.poller.options.queue,
+                error = describe(&error),
+                "batch of reports failed"
+            );
+            if !error.is_retryable() {
+                self.batches.set_rejected();
+                return None;
+            }
+            self.poller.contact.record(Some(&error));
+            limit *= 2;
+            sleep(waits.next()).await;
+            if Instant::now() >= until || (has_order && !self.may_lease()) {
+                return None;
+            }
+        }
+    }
+}

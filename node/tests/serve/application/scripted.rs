@@ -1,0 +1,179 @@
+//! Tests the requests of applications against a scripted node: batches, their failures, and older releases.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use campanile_client::app::{App, Definition};
+use campanile_client::worker::{Options, Outcome, Worker, WorkerStats};
+use futures_util::future::{join_all, try_join_all};
+use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
+
+use super::{HOUR, client, in_time, until, with_jobs};
+use crate::cli_support::{Node, ReceivedRequest, ScriptedResponse, json_response, problem};
+
+fn changed(existed: &Value) -> ScriptedResponse {
+    json_response(200, json!({ "created": 0, "moved": 0, "kept": 0, "cancelled": 0, "existed": existed }))
+}
+
+fn items<'a>(request: &'a ReceivedRequest, list: &str) -> &'a [Value] {
+    request.body[list].as_array().unwrap()
+}
+
+fn lease(number: usize) -> Value {
+    let (now, end) = ("2026-12-01T00:00:00Z", "2026-12-01T00:01:00Z");
+    json!({
+        "lease": format!("lse_{number:032}_1"), "firing": format!("frg_{number:032}"), "schedule": "default/job",
+        "uid": "", "revision": 1, "queue": "shop", "scheduled_at": now, "run": 0, "kind": "scheduled", "attempt": 1,
+        "fencing_token": number, "started_at": now, "until": end, "deadline": "2026-12-02T00:00:00Z",
+    })
+}
+
+/// Returns the response to the report of a lease.
+fn settled(lease: &str) -> Value {
+    json!({ "firing": format!("frg_{}", &lease[4..36]), "attempt": 1, "state": "succeeded" })
+}
+
+#[tokio::test]
+async fn concurrent_timers_share_requests_and_changes_of_one_key_keep_their_order() {
+    let node = Node::start(|request| changed(&request.body["cancel"]));
+    let task = App::new("shop", client(&node.url())).declare::<String>("remind", Definition::new()).unwrap();
+    let set = |key: String, payload: String| task.later(HOUR, &payload).with_key(key).into_future();
+    let small = (0..1200).map(|number| set(format!("key-{number}"), String::new()));
+    let large = (0..10).map(|number| set(format!("large-{number}"), "x".repeat(25_000)));
+    let moves = (0..5).map(|number| set("moved".into(), number.to_string()));
+    let mut calls: Vec<_> = moves.chain(small).chain(large).collect();
+    // A long list would be polled in any order.
+    let others = calls.split_off(5);
+    let (_, _, was_waiting) =
+        tokio::try_join!(try_join_all(calls), try_join_all(others), task.cancel("gone")).unwrap();
+    assert!(was_waiting);
+
+    let requests = node.requests();
+    assert!(requests.len() < 60, "{} requests", requests.len());
+    let (mut moves, mut count) = (Vec::new(), 0);
+    for request in &requests {
+        let set = items(request, "set");
+        assert!(
+            set.len() <= 500 && request.text.len() < 64_000 && request.header("idempotency-key").is_some()
+        );
+        let moved: Vec<_> = set.iter().filter(|timer| timer["key"] == "moved").collect();
+        assert!(moved.len() <= 1);
+        moves.extend(moved.iter().map(|timer| timer["payload"].clone()));
+        count += set.len();
+    }
+    assert_eq!((json!(moves), count), (json!(["0", "1", "2", "3", "4"]), 1215));
+}
+
+#[tokio::test]
+async fn a_refused_timer_fails_alone_and_a_repeated_request_keeps_its_key() {
+    let is_first = AtomicBool::new(true);
+    let node = Node::start(move |request| {
+        let has = |key: &str| items(request, "set").iter().any(|timer| timer["key"] == key);
+        match () {
+            () if is_first.swap(false, Ordering::SeqCst) => problem(503, "unknown_outcome", "lost"),
+            () if has("bad") => problem(422, "invalid_schedule", "bad"),
+            () if has("full") => problem(409, "too_many_timers", "full"),
+            () => changed(&request.body["cancel"]),
+        }
+    });
+    let task = App::new("shop", client(&node.url())).declare::<()>("remind", Definition::new()).unwrap();
+    let set = |key| task.later(HOUR, &()).with_key(key).into_future();
+    let results = join_all(["a", "b", "bad", "c"].map(set)).await;
+    assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, true]);
+    let requests = node.requests();
+    assert_eq!(items(&requests[0], "set").len(), 4);
+    assert_eq!(requests[0].header("idempotency-key"), requests[1].header("idempotency-key"));
+
+    let (full, cancelled) = tokio::join!(set("full"), task.cancel("a"));
+    assert!(full.unwrap_err().has_code("too_many_timers") && cancelled.unwrap());
+}
+
+#[tokio::test]
+async fn reports_share_requests_that_lease_no_more_than_their_places() {
+    const FIRINGS: usize = 200;
+    // The number of leases so far, and those that are held.
+    let (queue, most_held) = (Mutex::new((0, BTreeSet::new())), Arc::new(AtomicUsize::new(0)));
+    let (most, refused) = (most_held.clone(), AtomicBool::new(false));
+    let node = Node::start(move |request| {
+        let (leased, held) = &mut *queue.lock().unwrap();
+        let is_batch = request.path == "/v1/queues/shop/settle";
+        if is_batch && !refused.swap(true, Ordering::SeqCst) {
+            return problem(503, "no_quorum", "election");
+        }
+        let reports = if is_batch { items(request, "reports") } else { &[] };
+        let ids = reports.iter().map(|report| report["lease"].as_str().unwrap());
+        let (lost, good): (Vec<_>, Vec<_>) = ids.partition(|id| *id == lease(7)["lease"]);
+        lost.iter().chain(&good).for_each(|id| assert!(held.remove(*id)));
+        let max = request.body.pointer(if is_batch { "/lease/max" } else { "/max" }).and_then(Value::as_u64);
+        let leases: Vec<_> = (*leased..FIRINGS).take(max.unwrap_or(0) as usize).map(lease).collect();
+        *leased += leases.len();
+        held.extend(leases.iter().map(|leased| leased["lease"].as_str().unwrap().to_owned()));
+        most.fetch_max(held.len(), Ordering::SeqCst);
+        let lost: Vec<_> = lost.iter().map(|id| json!({ "lease": id, "detail": "taken" })).collect();
+        let batch = json!({ "settled": good.into_iter().map(settled).collect::<Vec<_>>(), "lost": lost, "leases": leases });
+        json_response(200, if is_batch { batch } else { json!(leases) })
+    });
+    let (stop, ran) = (CancellationToken::new(), AtomicUsize::new(0));
+    let worker =
+        Worker::new(client(&node.url()), Options { concurrency: 20, ..Options::new("shop", "test") });
+    let handler = |_job| {
+        if ran.fetch_add(1, Ordering::SeqCst) + 1 == FIRINGS {
+            stop.cancel();
+        }
+        async { Outcome::succeeded() }
+    };
+    let run = worker.unwrap().with_handlers(["remind", "default/job"]).run(handler, stop.clone());
+    assert_eq!(in_time(run).await.unwrap(), WorkerStats { settled: FIRINGS as u64 - 1, lost: 1 });
+    assert_eq!(most_held.load(Ordering::SeqCst), 20);
+
+    let requests: Vec<_> = node.requests().into_iter().filter(|request| request.method == "POST").collect();
+    assert!(requests.len() < FIRINGS / 2, "{} requests", requests.len());
+    assert!(requests.iter().all(|request| request.query == "handler=remind&handler=default%2Fjob"));
+    let refused = requests.iter().find(|request| request.path.ends_with("/settle")).unwrap();
+    let key = refused.header("idempotency-key");
+    assert_eq!(requests.iter().filter(|request| request.header("idempotency-key") == key).count(), 2);
+}
+
+#[tokio::test]
+async fn an_application_works_with_old_nodes_and_during_their_upgrade() {
+    let refusals = [[(404, "not_found"), (400, "bad_request")], [(409, "upgrade_required"); 2]];
+    for [(route_status, route_code), (query_status, query_code)] in refusals {
+        let leased = AtomicUsize::new(0);
+        let node =
+            Node::start(move |request| match request.path.split('/').skip(2).collect::<Vec<_>>()[..] {
+                ["apply"] | ["queues", _, "lease"] if !request.query.is_empty() => {
+                    problem(query_status, query_code, "")
+                }
+                ["apply"] => json_response(
+                    200,
+                    json!({ "created": [], "changed": [], "unchanged": [], "pruned": [], "warnings": [] }),
+                ),
+                ["queues", _, "lease"] => {
+                    let number = leased.fetch_add(1, Ordering::SeqCst);
+                    json_response(200, if number < 3 { json!([lease(number)]) } else { json!([]) })
+                }
+                ["leases", id, "settle"] => json_response(200, settled(id)),
+                _ => problem(route_status, route_code, ""),
+            });
+        let app = with_jobs("shop", client(&node.url()), &["job"])
+            .with_concurrency(1)
+            .with_ttl(Duration::from_secs(600));
+        let stop = CancellationToken::new();
+        let running = tokio::spawn(app.run(stop.clone()));
+        let count = |part: &str| node.lines().iter().filter(|line| line.contains(part)).count();
+        until(|| count("_1/settle") == 3).await;
+        assert!(app.health().ok);
+        stop.cancel();
+        in_time(running).await.unwrap().unwrap();
+        assert_eq!(["/deployments/", "/v1/apply", "/lease?handler", "/shop/settle"].map(count), [1; 4]);
+        assert!(
+            node.requests()
+                .iter()
+                .filter(|request| request.path.ends_with("_1/settle"))
+                .all(|request| request.body["outcome"] == "succeeded")
+        );
+    }
+}
