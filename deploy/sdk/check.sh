@@ -1,50 +1,105 @@
 #!/usr/bin/env bash
-# Checks and tests the SDKs with a real node, for `make sdks`. Installs their tools into `target` and `node_modules`.
+# Checks and tests the SDKs and the example application with real nodes, for `make sdks`. Installs their tools into `target`
+# and `node_modules`. CAMPANILE_BINARY names another program than that of `cargo build`.
 #
 # Skips a language that is not installed, or too old. With CI=true, that is an error.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")"
-target=$(cd ../.. && pwd)/target
-export CAMPANILE_BINARY=$target/debug/campanile
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+CAMPANILE_BINARY=$(realpath "${CAMPANILE_BINARY:-$root/target/debug/campanile}")
+export CAMPANILE_BINARY
+sdk=$root/deploy/sdk shop=$root/deploy/examples/shop venv=$root/target/sdk-python
+logs=$(mktemp -d)
+# The process group of each check that runs.
+declare -A checks=()
+clean_up() {
+  for group in "${checks[@]}"; do kill -- "-$group" || true; done
+  rm -r "$logs"
+}
+trap clean_up EXIT
 
 check_python() {
-  cd python
-  python3 -m venv "$target/sdk-python"
-  PATH="$target/sdk-python/bin:$PATH"
+  cd "$sdk/python"
+  python3 -m venv "$venv"
+  PATH="$venv/bin:$PATH"
   pip install --quiet --editable '.[dev]'
   mypy
   ruff check --no-cache
   ruff format --no-cache --check
   pytest --quiet
+
+  cd "$shop/python"
+  # The SDK stays installed as editable.
+  pip install --quiet --requirement <(grep -v sdk/python requirements.txt)
+  mypy --strict --cache-dir=/dev/null app.py
+  ruff check --no-cache
+  ruff format --no-cache --check
 }
 
 check_go() {
-  cd go
-  gofmt -d . | diff /dev/null -
+  cd "$sdk/go"
+  gofmt -d . "$shop/go" | diff /dev/null -
+  go vet ./...
+  go test -count=1 ./...
+
+  cd "$shop/go"
   go vet ./...
   go test -count=1 ./...
 }
 
+# Installs the packages of a folder again only after a change.
+npm_install() {
+  test node_modules/.package-lock.json -nt package-lock.json || npm ci --no-audit --no-fund
+}
+
 check_typescript() {
-  cd typescript
-  # Installs the tools again only after a change.
-  test node_modules/.package-lock.json -nt package-lock.json || npm ci
+  cd "$sdk/typescript"
+  npm_install
+  # This also lints the example.
   npm run --silent lint
   npm test --silent
+
+  cd "$shop/typescript"
+  npm_install
+  npm run --silent build
 }
 
-# Runs a check in a shell of its own if the first command finds the language.
-check() {
+failed=() passed=()
+
+# Starts a check in the background if the command finds the language.
+start() {
   local language=$1 needs=$2 finds=$3
-  if ! bash -c "$finds" >/dev/null 2>&1; then
+  if bash -c "$finds" >/dev/null 2>&1; then
+    # Without job control, the tests would ignore SIGINT.
+    set -m
+    "check_$language" </dev/null >"$logs/$language" 2>&1 &
+    set +m
+    checks[$language]=$!
+  else
     echo "$needs is missing: the SDK for $language is NOT tested"
-    test -z "${CI:-}"
-    return
+    [[ -z ${CI:-} ]] || failed+=("$language")
   fi
-  echo "-- SDK for $language"
-  (set -e; "check_$language")
 }
 
-check python "Python 3.10 with venv" "python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))'"
-check go "Go 1.22" "printf 'go1.22\n%s\n' \$(go env GOVERSION) | sort --check --version-sort"
-check typescript "Node.js 20 with npm" "npm --version && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'"
+start python "Python 3.10 with venv" "python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))'"
+start go "Go 1.22" "printf 'go1.22\n%s\n' \$(go env GOVERSION) | sort --check --version-sort"
+start typescript "Node.js 20 with npm" "npm --version && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'"
+
+for language in "${!checks[@]}"; do
+  echo "-- SDK for $language"
+  if wait "${checks[$language]}"; then passed+=("$language"); else failed+=("$language"); fi
+  unset "checks[$language]"
+  cat "$logs/$language"
+done
+
+# The test itself uses the Python SDK.
+if [[ " ${passed[*]} " == *" python "* ]]; then
+  echo "-- example application in ${passed[*]}"
+  SHOP_LANGUAGES=${passed[*]} "$venv/bin/pytest" --quiet -p no:cacheprovider "$shop/test_shop.py" || failed+=(example)
+else
+  echo "The example application is NOT tested: its test needs the SDK for python"
+fi
+
+if ((${#failed[@]} > 0)); then
+  echo "error: these checks have failed: ${failed[*]}" >&2
+  exit 1
+fi
