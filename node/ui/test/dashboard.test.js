@@ -4,4 +4,5 @@ import "./pages.js";
 import "./access.js";
 import "./actions.js";
 import "./waiting.js";
+import "./timers.js";
 import "./failures.js";

@@ -144,7 +144,7 @@ export function DeadLettersPage() {
   );
 }
 
-function Letter({ letter: { firing, scheduled_at, attempts, state, kind } }: { letter: DeadLetter }) {
+function Letter({ letter: { firing, scheduled_at, attempts, state, kind, timer } }: { letter: DeadLetter }) {
   return (
     <span>
       <a href={firingHref(firing)}>
@@ -152,7 +152,8 @@ function Letter({ letter: { firing, scheduled_at, attempts, state, kind } }: { l
       </a>{" "}
       <span class="muted">
         {STATES[state as keyof typeof STATES]} after {plural(attempts, "attempt")}
-        {kind === "scheduled" ? "" : ` · ${KINDS[kind]}`}
+        {kind === "scheduled" || kind === "timer" ? "" : ` · ${KINDS[kind]}`}
+        {timer && <span class="timer-key">{` · Timer ${timer}`}</span>}
       </span>
     </span>
   );

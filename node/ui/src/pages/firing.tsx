@@ -38,7 +38,8 @@ async function loadSurroundings(firing: Firing, signal: AbortSignal): Promise<Su
   const firings = async (query: Record<string, string | number>) => (await maybe(get<PageOf<Firing>>("/v1/firings", { schedule, ...query }, signal)))?.items ?? [];
 
   const [explanation, revisions, [previous]] = await Promise.all([
-    maybe(get<Api["Explanation"]>(`/v1/explain/${schedule}`, { at }, signal)),
+    // The time of a timer is not one of the schedule, and thousands of others can have it too.
+    firing.timer ? undefined : maybe(get<Api["Explanation"]>(`/v1/explain/${schedule}`, { at }, signal)),
     maybe(get<Api["Page_Revision"]>(`/v1/schedules/${schedule}/revisions`, undefined, signal)),
     firings({ before: at, limit: 1 }),
   ]);
@@ -188,6 +189,11 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
             </>
           )}
         </dl>
+        {firing.timer && (
+          <p class="reason">
+            <span class="muted">Timer</span> <strong>{firing.timer}</strong>
+          </p>
+        )}
         {reason && <p class={`reason ${status}`}>{reason}</p>}
       </section>
 

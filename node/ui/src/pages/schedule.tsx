@@ -14,6 +14,7 @@ import { NextTimes } from "../ui/next-times";
 import { Menu } from "../ui/overlays";
 import { isStopped, useScheduleActions } from "../ui/schedule-actions";
 import { lastLateness, LABELS, StatusText, statusOf } from "../ui/status";
+import { nextRunAt, timersText, whenText } from "../ui/timers";
 import { workerProblems } from "../ui/waiting";
 import { Calendar, chosenDay } from "./schedule/calendar";
 import { Rules, Target } from "./schedule/definition";
@@ -67,7 +68,8 @@ export function SchedulePage({ name }: { name: string }) {
                 <Revisions schedule={schedule} onRestore={stored.reload} />
               </div>
               <div>
-                <Next schedule={schedule} />
+                <Timers schedule={schedule} />
+                {(schedule.specs.length > 0 || !schedule.status.timers) && <Next schedule={schedule} />}
                 <Calendar name={name} />
                 <Target schedule={schedule} />
                 <Rules schedule={schedule} />
@@ -84,7 +86,9 @@ export function SchedulePage({ name }: { name: string }) {
 /** The schedule in words, and the figures that matter most. */
 function Summary({ schedule }: { schedule: Schedule }) {
   const { description, status } = schedule;
-  const { last, next, consecutive_failures: failures } = status;
+  const { last, consecutive_failures: failures } = status;
+  const next = nextRunAt(schedule);
+  const hasTimes = schedule.specs.length > 0;
   const own = ownZone(schedule);
   const lastStatus = last && statusOf(last.state, lastLateness(schedule));
   const active = [
@@ -96,13 +100,13 @@ function Summary({ schedule }: { schedule: Schedule }) {
   return (
     <Card class="schedule-figures">
       <div class="words">
-        <strong>{status.text}</strong>
+        <strong>{whenText(schedule)}</strong>
         {description && <span class="muted">{description}</span>}
       </div>
       <div>
         <span>Next run</span>
-        <strong>{status.state !== "active" ? LABELS[statusOf(status.state)] : next[0] ? relative(Date.parse(next[0]), Math.floor(now.value / 1_000) * 1_000).replace("in ", "") : "None"}</strong>
-        <span class="muted">{status.state === "active" && next[0] && `${dateTime(next[0], own)} ${zoneLabel(next[0], own)}`}</span>
+        <strong>{next ? relative(Date.parse(next), Math.floor(now.value / 1_000) * 1_000).replace("in ", "") : status.state === "active" ? "None" : status.state === "finished" ? "Finished" : LABELS[statusOf(status.state)]}</strong>
+        <span class="muted">{next && `${dateTime(next, own)} ${zoneLabel(next, own)}`}</span>
       </div>
       <div>
         <span>Last result</span>
@@ -130,9 +134,10 @@ function Summary({ schedule }: { schedule: Schedule }) {
         <span class="muted">{failures > 0 ? `${plural(failures, "failure")} since then` : ""}</span>
       </div>
       <div>
-        <span>Runs</span>
-        <strong>{count(status.fired)}</strong>
-        <span class="muted">{active.join(", ") || "none active"}</span>
+        {/* `fired` counts only scheduled times. */}
+        <span>{hasTimes ? "Runs" : "Active runs"}</span>
+        <strong>{count(hasTimes ? status.fired : status.running + status.queued + status.waiting)}</strong>
+        <span class="muted">{active.join(", ") || (hasTimes && "none active")}</span>
       </div>
       <Warnings warnings={warningsOf(schedule, false)} />
     </Card>
@@ -207,8 +212,43 @@ function Next({ schedule }: { schedule: Schedule }) {
         {({ items }) => (
           <div class="body">
             {status.state === "paused" && items.length > 0 && <p class="muted">They do not run while the schedule is paused.</p>}
-            {items.length > 0 ? <NextTimes runs={items} zone={ownZone(schedule)} /> : <p class="muted">{schedule.specs.length === 0 ? "It runs only when a user or another schedule starts it." : "It has no more scheduled times."}</p>}
+            {items.length > 0 ? <NextTimes runs={items} zone={ownZone(schedule)} /> : <p class="muted">{schedule.specs.length === 0 ? "It runs only when a user, a timer or another schedule starts it." : "It has no more scheduled times."}</p>}
             <Warnings warnings={warningsOf(schedule, true)} />
+          </div>
+        )}
+      </Show>
+    </Card>
+  );
+}
+
+/** The first timers that wait. */
+function Timers({ schedule }: { schedule: Schedule }) {
+  const { namespace, name, status } = schedule;
+  const first = useLoad(`${schedule.uid} ${status.timers} ${status.next_timer_at}`, async (signal) => (status.timers ? get<PageOf<Api["Timer"]>>(`/v1/schedules/${namespace}/${name}/timers`, { limit: 5 }, signal) : undefined));
+  const last = useLast(first.data);
+  if (!status.timers) return null;
+  return (
+    <Card title="Next timers" actions={<span class="muted">{timersText(schedule)}</span>}>
+      <Show of={{ ...first, data: last }}>
+        {({ items }) => (
+          <div class="body">
+            {status.state === "paused" && <p class="muted">Those that are due fire when the schedule resumes.</p>}
+            <table class="next-times timers" aria-label="Next timers">
+              <thead>
+                <tr>
+                  <th scope="col">Time ({zoneLabel()})</th>
+                  <th scope="col">Key</th>
+                </tr>
+              </thead>
+              <tbody>
+                {items.map(({ key, at }) => (
+                  <tr key={key}>
+                    <td>{dateTime(at)}</td>
+                    <td>{key}</td>
+                  </tr>
+                ))}
+              </tbody>
+            </table>
           </div>
         )}
       </Show>

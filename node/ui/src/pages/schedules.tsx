@@ -15,8 +15,13 @@ import { FIRST_PAGE, type Query, ScheduleList } from "./schedules/list";
 import { ScheduleTable } from "./schedules/table";
 import "../styles/schedules.css";
 
-const FILTERS = ["status", "label", "namespace", "q", "sort"] as const;
+const FILTERS = ["status", "label", "namespace", "q", "sort", "finished"] as const;
 type Filters = Record<(typeof FILTERS)[number], string | null>;
+/** The states that each value of the filter `finished` selects. A request can name only one. */
+const STATES = new Map<string | null, string[]>([
+  ["hide", ["errored", "active", "paused"]],
+  ["only", ["finished"]],
+]);
 const IMPORT = "crontab -l | campanile import crontab - --apply";
 
 /** The filters in the address, as JSON, so that other parameters do not load the list again. */
@@ -32,13 +37,15 @@ const reload = () => void (version.value += 1);
 effect(() => {
   void version.value;
   if (!isOpen.value) return void (list.value = undefined);
-  const { status, sort, ...others } = JSON.parse(filters.value) as Filters;
+  const { status, sort, finished, ...others } = JSON.parse(filters.value) as Filters;
   const condition: Query = status === "errored" ? { state: status } : { status };
   // Lists by next time leave out schedules without one. They follow by name.
   const queries: Query[] = sort === "next" ? [{ ...condition, sort }, condition] : [condition];
   // Problems come first, unless the user has chosen another order.
   if (!status && !sort) queries.unshift({ status: "waiting" }, { state: "errored" }, { status: "failing" }, { status: "late" });
-  const next = new ScheduleList(queries.map((query) => ({ ...query, ...others })));
+  const states = STATES.get(finished);
+  const selected = states ? queries.flatMap((query) => states.filter((state) => state === (query.state ?? state)).map((state) => ({ ...query, state }))) : queries;
+  const next = new ScheduleList(selected.map((query) => ({ ...query, ...others })));
   let isWanted = true;
   void next.load(30).then(() => isWanted && (list.value = next));
   return () => {
@@ -48,25 +55,26 @@ effect(() => {
 });
 
 export function SchedulesPage() {
-  const { status, label, namespace, q } = JSON.parse(filters.value) as Filters;
+  const { status, label, namespace, q, finished } = JSON.parse(filters.value) as Filters;
   const range = params.value.get("range") ?? "6h";
   const name = (range in RANGES ? range : "6h") as RangeName;
   const [isCreating, setCreating] = useState(false);
   const overview = useLoad(`overview ${namespace}`, (signal) => get<Api["Overview"]>("/v1/overview", { namespace, consistency: "stale" }, signal), 3_000);
   const counts = overview.data?.schedules;
+  const isSelected = ({ status }: Api["Schedule"]) => STATES.get(finished)?.includes(status.state) ?? true;
   // A wait for a worker begins without a row in the ledger.
   const hasWaiting = Boolean(counts?.waiting);
   const waiting = useLoad(
     `waiting ${filters.value} ${hasWaiting}`,
-    async (signal) => (hasWaiting ? (await get<Api["Page_Schedule"]>("/v1/schedules", { status: "waiting", label, namespace, q, limit: FIRST_PAGE }, signal)).items : []),
+    async (signal) => (hasWaiting ? (await get<Api["Page_Schedule"]>("/v1/schedules", { status: "waiting", label, namespace, q, limit: FIRST_PAGE }, signal)).items.filter(isSelected) : []),
     3_000,
   );
   const schedules = list.value;
   const [labels, namespaces] = useChoices(schedules);
 
-  const total = q || label || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;
-  const isFiltered = Boolean(status || label || namespace || q);
-  const clear = () => setParams({ status: null, label: null, namespace: null, q: null });
+  const total = q || label || finished || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;
+  const isFiltered = Boolean(status || label || namespace || q || finished);
+  const clear = () => setParams({ status: null, label: null, namespace: null, q: null, finished: null });
   const count = (status: "waiting" | "failing" | "late" | "running" | "paused" | "errored") => ({ value: status, label: status[0]!.toUpperCase() + status.slice(1), count: counts && (counts[status] ?? 0) });
   return (
     <Page title="Schedules">
@@ -89,6 +97,13 @@ export function SchedulesPage() {
         />
         <Select name="label" all="All labels" options={labels} />
         <Select name="namespace" all="All namespaces" options={namespaces} />
+        {Boolean(finished || counts?.finished) && (
+          <select class={finished ? "active" : ""} aria-label="Finished schedules" value={finished ?? ""} onChange={(event) => setParams({ finished: event.currentTarget.value || null })}>
+            <option value="">With finished</option>
+            <option value="hide">Without finished</option>
+            <option value="only">Only finished</option>
+          </select>
+        )}
         <div class="end">
           <Choices label="Time range" value={name} choices={(Object.keys(RANGES) as RangeName[]).map((value) => ({ value, label: value }))} onChange={(value) => setParams({ range: value === "6h" ? null : value })} />
           <Button kind="primary" needs="write" data-shortcut="n" title="New schedule (n)" onClick={() => setCreating(true)}>

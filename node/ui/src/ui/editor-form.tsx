@@ -26,7 +26,7 @@ function write(value: unknown, [key, ...rest]: string[], to: unknown): unknown {
 /** An error of the API as a sentence, with what to write instead. */
 export const sentence = ({ detail, hint }: Api["FieldError"]) => [detail, hint].filter(Boolean).map((text) => `${text[0]!.toUpperCase()}${text.slice(1)}.`).join(" ");
 
-const TIMES = { cron: "Cron", every: "Interval", at: "Once", none: "Only by hand" };
+const TIMES = { cron: "Cron", every: "Interval", at: "Once", none: "No time" };
 const TARGETS = { command: "Command", webhook: "Webhook", queue: "Queue" };
 const OVERLAPS = {
   allow: "Run both",
@@ -189,7 +189,12 @@ export function EditorForm({ name, onName, definition, onChange, errors, preview
             </div>
           </>
         )}
-        {kind === "queue" && input("/target/queue/name", "Queue", { required: true, hint: "Your own workers take the runs from this queue." })}
+        {kind === "queue" && (
+          <div class="field-row">
+            {input("/target/queue/name", "Queue", { required: true, hint: "Your own workers take the runs from this queue." })}
+            {input("/target/queue/handler", "Handler", { placeholder: "none", hint: "Selects the function. Without one, the name of the schedule does." })}
+          </div>
+        )}
       </fieldset>
 
       <fieldset>

@@ -34,14 +34,15 @@ export const KINDS: Record<string, string> = {
   manual: "Started by a user",
   backfill: "Backfill",
   rerun: "Run again",
+  timer: "Timer",
   follow_up: "Follow-up",
   notification: "Notification",
 };
 
 const STATE_LABELS: Record<string, string> = { timed_out: "Timed out", unknown: "Unknown", queued: "Queued", waiting: "Waiting", skipped: "Skipped" };
 
-/** Scheduled firings are due at their scheduled time. The others are due when a user or another firing requests them. */
-const dueAt = ({ kind, scheduled_at, decided }: Firing) => Date.parse(kind === "scheduled" || kind === "catch_up" ? scheduled_at : decided.at);
+/** Scheduled firings and timers are due at their scheduled time. The others are due when a user or another firing requests them. */
+const dueAt = ({ kind, scheduled_at, decided }: Firing) => Date.parse(kind === "scheduled" || kind === "catch_up" || kind === "timer" ? scheduled_at : decided.at);
 /** Returns how late the firing was decided. */
 export const decisionDelay = (firing: Firing) => Math.max(0, Date.parse(firing.decided.at) - dueAt(firing));
 /** Returns true while the firing waits for its first attempt. */
@@ -174,8 +175,9 @@ function Row({ firing, showSchedule }: { firing: Firing; showSchedule: boolean }
           )}
         </span>
       )}
-      <span role="cell" class="at">
+      <span role="cell" class={`at ${firing.timer ? "truncate" : ""}`}>
         <Moment at={firing.scheduled_at} />
+        {firing.timer && <span class="muted" title={`Timer ${firing.timer}`}>{` ${firing.timer}`}</span>}
       </span>
       <span role="cell" class={`lateness number ${isLate(firing) ? "late" : "muted"}`}>
         {lateness < 1 ? "–" : duration(lateness)}

@@ -11,7 +11,7 @@ type Definition = Api["ScheduleDefinition"];
 
 /** The request of a webhook as a command line. It has no signature, because secrets never leave the nodes. */
 function curlOf(firing: Firing, { url, method, headers, content_type: type }: Api["Webhook"], payload: unknown): string {
-  const all = { "content-type": type ?? "application/json", "idempotency-key": firing.id, "campanile-firing": firing.id, "campanile-schedule": firing.schedule ?? "", "campanile-scheduled-at": firing.scheduled_at, ...headers };
+  const all = { "content-type": type ?? "application/json", "idempotency-key": firing.id, "campanile-firing": firing.id, "campanile-schedule": firing.schedule ?? "", "campanile-scheduled-at": firing.scheduled_at, ...(firing.timer && { "campanile-timer": encodeURIComponent(firing.timer) }), ...headers };
   const lines = [`curl -X ${method ?? "POST"} ${quote(url)}`, ...Object.entries(all).map(([name, value]) => `-H ${quote(`${name}: ${value}`)}`)];
   if (payload !== undefined && payload !== null) lines.push(`--data-raw ${quote(type && typeof payload === "string" ? payload : JSON.stringify(payload))}`);
   return lines.join(" \\\n  ");
@@ -43,6 +43,7 @@ export function RequestCard({ firing, definition }: { firing: Firing; definition
             ["Environment", pairs(command?.env)],
             ["User", command?.user],
             ["Queue", queue?.name ?? (command && (command.queue ?? "default"))],
+            ["Handler", queue?.handler],
             ["Payload", payload !== undefined && payload !== null && <pre class="payload">{JSON.stringify(payload, null, 2)}</pre>],
             ["Attempts", definition.retry?.max_attempts && `at most ${plural(definition.retry.max_attempts, "attempt")}`],
           ]}

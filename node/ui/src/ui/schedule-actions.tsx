@@ -160,6 +160,7 @@ function Delete({ schedule, onClose }: ActionProps) {
   return (
     <Confirm title={`Delete ${nameOf(schedule)}`} confirm="Delete" danger typed={nameOf(schedule)} action={remove} onClose={onClose}>
       <p>Runs that have not started are cancelled. The history stays in the ledger.</p>
+      {schedule.status.timers ? <p class="failed">This also cancels {plural(schedule.status.timers, "timer")}.</p> : null}
     </Confirm>
   );
 }

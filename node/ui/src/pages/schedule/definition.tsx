@@ -76,6 +76,7 @@ export function Target({ schedule }: { schedule: Schedule }) {
         <Facts
           facts={[
             ["Queue", (command || queue) && <a href={href(["queues"])}>{command?.queue ?? queue?.name ?? "default"}</a>],
+            ["Handler", queue?.handler],
             ["Workers", (command ?? queue)?.deliver === "every_worker" ? "Every worker runs it" : null],
             ["Worker labels", pairs(labels)],
             ["User", command?.user],
@@ -103,7 +104,7 @@ export function Rules({ schedule }: { schedule: Schedule }) {
         <Facts
           facts={[
             ["If a run is active", `${OVERLAPS[schedule.overlap ?? "allow"]}${schedule.concurrency_key ? `. Shared with all schedules with the key ${schedule.concurrency_key}` : ""}`],
-            ["Missed times", `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`],
+            ["Missed times", schedule.specs.length > 0 && `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`],
             ["Retries", retries(schedule)],
             ["Time limit", limits(schedule)],
             ["Delivery", schedule.delivery === "at_most_once" ? "At most once: without an answer, the result is unknown" : "At least once: a receiver can get a run twice"],

@@ -15,7 +15,7 @@ const TEXTS: Record<Action, string> = {
   "Run now": "Each schedule runs once, in addition to its scheduled times.",
   Pause: "Scheduled times in the pause do not run. Active runs continue.",
   Resume: "Each schedule continues with its next scheduled time.",
-  Delete: "Runs that have not started are cancelled. The history stays in the ledger.",
+  Delete: "Timers and runs that have not started are cancelled. The history stays in the ledger.",
 };
 
 /** The number of requests at the same time. */

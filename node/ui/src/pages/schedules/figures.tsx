@@ -42,7 +42,7 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
   const missedCount = missed.reduce((sum, [, number]) => sum + number, 0);
   return (
     <section class="card figures" aria-label="Summary">
-      <Figure label="Next run" link={next ? scheduleHref(next.schedule) : undefined} detail={overview && (next ? `${next.schedule} at ${clock(next.at, true)} ${zoneLabel(next.at)}` : "Nothing is planned")}>
+      <Figure label="Next scheduled time" link={next ? scheduleHref(next.schedule) : undefined} detail={overview && (next ? `${next.schedule} at ${clock(next.at, true)} ${zoneLabel(next.at)}` : "No schedule has one")}>
         {overview && (next ? <Countdown at={next.at} /> : "–")}
       </Figure>
       <Figure label="Runs, last 24 h" link={href(["firings"], { namespace })} detail={stats && (stats.schedules > 0 ? `by ${plural(stats.schedules, "schedule")}` : "No runs yet")}>

@@ -154,6 +154,7 @@ function changeOf(event: LedgerRow): Change | null | undefined {
     case "follow_up_dropped":
     case "dead_letter_discarded":
     case "reported_late":
+    case "timers_changed":
     case "worker_assigned":
       return null;
     default:

@@ -114,7 +114,7 @@ export class ScheduleList {
         } catch (error) {
           if (error instanceof ApiError && error.status === 404) {
             const { status, ...rest } = row.schedule.value;
-            row.schedule.value = { ...rest, status: { ...status, state: "deleted", next: [] } };
+            row.schedule.value = { ...rest, status: { ...status, state: "deleted", next: [], timers: null } };
           }
         }
       }),

@@ -12,6 +12,7 @@ import { Menu } from "../../ui/overlays";
 import { pointed } from "../../ui/run-card";
 import { isStopped, type ScheduleActions } from "../../ui/schedule-actions";
 import { lastLateness, LABELS, type Status, StatusIcon, scheduleStatus, statusOf, worst } from "../../ui/status";
+import { nextRunAt, whenText } from "../../ui/timers";
 import { lacksWorker, workerProblems } from "../../ui/waiting";
 import type { Lanes } from "./lanes";
 import type { Row, Schedule } from "./list";
@@ -50,7 +51,7 @@ export function ScheduleRow({ row, lanes, range, width, height, isSelected, onSe
           <StatusIcon status={status} label={LABELS[status]} />
           <input type="checkbox" checked={isSelected} aria-label={`Select ${row.name}`} onClick={(event) => onSelect(row, event.shiftKey)} />
         </span>
-        <Lines second={hasProblems ? <Problems schedule={schedule} status={status} /> : schedule.status.text || "Runs on request"}>
+        <Lines second={hasProblems ? <Problems schedule={schedule} status={status} /> : whenText(schedule)}>
           <a data-row href={scheduleHref(row.name)} title={schedule.description || schedule.display_name || row.name}>
             <ScheduleName name={row.name} />
           </a>
@@ -114,11 +115,13 @@ function Problems({ schedule, status }: { schedule: Schedule; status: Status }) 
 
 const STATES: Record<string, string> = { paused: "Paused", errored: "Error", finished: "Finished", deleted: "Deleted" };
 
-function Next({ schedule: { status }, own }: { schedule: Schedule; own: string }) {
-  const at = status.next[0];
+function Next({ schedule, own }: { schedule: Schedule; own: string }) {
+  const { status } = schedule;
+  const at = nextRunAt(schedule);
   const today = now.peek();
   const state = STATES[status.state];
-  if (state) return <Lines second={status.until ? `until ${moment(status.until, today, own)}` : status.note}>{state}</Lines>;
+  // The timers of a finished schedule still fire.
+  if (state && (!at || status.state === "errored")) return <Lines second={status.until ? `until ${moment(status.until, today, own)}` : status.note}>{state}</Lines>;
   if (!at) return <Lines>–</Lines>;
   return (
     <Lines second={Date.parse(at) - today < 20 * 3_600_000 ? clock(at, false, own) : day(at, own)} title={`${dateTime(at, own)} ${zoneLabel(at, own)}`}>

@@ -1,0 +1,47 @@
+/** Timers, handlers, and the filter for finished schedules. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { waitFor } from "./cluster.js";
+import { cluster, find, press, withPage } from "./session.js";
+
+test("timers have one row, their key is on a firing, and an edit keeps the handler", { timeout: 180_000 }, async () => {
+  const [path, key] = ["/v1/schedules/trials/remind", "<b>user:42@x</b>"];
+  const target = { queue: { name: "trials", handler: "send-reminder" } };
+  await cluster.api("PUT", path, { specs: [], target });
+  const later = Array.from({ length: 1_200 }, (_, number) => ({ key: `user-${number}`, delay: "14d" }));
+  await cluster.api("POST", `${path}/timers`, { set: [...later, { key, delay: "0s" }] });
+  const [{ lease }] = await waitFor("the lease", async () => {
+    const leases = await cluster.api("POST", "/v1/queues/trials/lease", { worker: "trials", wait: "5s" });
+    return leases.length > 0 && leases;
+  });
+  await cluster.api("POST", `/v1/leases/${lease}/settle`, { outcome: "failed", error: "no such address" });
+  const once = { specs: [{ every: "1s" }], max_firings: 1, target: { queue: { name: "trials" } } };
+  await cluster.api("PUT", "/v1/schedules/trials/once", once);
+  await waitFor("its end", async () => (await cluster.get("/v1/schedules/trials/once")).status.state === "finished");
+
+  await withPage({ path: "schedules?namespace=trials" }, async (page) => {
+    const names = page.getByRole("table", { name: "Schedules" }).getByRole("link");
+    for (const [filter, name] of Object.entries({ "Only finished": "once", "Without finished": "remind" })) {
+      await page.getByLabel("Finished schedules").selectOption(filter);
+      await waitFor(filter, async () => String(await names.allInnerTexts()) === `trials/${name}`);
+    }
+    await find(page, "row", /1,200 timers wait 1[34] d/).waitFor();
+
+    await names.click();
+    await find(page, "table", "Next timers").getByText("user-0", { exact: true }).waitFor();
+    await page.getByText("send-reminder").waitFor();
+    await press(page, "Edit");
+    await page.getByRole("dialog").getByLabel("Description").fill("Ends a trial");
+    await press(page.getByRole("dialog"), "Save");
+    await page.getByRole("dialog").waitFor({ state: "detached" });
+    const saved = await cluster.get(path);
+    assert.deepEqual([saved.description, saved.target.queue.handler], ["Ends a trial", "send-reminder"]);
+
+    await page.goto("/#/dead-letters?schedule=trials/remind");
+    await press(page, "Show the runs");
+    await page.getByText(`Timer ${key}`).waitFor();
+    await page.goto(`/#/firings/${saved.status.last.firing}`);
+    await find(page, "region", "Summary").getByText(key).waitFor();
+  });
+});
