@@ -119,6 +119,18 @@ tests:
                 The dashboard lists them first, each with the reason. Start a worker for the queue, or give it a higher concurrency.
       - {alertname: CampanileSchedulesWait, eval_time: 12m, exp_alerts: []}
 
+  - name: timers near their limit cause one alert for all nodes
+    interval: 1m
+    input_series:
+      - {series: 'campanile_timers_fill_ratio{instance="node1"}', values: 0.8x9 0.9x10}
+      - {series: 'campanile_timers_fill_ratio{instance="node2"}', values: 0.8x9 0.9x10}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="CampanileTimersNearLimit"}', eval_time: 9m, exp_samples: []}
+      - expr: ALERTS{alertname="CampanileTimersNearLimit"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CampanileTimersNearLimit", alertstate="firing", severity="ticket"}', value: 1}
+
   - name: one firing that starts late causes no alert
     interval: 1m
     input_series:

@@ -106,6 +106,16 @@ groups:
           description: >-
             The workers are too slow for the schedules. Start more of them, or raise the limits of the queue.
 
+      - alert: CampanileTimersNearLimit
+        expr: max(campanile_timers_fill_ratio) > 0.8
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Timers use {{ $value | humanizePercentage }} of their limit. At the limit, new ones are refused."
+          description: >-
+            Look for a paused schedule or one without workers: its timers wait. Otherwise raise `timers.max_size` or
+            `timers.max_namespace_size` on every node, if the nodes have the memory.
+
       - alert: CampanileHostDoesNotAnswer
         expr: max(campanile_circuits_open) > 0
         for: 15m
