@@ -2,6 +2,7 @@
 
 use axum::Extension;
 use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use campanile_core::deployment::DeploymentId;
 
@@ -76,10 +77,12 @@ pub(crate) async fn apply(
 pub(crate) async fn claim(
     State(app): State<App>,
     Extension(caller): Extension<Caller>,
-    Path((namespace, name, id)): Path<(String, String, String)>,
+    path: Result<Path<(String, String, String)>, PathRejection>,
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
+    let Path((namespace, name, id)) =
+        path.map_err(|error| Problem::bad_request(format!("the path cannot be read: {error}")))?;
     let deployment = deployment_id(&namespace, &name, &id).map_err(Problem::bad_request)?;
     let claim: DeploymentClaim = read_json(&app, body, read).await?;
     ok(&DeploymentStatus { current: app.service.claim_deployment(&caller, deployment, claim.force).await? })
