@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::args::{self, Format};
-use super::connection::{confirm, name_of, print_warnings_of_set};
-use super::error::{CliError, ExitStatus};
+use super::connection::{confirm_or_fail, name_of, print_warnings_of_set};
+use super::error::CliError;
 use super::manifest::{ScheduleManifest, read_all};
 use super::progress::Progress;
 use super::{Io, diff, format, ordered};
@@ -189,15 +189,7 @@ async fn confirm_prune(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> R
     }
     let question =
         format!("--prune deletes {pruned} of the {labelled} schedules with the label {key}={value}");
-    if !io.terminal {
-        return Err(CliError::usage(question, "check them with `schedule diff`, then add --yes"));
-    }
-    io.message(&question);
-    if confirm(io)? {
-        return Ok(());
-    }
-    io.message("cancelled, nothing was changed");
-    Err(CliError::AlreadyReported(ExitStatus::Failed))
+    confirm_or_fail(io, question, "check them with `schedule diff`, then add --yes")
 }
 
 /// Sends the set. Errors and warnings refer to the places in the files.

@@ -11,11 +11,12 @@ use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use super::args::{Connect, Format};
-use super::error::CliError;
+use super::error::{CliError, ExitStatus};
 use super::format::{escape_control, field, text};
 use super::table::{TablePrinter, TableSpec};
 use super::{Io, ordered};
-use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Options, Token};
+use campanile_api::problem::Code;
+use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options, Token};
 
 /// Maximum size of an input file. A list of 100,000 schedules with their status has about 120 MiB.
 const MAX_FILE: u64 = 256 * 1024 * 1024;
@@ -57,6 +58,11 @@ pub(super) fn path_of(name: &ScheduleName) -> String {
 /// Returns `namespace/name` of a schedule in a response.
 pub(super) fn name_of(schedule: &Value) -> String {
     format!("{}/{}", field(schedule, "/namespace"), field(schedule, "/name"))
+}
+
+/// Returns true if a node refused the request with this code.
+pub(super) fn has_code(error: &Error, code: Code) -> bool {
+    matches!(error, Error::Problem(problem) if problem.code == code.as_str())
 }
 
 /// Requests and prints a list, page by page.
@@ -208,6 +214,19 @@ pub(super) fn payload(io: &mut Io<'_>, text: &str) -> Result<Value, CliError> {
             "a string needs quotes: --payload '\"text\"'",
         )
     })
+}
+
+/// Fails unless the user confirms `question`. Without a terminal it fails with `hint`.
+pub(super) fn confirm_or_fail(io: &mut Io<'_>, question: String, hint: &str) -> Result<(), CliError> {
+    if !io.terminal {
+        return Err(CliError::usage(question, hint));
+    }
+    io.message(&question);
+    if confirm(io)? {
+        return Ok(());
+    }
+    io.message("cancelled, nothing was changed");
+    Err(CliError::AlreadyReported(ExitStatus::Failed))
 }
 
 /// Asks for confirmation on standard error and reads one line. Only `y` and `yes` confirm.

@@ -77,6 +77,7 @@ fn draft(args: &CreateArgs, io: &mut Io<'_>) -> Result<NewSchedule, CliError> {
         description: args.description.clone().unwrap_or_default(),
         labels: args.label.iter().cloned().collect(),
         paused: args.paused,
+        after_completion: args.after_completion.clone(),
         specs: crons.chain(everies).chain(ats).collect(),
         target: target(&args.target),
         payload: payload.map(Payload::from).unwrap_or_default(),
@@ -108,8 +109,16 @@ fn target(args: &TargetArgs) -> Target {
     let (run, shell) = match &args.command {
         Some(line) => (line.clone(), true),
         None if args.words.is_empty() => {
-            return QueueTarget { name: queue, priority, worker_labels, deliver, ..QueueTarget::default() }
-                .into();
+            let handler = args.handler.clone();
+            return QueueTarget {
+                name: queue,
+                priority,
+                worker_labels,
+                deliver,
+                handler,
+                ..QueueTarget::default()
+            }
+            .into();
         }
         None => (command_line(&args.words), false),
     };
@@ -239,6 +248,8 @@ mod tests {
             ("--url http://h --command x", "cannot be used with"),
             ("--command x -- y", "cannot be used with"),
             ("--url http://h --queue q", "cannot be used with"),
+            ("--command x --handler h", "cannot be used with"),
+            ("--url http://h --handler h", "cannot be used with"),
             ("--queue q --method GET", "cannot be used with"),
             ("--url http://h --env A=1", "required arguments were not provided"),
             ("--queue q --attempt-timeout 5s", "required arguments were not provided"),

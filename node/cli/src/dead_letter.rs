@@ -13,7 +13,7 @@ use super::Io;
 use super::args::{self, Format, RemoteArgs};
 use super::connection::{connect, print_list, print_one};
 use super::error::{CliError, ExitStatus};
-use super::format::field;
+use super::format::{self, field};
 use super::table::{Column, TableSpec};
 use campanile_client::{ApiRequest, Client};
 
@@ -129,6 +129,8 @@ static LETTERS: TableSpec = TableSpec {
         Column { title: "STATUS", format: |letter| field(letter, "/status") },
         Column { title: "FIRING", format: |letter| field(letter, "/firing") },
         Column { title: "ERROR", format: |letter| field(letter, "/error") },
+        Column { title: "TIMER {text}", format: |letter| field(letter, "/timer") },
+        Column { title: "PAYLOAD {text}", format: format::payload },
     ],
     name: |letter| field(letter, "/firing"),
 };

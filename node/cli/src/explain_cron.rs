@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::args::{self, Connect, Output};
 use super::connection::read_file;
 use super::error::{CliError, ExitStatus};
-use super::{Io, format, preview};
+use super::{Io, format, preview, timer};
 
 /// Arguments of `campanile explain`.
 #[derive(Debug, Args)]
@@ -33,6 +33,10 @@ pub(super) struct ExplainArgs {
     #[arg(long, value_name = "TIME", value_parser = args::past_time, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["start", "exclude", "after"])]
     pub(super) at: Option<Timestamp>,
+    /// Explain what became of the timer with this key
+    #[arg(long, value_name = "KEY", value_parser = timer::key_in_path)]
+    #[arg(conflicts_with_all = ["at", "start", "exclude", "after"])]
+    pub(super) timer: Option<String>,
     /// Local start time of a recurrence rule, such as 2026-01-30T09:00:00
     #[arg(long, value_name = "LOCAL")]
     pub(super) start: Option<String>,

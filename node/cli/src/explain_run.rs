@@ -27,20 +27,21 @@ static HOPS: TableSpec = TableSpec {
 
 /// Returns the schedule to explain, or `None` if the argument is a pattern or a rule.
 ///
-/// With `--at` it must be a schedule. Without it, every valid name is a schedule: patterns have spaces or
+/// With `--at` or `--timer` it must be a schedule. Otherwise, every valid name is a schedule: patterns have spaces or
 /// start with `@`, and rules have a `=`.
 ///
 /// # Errors
-/// Fails if `--at` is given and the argument is not a name.
+/// Fails if one of these flags is given and the argument is not a name.
 pub(super) fn schedule_name(args: &ExplainArgs) -> Result<Option<ScheduleName>, CliError> {
     let text = args.cron.trim();
-    match ScheduleName::parse(text) {
-        Ok(name) => Ok(Some(name)),
-        Err(bad) if args.at.is_some() => Err(CliError::usage(
-            format!("--at needs a schedule, but {text:?} is not a name: the {} {}", bad.segment, bad.why),
-            "use a name such as billing/invoice-run, or remove --at to explain a pattern",
+    let flag = args.at.map(|_| "--at").or(args.timer.as_ref().map(|_| "--timer"));
+    match (ScheduleName::parse(text), flag) {
+        (Ok(name), _) => Ok(Some(name)),
+        (Err(bad), Some(flag)) => Err(CliError::usage(
+            format!("{flag} needs a schedule, but {text:?} is not a name: the {} {}", bad.segment, bad.why),
+            format!("use a name such as billing/invoice-run, or remove {flag} to explain a pattern"),
         )),
-        Err(_) => Ok(None),
+        (Err(_), None) => Ok(None),
     }
 }
 

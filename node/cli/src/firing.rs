@@ -2,6 +2,8 @@
 
 mod cancel;
 
+use std::cmp::Reverse;
+
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::{Overlap, ScheduleName};
 use campanile_core::time::Timestamp;
@@ -9,13 +11,14 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::args::{self, Format, RemoteArgs};
-use super::connection::{connect, path_of, payload, print_list, print_one};
+use super::connection::{connect, has_code, path_of, payload, print_list, print_one};
 use super::error::CliError;
 use super::format::{self, field};
-use super::table::{Column, TableSpec, pairs};
+use super::table::{Column, TablePrinter, TableSpec, pairs};
 use super::{Io, trigger};
 use campanile_api::output::is_cut;
-use campanile_client::{ApiRequest, Client};
+use campanile_api::problem::Code;
+use campanile_client::{ApiRequest, Client, Error};
 
 /// Arguments of `campanile firing rerun`.
 #[derive(Debug, Args)]
@@ -75,13 +78,13 @@ pub(super) enum FiringCommand {
     Cancel(cancel::CancelArgs),
 }
 
-static FIRINGS: TableSpec = TableSpec {
+pub(super) static FIRINGS: TableSpec = TableSpec {
     plural: "firings",
     columns: &[
         Column { title: "SCHEDULED {zone}", format: |firing| field(firing, "/scheduled_at") },
         Column { title: "SCHEDULE", format: |firing| field(firing, "/schedule") },
         Column { title: "STATE", format: state },
-        Column { title: "KIND", format: kind },
+        Column { title: "KIND {text}", format: kind },
         Column { title: "LATE", format: lateness },
         Column { title: "ATTEMPTS", format: |firing| attempts(firing).len().to_string() },
         Column { title: "FIRING", format: |firing| field(firing, "/id") },
@@ -95,6 +98,7 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
     let format = args.output.format;
     match args.command {
         FiringCommand::Ls { schedule, namespace, state, after, before, limit } => {
+            let unfiltered = schedule.clone().filter(|_| state.is_none() && after.or(before).is_none());
             let path = schedule
                 .map_or_else(|| "/v1/firings".to_owned(), |name| format!("{}/firings", path_of(&name)));
             let call = ApiRequest::get(path)
@@ -102,7 +106,19 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
                 .query_if("state", state)
                 .query_if("after", after.map(timestamp_text))
                 .query_if("before", before.map(timestamp_text));
-            print_list(&client, call, Some(limit), &FIRINGS, format, io).await
+            match (print_list(&client, call, Some(limit), &FIRINGS, format, io).await, unfiltered) {
+                (Err(CliError::Api(error)), Some(name)) => {
+                    let mut firings = of_deleted(&client, &name, error).await?;
+                    firings.truncate(limit as usize);
+                    io.message(&format!(
+                        "{name} was deleted; these are the firings of its last scheduled time"
+                    ));
+                    let mut list = TablePrinter::new(&FIRINGS, format);
+                    list.page(io, &firings)?;
+                    Ok(list.end(io)?)
+                }
+                (result, _) => result,
+            }
         }
         FiringCommand::Get { id } => {
             check_id(&id)?;
@@ -115,6 +131,29 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
             cancel::run(&client, &args, format, io).await
         }
     }
+}
+
+/// Returns the firings of a deleted one-off, newest first. `error` is the response to the request for its firings.
+///
+/// # Errors
+/// Returns `error` unless the schedule was deleted after its last scheduled time had fired.
+pub(super) async fn of_deleted(
+    client: &Client,
+    name: &ScheduleName,
+    error: Error,
+) -> Result<Vec<Value>, Error> {
+    if !has_code(&error, Code::NotFound) {
+        return Err(error);
+    }
+    // Only explanations find a deleted schedule by its name without reading the whole ledger.
+    let call = ApiRequest::get(format!("/v1/explain/{name}"));
+    let Ok(mut explanation) = client.send(&call).await else { return Err(error) };
+    if let Some(last) = explanation.body["nearest"]["before"].as_str() {
+        explanation = client.send(&call.query("at", last)).await?;
+    }
+    let mut firings = explanation.body["firings"].as_array().cloned().unwrap_or_default();
+    firings.sort_by_key(|firing| Reverse(firing["run"].as_u64()));
+    if firings.is_empty() { Err(error) } else { Ok(firings) }
 }
 
 async fn rerun(client: &Client, args: RerunArgs, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
@@ -237,13 +276,8 @@ fn overview(firing: &Value) -> Vec<(&'static str, String)> {
         ("Reason", field(firing, "/reason")),
         ("Kind", field(firing, "/kind")),
         ("Worker", field(firing, "/worker")),
-        (
-            "Payload",
-            firing
-                .get("payload")
-                .map(|payload| format::escape_control(&payload.to_string()))
-                .unwrap_or_default(),
-        ),
+        ("Timer {text}", field(firing, "/timer")),
+        ("Payload {text}", format::payload(firing)),
         ("Backfill", field(firing, "/backfill")),
         ("Cause", field(firing, "/cause")),
         ("Decided", decided.unwrap_or_default()),
@@ -320,9 +354,10 @@ fn state(firing: &Value) -> String {
     }
 }
 
-/// Returns the kind, with the worker if the firing is only for this one.
+/// Returns the kind, with the key of its timer, and with the worker if the firing is only for this one.
 fn kind(firing: &Value) -> String {
-    let kind = field(firing, "/kind");
+    let key = firing.get("timer").map(|key| format!(" {}", format::text(key)));
+    let kind = field(firing, "/kind") + &key.unwrap_or_default();
     match field(firing, "/worker").as_str() {
         format::NOTHING => kind,
         worker => format!("{kind} on {worker}"),

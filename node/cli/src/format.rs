@@ -35,6 +35,14 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
+/// Returns the field `payload` as one line of JSON, or `-` if there is none.
+pub(super) fn payload(value: &Value) -> String {
+    match &value["payload"] {
+        Value::Null => NOTHING.to_owned(),
+        payload => escape_control(&payload.to_string()),
+    }
+}
+
 /// Returns the fields of an object as `key=value key=value`, except those in `without`.
 pub(super) fn fields(value: &Value, without: &[&str]) -> String {
     let Value::Object(map) = value else { return text(value) };

@@ -53,6 +53,7 @@ mod schedule;
 mod secret;
 mod table;
 mod time_args;
+mod timer;
 mod token;
 mod trigger;
 mod verify;
@@ -110,6 +111,8 @@ enum Command {
     },
     /// Manage schedules: list, show, create, pause, trigger
     Schedule(RemoteArgs<schedule::ScheduleCommand>),
+    /// Manage timers: delayed triggers of a schedule, each with a key
+    Timer(RemoteArgs<timer::TimerCommand>),
     /// Show what runs when, over all schedules
     Agenda(agenda::AgendaArgs),
     /// Manage calendars: named dates on which schedules do not run
@@ -247,6 +250,7 @@ fn client_command(command: Command, io: &mut Io<'_>) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match command {
         Command::Schedule(args) => runtime.block_on(schedule::run(args, io)),
+        Command::Timer(args) => runtime.block_on(timer::run(args, io)),
         Command::Agenda(args) => runtime.block_on(agenda::run(args, io)),
         Command::Calendar(args) => runtime.block_on(calendar::run(args, io)),
         Command::Backfill(args) => runtime.block_on(backfill::run(args, io)),
@@ -270,9 +274,10 @@ fn client_command(command: Command, io: &mut Io<'_>) -> Result<(), CliError> {
         Command::Health(args) => runtime.block_on(health::run(args, io)),
         Command::Backup(args) => runtime.block_on(backup::run(args, io)),
         Command::Restore(args) => restore::run(&args, io),
-        Command::Explain(args) => match explain_run::schedule_name(&args)? {
-            Some(name) => runtime.block_on(explain_run::run(&args, &name, io)),
-            None => explain_cron::run(&args, io),
+        Command::Explain(args) => match (explain_run::schedule_name(&args)?, &args.timer) {
+            (Some(name), Some(key)) => runtime.block_on(timer::explain(&args, &name, key, io)),
+            (Some(name), None) => runtime.block_on(explain_run::run(&args, &name, io)),
+            (None, _) => explain_cron::run(&args, io),
         },
         Command::Outage(args) => runtime.block_on(outage::run(args, io)),
         Command::Completions { shell } => completions(shell, io),

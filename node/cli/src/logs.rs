@@ -69,7 +69,7 @@ pub(super) async fn run(args: LogsArgs, io: &mut Io<'_>) -> Result<(), CliError>
         (Source::Firing(id), false) => printer.print(id, args.attempt, io).await,
         (Source::Firing(id), true) => printer.follow(id, args.attempt, io).await,
         (Source::Schedule(name), true) => printer.follow_schedule(name, args.attempt, io).await,
-        (Source::Schedule(name), false) => match printer.started_runs(name).await?.pop() {
+        (Source::Schedule(name), false) => match printer.started_runs(name, true).await?.pop() {
             Some((_, id)) => printer.print(&id, args.attempt, io).await,
             None => {
                 let detail = format!("{name} has no output yet: none of its latest runs has started");
@@ -113,12 +113,12 @@ impl LogPrinter<'_> {
         mut attempt: Option<u32>,
         io: &mut Io<'_>,
     ) -> Result<(), CliError> {
-        if self.started_runs(name).await?.is_empty() {
+        if self.started_runs(name, false).await?.is_empty() {
             io.message(&format!("{name} has not run yet; waiting for its first run"));
         }
         let mut last: Option<RunStart> = None;
         loop {
-            let mut runs = until_answered(io, async || self.started_runs(name).await).await?;
+            let mut runs = until_answered(io, async || self.started_runs(name, false).await).await?;
             let next = match &last {
                 None => runs.pop(),
                 Some(last) => runs.into_iter().find(|run| run > last),
@@ -207,14 +207,18 @@ impl LogPrinter<'_> {
     }
 
     /// Returns the latest runs of a schedule that have started, in the order of their start.
-    async fn started_runs(&self, name: &ScheduleName) -> Result<Vec<RunStart>, Error> {
+    async fn started_runs(&self, name: &ScheduleName, may_be_deleted: bool) -> Result<Vec<RunStart>, Error> {
         let call = ApiRequest::get(format!("{}/firings", path_of(name))).query("limit", &MAX_RUNS);
-        let body = self.client.send(&call).await?.body;
+        let firings = match self.client.send(&call).await {
+            Ok(page) => page.body["items"].as_array().cloned().unwrap_or_default(),
+            Err(error) if may_be_deleted => firing::of_deleted(self.client, name, error).await?,
+            Err(error) => return Err(error),
+        };
         let start = |firing: &Value| {
             let started = firing.pointer("/attempts/0/started_at")?.as_str()?;
             Some((parse_timestamp(started)?, field(firing, "/id")))
         };
-        let mut runs: Vec<_> = body["items"].as_array().into_iter().flatten().filter_map(start).collect();
+        let mut runs: Vec<_> = firings.iter().filter_map(start).collect();
         runs.sort_unstable();
         Ok(runs)
     }

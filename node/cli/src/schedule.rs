@@ -1,6 +1,7 @@
 //! `campanile schedule`: calls the subcommands, and implements the short ones.
 
 mod args;
+mod remove;
 
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::ScheduleName;
@@ -9,22 +10,24 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use super::args::{Format, RemoteArgs};
-use super::connection::{check_exist, connect, name_of, path_of, print_list, print_one, print_warnings};
+use super::connection::{connect, name_of, path_of, print_list, print_one, print_warnings};
 use super::error::CliError;
 use super::format::{self, field};
 use super::table::{Column, TableSpec, pairs};
 use super::{Io, apply, backfill, create, diff, edit, preview, put, revisions, trigger, watermark};
 use campanile_client::{ApiRequest, Client};
 
+const HANDLER: &str = "/target/queue/handler";
+
 static SCHEDULES: TableSpec = TableSpec {
     plural: "schedules",
     columns: &[
         Column { title: "NAME", format: name_of },
         Column { title: "STATE", format: |schedule| field(schedule, "/status/state") },
-        Column { title: "NEXT {zone}", format: |schedule| field(schedule, "/status/next/0") },
+        Column { title: "NEXT {zone}", format: next_run },
         Column { title: "LAST {zone}", format: |schedule| field(schedule, "/status/last/scheduled_at") },
         Column { title: "RESULT", format: result },
-        Column { title: "WHEN", format: |schedule| field(schedule, "/status/text") },
+        Column { title: "WHEN", format: when },
     ],
     name: name_of,
 };
@@ -53,7 +56,7 @@ pub(super) async fn run(args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> R
         ScheduleCommand::Diff { set } => diff::run(&client, &set.files, set.label, format, io).await,
         ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
         ScheduleCommand::Edit(args) => edit::run(&client, &args, format, io).await,
-        ScheduleCommand::Rm { names } => rm(&client, &names, format, io).await,
+        ScheduleCommand::Rm(args) => remove::run(&client, &args, format, io).await,
         ScheduleCommand::Pause { name, note, until, replace, waiting } => {
             let schedule = act(&client, &name, "pause", pause_body(note, until, replace, waiting)).await?;
             let done = longer_pause(&name, &schedule, until).unwrap_or_else(|| format!("paused {name}"));
@@ -145,6 +148,8 @@ fn overview(schedule: &Value, etag: Option<&str>) -> Vec<(&'static str, String)>
         ("When", field(schedule, "/status/text")),
         ("Specs", specs(schedule)),
         ("Next", next),
+        ("Timers", field(schedule, "/status/timers")),
+        ("Next timer", field(schedule, "/status/next_timer_at")),
         ("Last", last.unwrap_or_default()),
         ("Failures in a row", field(schedule, "/status/consecutive_failures")),
         ("Running", field(schedule, "/status/running")),
@@ -156,6 +161,7 @@ fn overview(schedule: &Value, etag: Option<&str>) -> Vec<(&'static str, String)>
         ("Workers away", format::joined(&schedule["status"], "away_workers", "")),
         ("Failing on", format::joined(&schedule["status"], "failing_workers", "")),
         ("Target", target(schedule)),
+        ("Handler", field(schedule, HANDLER)),
         ("Payload", field(schedule, "/payload")),
         ("Overlap", field(schedule, "/overlap")),
         ("Catch-up", schedule.get("catch_up").map(|value| format::fields(value, &[])).unwrap_or_default()),
@@ -228,7 +234,20 @@ pub(super) fn target(definition: &Value) -> String {
     }
 }
 
-/// Returns the result of the last firing, counts running and waiting ones, and says what is wrong with the workers.
+/// Returns the next scheduled time or the time of the next timer, whichever is first.
+fn next_run(schedule: &Value) -> String {
+    let time = |pointer| parse_timestamp(schedule.pointer(pointer)?.as_str()?);
+    let first = ["/status/next/0", "/status/next_timer_at"].into_iter().filter_map(time).min();
+    first.map_or_else(|| format::NOTHING.to_owned(), timestamp_text)
+}
+
+/// Returns the specs in English, and the handler if there is one.
+fn when(schedule: &Value) -> String {
+    let handler = schedule.pointer(HANDLER).map(|handler| format!(" (handler {})", format::text(handler)));
+    field(schedule, "/status/text") + &handler.unwrap_or_default()
+}
+
+/// Returns the result of the last firing, counts timers and unfinished firings, and says what is wrong with the workers.
 fn result(schedule: &Value) -> String {
     let workers =
         |list| Some(format::joined(&schedule["status"], list, "")).filter(|names| !names.is_empty());
@@ -238,10 +257,13 @@ fn result(schedule: &Value) -> String {
     let trouble = schedule.pointer("/status/waiting_reason").map(format::text).or_else(away);
     let count = |count: u64, word: &str| (count > 0).then(|| format!("{count} {word}"));
     let running = schedule.pointer("/status/running").and_then(Value::as_u64).unwrap_or_default();
-    let parts: Vec<String> = [ended, count(running, "running"), count(waiting(schedule), "waiting"), trouble]
-        .into_iter()
-        .flatten()
-        .collect();
+    let timers = schedule.pointer("/status/timers").and_then(Value::as_u64).unwrap_or_default();
+    let timers = count(timers, if timers == 1 { "timer" } else { "timers" });
+    let parts: Vec<String> =
+        [ended, count(running, "running"), count(waiting(schedule), "waiting"), timers, trouble]
+            .into_iter()
+            .flatten()
+            .collect();
     if parts.is_empty() { format::NOTHING.to_owned() } else { parts.join(", ") }
 }
 
@@ -249,21 +271,6 @@ fn result(schedule: &Value) -> String {
 fn waiting(schedule: &Value) -> u64 {
     let count = |pointer| schedule.pointer(pointer).and_then(Value::as_u64).unwrap_or_default();
     count("/status/queued") + count("/status/waiting")
-}
-
-async fn rm(
-    client: &Client,
-    names: &[ScheduleName],
-    format: Format,
-    io: &mut Io<'_>,
-) -> Result<(), CliError> {
-    check_exist(client, names.iter().map(path_of)).await?;
-    for name in names {
-        client.send(&ApiRequest::delete(path_of(name))).await?;
-        let value = json!({ "namespace": name.namespace(), "name": name.name(), "deleted": true });
-        print_one(io, format, &value, name.as_str(), |io, _| Ok(writeln!(io.out, "deleted {name}")?))?;
-    }
-    Ok(())
 }
 
 fn pause_body(

@@ -16,10 +16,12 @@ const WIDEST: usize = 64;
 /// End of the titles of columns with times. The cells are shown as [`Io::relative_time`] does. The first of these
 /// titles names the time zone.
 const TIMES: &str = " {zone}";
+/// End of the titles of columns and rows with a user's text. Times in it are not converted to the local time zone.
+const TEXT: &str = " {text}";
 
 /// One column of a table.
 pub(super) struct Column {
-    /// Title, such as `NAME`, or `NEXT {zone}` for times.
+    /// Title, such as `NAME`, `NEXT {zone}` for times, or `KEY {text}` for a user's text.
     pub(super) title: &'static str,
     pub(super) format: fn(&Value) -> String,
 }
@@ -89,6 +91,7 @@ impl TablePrinter {
         for item in items {
             let cells = self.kind.columns.iter().map(|column| match (column.format)(item) {
                 time if column.title.ends_with(TIMES) => io.relative_time(&time),
+                text if column.title.ends_with(TEXT) => text,
                 text => io.local_times(&text),
             });
             table.add_row(cells.map(|cell| truncate(cell, longest)));
@@ -101,7 +104,7 @@ impl TablePrinter {
         let titles = self.kind.columns.iter().map(|column| match column.title.strip_suffix(TIMES) {
             Some(title) if !std::mem::replace(&mut is_named, true) => format!("{title} ({zone})"),
             Some(title) => title.to_owned(),
-            None => column.title.to_owned(),
+            None => column.title.trim_end_matches(TEXT).to_owned(),
         });
         titles.collect()
     }
@@ -123,7 +126,10 @@ pub(super) fn pairs(
 ) -> io::Result<()> {
     let mut table = plain_table();
     for (title, text) in pairs {
-        table.add_row([title.to_owned(), io.detailed_times(&text)]);
+        table.add_row(match title.strip_suffix(TEXT) {
+            Some(title) => [title.to_owned(), text],
+            None => [title.to_owned(), io.detailed_times(&text)],
+        });
     }
     write_table(io, &table)
 }

@@ -264,8 +264,15 @@ fn print_report(io: &mut Io<'_>, place: &str, report: &Value) -> Result<(), CliE
         count("decided"),
         count("fired"),
         if skipped.is_empty() || skipped == "-" { "none" } else { &skipped },
-        count("unscheduled"),
+        report["unscheduled"].as_u64().map_or_else(
+            || count("unscheduled"),
+            |all| all.saturating_sub(report["timers_fired"].as_u64().unwrap_or(0)).to_string()
+        ),
     )?;
+    let [fired, waiting] = ["timers_fired", "timers_waiting"].map(|name| report[name].as_u64());
+    if fired.or(waiting).is_some() {
+        writeln!(io.out, "  timers: {} fired, {} waiting", fired.unwrap_or(0), waiting.unwrap_or(0))?;
+    }
     let faults = ["missing", "doubled", "phantom", "early", "never_started", "out_of_order"];
     let counts: Vec<String> = faults.iter().map(|fault| format!("{fault} {}", count(fault))).collect();
     writeln!(io.out, "  {}", counts.join(", "))?;

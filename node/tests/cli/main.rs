@@ -15,6 +15,8 @@ mod past_firings;
 #[path = "../ports/mod.rs"]
 mod ports;
 mod process;
+mod remove;
 mod schedule;
+mod timers;
 mod tls;
 mod verify;

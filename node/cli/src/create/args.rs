@@ -36,7 +36,7 @@ pub(crate) struct CreateArgs {
     /// A single time, such as '2026-12-24 18:00' or +2h
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     pub(super) at: Vec<Timestamp>,
-    /// Run only when triggered, or after another schedule
+    /// Run only when triggered, by timers, or after another schedule
     #[arg(long, conflicts_with_all = ["cron", "every", "at"])]
     pub(super) manual: bool,
     /// Payload of each firing: JSON, or @FILE. Commands get it on standard input
@@ -51,6 +51,9 @@ pub(crate) struct CreateArgs {
     /// Create the schedule paused; `schedule resume` starts it
     #[arg(long)]
     pub(super) paused: bool,
+    /// What happens after the last scheduled time. A schedule is not deleted while it has a dead letter [default: keep]
+    #[arg(long, value_name = "CHOICE", value_parser = ["keep", "delete"])]
+    pub(super) after_completion: Option<String>,
     /// Print the definition instead of sending it
     #[arg(long)]
     pub(super) print: bool,
@@ -86,6 +89,9 @@ pub(crate) struct TargetArgs {
     /// queue decide what to run
     #[arg(long, value_name = "QUEUE", value_parser = segment)]
     pub(super) queue: Option<String>,
+    /// Function of the queue's workers that runs the firings [default: the name of the schedule selects it]
+    #[arg(long, value_name = "NAME", value_parser = segment, conflicts_with_all = ["command", "words", "url"])]
+    pub(super) handler: Option<String>,
     /// Priority in the queue, -100 to 100; higher priorities are leased first
     #[arg(long, value_name = "N", conflicts_with = "url", allow_hyphen_values = true)]
     pub(super) priority: Option<i8>,

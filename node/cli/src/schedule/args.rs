@@ -7,6 +7,7 @@ use campanile_core::definition::ScheduleName;
 use campanile_core::time::Timestamp;
 use clap::{Subcommand, ValueEnum};
 
+use super::remove::RemoveArgs;
 use crate::apply::ApplyArgs;
 use crate::args::{as_of, name, pair, segment, timestamp};
 use crate::backfill::CreateBackfillArgs;
@@ -93,13 +94,10 @@ pub(crate) enum ScheduleCommand {
     Create(Box<CreateArgs>),
     /// Change a schedule in an editor (VISUAL or EDITOR), and show the changes before they are stored
     Edit(EditArgs),
-    /// Delete schedules
+    /// Delete schedules with their timers, by name or by filter. A filter keeps schedules with timers, finished ones
+    /// whose last firing has not ended, and those that change meanwhile (exit code 4)
     #[command(visible_alias = "delete")]
-    Rm {
-        /// Names of the schedules
-        #[arg(required = true, value_name = "NAME", value_parser = name)]
-        names: Vec<ScheduleName>,
-    },
+    Rm(RemoveArgs),
     /// Pause a schedule
     Pause {
         /// Name of the schedule

@@ -1,0 +1,142 @@
+//! `campanile schedule rm`: deletes schedules by their names, or all that match a filter.
+
+use campanile_core::definition::ScheduleName;
+use clap::{ArgGroup, Args};
+use serde_json::{Value, json};
+
+use super::args::{ScheduleState, Sort};
+use crate::Io;
+use crate::args::{Format, name, pair, segment};
+use crate::connection::{check_exist, confirm_or_fail, has_code, name_of, path_of, print_one};
+use crate::error::{CliError, ExitStatus};
+use campanile_api::problem::Code;
+use campanile_client::{ApiRequest, Client, Precondition};
+
+/// Arguments of `campanile schedule rm`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("selection").required(true).multiple(true))]
+pub(crate) struct RemoveArgs {
+    /// Names of the schedules
+    #[arg(value_name = "NAME", value_parser = name, group = "selection")]
+    #[arg(conflicts_with_all = ["namespace", "label", "state"])]
+    names: Vec<ScheduleName>,
+    /// The schedules of this namespace
+    #[arg(short, long, value_parser = segment, group = "selection")]
+    namespace: Option<String>,
+    /// The schedules with this label; repeat it to require several
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = pair, group = "selection")]
+    label: Vec<(String, String)>,
+    /// The schedules in this state
+    #[arg(long, value_enum, group = "selection")]
+    state: Option<ScheduleState>,
+    /// Show the schedules, and delete nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before the schedules of a filter are deleted
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    args: &RemoveArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    if args.names.is_empty() {
+        return by_filter(client, args, format, io).await;
+    }
+    check_exist(client, args.names.iter().map(path_of)).await?;
+    for name in &args.names {
+        if !args.dry_run {
+            client.send(&ApiRequest::delete(path_of(name))).await?;
+        }
+        print(io, format, name, args.dry_run)?;
+    }
+    Ok(())
+}
+
+async fn by_filter(
+    client: &Client,
+    args: &RemoveArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let listed = matching(client, args, io).await?;
+    if listed.is_empty() {
+        io.message("no schedule was deleted");
+    } else if !args.dry_run && !args.yes {
+        let plural = if listed.len() == 1 { "" } else { "s" };
+        let question =
+            format!("this deletes {} schedule{plural}, and the dead letters of each", listed.len());
+        confirm_or_fail(io, question, "check them with --dry-run, then add --yes")?;
+    }
+    let mut result = Ok(());
+    for (name, version) in &listed {
+        if args.dry_run || delete_unchanged(client, name, version).await? {
+            print(io, format, name, args.dry_run)?;
+        } else {
+            io.message(&format!("kept {name}: it was changed in the meantime"));
+            result = Err(CliError::AlreadyReported(ExitStatus::Conflict));
+        }
+    }
+    result
+}
+
+/// Returns the schedules to delete, each with its [`version`]. Reports those that match and stay.
+async fn matching(
+    client: &Client,
+    args: &RemoveArgs,
+    io: &mut Io<'_>,
+) -> Result<Vec<(ScheduleName, String)>, CliError> {
+    let mut pages =
+        client.pages(super::ls(args.namespace.clone(), &args.label, args.state, None, Sort::Name), None);
+    let mut listed = Vec::new();
+    while let Some(schedules) = pages.next().await? {
+        for schedule in &schedules {
+            let name = name(&name_of(schedule)).map_err(|why| CliError::failed(why, ""))?;
+            match work_left(schedule) {
+                Some(why) => io.message(&format!("kept {name}: {why}; delete it by its name")),
+                None => listed.push((name, version(schedule))),
+            }
+        }
+    }
+    Ok(listed)
+}
+
+/// Returns why a filter does not delete a schedule. A one-off is `finished` as soon as its firing exists.
+fn work_left(schedule: &Value) -> Option<&'static str> {
+    let status = &schedule["status"];
+    let has = |count: &str| status[count].as_u64() > Some(0);
+    if has("timers") {
+        return Some("it has timers");
+    }
+    (status["state"] == "finished" && ["queued", "waiting", "running"].into_iter().any(has))
+        .then_some("its last firing has not ended")
+}
+
+/// Returns a text that changes with the schedule, because a list has no entity tags.
+fn version(schedule: &Value) -> String {
+    json!([schedule["uid"], schedule["revision"], schedule["updated_at"], schedule["status"]["state"]])
+        .to_string()
+}
+
+/// Deletes a schedule unless it has changed since it was listed. Returns true if it is gone.
+async fn delete_unchanged(client: &Client, name: &ScheduleName, listed: &str) -> Result<bool, CliError> {
+    let current = match client.send(&ApiRequest::get(path_of(name))).await {
+        Err(error) if has_code(&error, Code::NotFound) => return Ok(true),
+        response => response?,
+    };
+    let is_unchanged = version(&current.body) == listed && work_left(&current.body).is_none();
+    let Some(etag) = current.etag.filter(|_| is_unchanged) else { return Ok(false) };
+    match client.send(&ApiRequest::delete(path_of(name)).precondition(Precondition::Unchanged(etag))).await {
+        Err(error) if has_code(&error, Code::VersionConflict) => Ok(false),
+        response => Ok(response.map(|_| true)?),
+    }
+}
+
+fn print(io: &mut Io<'_>, format: Format, name: &ScheduleName, dry_run: bool) -> Result<(), CliError> {
+    let value = json!({ "namespace": name.namespace(), "name": name.name(), "deleted": !dry_run });
+    let done = if dry_run { "would delete" } else { "deleted" };
+    print_one(io, format, &value, name.as_str(), |io, _| Ok(writeln!(io.out, "{done} {name}")?))
+}
