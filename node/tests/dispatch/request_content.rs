@@ -1,5 +1,5 @@
 //! Tests the content of a request besides its payload: signatures, CloudEvents headers, notifications, the cause of a
-//! firing, and the timeout with a deadline.
+//! firing, the key of a timer, and the timeout with a deadline.
 
 use std::time::{Duration, Instant};
 
@@ -7,14 +7,19 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use campanile_api::sign::{SignatureHeaders, SigningKey, TOLERANCE, VerifyError, verify};
 use campanile_core::attempt::AttemptResult;
-use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret, RequestMeta};
+use campanile_core::command::{
+    ChangeTimers, DeleteSecret, LeaseOps, Operation, Precondition, PutSecret, RequestMeta, SetTimer,
+    TimerChange, When,
+};
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::{Action, Deadline, Definition, ScheduleName, Target, Webhook};
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::FiringResult;
+use campanile_core::format::Since;
 use campanile_core::reply::{Change, Reply};
 use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
+use campanile_core::timer::TimerLimits;
 use campanile_server::clock::Clock;
 use campanile_server::dispatch::DispatchLimits;
 use serde_json::{Value, json};
@@ -90,6 +95,36 @@ async fn a_request_is_signed_with_its_secret_and_during_a_rotation_also_with_the
     let second = receiver.wait_for(2).await.remove(1);
     assert_eq!(second.header("webhook-signature").split(' ').count(), 2);
     assert_eq!([OLD, NEW].map(|key| accepts(key, &second, &second.body)), [true, true]);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_request_of_a_timer_has_its_payload_and_its_percent_encoded_key() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
+    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    let payload = r#"{"id":1234567890123456789}"#;
+    let set = Some(SetTimer { when: When::After(Span::ZERO), payload: payload.into(), if_absent: false });
+    let change = ChangeTimers {
+        name: ScheduleName::parse("a/b").unwrap(),
+        staged: None,
+        changes: [TimerChange { key: " user:42/ü+%\r\nx: y".into(), set }].into(),
+        limits: TimerLimits::default(),
+        request: request(),
+    };
+    cluster
+        .propose(|_, _| {
+            Some(Operation::LeaseOps(LeaseOps { timers: Since(vec![change]), ..LeaseOps::default() }))
+        })
+        .await;
+    let sent = receiver.wait_for(1).await.remove(0);
+    assert_eq!(sent.header("campanile-timer"), "%20user:42/%C3%BC%2B%25%0D%0Ax:%20y");
+    assert_eq!(
+        [sent.header("campanile-kind"), sent.header("campanile-run"), &sent.body],
+        ["timer", "0", payload]
+    );
+    cluster.settled(1).await;
+    cluster.trigger("a/b").await;
+    assert!(!receiver.wait_for(2).await[1].headers.contains_key("campanile-timer"));
     cluster.close().await;
 }
 

@@ -56,6 +56,7 @@ fn values() -> Vec<(&'static str, Value)> {
             webhook(json!({"method": "GET", "timeout": "1h", "headers": {"x-a": "1e3", "x-b": ": #"}})),
         ),
         ("target", json!({"queue": {"name": "batch", "priority": 3, "concurrency_key": "k"}})),
+        ("target", json!({"queue": {"name": "batch", "handler": "1e3"}})),
         ("queue_limit", json!(5)),
         ("paused", json!(true)),
         ("catch_up", json!({"mode": "latest", "window": "unlimited"})),

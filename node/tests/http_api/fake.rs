@@ -242,7 +242,21 @@ impl Api {
         follower
     }
 
+    /// Returns a leader with changed options.
+    pub(crate) fn with_options(change: impl FnOnce(&mut ServiceOptions)) -> Self {
+        Self::build(Log::start(), 1, None, change)
+    }
+
     fn on(log: Arc<Log>, id: u64, authenticator: Option<Authenticator>) -> Self {
+        Self::build(log, id, authenticator, |_| ())
+    }
+
+    fn build(
+        log: Arc<Log>,
+        id: u64,
+        authenticator: Option<Authenticator>,
+        change: impl FnOnce(&mut ServiceOptions),
+    ) -> Self {
         let node = Arc::new(Fake {
             log: log.clone(),
             id,
@@ -255,12 +269,13 @@ impl Api {
             transfers: AtomicUsize::new(0),
         });
         let clock = log.clone();
-        let options = ServiceOptions {
+        let mut options = ServiceOptions {
             write_timeout: Duration::from_millis(500),
             read_timeout: Duration::from_millis(500),
             keepalive_interval: KEEPALIVE_INTERVAL,
             ..ServiceOptions::default()
         };
+        change(&mut options);
         let no_dns = Arc::new(|host| panic!("the API must not resolve {host}"));
         let egress = EgressPolicy::with_lookup(EgressRules::default(), Arc::new(Vec::new), no_dns);
         let app = Arc::new(AppState {

@@ -57,7 +57,7 @@ fn schedule(word: &str) -> Value {
 }
 
 /// Returns a cluster with the same history in both namespaces: firings, dead letters, notifications, a backfill, an output,
-/// a deleted schedule and an outage.
+/// timers, a deleted schedule and an outage.
 async fn cluster() -> Api {
     let authenticator =
         Arc::new(|headers: HeaderMap| async move { Ok::<_, Problem>(user(&headers)) }.boxed());
@@ -73,6 +73,11 @@ async fn cluster() -> Api {
             let put = api.put(&format!("/v1/schedules/{word}/{word}-{name}"), body).await;
             assert_eq!(put.status, 201, "{}", put.text);
         }
+    }
+    for word in [OWN, FOREIGN] {
+        let timer = |delay| json!({"key": format!("{word}-{delay}"), "delay": delay, "payload": word});
+        let path = format!("/v1/schedules/{word}/{word}-webhook/timers");
+        assert_eq!(api.post(&path, &json!({"set": [timer("1m"), timer("1d")]})).await.status, 200);
     }
     for _ in 0..3 {
         api.log.pass(Span::from_secs(60));
@@ -171,6 +176,8 @@ async fn counts_and_the_verification_include_only_own_schedules() {
         ("/v1/stats", "/schedules"),
         ("/v1/verify", "/decided"),
         ("/v1/verify", "/schedules"),
+        ("/v1/verify", "/timers_fired"),
+        ("/v1/verify", "/timers_waiting"),
     ] {
         let (all, own) = (api.get(path).await, api.bound("GET", path, &Value::Null).await);
         let count = |response: &Response| response.body.pointer(field).and_then(Value::as_u64);
@@ -207,6 +214,13 @@ async fn requests_for_another_namespace_are_refused_and_change_nothing() {
         ("GET", format!("/v1/schedules?namespace={FOREIGN}"), Value::Null),
         ("GET", format!("/v1/schedules/{name}"), Value::Null),
         ("GET", format!("/v1/explain/{name}"), Value::Null),
+        ("GET", format!("/v1/explain/{name}/timers/k"), Value::Null),
+        ("GET", format!("/v1/schedules/{name}/timers"), Value::Null),
+        ("GET", format!("/v1/schedules/{name}/timers/{FOREIGN}-1d"), Value::Null),
+        ("PUT", format!("/v1/schedules/{name}/timers/k"), json!({"delay": "1m"})),
+        ("DELETE", format!("/v1/schedules/{name}/timers/{FOREIGN}-1d"), Value::Null),
+        ("POST", format!("/v1/schedules/{name}/timers"), json!({"cancel": [format!("{FOREIGN}-1d")]})),
+        ("PUT", format!("/v1/applications/{FOREIGN}/shop/deployments/1"), json!({"force": true})),
         ("GET", format!("/v1/firings?schedule={name}"), Value::Null),
         ("GET", format!("/v1/firings/{firing}"), Value::Null),
         ("GET", format!("/v1/firings/{firing}/output"), Value::Null),
@@ -250,6 +264,8 @@ async fn requests_for_all_schedules_change_only_own_ones() {
     let after = letters().await;
     assert_eq!((foreign(&after), after.text.contains(OWN)), (before, false), "{}", after.text);
 
+    let timer = format!("/v1/schedules/{OWN}/{OWN}-webhook/timers/{OWN}-1d");
+    assert_eq!(api.bound("DELETE", &timer, &Value::Null).await.status, 204);
     for dry_run in [true, false] {
         let set = json!({"schedules": [], "prune_label": {"team": "all"}, "dry_run": dry_run});
         let applied = api.bound("POST", "/v1/apply", &set).await;

@@ -42,6 +42,7 @@ async fn every_operation_is_served_and_has_a_summary() {
                 .replace("{namespace}", "a")
                 .replace("{name}", "b")
                 .replace("{id}", "1")
+                .replace("{key}", "1")
                 .replace("{lease}", "1")
                 .replace("{firing}", "1");
             let request = Request::builder().method(method.to_uppercase().as_str()).uri(&path);
@@ -55,7 +56,7 @@ async fn every_operation_is_served_and_has_a_summary() {
             }
         }
     }
-    assert_eq!(operations, 77);
+    assert_eq!(operations, 85);
 }
 
 #[test]

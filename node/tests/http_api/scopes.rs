@@ -55,7 +55,9 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
         Bound::Own,
         "GET /v1/schedules/{namespace}/{name} GET /v1/schedules/{namespace}/{name}/next \
          GET /v1/schedules/{namespace}/{name}/revisions GET /v1/schedules/{namespace}/{name}/firings \
-         GET /v1/explain/{namespace}/{name} GET /v1/firings/{id} GET /v1/firings/{id}/output GET /v1/backfills/{id}",
+         GET /v1/explain/{namespace}/{name} GET /v1/firings/{id} GET /v1/firings/{id}/output GET /v1/backfills/{id} \
+         GET /v1/schedules/{namespace}/{name}/timers GET /v1/schedules/{namespace}/{name}/timers/{key} \
+         GET /v1/explain/{namespace}/{name}/timers/{key}",
     ),
     (
         READ,
@@ -74,7 +76,8 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
         "POST /v1/schedules/{namespace}/{name}/pause POST /v1/schedules/{namespace}/{name}/resume \
          POST /v1/schedules/{namespace}/{name}/trigger POST /v1/schedules/{namespace}/{name}/watermark \
          POST /v1/firings/{id}/rerun POST /v1/firings/{id}/cancel DELETE /v1/backfills/{id} \
-         DELETE /v1/dead_letters/{firing}",
+         DELETE /v1/dead_letters/{firing} POST /v1/schedules/{namespace}/{name}/timers \
+         PUT /v1/schedules/{namespace}/{name}/timers/{key} DELETE /v1/schedules/{namespace}/{name}/timers/{key}",
     ),
     (
         OPERATE,
@@ -86,7 +89,7 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
         WRITE,
         Bound::Own,
         "PUT /v1/schedules/{namespace}/{name} PATCH /v1/schedules/{namespace}/{name} \
-         DELETE /v1/schedules/{namespace}/{name}",
+         DELETE /v1/schedules/{namespace}/{name} PUT /v1/applications/{namespace}/{name}/deployments/{id}",
     ),
     (
         WRITE,
@@ -94,7 +97,11 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
         "PUT /v1/calendars/{name} DELETE /v1/calendars/{name} PUT /v1/secrets/{name} DELETE /v1/secrets/{name} \
          PUT /v1/queues/{name} DELETE /v1/queues/{name}",
     ),
-    (WORKER, Bound::All, "POST /v1/queues/{name}/lease DELETE /v1/queues/{name}/workers/{worker}"),
+    (
+        WORKER,
+        Bound::All,
+        "POST /v1/queues/{name}/lease POST /v1/queues/{name}/settle DELETE /v1/queues/{name}/workers/{worker}",
+    ),
     (
         ANY_WORKER,
         Bound::Own,
@@ -162,7 +169,7 @@ async fn every_operation_accepts_exactly_the_scopes_and_namespaces_of_the_table(
             };
             let path = route.replace("{namespace}", "a").replace("{name}", "batch").replace("{worker}", "w");
             let path = path.replace("{lease}", &format!("{}_1", firing.replace("frg_", "lse_")));
-            let path = path.replace("{id}", id).replace("{firing}", id);
+            let path = path.replace("{id}", id).replace("{firing}", id).replace("{key}", "k");
             for scope in SCOPES {
                 for (namespaces, has_access) in
                     [("", true), ("@a", bound != Bound::None), ("@z", bound == Bound::All)]
