@@ -61,8 +61,8 @@ pub struct Definition {
     pub payload: Box<str>,
     /// Texts for people. Shared, because the schedules of a team often have the same labels.
     pub about: Arc<Metadata>,
-    /// The period in which the schedule runs.
-    pub window: Window,
+    /// The period in which the schedule runs. Shared, because most schedules have no limits.
+    pub window: Arc<Window>,
     /// The schedule is finished after this number of firings. Skipped times do not count.
     pub max_firings: Option<u64>,
     /// The concurrency group. `overlap` treats all schedules with the same key like one schedule. The settings of a
@@ -110,7 +110,7 @@ impl Definition {
             target,
             payload: "".into(),
             about: Arc::default(),
-            window: Window::default(),
+            window: Arc::default(),
             max_firings: None,
             concurrency_key: None,
             policy: Arc::default(),
@@ -130,7 +130,7 @@ impl Definition {
             [Spec::Every { .. }] => true,
             _ => false,
         };
-        is_frequent && self.exclude.is_empty() && self.window == Window::default()
+        is_frequent && self.exclude.is_empty() && *self.window == Window::default()
     }
 
     /// Returns the names of the secrets that sign requests to its targets.

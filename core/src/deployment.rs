@@ -9,7 +9,6 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::ScheduleName;
-use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
 
 /// A deployment runs for this long after its last claim, or after the last change of leaders.
@@ -48,17 +47,19 @@ impl Deployments {
         }
     }
 
+    /// Returns true if a newer deployment of the same application runs at `now`, under a leader that began at `led_since`.
+    pub(crate) fn is_superseded(
+        &self,
+        deployment: &DeploymentId,
+        led_since: Timestamp,
+        now: Timestamp,
+    ) -> bool {
+        let claims = self.claims_of(&deployment.application).iter();
+        let mut newer = claims.skip_while(|(other, _)| *other != deployment.id).skip(1);
+        newer.any(|(_, at)| (*at).max(led_since) + CLAIM_LASTS > now)
+    }
+
     fn claims_of(&self, application: &ScheduleName) -> &[(Box<str>, Timestamp)] {
         self.0.get(application).map_or(&[], |claims| claims)
-    }
-}
-
-impl MachineState {
-    /// Returns true if a newer deployment of the same application runs at `now`.
-    #[must_use]
-    pub fn is_superseded(&self, DeploymentId { application, id }: &DeploymentId, now: Timestamp) -> bool {
-        let mut newer =
-            self.deployments.claims_of(application).iter().skip_while(|(other, _)| other != id).skip(1);
-        newer.any(|(_, at)| (*at).max(self.current_leader.since) + CLAIM_LASTS > now)
     }
 }

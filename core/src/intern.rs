@@ -12,9 +12,9 @@ use imbl::OrdMap;
 use serde::Deserializer;
 use serde::de::{SeqAccess, Visitor};
 
-use crate::definition::{Metadata, Policy, WorkerSelection};
+use crate::definition::{Metadata, Policy, QueueTarget, Target, WorkerSelection};
 use crate::schedule::Schedule;
-use crate::spec::Spec;
+use crate::spec::{Spec, Window};
 
 /// The maximum number of shared values of each kind. Above it, the set starts again, so that it follows the schedules
 /// that exist now.
@@ -29,6 +29,8 @@ pub struct Interner {
     specs: ByHash<[Spec]>,
     metadata: ByHash<Metadata>,
     policies: ByHash<Policy>,
+    windows: ByHash<Window>,
+    queue_targets: ByHash<QueueTarget>,
     selections: ByHash<WorkerSelection>,
     /// The names of users and queues.
     names: ByHash<str>,
@@ -46,24 +48,18 @@ impl Eq for Interner {}
 impl Interner {
     /// Replaces parts of the schedule with shared copies of the same value.
     pub(crate) fn intern(&mut self, schedule: &mut Schedule) {
-        let definition = &schedule.definition;
-        let specs = once(&mut self.specs, &definition.specs);
-        let about = once(&mut self.metadata, &definition.about);
-        let policy = once(&mut self.policies, &definition.policy);
-        let is_shared = Arc::ptr_eq(&specs, &definition.specs)
-            && Arc::ptr_eq(&about, &definition.about)
-            && Arc::ptr_eq(&policy, &definition.policy);
-        if !is_shared {
-            // Does not copy a definition that only this schedule holds. A node that starts loads a hundred
-            // thousand.
-            let definition = Arc::make_mut(&mut schedule.definition);
-            (definition.specs, definition.about, definition.policy) = (specs, about, policy);
-        }
-        if schedule.definition.target.queue_target().is_some()
-            && let Some(target) = Arc::make_mut(&mut schedule.definition).target.queue_target_mut()
-        {
+        // Does not copy a definition that only this schedule holds. A node that starts loads a hundred thousand.
+        let definition = Arc::make_mut(&mut schedule.definition);
+        definition.specs = once(&mut self.specs, &definition.specs);
+        definition.about = once(&mut self.metadata, &definition.about);
+        definition.policy = once(&mut self.policies, &definition.policy);
+        definition.window = once(&mut self.windows, &definition.window);
+        if let Some(target) = definition.target.queue_target_mut() {
             target.queue = once(&mut self.names, &target.queue);
             target.workers = target.workers.as_ref().map(|selection| once(&mut self.selections, selection));
+        }
+        if let Target::Queue(target) = &mut definition.target {
+            *target = once(&mut self.queue_targets, target);
         }
         schedule.updated_by = once(&mut self.names, &schedule.updated_by);
     }

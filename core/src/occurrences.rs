@@ -45,7 +45,7 @@ impl Occurrences {
         calendars: &impl CalendarLookup,
         texts: &mut ParseCache,
     ) -> Result<Self, SpecError> {
-        Self::of_specs(&definition.specs, &definition.exclude, definition.window, calendars, texts)
+        Self::of_specs(&definition.specs, &definition.exclude, *definition.window, calendars, texts)
     }
 
     /// Compiles specs, exclusions and a window.

@@ -8,7 +8,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
-use std::ops::Bound::{Included, Unbounded};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -68,28 +68,38 @@ impl PackedMap {
         Records(&self.pages.get_min()?.1).next()
     }
 
-    /// Adds an entry, or replaces its value.
-    pub(crate) fn insert(&mut self, key: &[u8], value: &[u8]) {
-        let key_length = u16::try_from(key.len()).expect("a key of less than 64 KiB").to_le_bytes();
-        let value_length = u32::try_from(value.len()).expect("a value of less than 4 GiB").to_le_bytes();
-        let (bound, page) = self.page_of(key).unwrap_or_default();
-        let (before, old, after) = split_around(&page, key);
-        self.len += usize::from(old.is_empty());
-        self.bytes = self.bytes + RECORD_HEADER + key.len() + value.len() - old.len();
-        self.store(bound, &[before, &key_length, &value_length, key, value, after].concat());
-    }
-
-    /// Removes an entry. Returns `false` if there is none.
-    pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
-        let Some((bound, page)) = self.page_of(key) else { return false };
-        let (before, old, after) = split_around(&page, key);
-        if old.is_empty() {
-            return false;
+    /// Writes entries, and copies each page once for all of its keys.
+    ///
+    /// `new_value` gets the place of a key in `keys` and its value, in the order of the keys, and for equal keys in that of
+    /// their places. `None` means no entry.
+    pub(crate) fn update<V: AsRef<[u8]>>(
+        &mut self,
+        keys: &[impl AsRef<[u8]>],
+        mut new_value: impl FnMut(usize, Option<&[u8]>) -> Option<V>,
+    ) {
+        let mut keys: Vec<(&[u8], usize)> = keys.iter().map(AsRef::as_ref).zip(0..).collect();
+        keys.sort_unstable();
+        let (mut keys, mut merged) = (keys.into_iter().peekable(), Vec::with_capacity(2 * PAGE));
+        while let Some(&(first, _)) = keys.peek() {
+            let (bound, page) = self.page_of(first).unwrap_or_default();
+            let next_page = self.pages.range::<_, [u8]>((Excluded(first), Unbounded)).next();
+            let (mut rest, mut last) = (&*page, None);
+            // A key that occurs again needs the page with its first change.
+            while let Some((key, place)) =
+                keys.next_if(|(key, _)| last < Some(*key) && next_page.is_none_or(|(end, _)| *key < &**end))
+            {
+                let (before, old, after) = split_around(rest, key);
+                merged.extend_from_slice(before);
+                let value = new_value(place, Records(old).next().map(|(_, value)| value));
+                self.len = self.len + usize::from(value.is_some()) - usize::from(!old.is_empty());
+                value.into_iter().for_each(|value| push_record(&mut merged, key, value.as_ref()));
+                (rest, last) = (after, Some(key));
+            }
+            merged.extend_from_slice(rest);
+            self.bytes = self.bytes + merged.len() - page.len();
+            self.store(bound, &merged);
+            merged.clear();
         }
-        self.len -= 1;
-        self.bytes -= old.len();
-        self.store(bound, &[before, after].concat());
-        true
     }
 
     fn page_of(&self, key: &[u8]) -> Option<(Bytes, Bytes)> {
@@ -139,6 +149,13 @@ impl<'a> Iterator for Records<'a> {
         self.0 = rest;
         Some((key, value))
     }
+}
+
+fn push_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    page.extend(u16::try_from(key.len()).expect("a key of less than 64 KiB").to_le_bytes());
+    page.extend(u32::try_from(value.len()).expect("a value of less than 4 GiB").to_le_bytes());
+    page.extend_from_slice(key);
+    page.extend_from_slice(value);
 }
 
 fn first_key(page: &[u8]) -> &[u8] {
@@ -236,26 +253,34 @@ mod tests {
         prop::collection::vec(0..6_u8, 0..4)
     }
 
+    fn value() -> impl Strategy<Value = Option<Vec<u8>>> {
+        let length = prop_oneof![9 => 0..400_usize, 1 => 0..9_000_usize];
+        prop::option::weighted(0.7, length.prop_map(|length| vec![length as u8; length]))
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { cases: 64, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
         fn it_behaves_like_a_btree_map_and_a_clone_stays_as_it_was(
-            writes in prop::collection::vec((key(), prop::option::weighted(0.7, prop_oneof![9 => 0..400_usize, 1 => 0..9_000_usize])), 0..300),
+            batches in prop::collection::vec(prop::collection::vec((key(), value()), 0..20), 0..40),
             from in key(),
         ) {
             let (mut map, mut model) = (PackedMap::default(), BTreeMap::new());
-            for (key, length) in writes {
-                let (before, value_before) = (map.clone(), model.get(&key).cloned());
-                match length.map(|length| vec![length as u8; length]) {
-                    Some(value) => {
-                        map.insert(&key, &value);
-                        model.insert(key.clone(), value);
-                    }
-                    None => prop_assert_eq!(map.remove(&key), model.remove(&key).is_some()),
+            for writes in batches {
+                let (before, model_before) = (map.clone(), model.clone());
+                let (keys, values): (Vec<_>, Vec<_>) = writes.iter().cloned().unzip();
+                let mut replaced = vec![None; keys.len()];
+                map.update(&keys, |place, old| {
+                    replaced[place] = old.map(<[u8]>::to_vec);
+                    values[place].as_ref()
+                });
+                for ((key, value), replaced) in writes.into_iter().zip(replaced) {
+                    prop_assert_eq!(before.get(&key), model_before.get(&key).map(Vec::as_slice));
+                    prop_assert_eq!(replaced, model.remove(&key));
+                    model.extend(value.map(|value| (key, value)));
                 }
-                prop_assert_eq!(map.get(&key), model.get(&key).map(Vec::as_slice));
-                prop_assert_eq!(before.get(&key), value_before.as_deref());
+                prop_assert!(keys.iter().all(|key| map.get(key) == model.get(key).map(Vec::as_slice)));
             }
             prop_assert!(map.iter_from(&from).eq(model.range(from.clone()..).map(|(key, value)| (&**key, &**value))));
             prop_assert_eq!(map.first(), model.first_key_value().map(|(key, value)| (&**key, &**value)));

@@ -92,7 +92,7 @@ impl Exclusion {
 }
 
 /// Limits the scheduled times of a schedule to a period.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Window {
     /// The first allowed scheduled time, inclusive.
     pub start_at: Option<Timestamp>,

@@ -21,7 +21,7 @@ use imbl::OrdMap;
 use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetters;
 use crate::definition::{Definition, ScheduleName};
-use crate::deployment::Deployments;
+use crate::deployment::{DeploymentId, Deployments};
 use crate::due::DueIndex;
 use crate::firing::{Firing, FiringId, FiringKind, Phase};
 use crate::follow_up::{FollowUp, FollowUpId};
@@ -179,6 +179,12 @@ impl Default for MachineState {
 }
 
 impl MachineState {
+    /// Returns true if a newer deployment of the same application runs at `now`.
+    #[must_use]
+    pub fn is_superseded(&self, deployment: &DeploymentId, now: Timestamp) -> bool {
+        self.deployments.is_superseded(deployment, self.current_leader.since, now)
+    }
+
     /// Returns the index of the last applied log entry.
     #[must_use]
     pub fn applied(&self) -> LogIndex {

@@ -89,7 +89,7 @@ impl TimerSet {
     /// Returns the timer with this key.
     #[must_use]
     pub fn get<'a>(&'a self, key: &'a str) -> Option<Timer<'a>> {
-        self.with_payload(key, self.time_of(key)?)
+        self.with_payload(key, read_time(self.by_key.get(key.as_bytes())?))
     }
 
     /// Returns the timer that fires next.
@@ -110,34 +110,37 @@ impl TimerSet {
             .filter_map(|(key, at)| self.with_payload(text(key), read_time(at)))
     }
 
-    pub(crate) fn time_of(&self, key: &str) -> Option<Timestamp> {
-        self.by_key.get(key.as_bytes()).map(read_time)
+    /// Changes the timers with these keys. `decide` gets the place of a key, and whether it has a timer.
+    pub(crate) fn change<'a>(&mut self, keys: &[&str], mut decide: impl FnMut(usize, bool) -> Change<'a>) {
+        let (mut positions, mut payloads) = (Vec::new(), Vec::new());
+        self.by_key.update(keys, |place, before| {
+            let before = before.map(read_time);
+            let after = match decide(place, before.is_some()) {
+                Change::Keep => return before.map(time_bytes),
+                Change::Cancel => None,
+                Change::Set(at, payload) => Some((at, payload)),
+            };
+            let writes = [before.map(|at| (at, None)), after.map(|(at, payload)| (at, Some(payload)))];
+            for (at, payload) in writes.into_iter().flatten() {
+                positions.push(position(at, keys[place]));
+                payloads.push(payload);
+            }
+            after.map(|(at, _)| time_bytes(at))
+        });
+        self.by_time.update(&positions, |place, _| payloads[place]);
     }
 
-    /// Adds or replaces a timer. `before` is the time of the one that it replaces.
-    pub(crate) fn set(&mut self, Timer { key, at, payload }: Timer<'_>, before: Option<Timestamp>) {
-        if let Some(before) = before {
-            self.by_time.remove(&position(before, key));
-        }
-        self.by_time.insert(&position(at, key), payload.as_bytes());
-        self.by_key.insert(key.as_bytes(), &time_bytes(at));
-    }
-
-    /// Removes the timer with this key and this time.
-    pub(crate) fn remove(&mut self, key: &str, at: Timestamp) {
-        self.by_time.remove(&position(at, key));
-        self.by_key.remove(key.as_bytes());
-    }
-
-    /// Removes the first timer if it is due.
-    pub(crate) fn take_due(&mut self, now: Timestamp) -> Option<DueTimer> {
-        let Timer { key, at, payload } = self.first().filter(|timer| timer.at <= now)?;
-        let place = if self.fired.0 == at { self.fired.1 } else { 0 };
-        let payload = (!payload.is_empty()).then(|| payload.into());
-        let due = DueTimer { key: key.into(), at, run: RerunNumber::of_timer(place), payload };
-        self.remove(&due.key, at);
-        self.fired = (at, place + 1);
-        Some(due)
+    /// Removes and returns the first timers, as long as `is_due` accepts them.
+    pub(crate) fn take_while(&mut self, is_due: impl FnMut(&Timer<'_>) -> bool) -> Vec<DueTimer> {
+        let number = |Timer { key, at, payload }: Timer<'_>| {
+            let place = if self.fired.0 == at { self.fired.1 } else { 0 };
+            self.fired = (at, place + 1);
+            let payload = (!payload.is_empty()).then(|| payload.into());
+            DueTimer { key: key.into(), at, run: RerunNumber::of_timer(place), payload }
+        };
+        let due: Vec<DueTimer> = self.by_time.iter().map(timer_of).take_while(is_due).map(number).collect();
+        self.change(&Vec::from_iter(due.iter().map(|timer| &*timer.key)), |_, _| Change::Cancel);
+        due
     }
 
     /// Returns true if both maps have the same timers, and all texts are valid. Reads each map once, in its order.
@@ -154,6 +157,14 @@ impl TimerSet {
     fn with_payload<'a>(&'a self, key: &'a str, at: Timestamp) -> Option<Timer<'a>> {
         Some(Timer { key, at, payload: text(self.by_time.get(&position(at, key))?) })
     }
+}
+
+/// What becomes of the timer with one key.
+pub(crate) enum Change<'a> {
+    Keep,
+    Cancel,
+    /// Its new time and payload.
+    Set(Timestamp, &'a str),
 }
 
 /// A timer that has left its set to fire.

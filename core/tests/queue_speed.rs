@@ -168,7 +168,7 @@ fn check_cost(label: &str, (first, last): (f64, f64)) {
 
 #[test]
 fn a_lease_costs_the_same_however_long_its_queue_is() {
-    let target = |priority| Target::Queue(Box::new(QueueTarget::new("q", priority)));
+    let target = |priority| Target::Queue(Arc::new(QueueTarget::new("q", priority)));
     let plain = (0..SCHEDULES).map(|_| (target(0), None));
     check_cost("one queue", Backlog::of(plain).drain("q"));
     let spread = (0..SCHEDULES).map(|place| (target((place % 7) as i8), None));

@@ -54,7 +54,7 @@ async fn erase(node: &Arc<Inner>) -> Result<(), String> {
 }
 
 /// Asks openraft to purge the log, as soon as it knows of a snapshot that covers the purged entries.
-async fn purge(node: &Inner, upto: u64) -> Result<(), String> {
+pub(crate) async fn purge(node: &Inner, upto: u64) -> Result<(), String> {
     let mut metrics = node.raft.metrics();
     let reaches = async {
         while metrics.borrow_watched().snapshot.is_none_or(|last| last.index < upto) {

@@ -36,6 +36,7 @@ pub mod stores;
 pub mod timestamp_limit;
 pub mod tls;
 pub mod transport;
+mod trim;
 pub mod types;
 pub mod versioned;
 pub mod view;

@@ -21,6 +21,7 @@ pub struct SnapshotTrigger {
     every_bytes: u64,
     entries: AtomicU64,
     bytes: AtomicU64,
+    recent_bytes: AtomicU64,
     is_requested: AtomicBool,
     due: Notify,
 }
@@ -34,6 +35,7 @@ impl SnapshotTrigger {
             every_bytes,
             entries: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
+            recent_bytes: AtomicU64::new(0),
             is_requested: AtomicBool::new(false),
             due: Notify::new(),
         }
@@ -44,8 +46,19 @@ impl SnapshotTrigger {
         self.due.notified().await;
     }
 
+    /// Returns the bytes of the commands that were applied since the last snapshot.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes of the commands that were applied since the last call.
+    pub(crate) fn take_recent_bytes(&self) -> u64 {
+        self.recent_bytes.swap(0, Ordering::Relaxed)
+    }
+
     /// Counts an applied entry with a command of this many bytes.
     pub(crate) fn count(&self, bytes: usize) {
+        self.recent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let entries = self.entries.fetch_add(1, Ordering::Relaxed) + 1;
         let bytes = self.bytes.fetch_add(bytes as u64, Ordering::Relaxed) + bytes as u64;
         let due = entries >= self.every_entries || bytes >= self.every_bytes;
@@ -69,7 +82,7 @@ impl SnapshotTrigger {
         let for_schedules = (schedules / SCHEDULES_PER_SECOND).clamp(1, MAX_PAUSE_SECONDS) as u64;
         for _ in 0..for_schedules + timer_bytes / TIMER_BYTES_PER_SECOND {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            if self.bytes.load(Ordering::Relaxed) >= self.every_bytes.max(timer_bytes / 2) {
+            if self.bytes() >= self.every_bytes.max(timer_bytes / 2) {
                 break;
             }
         }

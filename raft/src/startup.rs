@@ -62,6 +62,7 @@ use crate::transport::link::PeerNetworkFactory;
 use crate::transport::network::{Handler, Listener};
 use crate::transport::peer_info::Peers;
 use crate::transport::tls::check_own;
+use crate::trim;
 use crate::versioned;
 use crate::view::AppliedState;
 use crate::watchdog::{self, WatchdogState};
@@ -354,6 +355,8 @@ async fn run(
     };
     spawn(&tasks, &stop, "the quorum watchdog", quorum.serve());
     spawn(&tasks, &stop, "the task that erases replaced secrets", erase::serve(Arc::downgrade(&inner)));
+    let trimming = trim::serve(Arc::downgrade(&inner), Arc::clone(&policy));
+    spawn(&tasks, &stop, "the task that shortens the log", trimming);
     spawn(&tasks, &stop, "the snapshot task", take_snapshots(raft.clone(), policy, Arc::clone(&inner.view)));
     let core = watchdog::core::serve(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
     spawn(&tasks, &stop, "the consensus watchdog", core);

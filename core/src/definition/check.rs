@@ -30,7 +30,7 @@ impl Definition {
         let mut report = |pointer: &str, detail: String, hint: &str| {
             errors.push(ValidationError { pointer: pointer.to_owned(), detail, hint: hint.to_owned() });
         };
-        check_times(&self.specs, &self.exclude, self.window, &mut report);
+        check_times(&self.specs, &self.exclude, *self.window, &mut report);
         if let Err((detail, hint)) = check_payload(&self.payload) {
             report("/payload", detail, hint);
         }

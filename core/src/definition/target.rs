@@ -18,8 +18,8 @@ pub const MAX_PRIORITY: i8 = 100;
 pub enum Target {
     /// An HTTP request.
     Webhook(Box<Webhook>),
-    /// A queue from which workers lease firings.
-    Queue(Box<QueueTarget>),
+    /// A queue from which workers lease firings. Shared, because many schedules call the same function.
+    Queue(Arc<QueueTarget>),
     /// A command that a worker runs.
     Command(Box<Command>),
 }
@@ -44,7 +44,7 @@ pub struct Webhook {
 }
 
 /// The queue that each firing is added to.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QueueTarget {
     /// The name of the queue.
     pub queue: Arc<str>,
@@ -146,7 +146,7 @@ impl Target {
     pub(crate) fn queue_target_mut(&mut self) -> Option<&mut QueueTarget> {
         match self {
             Self::Webhook(_) => None,
-            Self::Queue(target) => Some(target),
+            Self::Queue(target) => Some(Arc::make_mut(target)),
             Self::Command(command) => Some(&mut command.queue),
         }
     }

@@ -64,13 +64,14 @@ impl WorkerRef<'_> {
 /// The index of all queues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QueueIndex {
-    /// The firings that can be leased next: all without a key, and the first of each key below its limit.
-    order: OrdSet<(Arc<str>, Group, Place)>,
+    /// The firings that can be leased next: all without a key, and the first of each key below its limit. No queue
+    /// and no group is empty.
+    order: OrdMap<Arc<str>, OrdMap<Group, OrdSet<Place>>>,
     /// All waiting firings with a key.
     of_key: OrdSet<(Key, Group, Place)>,
     /// The firing of each key and group that is in `order`.
     firsts: OrdMap<(Key, Group), Place>,
-    /// The number of waiting firings with a requirement, for queues that have any.
+    /// The number of waiting firings with a key and a requirement, for queues that have any.
     restricted: OrdMap<Arc<str>, u32>,
     /// The number of leased firings of each key.
     leased_of_key: OrdMap<Key, u32>,
@@ -103,7 +104,7 @@ impl QueueIndex {
         self.count(&slot.queue, |counts| counts.waiting += 1);
         self.count_restricted(&slot, 1);
         match slot.key {
-            None => drop(self.order.insert((slot.queue, slot.group, place))),
+            None => self.enter_order(slot.queue, slot.group, place),
             Some(key) => {
                 let key = (slot.queue, key);
                 self.of_key.insert((key.clone(), slot.group.clone(), place));
@@ -117,7 +118,7 @@ impl QueueIndex {
         self.count(&slot.queue, |counts| counts.waiting -= 1);
         self.count_restricted(&slot, -1);
         match slot.key {
-            None => drop(self.order.remove(&(slot.queue, slot.group, place))),
+            None => self.leave_order(&slot.queue, &slot.group, place),
             Some(key) => {
                 let key = (slot.queue, key);
                 self.of_key.remove(&(key.clone(), slot.group.clone(), place));
@@ -205,12 +206,26 @@ impl QueueIndex {
             return;
         }
         if let Some(place) = current {
-            self.order.remove(&(key.0.clone(), group.clone(), place));
+            self.leave_order(&key.0, group, place);
             self.firsts.remove(&slot);
         }
         if let Some(place) = next {
-            self.order.insert((key.0.clone(), group.clone(), place));
+            self.enter_order(key.0.clone(), group.clone(), place);
             self.firsts.insert(slot, place);
+        }
+    }
+
+    fn enter_order(&mut self, queue: Arc<str>, group: Group, place: Place) {
+        self.order.entry(queue).or_default().entry(group).or_default().insert(place);
+    }
+
+    fn leave_order(&mut self, queue: &str, group: &Group, place: Place) {
+        let Some(groups) = self.order.get_mut(queue) else { return };
+        if groups.get_mut(group).is_some_and(|places| places.remove(&place).is_some() && places.is_empty()) {
+            groups.remove(group);
+        }
+        if groups.is_empty() {
+            self.order.remove(queue);
         }
     }
 
@@ -225,7 +240,7 @@ impl QueueIndex {
     }
 
     fn count_restricted(&mut self, slot: &QueueKey, by: i32) {
-        if slot.group.is_some() {
+        if slot.key.is_some() && slot.group.is_some() {
             match self.restricted.get(&slot.queue).copied().unwrap_or(0).saturating_add_signed(by) {
                 0 => self.restricted.remove(&slot.queue),
                 number => self.restricted.insert(slot.queue.clone(), number),
@@ -269,10 +284,8 @@ impl QueueIndex {
         now: Timestamp,
         accepts: Accepts<'_>,
     ) -> Option<FiringId> {
-        let first = |group: &Group| self.by_priority(queue, group, accepts).find(|(_, at, _)| *at <= now);
-        let open = first(&None);
-        let groups = self.restricted_groups(queue, Some(worker));
-        groups.iter().filter_map(first).chain(open).min().map(|(_, _, id)| id)
+        let first = |places| by_priority(places, accepts).find(|(_, at, _)| *at <= now);
+        self.groups_for(queue, Some(worker)).filter_map(first).min().map(|(_, _, id)| id)
     }
 
     /// Returns when the next firing can be leased: by this worker, or by any worker that meets its
@@ -284,59 +297,43 @@ impl QueueIndex {
         worker: Option<WorkerRef<'_>>,
         accepts: Accepts<'_>,
     ) -> Option<Timestamp> {
-        let first = |group: &Group| self.by_priority(queue, group, accepts).map(|(_, at, _)| at).min();
-        let open = first(&None);
-        self.restricted_groups(queue, worker).iter().filter_map(first).chain(open).min()
+        self.groups_for(queue, worker)
+            .flat_map(|places| by_priority(places, accepts))
+            .map(|(_, at, _)| at)
+            .min()
     }
 
-    /// Returns the groups of a queue with a requirement that the worker meets. Without a worker, returns all.
-    fn restricted_groups(&self, queue: &Arc<str>, worker: Option<WorkerRef<'_>>) -> Vec<Group> {
-        let (mut groups, mut last) = (Vec::new(), None);
-        if !self.restricted.contains_key(queue) {
-            return groups;
-        }
-        while let Some(group) = self.group_after(queue, last) {
-            match (group.as_deref(), worker) {
-                (Some(Requirement::Labels(selection)), Some(worker)) if !worker.meets(selection) => {}
-                // Requirements for a name come last, and the worker has only one.
-                (Some(Requirement::Name(_)), Some(worker)) => {
-                    groups.push(Some(Arc::new(Requirement::Name(worker.name.clone()))));
-                    break;
-                }
-                _ => groups.push(group.clone()),
-            }
-            last = group;
-        }
-        groups
-    }
-
-    /// Returns the next group in the order of a queue.
-    fn group_after(&self, queue: &Arc<str>, last: Group) -> Option<Group> {
-        let after = Bound::Excluded((queue.clone(), last, LAST));
-        let (other, group, _) = self.order.range((after, Bound::Unbounded)).next()?;
-        (other == queue).then(|| group.clone())
-    }
-
-    /// Returns the first firing of each priority in a group, the highest priority first.
-    fn by_priority<'a>(
+    /// Returns the firings of each group of a queue whose requirement the worker meets. Without a worker, returns all.
+    fn groups_for<'a>(
         &'a self,
-        queue: &'a Arc<str>,
-        group: &'a Group,
-        accepts: Accepts<'a>,
-    ) -> impl Iterator<Item = Place> + 'a {
-        let first_from = move |class: i8| {
-            let from = (queue.clone(), group.clone(), (class, FIRST.1, FIRST.2));
-            let of_group =
-                self.order.range(from..).take_while(|(other, of, _)| other == queue && of == group);
-            of_group.map(|(_, _, place)| *place).find(|(_, _, id)| accepts(*id))
+        queue: &str,
+        worker: Option<WorkerRef<'a>>,
+    ) -> impl Iterator<Item = &'a OrdSet<Place>> + use<'a> {
+        let groups = self.order.get(queue);
+        let is_named = |group: &Group| matches!(group.as_deref(), Some(Requirement::Name(_)));
+        let is_met = move |group: &Group| match (group.as_deref(), worker) {
+            (Some(Requirement::Labels(selection)), Some(worker)) => worker.meets(selection),
+            _ => true,
         };
-        let mut next_class = Some(i8::MIN);
-        std::iter::from_fn(move || {
-            let place = first_from(next_class?)?;
-            next_class = place.0.checked_add(1);
-            Some(place)
-        })
+        // Requirements for a name come last, and the worker has only one.
+        let own =
+            groups.zip(worker).filter(|(groups, _)| groups.get_max().is_some_and(|(last, _)| is_named(last)));
+        let own = own
+            .and_then(|(groups, worker)| groups.get(&Some(Arc::new(Requirement::Name(worker.name.clone())))));
+        let others =
+            groups.into_iter().flatten().take_while(move |(group, _)| worker.is_none() || !is_named(group));
+        others.filter(move |(group, _)| is_met(group)).map(|(_, places)| places).chain(own)
     }
+}
+
+/// Returns the first firing of each priority in a group, the highest priority first.
+fn by_priority<'a>(places: &'a OrdSet<Place>, accepts: Accepts<'a>) -> impl Iterator<Item = Place> + 'a {
+    let mut next_class = Some(i8::MIN);
+    std::iter::from_fn(move || {
+        let place = *places.range((next_class?, FIRST.1, FIRST.2)..).find(|(_, _, id)| accepts(*id))?;
+        next_class = place.0.checked_add(1);
+        Some(place)
+    })
 }
 
 const FIRST: Place = (

@@ -20,7 +20,7 @@ use crate::reply::{Rejection, Reply, TimersChanged};
 use crate::schedule::Schedule;
 use crate::staged::StagedSet;
 use crate::time::{Span, Timestamp};
-use crate::timer::{DueTimer, MAX_CHANGES, MAX_KEY, MAX_UNFINISHED, Timer, TimerLimits, TimerSet};
+use crate::timer::{Change, DueTimer, MAX_CHANGES, MAX_KEY, MAX_UNFINISHED, Timer, TimerLimits, TimerSet};
 
 /// The most keys in one row of the ledger.
 const KEYS_PER_ROW: usize = 256;
@@ -172,18 +172,17 @@ fn check_limits(
 
 /// Returns for each change whether its key had a timer.
 fn apply_to(timers: &mut TimerSet, changes: &[&TimerChange], now: Timestamp) -> Vec<bool> {
-    let apply = |TimerChange { key, set }: &TimerChange| {
-        let before = timers.time_of(key);
-        match (set, before) {
-            (Some(SetTimer { if_absent: true, .. }), Some(_)) | (None, None) => {}
-            (Some(SetTimer { when, payload, .. }), _) => {
-                timers.set(Timer { key, at: when.resolve(now), payload }, before)
-            }
-            (None, Some(at)) => timers.remove(key, at),
+    let keys: Vec<&str> = changes.iter().map(|change| &*change.key).collect();
+    let mut existed = vec![false; changes.len()];
+    timers.change(&keys, |place, exists| {
+        existed[place] = exists;
+        match &changes[place].set {
+            Some(SetTimer { if_absent: true, .. }) if exists => Change::Keep,
+            Some(SetTimer { when, payload, .. }) => Change::Set(when.resolve(now), payload),
+            None => Change::Cancel,
         }
-        before.is_some()
-    };
-    changes.iter().copied().map(apply).collect()
+    });
+    existed
 }
 
 /// Records the changes that had an effect. Payloads reach the ledger only with their firing.
@@ -211,15 +210,13 @@ pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
         && let Some((_, uid)) = cx.state.due().next_timer().filter(|(at, _)| *at <= now)
         && let Some(schedule) = cx.state.schedule(uid)
     {
-        let room = (most - fired).min(MAX_UNFINISHED - schedule.unfinished);
-        let due: Vec<DueTimer> = cx.state.change_timers(uid, |set| {
-            let next = || {
-                let timer = (bytes < BYTES_PER_TICK).then(|| set.take_due(now))??;
-                bytes += timer.payload.as_deref().map_or(0, str::len);
-                Some(timer)
-            };
-            std::iter::from_fn(next).take(room as usize).collect()
-        });
+        let mut room = 0..(most - fired).min(MAX_UNFINISHED - schedule.unfinished);
+        let is_due = |timer: &Timer<'_>| {
+            let is_due = timer.at <= now && bytes < BYTES_PER_TICK && room.next().is_some();
+            bytes += if is_due { timer.payload.len() } else { 0 };
+            is_due
+        };
+        let due = cx.state.change_timers(uid, |set| set.take_while(is_due));
         for timer in due {
             fire(cx, uid, timer);
             fired += 1;

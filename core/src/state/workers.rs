@@ -118,7 +118,7 @@ mod tests {
     fn target(label: usize) -> Target {
         let labels = [("n".into(), label.to_string().into())].into();
         let workers = WorkerSelection::of(labels, DeliverTo::OneWorker, None);
-        Target::Queue(Box::new(QueueTarget { workers, ..QueueTarget::new("q", 0) }))
+        Target::Queue(Arc::new(QueueTarget { workers, ..QueueTarget::new("q", 0) }))
     }
 
     #[test]

@@ -39,8 +39,9 @@ impl Verifier {
                     return self.report_unknown(place, *uid, None);
                 }
                 let waiting = &mut self.timers.entry(*uid).or_default().waiting;
-                set.iter().for_each(|(key, at)| waiting.insert(key.as_bytes(), &time_bytes(*at)));
-                cancelled.iter().for_each(|key| _ = waiting.remove(key.as_bytes()));
+                let keys = set.iter().map(|(key, _)| key).chain(cancelled).map(|key| key.as_bytes());
+                waiting
+                    .update(&Vec::from_iter(keys), |place, _| set.get(place).map(|(_, at)| time_bytes(*at)));
             }
             Event::Fired { firing, kind: FiringKind::Timer(_), timer, .. } => {
                 let violation = self.timer_fired(*firing, timer.0.as_deref().unwrap_or_default(), row.at);
@@ -60,8 +61,11 @@ impl Verifier {
 
     fn timer_fired(&mut self, firing: FiringId, key: &str, now: Timestamp) -> Option<PartialViolation> {
         let tracker = self.timers.entry(firing.uid).or_default();
-        let set_for = tracker.waiting.get(key.as_bytes()).map(read_time);
-        tracker.waiting.remove(key.as_bytes());
+        let mut set_for = None;
+        tracker.waiting.update(&[key], |_, at| {
+            set_for = at.map(read_time);
+            None::<&[u8]>
+        });
         (tracker.fired_until, tracker.active_at) = (tracker.fired_until.max(firing.scheduled_at), now);
         let is_paused =
             self.schedules.get(&firing.uid).is_some_and(|tracker| tracker.state == TrackedState::Paused);

@@ -93,7 +93,7 @@ impl Simulation {
         let name = ScheduleName::parse(&format!("s{place}")).unwrap();
         let (queue, key) = (QUEUES[place % 2], KEYS[self.dice.below(4) as usize]);
         let priority = self.dice.below(3) as i8 - 1;
-        let target = Target::Queue(Box::new(QueueTarget::new(queue, priority)));
+        let target = Target::Queue(Arc::new(QueueTarget::new(queue, priority)));
         let every = Spec::Every { every: Span::from_secs(86_400 * 300), anchor: Timestamp::EPOCH };
         let retry = RetryPolicy { max_attempts: 1_000, ..RetryPolicy::default() };
         let definition = Definition {

@@ -110,7 +110,7 @@ fn definition(dice: &mut Dice) -> Arc<Definition> {
 fn target(dice: &mut Dice, in_queue: bool) -> Target {
     if in_queue {
         let queue = QUEUES[dice.below(2) as usize];
-        return Target::Queue(Box::new(QueueTarget::new(queue, dice.below(3) as i8 - 1)));
+        return Target::Queue(Arc::new(QueueTarget::new(queue, dice.below(3) as i8 - 1)));
     }
     Target::Webhook(Box::new(Webhook { timeout: Span::from_secs(1), ..Webhook::new("http://receiver") }))
 }

@@ -131,7 +131,7 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
         paused: fields.read("paused").unwrap_or(false),
         has_limited_author: Since(false),
         exclude: fields.read::<Vec<_>>("exclude").unwrap_or_default().into(),
-        window: Window { start_at: fields.read("start_at"), end_at: fields.read("end_at") },
+        window: Window { start_at: fields.read("start_at"), end_at: fields.read("end_at") }.into(),
         max_firings: fields.read_in_range("max_firings", 0..=i64::MAX as u64),
         payload: fields.payload().into(),
         concurrency_key: read_concurrency_key(fields, key),

@@ -111,6 +111,9 @@ fn invalid_json(wrong: &serde_json::Error) -> Problem {
 /// Removes the spaces between the tokens of a JSON text. `text` must be valid JSON.
 #[must_use]
 pub fn compact(text: &str) -> Box<str> {
+    if !text.bytes().any(|byte| byte.is_ascii_whitespace()) {
+        return text.into();
+    }
     let mut out = String::with_capacity(text.len());
     let (mut in_string, mut escaped) = (false, false);
     for letter in text.chars() {
@@ -140,7 +143,7 @@ impl From<Value> for Payload {
 
 impl Serialize for Payload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match RawValue::from_string(self.0.to_string()) {
+        match serde_json::from_str::<&RawValue>(&self.0) {
             Ok(raw) => raw.serialize(serializer),
             Err(_) if self.0.is_empty() => serializer.serialize_unit(),
             // The text was valid JSON when it was stored. If it is not, show it as a string.

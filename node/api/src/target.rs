@@ -3,6 +3,7 @@
 //! A target is checked only by its syntax. Whether it responds is known when the first firing is sent.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use campanile_core::definition::{
     DeliverTo, MAX_PRIORITY, QueueTarget as CoreQueueTarget, Target as CoreTarget,
@@ -137,7 +138,7 @@ fn read_queue(json: Json<'_>) -> Option<KeyedTarget> {
         let priority = fields.read_in_range("priority", -MAX_PRIORITY..=MAX_PRIORITY).unwrap_or(0);
         let (concurrency_key, handler) = (fields.read("concurrency_key"), fields.read("handler"));
         let workers = read_selection(fields, handler);
-        let target = CoreTarget::Queue(Box::new(CoreQueueTarget { queue: queue?, priority, workers }));
+        let target = CoreTarget::Queue(Arc::new(CoreQueueTarget { queue: queue?, priority, workers }));
         Some(KeyedTarget { target, concurrency_key })
     })
 }

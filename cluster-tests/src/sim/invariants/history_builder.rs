@@ -75,7 +75,7 @@ pub(super) fn every(secs: u64, policy: Policy) -> Definition {
 
 /// Returns a schedule for the queue `q` with this interval in seconds.
 pub(super) fn queued(secs: u64) -> Definition {
-    let target = Target::Queue(Box::new(QueueTarget::new("q", 0)));
+    let target = Target::Queue(Arc::new(QueueTarget::new("q", 0)));
     Definition { target, ..every(secs, Policy::default()) }
 }
 

@@ -191,7 +191,7 @@ pub fn target(words: &Words) -> Target {
                 if words.flag("every-worker") { DeliverTo::EveryWorker } else { DeliverTo::OneWorker };
             let workers =
                 WorkerSelection::of(labels(words, "needs"), deliver, words.value("handler").map(Into::into));
-            Target::Queue(Box::new(QueueTarget { workers, ..QueueTarget::new(queue, priority(words)) }))
+            Target::Queue(Arc::new(QueueTarget { workers, ..QueueTarget::new(queue, priority(words)) }))
         }
         None => webhook(words.value("url").unwrap_or("http://receiver"), words.value("secret")),
     }
@@ -212,7 +212,7 @@ pub fn action(words: &Words, end: &str) -> Option<Box<Action>> {
     let notify = words.value(&format!("tell-{end}"));
     let trigger = trigger.map(|name| Action::Trigger(ScheduleName::parse(name).expect("a name")));
     let notify = notify.map(|to| match to.strip_prefix("queue:") {
-        Some(queue) => Target::Queue(Box::new(QueueTarget::new(queue, 0))),
+        Some(queue) => Target::Queue(Arc::new(QueueTarget::new(queue, 0))),
         None => webhook(to, words.value("tell-secret")),
     });
     trigger.or(notify.map(Action::Notify)).map(Box::new)

@@ -131,10 +131,10 @@ pub fn definition(words: &Words) -> Definition {
             labels: words.value("label").map(label).into_iter().collect(),
             ..Metadata::default()
         }),
-        window: Window {
+        window: Arc::new(Window {
             start_at: words.value("start").map(instant),
             end_at: words.value("end").map(instant),
-        },
+        }),
         max_firings: words.number("max-firings"),
         concurrency_key: words.value("lane").map(Into::into),
         policy: Arc::new(policy(words)),

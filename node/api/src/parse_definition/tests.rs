@@ -1,6 +1,7 @@
 //! Tests that every valid definition is read back from its own JSON.
 #![allow(clippy::unwrap_used)]
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
 use campanile_core::definition::{
@@ -173,7 +174,7 @@ fn target() -> impl Strategy<Value = Target> {
             max_cpu_time: Since::default(),
         }))
     });
-    prop_oneof![webhook(), queue.prop_map(|queue| Target::Queue(Box::new(queue))), command]
+    prop_oneof![webhook(), queue.prop_map(|queue| Target::Queue(Arc::new(queue))), command]
 }
 
 fn retry_on() -> impl Strategy<Value = RetryOn> {
@@ -218,7 +219,7 @@ prop_compose! {
                 description: texts.1.into(),
                 labels: labels.into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
             }),
-            window: Window { start_at: window.0, end_at },
+            window: Window { start_at: window.0, end_at }.into(),
             max_firings,
             policy: Arc::new(Policy { retry_on, ..policy }),
             on_failure: actions.0,

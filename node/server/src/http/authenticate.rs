@@ -16,7 +16,7 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
     if access::is_public(request) {
         return Ok(None);
     }
-    let principal = principal(app, request.headers().clone()).await?;
+    let principal = principal(app, request.headers()).await?;
     request.extensions_mut().insert(principal);
     serve::begin(request)
 }
@@ -26,9 +26,9 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
 /// # Errors
 /// `unauthenticated` if the node has a token, and the headers have no valid one; `rate_limited` if the user sends too
 /// many requests.
-pub(crate) async fn principal(app: &App, headers: HeaderMap) -> Result<Principal, Problem> {
+pub(crate) async fn principal(app: &App, headers: &HeaderMap) -> Result<Principal, Problem> {
     match &app.authenticator {
         None => Ok(Principal::anonymous()),
-        Some(authenticator) => authenticator(headers).await,
+        Some(authenticator) => authenticator(headers.clone()).await,
     }
 }

@@ -95,7 +95,7 @@ impl UserStream {
             return true;
         }
         self.checked = Instant::now();
-        let user = principal(&self.app, self.headers.clone()).await;
+        let user = principal(&self.app, &self.headers).await;
         !user.is_err_and(|problem| problem.code == Code::Unauthenticated)
     }
 }

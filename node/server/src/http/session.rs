@@ -46,7 +46,7 @@ pub(crate) async fn create(State(app): State<App>, _: NoParams, headers: HeaderM
     let CreateSessionRequest { token } = read(&JsonBody::parse(&body)?)?;
     let credential = HeaderValue::try_from(format!("Bearer {token}"))
         .map_err(|_| Problem::new(Code::Unauthenticated, "the token has characters that no token has"))?;
-    let user = principal(&app, HeaderMap::from_iter([(header::AUTHORIZATION, credential)])).await?;
+    let user = principal(&app, &HeaderMap::from_iter([(header::AUTHORIZATION, credential)])).await?;
     let mut response = json(StatusCode::OK, &identity(&app, &user));
     if app.authenticator.is_some() {
         let token = user.session.unwrap_or(token);

@@ -137,7 +137,7 @@ fn unknown_secrets(state: &MachineState, definition: &Definition) -> Vec<FieldEr
 
 /// Returns true if both definitions have the same specs, exclusions, `start_at` and `end_at`.
 fn has_same_occurrences(old: &Definition, new: &Definition) -> bool {
-    (&old.specs, &old.exclude, old.window) == (&new.specs, &new.exclude, new.window)
+    (&old.specs, &old.exclude, &old.window) == (&new.specs, &new.exclude, &new.window)
 }
 
 /// Rejects exclusions that remove every scheduled time, or every one within the search limit. The limit depends only on
@@ -160,7 +160,7 @@ fn never_fires(
 /// Returns the occurrences of a definition without its exclusions.
 pub(super) fn without_exclusions(state: &MachineState, definition: &Definition) -> Option<Occurrences> {
     let mut texts = campanile_core::occurrences::ParseCache::default();
-    Occurrences::of_specs(&definition.specs, &[], definition.window, state, &mut texts).ok()
+    Occurrences::of_specs(&definition.specs, &[], *definition.window, state, &mut texts).ok()
 }
 
 /// Returns the problem that this node cannot evaluate a spec or an exclusion.

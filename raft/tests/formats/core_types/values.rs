@@ -111,7 +111,7 @@ pub(super) fn definition() -> Arc<Definition> {
             description: "b".into(),
             labels: [("team".into(), "x".into())].into_iter().collect(),
         }),
-        window: Window { start_at: Some(at(0)), end_at: Some(at(1_000)) },
+        window: Window { start_at: Some(at(0)), end_at: Some(at(1_000)) }.into(),
         max_firings: Some(9),
         concurrency_key: Some("db".into()),
         policy: Arc::new(Policy {
@@ -140,7 +140,7 @@ pub(super) fn definition() -> Arc<Definition> {
             })),
             expect_success_within: Some(Span::from_secs(7_200)),
         }),
-        on_failure: Some(Box::new(Action::Notify(Target::Queue(Box::new(QueueTarget {
+        on_failure: Some(Box::new(Action::Notify(Target::Queue(Arc::new(QueueTarget {
             queue: "told".into(),
             priority: -3,
             workers: Some(selection()),

@@ -117,7 +117,7 @@ fn definition() -> Arc<Definition> {
     Arc::new(Definition {
         policy: Arc::new(Policy { catch_up, ..Policy::default() }),
         has_limited_author: Since(true),
-        on_success: Some(definition::Action::Notify(Target::Queue(Box::new(handled))).into()),
+        on_success: Some(definition::Action::Notify(Target::Queue(Arc::new(handled))).into()),
         on_failure: Some(definition::Action::Notify(Target::Webhook(Box::new(webhook))).into()),
         ..Definition::new(Vec::new(), Target::Command(Box::new(command)))
     })
