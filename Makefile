@@ -12,6 +12,7 @@
 #   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
 #   make test-deploy  test the packages, image and manifests, and against real servers; says what it skips; parts need root
 #   make bench        benchmark three processes of the release build; also writes target/bench.json
+#   make bench-peers  run the same loads against Campanile and NATS; NATS=path names nats-server 2.14 or newer; needs Go
 #   make sim          simulate 200 clusters with random faults; SEED=7 runs one of them, TRACE=1 prints its events
 #   make determinism  run ten seeds with a debug and a release build, and compare the traces
 #   make soak         simulate 60 days of three nodes and 1,000 schedules without faults
@@ -27,7 +28,7 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy bench sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy bench bench-peers sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -140,6 +141,13 @@ bench: ui
 	@$(CARGO) build --release --locked -p campanile-cluster-tests --no-default-features --bin bench
 	target/release/bench
 	@if $(HAS_BROWSER); then node node/ui/test/speed.js; fi
+
+# LOADS="burst million" runs only these. LOADS="ten-million schedules" needs no NATS, and 10 GB of memory.
+bench-peers:
+	@[ -n "$(NATS)$(LOADS)" ] || { echo "error: name the peer: make bench-peers NATS=/path/to/nats-server" >&2; exit 2; }
+	@$(if $(BINARY),,echo "Building the release binary (some minutes the first time) ..."; \
+		$(CARGO) build --release --locked -p campanile --bin campanile)
+	go -C cluster-tests/peers run . -campanile "$(abspath $(or $(BINARY),target/release/campanile))" -nats "$(abspath $(NATS))" $(LOADS)
 
 SIM := -p campanile-cluster-tests --bin sim
 DETERMINISM := -p campanile-cluster-tests --test simulation same_seed -- --nocapture

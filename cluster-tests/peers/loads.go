@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// The requests in flight when each sets one timer.
+	clients = 64
+	// The workers, and the most firings that each takes at once.
+	workers, fetched = 8, 100
+	// How long memory can settle before it is read.
+	settling = 40 * time.Second
+)
+
+// payload has about 80 bytes.
+func payload(id int) string {
+	return fmt.Sprintf(`{"id":%d,"customer":"cus_%012x","kind":"trial-reminder","locale":"en-GB"}`, id, id*2654435761)
+}
+
+// inAMonth spreads timers that must not fire, one a second.
+func inAMonth(id int) time.Time {
+	return time.Now().Add(720*time.Hour + time.Duration(id)*time.Second)
+}
+
+// inParallel calls do for each number from first to last, and returns the first error.
+func inParallel(threads, first, last int, do func(number int) error) error {
+	var next atomic.Int64
+	errors := make(chan error, threads)
+	for range threads {
+		go func() {
+			var err error
+			for err == nil {
+				number := first + int(next.Add(1)) - 1
+				if number > last {
+					break
+				}
+				err = do(number)
+			}
+			errors <- err
+		}()
+	}
+	for range threads {
+		if err := <-errors; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func perSecond(count int, do func() error) float64 {
+	began := time.Now()
+	must(do())
+	return float64(count) / time.Since(began).Seconds()
+}
+
+// burst sets timers with one request each, and then delivers 50,000 others that have the same time.
+func burst(c *cluster, report report) {
+	const count = 50_000
+	report("timers set a second, one request each", perSecond(count, func() error {
+		return inParallel(clients, count+1, 2*count, func(id int) error { return c.set(id, inAMonth(id)) })
+	}))
+	due := time.Now().Add(8 * time.Second).Truncate(time.Second)
+	deliver(c, count, func(int) time.Time { return due })
+	report("50,000 due at once: delivered and settled a second", count/time.Since(due).Seconds())
+}
+
+// steady delivers 500 timers in each of 20 seconds.
+func steady(c *cluster, report report) {
+	first := time.Now().Add(4 * time.Second).Truncate(time.Second)
+	delays := deliver(c, 10_000, func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) })
+	report("500 due each second: delay p50, ms", quantile(delays, 0.5))
+	report("500 due each second: delay p99, ms", quantile(delays, 0.99))
+}
+
+// deliver sets timers, and waits until all are settled. It returns their delays in milliseconds.
+func deliver(c *cluster, count int, due func(id int) time.Time) (delays []float64) {
+	must(c.setAll(1, count, due))
+	if time.Now().After(due(1)) {
+		panic("the timers were due before all were set: use a machine that is not busy")
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	var lock sync.Mutex
+	var settled, doubled atomic.Int64
+	firings := map[int]string{}
+	c.consume(ctx, func(id int, firing string) {
+		lock.Lock()
+		defer lock.Unlock()
+		if first, isKnown := firings[id]; !isKnown {
+			firings[id], delays = firing, append(delays, time.Since(due(id)).Seconds()*1000)
+		} else if first != firing {
+			doubled.Add(1)
+		}
+	}, func() { settled.Add(1) })
+	waitFor("all timers", func() bool {
+		lock.Lock()
+		defer lock.Unlock()
+		return len(firings) == count && settled.Load() >= int64(count)
+	})
+	if doubled.Load() > 0 {
+		panic(fmt.Sprintf("%s fired %d timers twice", c.name(), doubled.Load()))
+	}
+	return delays
+}
+
+// million holds a million timers through a kill of all nodes.
+func million(c *cluster, report report) {
+	const count = 1_000_000
+	empty := c.resident()
+	report("memory of an empty node, MB", empty/1e6)
+	report("timers set a second, in batches", perSecond(count, func() error { return c.setAll(1, count, inAMonth) }))
+	time.Sleep(settling)
+	report("one million: memory for each timer, bytes", (c.resident()-empty)/count)
+	c.killAll()
+	report("one million: all nodes killed, until the first write, s", c.startAll())
+}
+
+// failover kills the leader three times while 100 schedules fire each second, and counts the firings of 30 s after each kill.
+func failover(c *cluster, report report) {
+	const schedules, kills, window = 100, 3, 30
+	must(inParallel(8, 1, schedules, c.everySecond))
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	var lock sync.Mutex
+	seen, last, longest := map[string]bool{}, time.Now(), time.Duration(0)
+	c.consume(ctx, func(_ int, firing string) {
+		lock.Lock()
+		defer lock.Unlock()
+		if !seen[firing] {
+			seen[firing], longest, last = true, max(longest, time.Since(last)), time.Now()
+		}
+	}, func() {})
+	// Each window starts at 0.9 of a second, when the firings of that second have arrived.
+	start := time.Now().Truncate(time.Second).Add(4900 * time.Millisecond)
+	time.Sleep(time.Until(start))
+	lock.Lock()
+	before := len(seen)
+	longest = 0
+	lock.Unlock()
+	for kill := range kills {
+		leader := c.waitForLeader()
+		c.kill(leader)
+		time.Sleep(20 * time.Second)
+		c.start(leader)
+		time.Sleep(time.Until(start.Add(time.Duration(kill+1) * window * time.Second)))
+	}
+	lock.Lock()
+	defer lock.Unlock()
+	report("firings lost in three kills of the leader, of 9,000", float64(schedules*kills*window-(len(seen)-before)))
+	report("longest pause between firings of every second, s", longest.Seconds())
+}

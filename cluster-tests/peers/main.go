@@ -1,0 +1,134 @@
+// Command peers runs the same loads against Campanile and NATS JetStream, alternately, and prints the medians.
+//
+//	peers -campanile BINARY [-nats BINARY] [-rounds 3] [LOAD...]
+//
+// Each load starts three durable nodes on loopback. docs/comparison.md has the method and the figures.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+)
+
+// A load measures some figures on a new cluster.
+type load struct {
+	name string
+	run  func(*cluster, report)
+	// alone is true for a load that only Campanile runs, once, and only if it is named.
+	alone bool
+}
+
+// A report records one figure.
+type report func(figure string, value float64)
+
+var loads = []load{
+	{name: "burst", run: burst},
+	{name: "steady", run: steady},
+	{name: "million", run: million},
+	{name: "failover", run: failover},
+	{name: "ten-million", run: tenMillion, alone: true},
+	{name: "schedules", run: millionSchedules, alone: true},
+}
+
+// results holds the values of each figure, by system.
+type results struct {
+	figures []string
+	values  map[[2]string][]float64
+}
+
+func main() {
+	campanilePath := flag.String("campanile", "", "the path of a release build of campanile")
+	natsPath := flag.String("nats", "", "the path of nats-server 2.14 or newer")
+	rounds := flag.Int("rounds", 3, "how often each system runs each load")
+	flag.Parse()
+	chosen := choose(flag.Args())
+	if *campanilePath == "" || *natsPath == "" && slices.ContainsFunc(chosen, func(l load) bool { return !l.alone }) {
+		usage("give the paths of both programs: make bench-peers NATS=/path/to/nats-server")
+	}
+	all := results{values: map[[2]string][]float64{}}
+	for _, load := range chosen {
+		if load.alone {
+			all.measure(load, newCampanile(*campanilePath))
+			continue
+		}
+		for range *rounds {
+			all.measure(load, newCampanile(*campanilePath))
+			all.measure(load, &jetStream{binary: *natsPath})
+		}
+	}
+	all.print()
+}
+
+func choose(names []string) (chosen []load) {
+	var known []string
+	for _, load := range loads {
+		known = append(known, load.name)
+		if slices.Contains(names, load.name) || len(names) == 0 && !load.alone {
+			chosen = append(chosen, load)
+		}
+	}
+	if len(chosen) < len(names) {
+		usage("the loads are " + strings.Join(known, ", "))
+	}
+	return chosen
+}
+
+func usage(remedy string) {
+	fmt.Fprintln(os.Stderr, "error:", remedy)
+	os.Exit(2)
+}
+
+func (r *results) measure(load load, system system) {
+	nodes := newCluster(system)
+	defer nodes.close()
+	nodes.startAll()
+	load.run(nodes, func(figure string, value float64) {
+		fmt.Fprintf(os.Stderr, "%-10s %s: %s\n", system.name(), figure, number(value))
+		if !slices.Contains(r.figures, figure) {
+			r.figures = append(r.figures, figure)
+		}
+		key := [2]string{figure, system.name()}
+		r.values[key] = append(r.values[key], value)
+	})
+}
+
+func (r *results) print() {
+	fmt.Println("| figure | Campanile | NATS | ratio |\n|---|---|---|---|")
+	for _, figure := range r.figures {
+		ours, theirs := median(r.values[[2]string{figure, "Campanile"}]), r.values[[2]string{figure, "NATS"}]
+		peer, ratio := "", ""
+		if len(theirs) > 0 {
+			peer = number(median(theirs))
+		}
+		if median(theirs) > 0 {
+			ratio = fmt.Sprintf("%.2f", ours/median(theirs))
+		}
+		fmt.Printf("| %s | %s | %s | %s |\n", figure, number(ours), peer, ratio)
+	}
+}
+
+func number(value float64) string {
+	if value < 100 {
+		return fmt.Sprintf("%.3g", value)
+	}
+	return fmt.Sprintf("%.0f", value)
+}
+
+func median(values []float64) float64 { return quantile(values, 0.5) }
+
+func quantile(values []float64, share float64) float64 {
+	if len(values) == 0 {
+		return 0
+	}
+	return slices.Sorted(slices.Values(values))[int(share*float64(len(values)-1))]
+}
+
+// must ends the run at an error. A panic, because deferred calls stop the nodes.
+func must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
