@@ -110,15 +110,23 @@ impl SnapshotHeader {
 /// # Errors
 /// Fails if it is larger than a reader accepts.
 pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
-    // A buffer that grows needs its old and its new memory at once. Room that is never written costs none.
-    let likely = machine.timer_usage().bytes as usize + machine.schedule_count() * 512;
-    let buffer = Vec::with_capacity(likely + likely / 4);
-    versioned::encode_into(
-        buffer,
-        Kind::Image,
-        machine.format_level(),
-        &core_image::MachineSnapshot::of(machine),
-    )
+    versioned::encode(Kind::Image, machine.format_level(), &core_image::MachineSnapshot::of(machine))
+}
+
+/// Saves what [`encode_machine`] returns, without holding it in memory. Blocking.
+///
+/// # Errors
+/// Fails if the machine cannot be encoded, or the file cannot be written.
+pub fn save_machine(
+    images: &SnapshotDir,
+    covered: &SnapshotHeader,
+    machine: &Machine,
+) -> Result<(), StorageError> {
+    let image = core_image::MachineSnapshot::of(machine);
+    let saved = images.save_with(covered.index(), &covered.to_bytes(), |out| {
+        versioned::write_image(out, machine.format_level(), &image).map_err(io::Error::other)
+    });
+    saved.map(drop)
 }
 
 /// Decodes a machine.
@@ -252,7 +260,8 @@ fn make_durable(
     covered: &SnapshotHeader,
     site: &SnapshotStore,
 ) -> Result<(), StorageError> {
-    let body = encode_machine(machine)?;
     site.syncer.sync()?;
-    site.save(covered, &body)
+    save_machine(&site.images, covered, machine)?;
+    site.newest.send_replace(Some(covered.clone()));
+    Ok(())
 }

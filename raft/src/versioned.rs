@@ -74,19 +74,26 @@ pub fn encode<T: Serialize + ?Sized>(
     version: FormatVersion,
     value: &T,
 ) -> Result<Vec<u8>, CodecError> {
-    encode_into(Vec::with_capacity(128), kind, version, value)
+    encode_at(kind, version, || codec::encode(kind, version.0, value))
 }
 
-/// Like [`encode`], into an empty buffer.
-pub(crate) fn encode_into<T: Serialize + ?Sized>(
-    buffer: Vec<u8>,
+/// Writes what [`encode`] returns for a snapshot.
+pub(crate) fn write_image(
+    out: &mut impl std::io::Write,
+    version: FormatVersion,
+    value: &impl Serialize,
+) -> Result<(), CodecError> {
+    encode_at(Kind::Image, version, || codec::write_image(out, version.0, value))
+}
+
+fn encode_at<T>(
     kind: Kind,
     version: FormatVersion,
-    value: &T,
-) -> Result<Vec<u8>, CodecError> {
+    encode: impl FnOnce() -> Result<T, CodecError>,
+) -> Result<T, CodecError> {
     let too_new =
         |NeedsUpgrade { needed, .. }| CodecError::NeedsSchema { kind, schema: version.0, needed: needed.0 };
-    version.scope(|| codec::encode_into(buffer, kind, version.0, value)).map_err(too_new)?
+    version.scope(encode).map_err(too_new)?
 }
 
 /// Checks that a format version has everything in a value. This costs nothing at the newest version.

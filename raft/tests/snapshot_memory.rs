@@ -12,7 +12,8 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
-use campanile_raft::snapshot::encode_machine;
+use campanile_raft::snapshot::{SnapshotHeader, encode_machine, save_machine};
+use campanile_storage::snapshot::SnapshotDir;
 
 const SCHEDULES: usize = 100_000;
 
@@ -47,7 +48,7 @@ fn status(name: &str) -> Option<u64> {
 }
 
 #[test]
-fn a_snapshot_needs_less_than_twice_the_memory_of_the_state() {
+fn a_snapshot_needs_less_than_a_quarter_of_the_memory_of_the_state() {
     let Some(empty) = status("VmRSS:") else { return };
     let machine = machine();
     let state = status("VmRSS:").unwrap() - empty;
@@ -55,12 +56,17 @@ fn a_snapshot_needs_less_than_twice_the_memory_of_the_state() {
     if fs::write("/proc/self/clear_refs", "5").is_err() {
         return;
     }
+    let dir = tempfile::tempdir().unwrap();
+    let images = SnapshotDir::open(dir.path()).unwrap();
+    let covered = SnapshotHeader { last: None, membership: Default::default(), ledger: Default::default() };
     let before = status("VmRSS:").unwrap();
-    let bytes = encode_machine(&machine).unwrap();
-    let extra = status("VmHWM:").unwrap() - before;
+    save_machine(&images, &covered, &machine).unwrap();
+    let extra = status("VmHWM:").unwrap().saturating_sub(before);
+    let bytes = images.latest().unwrap().image.unwrap().body;
+    assert!(bytes == encode_machine(&machine).unwrap(), "the file has other bytes");
     println!("state {state}, image {}, beside the state {extra}", bytes.len());
     let last = ScheduleName::parse(&format!("job-{}", SCHEDULES - 1)).unwrap();
     assert!(machine.named(&last).is_some());
     assert!(state > SCHEDULES as u64 * 100, "{state} bytes of {SCHEDULES} schedules");
-    assert!(extra < 2 * state, "{extra} bytes beside a state of {state}");
+    assert!(extra < state / 4, "{extra} bytes beside a state of {state}");
 }

@@ -14,6 +14,8 @@
 
 mod kind;
 
+use std::io::Write;
+
 use bincode::{
     config::{Configuration, Fixint, LittleEndian},
     serde::decode_from_slice,
@@ -26,7 +28,7 @@ pub use kind::Kind;
 /// so a damaged length cannot exhaust the memory.
 pub const BODY_LIMIT: usize = 64 << 20;
 
-/// The maximum body size of a [`Kind::Image`], in bytes. A million schedules take about 200 MiB.
+/// The maximum body size of a [`Kind::Image`], in bytes. A million schedules take about 500 MB.
 pub const SNAPSHOT_LIMIT: usize = 4 << 30;
 
 /// The size of the header: one byte of kind, two of schema.
@@ -118,19 +120,7 @@ pub enum CodecError {
 /// [`CodecError::TooLarge`] if a reader would reject the result, [`CodecError::Unencodable`] if the type
 /// cannot be encoded.
 pub fn encode<T: Serialize + ?Sized>(kind: Kind, schema: u16, value: &T) -> Result<Vec<u8>, CodecError> {
-    encode_into(Vec::with_capacity(128), kind, schema, value)
-}
-
-/// Like [`encode`], into an empty buffer. One that is large enough is never copied while it grows.
-///
-/// # Errors
-/// As [`encode`].
-pub fn encode_into<T: Serialize + ?Sized>(
-    mut bytes: Vec<u8>,
-    kind: Kind,
-    schema: u16,
-    value: &T,
-) -> Result<Vec<u8>, CodecError> {
+    let mut bytes = Vec::with_capacity(128);
     bytes.push(kind as u8);
     bytes.extend_from_slice(&schema.to_le_bytes());
     let written = match kind {
@@ -143,6 +133,19 @@ pub fn encode_into<T: Serialize + ?Sized>(
     match bytes.len() - HEADER {
         size if size > kind.limit() => Err(CodecError::TooLarge { kind, bytes: size }),
         _ => Ok(bytes),
+    }
+}
+
+/// Writes what [`encode`] returns for a [`Kind::Image`], without holding it in memory.
+///
+/// # Errors
+/// As [`encode`]. A failed write is [`CodecError::Unencodable`].
+pub fn write_image<T: Serialize>(out: &mut impl Write, schema: u16, value: &T) -> Result<(), CodecError> {
+    let kind = Kind::Image;
+    match bincode::serde::encode_into_std_write((kind as u8, schema, value), out, bincode::config::legacy()) {
+        Ok(size) if size - HEADER > kind.limit() => Err(CodecError::TooLarge { kind, bytes: size - HEADER }),
+        Ok(_) => Ok(()),
+        Err(error) => Err(CodecError::Unencodable { kind, why: error.to_string() }),
     }
 }
 

@@ -7,7 +7,8 @@
 //! a snapshot refers to (ledger rows, the end of the log) before it calls `save`.
 
 use std::{
-    io::Write,
+    fs::File,
+    io::{self, BufWriter, Seek, Write},
     path::{Path, PathBuf},
 };
 
@@ -20,6 +21,8 @@ const VERSION: u16 = 1;
 const HEADER: usize = 8 + 2 + 8 + 4 + 8 + 4;
 /// The newest snapshot, and one in case it is damaged.
 const KEPT: usize = 2;
+/// The size of the writes of a body.
+const BUFFER: usize = 256 << 10;
 const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".snap";
 
@@ -50,6 +53,30 @@ pub struct Latest {
     pub damaged: Vec<StorageError>,
 }
 
+/// Writes the body of a snapshot, and computes its length and checksum.
+#[derive(Debug)]
+pub struct BodyWriter<'a> {
+    file: &'a mut File,
+    len: u64,
+    crc: u32,
+    /// Keeps the first error and ignores later writes. An encoder would hide the kind of the error, such as a full disk.
+    written: io::Result<()>,
+}
+
+impl Write for BodyWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.written.is_ok() {
+            self.written = self.file.write_all(bytes);
+            (self.len, self.crc) = (self.len + bytes.len() as u64, crc32c::crc32c_append(self.crc, bytes));
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 impl SnapshotDir {
     /// Opens or creates the directory. Removes temporary files of an interrupted `save`.
     ///
@@ -68,12 +95,32 @@ impl SnapshotDir {
     /// # Errors
     /// `NoSpace` and `Io`. The existing snapshots are unchanged.
     pub fn save(&self, index: u64, meta: &[u8], body: &[u8]) -> Result<PathBuf, StorageError> {
+        self.save_with(index, meta, |out| out.write_all(body))
+    }
+
+    /// Like [`SnapshotDir::save`], with a body that is written while it is encoded.
+    ///
+    /// # Errors
+    /// As [`SnapshotDir::save`]. An error of `encode` is `Io`.
+    pub fn save_with(
+        &self,
+        index: u64,
+        meta: &[u8],
+        encode: impl FnOnce(&mut BufWriter<BodyWriter<'_>>) -> io::Result<()>,
+    ) -> Result<PathBuf, StorageError> {
         let path = self.path(index);
         let written = files::write_atomically(&path, |file| {
-            file.write_all(&header(index, meta, body))?;
-            file.write_all(meta)?;
-            file.write_all(body)?;
-            file.write_all(&crc32c::crc32c(body).to_le_bytes())
+            file.write_all(&[&[0; HEADER], meta].concat())?;
+            let mut out =
+                BufWriter::with_capacity(BUFFER, BodyWriter { file, len: 0, crc: 0, written: Ok(()) });
+            let encoded = encode(&mut out);
+            out.flush()?;
+            let BodyWriter { len, crc, written, .. } = out.into_parts().0;
+            written?;
+            encoded?;
+            file.write_all(&crc.to_le_bytes())?;
+            file.rewind()?;
+            file.write_all(&header(index, meta, len))
         });
         written.map_err(|source| StorageError::io("saving a snapshot", source))?;
         let saved = self.saved()?;
@@ -148,13 +195,13 @@ fn paths(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     entries.map(path).collect()
 }
 
-fn header(index: u64, meta: &[u8], body: &[u8]) -> Vec<u8> {
+fn header(index: u64, meta: &[u8], body_len: u64) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER);
     bytes.extend_from_slice(&MAGIC);
     bytes.extend_from_slice(&VERSION.to_le_bytes());
     bytes.extend_from_slice(&index.to_le_bytes());
     bytes.extend_from_slice(&u32::try_from(meta.len()).expect("a meta of less than 4 GiB").to_le_bytes());
-    bytes.extend_from_slice(&(body.len() as u64).to_le_bytes());
+    bytes.extend_from_slice(&body_len.to_le_bytes());
     let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes), meta);
     bytes.extend_from_slice(&crc.to_le_bytes());
     bytes
@@ -164,7 +211,7 @@ fn read(path: &Path, index: u64) -> Result<SnapshotFile, StorageError> {
     let mut bytes = std::fs::read(path).map_err(|source| StorageError::io("reading a snapshot", source))?;
     let (meta, body) = parse(path, &bytes)?;
     // Builds the header again from the parsed values, which compares all its fields at once.
-    if bytes[..HEADER] != header(index, meta, body) {
+    if bytes[..HEADER] != header(index, meta, body.len() as u64) {
         return Err(StorageError::corrupt(path, "its header does not match its content"));
     }
     let (meta, start, len) = (meta.to_vec(), HEADER + meta.len(), body.len());

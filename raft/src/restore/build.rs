@@ -88,8 +88,7 @@ fn build(options: &Options, staged: &Path, fresh: &Path) -> Result<Restored, Res
         membership: StoredMembership::new(Some(last), membership),
         ledger: head,
     };
-    let body = snapshot::encode_machine(&machine).map_err(SnapshotError::from)?;
-    SnapshotDir::open(&images)?.save(covered.index(), &covered.to_bytes(), &body)?;
+    snapshot::save_machine(&SnapshotDir::open(&images)?, &covered, &machine)?;
     create_log(options, &log, last, node)?;
     Identity::new(&options.cluster, node.0, Origin::Founder).write(fresh)?;
     Ok(Restored { backup: backup.index(), index: LogIndex(last.index), node })

@@ -136,3 +136,17 @@ fn the_image_format_is_unchanged() {
     assert_eq!(hex, golden);
     assert_eq!(path.file_name().unwrap(), "snapshot-00000000000000000007.snap");
 }
+
+#[test]
+fn a_body_that_cannot_be_encoded_leaves_no_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let images = SnapshotDir::open(dir.path()).unwrap();
+    save(&images, 1);
+    let saved = images.save_with(2, b"meta", |out| {
+        std::io::Write::write_all(out, &vec![7; 1 << 20])?;
+        Err(std::io::Error::other("too large"))
+    });
+    assert!(saved.unwrap_err().to_string().contains("too large"));
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+    assert_eq!(images.latest().unwrap().image, Some(image(1)));
+}
