@@ -189,7 +189,7 @@ fn name(index: u64) -> String {
 
 fn paths(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let entries = std::fs::read_dir(dir).map_err(|source| StorageError::open(dir, source))?;
-    let path = |entry: std::io::Result<std::fs::DirEntry>| {
+    let path = |entry: io::Result<std::fs::DirEntry>| {
         entry.map(|entry| entry.path()).map_err(|source| StorageError::open(dir, source))
     };
     entries.map(path).collect()
