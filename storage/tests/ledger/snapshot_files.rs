@@ -146,7 +146,7 @@ fn a_body_that_cannot_be_encoded_leaves_no_file() {
         std::io::Write::write_all(out, &vec![7; 1 << 20])?;
         Err(std::io::Error::other("too large"))
     });
-    assert!(saved.unwrap_err().to_string().contains("too large"));
+    assert!(format!("{:?}", saved.unwrap_err()).contains("too large"));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     assert_eq!(images.latest().unwrap().image, Some(image(1)));
 }
