@@ -30,9 +30,9 @@ fn names_and_schedules_agree(machine: &Machine) -> Result<(), String> {
     if machine.names.len() != machine.schedules.len() {
         return Err(format!("{} names for {} schedules", machine.names.len(), machine.schedules.len()));
     }
-    for (name, uid) in &machine.names {
-        if machine.schedule(*uid).is_none_or(|schedule| schedule.name != *name || schedule.uid != *uid) {
-            return Err(format!("the name {name} has no matching schedule"));
+    for (uid, schedule) in &machine.schedules {
+        if schedule.uid != *uid || machine.names.get(&schedule.name) != Some(*uid) {
+            return Err(format!("the name {} has no matching schedule", schedule.name));
         }
     }
     Ok(())

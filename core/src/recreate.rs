@@ -81,7 +81,7 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
             new.apply(name, at, Operation::PauseQueue(PauseQueue { name: name.clone(), note, request }));
         }
     }
-    for schedule in old.names.values().filter_map(|uid| old.schedule(*uid)) {
+    for schedule in old.by_name(std::ops::Bound::Unbounded) {
         new.create(schedule, at);
         old.timers_of(schedule.uid).into_iter().for_each(|timers| new.set_timers(schedule, timers, at));
     }

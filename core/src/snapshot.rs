@@ -207,7 +207,7 @@ impl MachineSnapshot {
             state.insert_backfill(Arc::unwrap_or_clone(backfill));
         }
         for schedule in self.schedules {
-            if state.schedules.contains_key(&schedule.uid) || state.names.contains_key(&schedule.name) {
+            if state.schedules.contains_key(&schedule.uid) || state.names.get(&schedule.name).is_some() {
                 return Err(InvalidSnapshot(format!("schedule {} is in it twice", schedule.name)));
             }
             state.insert(Arc::unwrap_or_clone(schedule));

@@ -6,6 +6,7 @@
 
 mod calendars;
 mod ended;
+mod names;
 mod notices;
 mod resources;
 mod retention;
@@ -65,7 +66,7 @@ pub struct MachineState {
     /// The id for the next node that joins.
     pub(crate) next_node: NodeId,
     pub(crate) identities: Identities,
-    pub(crate) names: OrdMap<ScheduleName, ScheduleUid>,
+    pub(crate) names: names::NameIndex,
     pub(crate) schedules: OrdMap<ScheduleUid, Arc<Schedule>>,
     pub(crate) firings: OrdMap<FiringId, Arc<Firing>>,
     /// The timers that wait. No set is empty.
@@ -141,7 +142,7 @@ impl Default for MachineState {
             current_leader: Leader::default(),
             next_node: NodeId(FIRST_JOINED_NODE),
             identities: Identities::default(),
-            names: OrdMap::new(),
+            names: names::NameIndex::default(),
             schedules: OrdMap::new(),
             firings: OrdMap::new(),
             timers: OrdMap::new(),
@@ -218,12 +219,12 @@ impl MachineState {
     /// Returns the schedule with this name.
     #[must_use]
     pub fn named(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
-        self.schedules.get(self.names.get(name)?)
+        self.schedules.get(&self.names.get(name)?)
     }
 
     /// Returns the schedules in the order of their names, starting at `from`.
     pub fn by_name(&self, from: Bound<ScheduleName>) -> impl Iterator<Item = &Arc<Schedule>> {
-        self.names.range((from, Bound::Unbounded)).filter_map(|(_, uid)| self.schedules.get(uid))
+        self.names.iter_from(from).filter_map(|uid| self.schedules.get(&uid))
     }
 
     /// Returns the number of schedules.
@@ -297,7 +298,7 @@ impl MachineState {
         self.due.insert(&schedule);
         self.count_names(&schedule.definition, 1);
         self.ended.add_namespace(schedule.name.namespace());
-        self.names.insert(schedule.name.clone(), schedule.uid);
+        self.names.set(&schedule.name, Some(schedule.uid));
         let before = self.schedules.insert(schedule.uid, Arc::new(schedule));
         assert!(before.is_none(), "a new schedule has the uid of an existing one");
     }
@@ -309,7 +310,7 @@ impl MachineState {
         let schedule = self.schedules.remove(&uid)?;
         self.due.remove(&schedule);
         self.count_names(&schedule.definition, -1);
-        self.names.remove(&schedule.name);
+        self.names.set(&schedule.name, None);
         self.set_success_due(uid, None);
         self.roster.remove_schedule(uid);
         Some(schedule)
