@@ -6,10 +6,12 @@
 //! is a parameter.
 
 pub mod action;
+pub mod after;
 pub mod apply;
 pub mod as_of;
 pub mod audit;
 pub mod backfill;
+pub mod backup;
 pub mod calendar;
 pub mod cluster;
 pub mod command;
@@ -26,7 +28,10 @@ pub mod lease;
 pub mod lease_batch;
 pub mod lease_id;
 pub mod ledger;
+pub mod maintenance;
+pub mod mask;
 pub mod merge_patch;
+pub mod namespace;
 pub mod notify;
 pub mod object_reader;
 pub mod outage;
@@ -35,6 +40,7 @@ pub mod overview;
 pub mod page;
 pub mod parse_definition;
 pub mod payload;
+pub mod ping;
 pub mod policy;
 pub mod preview;
 pub mod problem;

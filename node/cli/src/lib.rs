@@ -39,7 +39,9 @@ mod io;
 mod ledger;
 mod local_time;
 mod logs;
+mod maintenance;
 mod manifest;
+mod namespace;
 mod notify;
 mod ordered;
 mod outage;
@@ -64,6 +66,7 @@ mod yaml;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use campanile_core::maintenance::MaintenanceKind;
 use clap::{CommandFactory, Parser, Subcommand};
 
 pub use args::DemoArgs;
@@ -127,7 +130,13 @@ enum Command {
     DeadLetter(RemoteArgs<dead_letter::DeadLetterCommand>),
     /// Manage queues: waiting firings, limits, pauses
     Queue(RemoteArgs<queue::QueueCommand>),
-    /// Manage the secrets that sign webhook requests
+    /// Manage freezes: times in which schedules do not run
+    Freeze(RemoteArgs<maintenance::MaintenanceCommand>),
+    /// Manage silences: times in which no message about schedules is sent
+    Silence(RemoteArgs<maintenance::MaintenanceCommand>),
+    /// Show namespaces, and limit their schedules, timers and firings
+    Namespace(RemoteArgs<namespace::NamespaceCommand>),
+    /// Manage secrets: passwords, keys and URLs for jobs and recipients
     Secret(RemoteArgs<secret::SecretCommand>),
     /// Manage API tokens: what programs and people can do
     Token(RemoteArgs<token::TokenCommand>),
@@ -139,7 +148,7 @@ enum Command {
         #[command(subcommand)]
         command: cert::CertCommand,
     },
-    /// Test the messages that people get about failed runs
+    /// Set who gets messages about failed runs, and test them
     Notify(RemoteArgs<notify::NotifyCommand>),
     /// Run the commands of schedules on this machine
     Worker(WorkerArgs),
@@ -261,6 +270,9 @@ fn client_command(command: Command, io: &mut Io<'_>) -> Result<(), CliError> {
         }
         Command::DeadLetter(args) => runtime.block_on(dead_letter::run(args, io)),
         Command::Queue(args) => runtime.block_on(queue::run(args, io)),
+        Command::Freeze(args) => runtime.block_on(maintenance::run(MaintenanceKind::Freeze, args, io)),
+        Command::Silence(args) => runtime.block_on(maintenance::run(MaintenanceKind::Silence, args, io)),
+        Command::Namespace(args) => runtime.block_on(namespace::run(args, io)),
         Command::Secret(args) => runtime.block_on(secret::run(args, io)),
         Command::Token(args) => runtime.block_on(token::run(args, io)),
         Command::Audit(args) => runtime.block_on(audit::run(args, io)),

@@ -34,6 +34,7 @@ mod lanes;
 mod leases;
 mod ledger;
 mod ledger_stream;
+mod maintenance;
 mod middleware;
 mod namespaces;
 mod not_found;
@@ -43,10 +44,12 @@ mod operations;
 mod outages;
 mod output;
 mod overview;
+mod pings;
 mod preconditions;
 mod preview;
 mod query;
 mod queues;
+mod quotas;
 pub(crate) mod response;
 mod schedules;
 mod secrets;
@@ -62,9 +65,9 @@ mod workers;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use axum::Router;
 use axum::middleware::from_fn_with_state;
-use axum::routing::get;
+use axum::routing::{get, post};
+use axum::{Extension, Router};
 use campanile_core::command::Origin;
 use campanile_core::id::NodeId;
 use futures_util::future::BoxFuture;
@@ -154,9 +157,14 @@ pub struct AppState {
 /// Returns the router for the API address of a node.
 pub fn router(app: App) -> Router {
     let handlers = handlers(&app).layer(from_fn_with_state(app.clone(), middleware::run_for_user));
+    let record = Router::new().route(pings::ROUTE, post(pings::record)).with_state(app.clone());
+    let record = record.layer(from_fn_with_state(app.clone(), middleware::run_own));
+    let ping = get(pings::receive).post(pings::receive).layer(Extension(pings::Recorder(record)));
     let open = Router::new()
         .route("/livez", get(health::livez))
         .route("/readyz", get(health::readyz))
+        .route("/ping/{uuid}", ping.clone())
+        .route("/ping/{uuid}/{signal}", ping)
         .route("/", get(dashboard::page))
         .route("/app.js", get(dashboard::script))
         .route("/app.css", get(dashboard::styles))
@@ -262,5 +270,15 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(backup::restore),
         routes!(hosts::list),
         routes!(notify::test),
+        routes!(notify::list, notify::put_of_cluster, notify::delete_of_cluster),
+        routes!(notify::put, notify::delete),
+        routes!(maintenance::freezes::list),
+        routes!(maintenance::freezes::put, maintenance::freezes::delete),
+        routes!(maintenance::silences::list),
+        routes!(maintenance::silences::put, maintenance::silences::delete),
+        routes!(quotas::list),
+        routes!(quotas::put),
+        routes!(pings::record),
+        routes!(pings::url),
     ]
 }

@@ -82,13 +82,16 @@ pub(super) async fn run(
     let root = args.root.as_deref().unwrap_or(Path::new("/"));
     let crontabs = Crontabs::read(root)?;
     let machine = Machine::of(args, root)?;
-    let imports = convert(&machine, &crontabs, &args.shared, root, io);
+    let mut imports = convert(&machine, &crontabs, &args.shared, root, io);
+    let all = imports.iter_mut().flat_map(|(_, import)| &mut import.schedules);
+    let secrets = super::Secrets::extract(all, args.shared.secrets, io);
     let schedules = || {
         let files = imports.iter();
         files.flat_map(|(file, import)| import.schedules.iter().map(move |found| (file, found)))
     };
     if !args.shared.apply {
         super::print(io, schedules().map(|(file, found)| (format!("{file}, line {}", found.line), found)))?;
+        secrets.print_needed(io);
     }
     check_readable(&crontabs)?;
     let has_lost_lines = imports.iter().any(|(_, import)| import.error_count() > 0);
@@ -113,6 +116,7 @@ pub(super) async fn run(
             update.check_deletions()?;
         }
         step = if update.is_switched() { steps.after_update() } else { steps.while_paused() };
+        secrets.store(&client, io).await?;
         update.apply(&client, io).await?;
     }
     super::print_next_step(io, &step);

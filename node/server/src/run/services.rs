@@ -132,6 +132,10 @@ impl NodeServices {
         );
         let sender = setting.sender.with_outputs(setting.outputs).with_secret_cipher(setting.secrets.clone());
         let tools = tools(sender, setting.limits, clock, &metrics, &service);
+        let tools = DispatchContext {
+            backups: setting.keeping.as_ref().map(|keeping| keeping.backups.clone()),
+            ..tools
+        };
         let gauges = Arc::new(MetricsSource {
             consensus: consensus.clone(),
             cluster: Arc::clone(&cluster),
@@ -291,5 +295,14 @@ fn tools(
 ) -> DispatchContext {
     let (limiter, attempts) = (Arc::new(DispatchLimiter::new(limits)), TaskTracker::new());
     let (quorum, lease_commands) = (Arc::clone(service.cluster_handle()), service.lease_commands().clone());
-    DispatchContext { sender, limiter, attempts, clock, metrics: Arc::clone(metrics), quorum, lease_commands }
+    DispatchContext {
+        sender,
+        backups: None,
+        limiter,
+        attempts,
+        clock,
+        metrics: Arc::clone(metrics),
+        quorum,
+        lease_commands,
+    }
 }
