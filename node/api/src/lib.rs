@@ -50,6 +50,7 @@ pub mod schedule;
 pub mod schedule_commands;
 pub mod secret;
 pub mod sign;
+pub mod sign_in;
 pub mod size;
 pub mod spec;
 pub mod stats;

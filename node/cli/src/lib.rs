@@ -21,6 +21,7 @@ mod cert;
 mod cluster;
 mod cluster_files;
 mod connection;
+mod context;
 mod create;
 mod dead_letter;
 mod diff;
@@ -38,6 +39,7 @@ mod init;
 mod io;
 mod ledger;
 mod local_time;
+mod login;
 mod logs;
 mod maintenance;
 mod manifest;
@@ -111,6 +113,18 @@ enum Command {
         /// The selected command.
         #[command(subcommand)]
         command: ConfigCommand,
+    },
+    /// Sign in to a cluster with OpenID Connect
+    Login(login::LoginArgs),
+    /// End the sign-in of a context
+    Logout(login::LogoutArgs),
+    /// Show as which user commands run, and what it can do
+    Whoami(login::WhoamiArgs),
+    /// Manage contexts: names for clusters, with their nodes and credentials
+    Context {
+        /// The selected command.
+        #[command(subcommand)]
+        command: context::ContextCommand,
     },
     /// Manage schedules: list, show, create, pause, trigger
     Schedule(RemoteArgs<schedule::ScheduleCommand>),
@@ -258,6 +272,10 @@ fn client_command(command: Command, io: &mut Io<'_>) -> Result<(), CliError> {
     // A client command waits for one response at a time, so one thread is enough.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match command {
+        Command::Login(args) => runtime.block_on(login::login(args, io)),
+        Command::Logout(args) => runtime.block_on(login::logout(args, io)),
+        Command::Whoami(args) => runtime.block_on(login::whoami(args, io)),
+        Command::Context { command } => runtime.block_on(context::run(command, io)),
         Command::Schedule(args) => runtime.block_on(schedule::run(args, io)),
         Command::Timer(args) => runtime.block_on(timer::run(args, io)),
         Command::Agenda(args) => runtime.block_on(agenda::run(args, io)),

@@ -55,6 +55,7 @@ mod schedules;
 mod secrets;
 mod serve;
 mod session;
+mod sign_in;
 mod stats;
 mod timeline;
 mod timers;
@@ -75,6 +76,7 @@ use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
 use crate::auth::Authenticator;
+use crate::auth::oidc::SignIn;
 use crate::metrics;
 use crate::service::Service;
 use campanile_api::problem::Problem;
@@ -142,6 +144,8 @@ pub struct AppState {
     pub service: Arc<Service>,
     /// Authenticates requests. `None` if the node has no token: then all local programs are `anonymous`.
     pub authenticator: Option<Authenticator>,
+    /// Signs users in at the OIDC issuer. `None` if no client is configured.
+    pub sign_in: Option<Arc<SignIn>>,
     /// The content of `/metrics`.
     pub metrics: MetricsText,
     /// The content of `/readyz`.
@@ -263,6 +267,13 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(cluster::accept_clock),
         routes!(session::whoami),
         routes!(session::create, session::delete),
+        routes!(sign_in::provider),
+        routes!(sign_in::authorize),
+        routes!(sign_in::callback),
+        routes!(sign_in::device),
+        routes!(sign_in::device_token),
+        routes!(sign_in::refresh),
+        routes!(sign_in::revoke),
         routes!(tokens::list, tokens::create),
         routes!(tokens::get, tokens::delete),
         routes!(tokens::rotate),

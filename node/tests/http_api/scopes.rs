@@ -45,7 +45,13 @@ enum Bound {
 
 const TABLE: [(&[&str], Bound, &str); 19] = [
     (METRICS, Bound::All, "GET /metrics"),
-    (ANYONE, Bound::All, "GET /v1/openapi.json GET /v1/whoami POST /v1/session DELETE /v1/session"),
+    (
+        ANYONE,
+        Bound::All,
+        "GET /v1/openapi.json GET /v1/whoami POST /v1/session DELETE /v1/session GET /v1/session/provider \
+         POST /v1/session/authorize POST /v1/session/callback POST /v1/session/device POST /v1/session/device/token \
+         POST /v1/session/refresh POST /v1/session/revoke",
+    ),
     (
         READ,
         Bound::All,

@@ -16,7 +16,7 @@ use clap::Args;
 use super::SharedArgs;
 use super::worker_options::WorkerOptions;
 use crate::args::{self, Connect};
-use crate::connection::connect;
+use crate::connection::{connect, with_context};
 use crate::error::{CliError, ExitStatus};
 use crate::importers::crontab::{CrontabOptions, read_machine};
 use crate::importers::{CommandTarget, Import, Severity, hash};
@@ -102,8 +102,9 @@ pub(super) async fn run(
         let hint = "no line in etc/crontab, etc/cron.d or var/spool/cron below it gives a schedule";
         return Err(CliError::usage(format!("{}: nothing to import", root.display()), hint));
     };
+    let flags = &with_context(connection)?;
     let steps =
-        Steps { machine: &machine, worker, connection, cron: crontabs.cron.service(), has_lost_lines };
+        Steps { machine: &machine, worker, connection: flags, cron: crontabs.cron.service(), has_lost_lines };
     let mut step = steps.before_apply();
     if args.shared.apply {
         let client = connect(connection)?;

@@ -214,6 +214,7 @@ fn setting(
             .preferred_leader
             .as_ref()
             .map(|node| *node == config.peer.advertise),
+        sign_in: oidc::sign_in(config, oidc.as_ref())?,
         gate: config.api.token.clone().map(|admin| {
             let consensus = consensus.clone();
             auth::authenticator(AuthOptions {

@@ -27,6 +27,7 @@ use super::metrics_snapshot::MetricsSource;
 use super::raft_cluster::RaftCluster;
 use super::readiness::{self, ShutdownFlag};
 use crate::auth::Authenticator;
+use crate::auth::oidc::SignIn;
 use crate::clock::Clock;
 use crate::clock::skew::ClockSkewPolicy;
 use crate::cluster_handle::ClusterHandle;
@@ -74,6 +75,8 @@ pub struct NodeDependencies {
     pub is_preferred_leader: Option<bool>,
     /// Authenticates requests. `None` if no token is configured.
     pub gate: Option<Authenticator>,
+    /// Signs users in at the OIDC issuer. `None` if no client is configured.
+    pub sign_in: Option<Arc<SignIn>>,
     /// The certificate of the API. `None` if it does not use TLS.
     pub api_certificate: Option<Arc<CertificateStore>>,
     /// Creates and restores backups. `None` if there is no disk.
@@ -146,6 +149,7 @@ impl NodeServices {
         let app = Arc::new(AppState {
             service,
             authenticator: setting.gate,
+            sign_in: setting.sign_in,
             metrics: Arc::new(move |format| Arc::clone(&gauges).text(format).boxed()),
             hosts: {
                 let (limiter, consensus) = (Arc::clone(&tools.limiter), consensus.clone());
