@@ -49,13 +49,7 @@ pub mod secret;
 
 pub mod token;
 
-pub mod namespace;
-
-pub mod maintenance;
-
 pub mod follow_up;
-
-pub mod join;
 
 pub mod dead_letter;
 

@@ -9,7 +9,6 @@ mod attempts;
 mod calendars;
 mod context;
 mod decide;
-mod joins;
 mod lifecycle;
 mod monotonic;
 mod on_demand;
@@ -45,7 +44,6 @@ pub struct Verifier {
     schedules: BTreeMap<ScheduleUid, ScheduleTracker>,
     backfills: Backfills,
     timers: TimerTrackers,
-    joins: joins::JoinTracker,
     checker: CheckerState,
     /// The log entry of the last row.
     entry: LogIndex,
@@ -87,7 +85,6 @@ impl Verifier {
             schedules: BTreeMap::new(),
             backfills: Backfills::default(),
             timers: TimerTrackers::new(),
-            joins: joins::JoinTracker::default(),
             checker: CheckerState {
                 scope,
                 findings: Findings::default(),
@@ -126,7 +123,6 @@ impl Verifier {
         }
         self.checker.order.record(place, row, &mut self.checker.findings);
         self.track_timers(place, row);
-        self.track_joins(place, row);
         self.handle_row(place, row);
     }
 

@@ -321,7 +321,6 @@ impl SimNode {
             records: HistoryStore::new(consensus.ledger()),
             is_preferred_leader: None,
             gate: None,
-            sign_in: None,
             api_certificate: None,
             keeping: None,
             outputs: None,

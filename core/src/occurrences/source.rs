@@ -85,7 +85,7 @@ impl CompiledSpec {
     }
 }
 
-pub(super) fn normal(at: Timestamp) -> Occurrence {
+fn normal(at: Timestamp) -> Occurrence {
     Occurrence { at, note: DstEffect::Normal }
 }
 

@@ -181,8 +181,6 @@ impl DecisionRange {
                 | SkipReason::Overlap
                 | SkipReason::Superseded
                 | SkipReason::Backlog
-                | SkipReason::Frozen(_)
-                | SkipReason::NamespaceLimit(_)
                 | SkipReason::NoWorker,
             ) => false,
         }

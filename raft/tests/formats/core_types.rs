@@ -5,7 +5,6 @@
 mod commands;
 mod events;
 mod machine;
-mod teams;
 mod values;
 mod version_5;
 

@@ -16,5 +16,3 @@ mod client_calls;
 mod workers;
 
 mod timers;
-
-mod after;

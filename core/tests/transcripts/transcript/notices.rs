@@ -34,9 +34,8 @@ pub fn all(machine: &Machine) -> Vec<String> {
 
 fn line(notice: &Notice) -> String {
     let workers: String = notice.workers.0.iter().map(|name| format!(" worker={name}")).collect();
-    let silenced = if notice.is_silenced.0 { " silenced" } else { "" };
     format!(
-        "{} {} count={} since={} {}..{} last={}{workers}{silenced}",
+        "{} {} count={} since={} {}..{} last={}{workers}",
         notice.kind.as_str(),
         notice.schedule,
         notice.count,

@@ -14,7 +14,6 @@ use campanile_core::schedule::Schedule;
 use super::Service;
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
-use crate::history::NamespaceFilter;
 use campanile_api::problem::{Code, Problem};
 
 /// Maximum number of schedules that an `in_use` error names.
@@ -43,8 +42,7 @@ impl Service {
         let reply = self.propose_named(caller, (kind, name), body).await?;
         let (Reply::Calendar(change, written)
         | Reply::Queue(change, written)
-        | Reply::Secret(change, written)
-        | Reply::Setting(change, written, _)) = reply
+        | Reply::Secret(change, written)) = reply
         else {
             return Err(unexpected(&reply));
         };
@@ -58,18 +56,16 @@ impl Service {
         caller: &Caller,
         (kind, name): (&'static str, &str),
         body: Operation,
-        visible: NamespaceFilter,
         names: impl Fn(&Definition) -> bool + Send + 'static,
     ) -> Result<(), WriteError> {
         match self.propose_named(caller, (kind, name), body).await {
             Ok(Reply::Deleted(_)) => Ok(()),
             Ok(other) => Err(unexpected(&other)),
-            Err(failure) => Err(self.in_use(failure, visible, names).await),
+            Err(failure) => Err(self.in_use(failure, names).await),
         }
     }
 
-    /// Proposes an operation that needs no plan.
-    pub(super) async fn propose_named(
+    async fn propose_named(
         self: &Arc<Self>,
         caller: &Caller,
         (kind, name): (&'static str, &str),
@@ -83,7 +79,6 @@ impl Service {
     async fn in_use(
         self: &Arc<Self>,
         failure: WriteError,
-        visible: NamespaceFilter,
         names: impl Fn(&Definition) -> bool + Send + 'static,
     ) -> WriteError {
         let problem = match failure {
@@ -92,9 +87,7 @@ impl Service {
         };
         let machine = self.cluster_handle().state();
         let users = self.run_blocking_for_write(move |_| {
-            let users = referencing_schedules(&machine, names)
-                .filter(|user| visible.includes(&user.name))
-                .take(MAX_NAMED);
+            let users = referencing_schedules(&machine, names).take(MAX_NAMED);
             Ok(users.map(|schedule| schedule.name.to_string()).collect::<Vec<_>>())
         });
         match users.await {
@@ -129,13 +122,9 @@ pub(super) fn refused_named(kind: &str, name: &str, rejection: Rejection) -> Wri
             Code::VersionConflict,
             format!("{kind} {name} was changed: its ETag is now \"{index}\"; read it and repeat the change"),
         ),
-        Rejection::InUse(users) => (
-            Code::InUse,
-            format!(
-                "{users} schedules{} use {kind} {name}; change them first",
-                if kind == "secret" { " or recipients" } else { "" }
-            ),
-        ),
+        Rejection::InUse(users) => {
+            (Code::InUse, format!("{users} schedules use {kind} {name}; change them first"))
+        }
         other => return rejection_error(other),
     };
     Problem::new(code, detail).into()

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 
-export interface Column<T> {
+interface Column<T> {
   title: string;
   cell: (item: T) => ComponentChildren;
   /** `number` aligns to the right. */

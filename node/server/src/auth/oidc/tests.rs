@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod sign_in;
-
 use std::sync::Mutex as SyncMutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -71,10 +69,7 @@ impl Issuer {
             json!({"keys": *self.keys.lock().unwrap()})
         } else {
             assert_eq!(url, format!("{ISSUER}/.well-known/openid-configuration"));
-            json!({
-                "issuer": ISSUER, "jwks_uri": keys_url, "authorization_endpoint": format!("{ISSUER}/authorize"),
-                "token_endpoint": format!("{ISSUER}/token"), "device_authorization_endpoint": "http://login.example.com",
-            })
+            json!({"issuer": ISSUER, "jwks_uri": keys_url})
         };
         Ok(body.to_string().into())
     }
