@@ -11,6 +11,7 @@
 #   make compat       upgrade a cluster of the released version under load, and run old workers and SDK programs with it
 #   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
 #   make test-deploy  test the packages, image and manifests, and against real servers; says what it skips; parts need root
+#   make test-keycloak  sign in at a real Keycloak, in a browser and on the command line; KEYCLOAK=directory; needs Java
 #   make bench        benchmark three processes of the release build; also writes target/bench.json
 #   make bench-peers  run the same loads against Campanile and NATS; NATS=path names nats-server 2.14 or newer; needs Go
 #   make sim          simulate 200 clusters with random faults; SEED=7 runs one of them, TRACE=1 prints its events
@@ -28,7 +29,7 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy bench bench-peers sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy test-keycloak bench bench-peers sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -104,7 +105,7 @@ test: test-setup ui
 	$(call timed,building the tests,$(CARGO) test --workspace --no-run --locked $(LONG))
 	$(call timed,tests,RUST_TEST_THREADS=$(THREADS) $(CARGO) test --workspace --locked $(LONG) 2>&1 | tee target/test.log)
 	$(call timed,dashboard,if $(HAS_BROWSER); \
-		then node --test --test-reporter=spec node/ui/test/dashboard.test.js; \
+		then node --test --test-concurrency=2 --test-reporter=spec node/ui/test/dashboard.test.js node/ui/test/sign-in.test.js; \
 		else echo "npm or Chromium is not installed: the dashboard is NOT tested"; [ "$${CI:-}" != true ]; fi)
 	@echo; echo "Where the time went:"; cat $(TIMES)
 	@echo "The slowest test binaries:"
@@ -128,6 +129,12 @@ dist:
 
 test-deploy: ui
 	$(call timed,deployment files,deploy/test.sh $(BINARY))
+
+# The archive is at keycloak.org, and in Maven Central as org.keycloak:keycloak-quarkus-dist.
+test-keycloak: test-setup ui
+	@[ -x "$(KEYCLOAK)/bin/kc.sh" ] || { echo "error: name an unpacked Keycloak: make test-keycloak KEYCLOAK=/path" >&2; exit 2; }
+	@$(CARGO) build --workspace --locked --bin campanile
+	KEYCLOAK="$(abspath $(KEYCLOAK))" node --test --test-reporter=spec node/ui/test/sign-in.test.js
 
 # Built only if it is older than its sources, because a build of one package can recompile what `make test` has built.
 target/debug/campanile: $(shell find core storage raft node -path '*/src/*.rs')

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Does what a new user does in the first days, on this machine: eight tasks, with documented commands only.
+# Does what a new user does in the first days, on this machine: eleven tasks, with documented commands only.
 #
 #     run.sh PATH_OF_CAMPANILE
 #
@@ -88,7 +88,7 @@ fail() {
 number=0
 task() { # TITLE
     if ((number > 0)); then
-        printf '%d  %-56s  %8d  %3d s\n' $number "$title" "$(grep -c . commands)" $((SECONDS - begun))
+        printf '%2d  %-56s  %8d  %3d s\n' $number "$title" "$(grep -c . commands)" $((SECONDS - begun))
     fi
     : > commands
     title=$1 begun=$SECONDS number=$((number + 1))
@@ -109,7 +109,7 @@ free_ports() {
 port=$(free_ports)
 dev_node=http://127.0.0.1:$port
 export CAMPANILE_ENDPOINT=$dev_node
-printf '   %-56s  %8s  %5s\n' TASK COMMANDS TIME
+printf '    %-56s  %8s  %5s\n' TASK COMMANDS TIME
 
 task "a first job, its output, a failure, another run"
 start node.log serve --dev --worker --listen "127.0.0.1:$port"
@@ -220,7 +220,12 @@ exits 0 campanile health --wait 60s
 see 'default/tick *active' schedule ls
 exits 0 campanile verify --wait
 
-task "monitoring: every node has the metrics of all alerts"
+task "a daily backup; every node has the metrics of all alerts"
+mkdir backups
+exits 0 campanile schedule create ops/backup --cron '0 4 * * *' --backup-to "$work/backups" --keep 7
+exits 0 campanile schedule trigger ops/backup --wait
+exits 0 campanile restore backups/*.campanile --verify-only
+exits 0 campanile health --wait 60s
 # These nodes do not use TLS, so they have no certificate that expires.
 grep -oh 'campanile_[a-z_]*' "$here/../../deploy/monitoring/alerts.yaml" \
     | grep -vx campanile_certificate_expiry_timestamp_seconds > names
@@ -228,6 +233,20 @@ for node in 1 2 3; do
     curl -sf -H "Authorization: Bearer $(< admin.token)" "http://127.0.0.1:$((port + node))/metrics" > output
     while read -r name; do grep -q "^$name[ {]" output || fail "node $node does not have $name"; done < names
 done
+
+task "a team: its token, a secret, a limit"
+campanile token create shop --scope write --namespace shop > shop.token
+exits 0 campanile namespace limit shop --schedules 1
+echo "hunter2-$RANDOM" > password
+(
+    export CAMPANILE_TOKEN_FILE=shop.token
+    exits 0 campanile secret put shop.db -f password
+    exits 0 campanile schedule create shop/dump --manual --secret-env PGPASSWORD=shop.db --command 'echo "is $PGPASSWORD"'
+    exits 0 campanile schedule trigger shop/dump --wait
+    lines 1 '^is \*\*\*\*\*\*\*\*' output
+    see 'has no access*' secret put other.db -f password
+    see 'reached its limit' schedule create shop/more --manual --command true
+)
 kill "${nodes[@]}"
 unset CAMPANILE_TOKEN_FILE
 export CAMPANILE_ENDPOINT=$dev_node
@@ -282,5 +301,32 @@ exits 0 campanile firing cancel "$firing"
 see 'stopped' logs "$firing"
 exits 0 campanile schedule create flaky --manual --queue batch --retry 3 --command '[ $CAMPANILE_ATTEMPT = 3 ]'
 exits 0 campanile schedule trigger flaky --wait
+
+task "a maintenance night, and recipients without a restart"
+echo "http://127.0.0.1:$((port + 9))/team" > slack-url
+exits 0 campanile secret put db.slack -f slack-url
+exits 0 campanile notify put -n db --slack-secret db.slack --after-failures 2
+see 'accepted' notify test -n db
+exits 0 campanile schedule create db/vacuum --every 1s --command true
+exits 0 campanile silence put night -n db --for 2h
+exits 0 campanile freeze put night -n db --for 2h --note 'new disks'
+see 'freeze night' explain db/vacuum
+exits 0 campanile freeze rm night
+exits 0 campanile silence rm night
+see 'and succeeded' explain db/vacuum
+see 'put_maintenance' audit ls
+
+task "a job in cron, one after two others, business days"
+exits 0 campanile schedule create legacy --cron '0 3 * * *' --ping 1h
+exits 0 campanile schedule create orders --cron '0 2 * * *' --command true
+exits 0 campanile schedule create summary --after legacy,orders --command 'echo both are done'
+exits 0 campanile schedule trigger orders --wait
+exits 0 curl -fsS --data-raw '12 rows' "$(campanile schedule ping-url legacy)"
+see '12 rows' logs legacy
+see 'both are done' logs summary
+see 'default/summary' agenda --for 48h
+exits 0 campanile schedule create pay/salaries --cron '0 9 L * *' --exclude-weekends --if-excluded previous_day --command true
+see '2027-01-29' agenda -n pay --after 2027-01-20 --for 14d --utc
+exits 0 campanile verify --wait
 
 task "end"

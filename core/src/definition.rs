@@ -3,6 +3,7 @@
 //! [`Definition::check`] validates it when it arrives. A definition never changes; an edit creates a new revision. It
 //! does not contain the state of its schedule.
 
+mod after;
 mod check;
 mod name;
 mod notify;
@@ -19,17 +20,18 @@ use crate::format::Since;
 use crate::spec::{Exclusion, Spec, Window};
 use crate::time::Span;
 
+pub use after::{After, MAX_DEPENDENTS, MAX_UPSTREAM};
 pub use check::{ValidationError, check_times};
 pub use name::{NameError, ScheduleName, check_segment};
-pub use notify::{MAX_ADDRESSES, NoticeKind, NotifySettings};
+pub use notify::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings};
 pub use payload::{MAX_PAYLOAD, MAX_PAYLOAD_DEPTH, check_payload, json_depth};
 pub use policy::{
     AfterCompletion, CatchUp, CatchUpMode, Deadline, Delivery, Jitter, LEASE_WITHIN, Overlap, Policy,
     RetryOn, RetryPolicy, SEND_WITHIN,
 };
 pub use target::{
-    Action, Command, DeliverTo, MAX_PRIORITY, MAX_WORKER_LABELS, QueueTarget, Target, Webhook, WorkerLabels,
-    WorkerSelection,
+    Action, Backup, Command, DeliverTo, MAX_ACTIONS, MAX_PRIORITY, MAX_WORKER_LABELS, Ping, QueueTarget,
+    SecretRefs, Target, Webhook, WorkerLabels, WorkerSelection,
 };
 
 /// The largest size of a definition in a log entry, in bytes, including the payload.
@@ -133,28 +135,58 @@ impl Definition {
         is_frequent && self.exclude.is_empty() && *self.window == Window::default()
     }
 
-    /// Returns the names of the secrets that sign requests to its targets.
+    /// Returns the target of its firings, and those of its notifications.
+    pub fn targets(&self) -> impl Iterator<Item = &Target> {
+        std::iter::once(&self.target).chain(self.actions().filter_map(Action::target))
+    }
+
+    /// Returns the names of the secrets that its targets and recipients use.
     pub fn secrets(&self) -> impl Iterator<Item = &Arc<str>> {
-        let actions = self.actions().filter_map(Action::target);
-        std::iter::once(&self.target).chain(actions).filter_map(Target::secret)
+        let of_recipients = self.policy.notify.iter().flat_map(|notify| notify.secrets.0.values());
+        self.targets().flat_map(Target::secrets).chain(of_recipients)
+    }
+
+    /// Returns the schedules that it runs after.
+    #[must_use]
+    pub fn upstream(&self) -> &[ScheduleName] {
+        self.policy.after.0.as_ref().map_or(&[], |after| &after.schedules)
     }
 
     /// Returns the names of the queues that its firings and notifications are sent to.
     pub fn queues(&self) -> impl Iterator<Item = &Arc<str>> {
-        let actions = self.actions().filter_map(Action::target);
-        std::iter::once(&self.target).chain(actions).filter_map(Target::queue)
+        self.targets().filter_map(Target::queue)
     }
 
     /// Returns the queues in which its firings and notifications need certain workers, with these workers.
     pub fn worker_selections(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<WorkerSelection>)> {
-        let actions = self.actions().filter_map(Action::target);
-        let queues = std::iter::once(&self.target).chain(actions).filter_map(Target::queue_target);
+        let queues = self.targets().filter_map(Target::queue_target);
         queues.filter_map(|target| Some((&target.queue, target.workers.as_ref()?)))
     }
 
     /// Returns the actions after the end of a firing, `on_failure` first.
     pub fn actions(&self) -> impl Iterator<Item = &Action> {
-        self.on_failure.iter().chain(&self.on_success).map(|action| &**action)
+        self.on_failure.iter().chain(&self.on_success).flat_map(|action| action.items())
+    }
+
+    /// Like [`Definition::actions`], each with its JSON pointer in the schedule of the API.
+    pub fn actions_with_pointers(&self) -> impl Iterator<Item = (String, &Action)> {
+        let fields = [("/on_failure", &self.on_failure), ("/on_success", &self.on_success)];
+        fields.into_iter().filter_map(|(field, action)| Some((field, action.as_deref()?))).flat_map(
+            |(field, action)| {
+                let pointer = move |place| match action {
+                    Action::All(..) => format!("{field}/all/{place}"),
+                    Action::Notify(_) | Action::Trigger(_) => field.to_owned(),
+                };
+                action.items().iter().enumerate().map(move |(place, item)| (pointer(place), item))
+            },
+        )
+    }
+
+    /// Like [`Definition::targets`], each with its JSON pointer in the schedule of the API.
+    pub fn targets_with_pointers(&self) -> impl Iterator<Item = (String, &Target)> {
+        let actions = self.actions_with_pointers();
+        let notified = actions.filter_map(|(pointer, action)| Some((pointer, action.target()?)));
+        std::iter::once(("/target".to_owned(), &self.target)).chain(notified)
     }
 
     /// Returns the approximate size in the log, in bytes.
@@ -167,8 +199,8 @@ impl Definition {
             + self.about.display_name.len()
             + self.about.description.len()
             + pairs(&self.about.labels)
-            + self.target.encoded_size()
-            + self.actions().filter_map(Action::target).map(Target::encoded_size).sum::<usize>()
+            + self.targets().map(Target::encoded_size).sum::<usize>()
+            + self.upstream().iter().map(|name| name.as_str().len() + 8).sum::<usize>()
             + self.policy.notify.as_deref().map_or(0, NotifySettings::encoded_size)
             + self.specs.len() * 400
             + self.exclude.iter().map(Exclusion::encoded_size).sum::<usize>()

@@ -5,12 +5,48 @@
 
 use crate::calendar::date_text;
 use crate::cron::timestamp_text;
+use crate::definition::{After, Definition, ScheduleName};
 use crate::occurrences::ParseCache;
+use crate::spec::IfExcluded;
 use crate::spec::{CronSpec, Exclusion, Spec};
 use crate::time::{Span, Timestamp};
 
 /// The most dates that are listed one by one.
 const MAX_DATES: usize = 12;
+
+/// Returns when a schedule runs.
+#[must_use]
+pub fn describe_definition(definition: &Definition, texts: &mut ParseCache) -> String {
+    match &definition.policy.after.0 {
+        Some(after) => describe_after(after, texts),
+        None => {
+            describe(&definition.specs, &definition.exclude, texts)
+                + describe_moves(definition.window.if_excluded.0)
+        }
+    }
+}
+
+/// Returns a description such as `After etl/load and etl/index, once a day`.
+#[must_use]
+pub fn describe_after(after: &After, texts: &mut ParseCache) -> String {
+    let names: Vec<&str> = after.schedules.iter().map(ScheduleName::as_str).collect();
+    match &after.period {
+        None => format!("After {}, once a day", names.join(" and ")),
+        Some(period) => {
+            format!("After {}, once in each period ({})", names.join(" and "), of_spec(period, texts))
+        }
+    }
+}
+
+/// Returns the end of a description: where excluded times move. Empty if they are dropped.
+#[must_use]
+pub const fn describe_moves(rule: IfExcluded) -> &'static str {
+    match rule {
+        IfExcluded::Drop => "",
+        IfExcluded::NextDay => "; then on the next allowed day",
+        IfExcluded::PreviousDay => "; then on the previous allowed day",
+    }
+}
 
 /// Returns the full description, such as `At 02:30 every day, Berlin time, but not on 2026-12-25`.
 #[must_use]

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::backfill::Backfill;
-use crate::definition::{QueueTarget, Target};
+use crate::definition::QueueTarget;
 use crate::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use crate::id::{BackfillId, LogIndex, RerunNumber, ScheduleUid};
 use crate::schedule::{Schedule, ScheduleState};
@@ -32,7 +32,7 @@ pub struct DueIndex {
     schedules: OrdSet<(Timestamp, ScheduleUid)>,
     /// For ticks: when a lease ends.
     leases: OrdSet<(Timestamp, FiringId)>,
-    /// For ticks: when a firing without a running attempt times out (`deadline`).
+    /// For ticks: when a firing without a running attempt times out (`deadline`), or a running one is slow.
     deadlines: OrdSet<(Timestamp, FiringId)>,
     /// For ticks: when the replaced text of a secret is removed.
     secrets: OrdSet<(Timestamp, Arc<str>)>,
@@ -90,6 +90,7 @@ impl DueIndex {
             Phase::Waiting { .. } | Phase::Ready => match place_of(firing) {
                 WaitsIn::Queue(slot) => self.queued.enter_waiting(slot, earliest_start(firing), id),
                 WaitsIn::Host(host) => self.sends.enter(host, earliest_start(firing), id, firing.kind),
+                WaitsIn::Nowhere => {}
             },
         }
         if let Some(key) = key_of(firing) {
@@ -118,6 +119,7 @@ impl DueIndex {
             Phase::Waiting { .. } | Phase::Ready => match place_of(firing) {
                 WaitsIn::Queue(slot) => self.queued.leave_waiting(slot, earliest_start(firing), id),
                 WaitsIn::Host(host) => self.sends.leave(host, earliest_start(firing), id, firing.kind),
+                WaitsIn::Nowhere => {}
             },
         }
         if let Some(key) = key_of(firing) {
@@ -297,13 +299,13 @@ impl DueIndex {
 enum WaitsIn<'a> {
     Queue(QueueKey),
     Host(&'a str),
+    /// A ping starts it.
+    Nowhere,
 }
 
 fn place_of(firing: &Firing) -> WaitsIn<'_> {
-    let target = match &firing.definition.target {
-        Target::Webhook(webhook) => return WaitsIn::Host(webhook.host()),
-        Target::Queue(target) => target,
-        Target::Command(command) => &command.queue,
+    let Some(target) = firing.definition.target.queue_target() else {
+        return firing.definition.target.host().map_or(WaitsIn::Nowhere, |(host, _)| WaitsIn::Host(host));
     };
     WaitsIn::Queue(QueueKey {
         queue: target.queue.clone(),
@@ -324,7 +326,7 @@ fn requirement_of(firing: &Firing, target: &QueueTarget) -> Option<Requirement> 
 fn slot_of(firing: &Firing) -> Option<QueueKey> {
     match place_of(firing) {
         WaitsIn::Queue(slot) => Some(slot),
-        WaitsIn::Host(_) => None,
+        WaitsIn::Host(_) | WaitsIn::Nowhere => None,
     }
 }
 
@@ -339,10 +341,10 @@ fn earliest_start(firing: &Firing) -> Timestamp {
     }
 }
 
-/// Returns when a firing without a running attempt times out.
+/// Returns when a firing without a running attempt times out, or when a running attempt is slow.
 fn deadline_of(firing: &Firing) -> Option<Timestamp> {
     let at = if firing.is_on_hold.0 { firing.deadline() } else { firing.begin_by };
-    (firing.lease().is_none() && at != Timestamp::NEVER).then_some(at)
+    (firing.lease().is_none() && at != Timestamp::NEVER).then_some(at).or_else(|| firing.slow_at())
 }
 
 /// Returns when a schedule has something to decide: its next scheduled time, or the end of its pause.

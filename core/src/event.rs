@@ -19,6 +19,9 @@ use crate::firing::{FiringId, FiringKind};
 use crate::format::{FormatVersion, Needs, Since};
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, NodeId, Revision, ScheduleUid, Term};
 use crate::idempotency::Origin;
+use crate::join::Period;
+use crate::maintenance::Maintenance;
+use crate::namespace::Limits;
 use crate::queue::QueueSettings;
 use crate::schedule::ScheduleState;
 use crate::time::{Span, Timestamp};
@@ -80,6 +83,8 @@ pub enum Event {
         to: Timestamp,
         /// The number of scheduled times.
         count: u64,
+        /// The name of the freeze that is the reason.
+        freeze: Since<5, Option<Arc<str>>>,
     },
     /// An attempt started: its holder has the lease and may send.
     AttemptStarted {
@@ -442,6 +447,59 @@ pub enum Event {
         /// The keys that were cancelled.
         cancelled: Vec<Box<str>>,
         /// The user who made the changes.
+        by: Box<str>,
+        /// The format version that has this event.
+        needs: Needs<5>,
+    },
+    /// A firing of an upstream schedule ended, or the time for a period was over (`after`).
+    Joined {
+        /// The schedule that runs after others.
+        uid: ScheduleUid,
+        /// The period.
+        period: Period,
+        /// The upstream firing that ended last.
+        cause: FiringId,
+        /// The upstream schedules that have not succeeded. If there is none, the schedule starts.
+        missing: Vec<ScheduleName>,
+        /// The firing that runs the schedule, or that fails to report the missing ones.
+        firing: Option<FiringId>,
+        /// The format version that has this event.
+        needs: Needs<5>,
+    },
+    /// A freeze or a silence was created or changed.
+    MaintenancePut {
+        /// The window.
+        window: Arc<Maintenance>,
+        /// The format version that has this event.
+        needs: Needs<5>,
+    },
+    /// A freeze or a silence was deleted.
+    MaintenanceDeleted {
+        /// The window.
+        window: Arc<Maintenance>,
+        /// The user who deleted it.
+        by: Box<str>,
+        /// The format version that has this event.
+        needs: Needs<5>,
+    },
+    /// The limits of a namespace were changed.
+    LimitsSet {
+        /// The namespace.
+        namespace: Arc<str>,
+        /// The new limits.
+        limits: Limits,
+        /// The user who made the change.
+        by: Box<str>,
+        /// The format version that has this event.
+        needs: Needs<5>,
+    },
+    /// The recipients of a namespace or the cluster were changed. The ledger never contains their addresses.
+    RecipientsSet {
+        /// The namespace. `None` is the cluster.
+        namespace: Option<Arc<str>>,
+        /// True if they were removed.
+        is_removed: bool,
+        /// The user who made the change.
         by: Box<str>,
         /// The format version that has this event.
         needs: Needs<5>,

@@ -151,6 +151,16 @@ pub struct UpstreamResult {
     pub status: Option<u16>,
     /// The last error, shortened to [`MAX_ERROR_BYTES`] bytes. Empty if there was none.
     pub error: Box<str>,
+    /// If the firing was a follow-up: the scheduled time of the first firing of its chain.
+    pub chain_at: Since<5, Option<Timestamp>>,
+}
+
+impl UpstreamResult {
+    /// Returns the time that the firing ran for. A chain that passes midnight still belongs to the day of its start.
+    #[must_use]
+    pub fn logical_time(&self) -> Timestamp {
+        self.chain_at.0.unwrap_or(self.firing.scheduled_at)
+    }
 }
 
 /// The maximum length of the error in an [`UpstreamResult`] or a dead letter, in bytes.
@@ -191,6 +201,8 @@ pub struct Firing {
     pub is_on_hold: Since<5, bool>,
     /// The key of its timer. A re-run keeps it.
     pub timer: Since<5, Option<Box<str>>>,
+    /// Whether an attempt was reported for exceeding `expect_duration`.
+    pub is_slow: Since<5, bool>,
     /// The phase.
     pub phase: Phase,
 }
@@ -297,13 +309,27 @@ impl Firing {
         }
     }
 
+    /// Returns when the running attempt is reported as slow.
+    #[must_use]
+    pub fn slow_at(&self) -> Option<Timestamp> {
+        let expected = self.definition.policy.expect_duration.0.filter(|_| !self.is_slow.0)?;
+        Some(self.lease()?.started_at + expected)
+    }
+
+    /// Returns the time that it runs for, see [`UpstreamResult::logical_time`].
+    #[must_use]
+    pub fn logical_time(&self) -> Timestamp {
+        self.cause.as_ref().map_or(self.id.scheduled_at, |cause| cause.logical_time())
+    }
+
     /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`.
     pub(crate) fn begin_by_from(&self, from: Timestamp) -> Timestamp {
         if let Some(at) = self.missed_at(from) {
             return at.min(self.deadline());
         }
         match (self.definition.policy.deadline, &self.definition.target) {
-            (Deadline::Unset, Target::Webhook(_)) => from + SEND_WITHIN,
+            (_, Target::Ping(ping, _)) => (from + ping.grace).min(self.deadline()),
+            (Deadline::Unset, Target::Webhook(_) | Target::Backup(..)) => from + SEND_WITHIN,
             (Deadline::Unset, _) if self.worker.is_some() => from + LEASE_WITHIN,
             _ => self.deadline(),
         }

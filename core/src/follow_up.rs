@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, ScheduleName};
 use crate::firing::UpstreamResult;
+use crate::format::Needs;
 use crate::id::{LogIndex, Revision, ScheduleUid};
 
 /// The maximum number of schedules that the search for a follow-up cycle visits. A longer chain is rejected.
@@ -48,5 +49,14 @@ pub enum FollowUpAction {
         definition: Arc<Definition>,
         /// The revision that requested the notification.
         revision: Revision,
+    },
+    /// Counts the result for a schedule that runs after others.
+    Join {
+        /// That schedule.
+        uid: ScheduleUid,
+        /// True if no firing has ended, but the time for the period is over.
+        is_check: bool,
+        /// The format version that has this action.
+        needs: Needs<5>,
     },
 }

@@ -23,6 +23,7 @@ pub fn check(machine: &Machine) -> Result<(), String> {
     follow_ups_are_valid(machine)?;
     tokens_are_valid(machine)?;
     timers_are_valid(machine)?;
+    quotas_match_state(machine)?;
     due_index_matches_state(machine)
 }
 
@@ -36,6 +37,13 @@ fn names_and_schedules_agree(machine: &Machine) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+fn quotas_match_state(machine: &Machine) -> Result<(), String> {
+    match machine.quotas().iter().find(|(namespace, quota)| quota.usage != machine.count_usage(namespace)) {
+        Some((namespace, quota)) => Err(format!("the namespace {namespace} does not have {:?}", quota.usage)),
+        None => Ok(()),
+    }
 }
 
 fn schedules_are_valid(machine: &Machine) -> Result<(), String> {

@@ -49,7 +49,13 @@ pub mod secret;
 
 pub mod token;
 
+pub mod namespace;
+
+pub mod maintenance;
+
 pub mod follow_up;
+
+pub mod join;
 
 pub mod dead_letter;
 

@@ -43,6 +43,10 @@ pub struct Notice {
     pub firing: Option<FiringId>,
     /// The first workers that the events are about.
     pub workers: Since<5, Vec<Arc<str>>>,
+    /// The most failures in a row that the events are part of, or that they end. 0 if they are about something else.
+    pub in_a_row: Since<5, u32>,
+    /// Whether all events were during a silence.
+    pub is_silenced: Since<5, bool>,
 }
 
 /// Identifies a notice, and how many of its events were reported.
@@ -122,7 +126,9 @@ impl Notices {
                 }
             }
             let count = known.count.saturating_add(notice.count);
-            *known = Notice { since, first_at, count, workers, ..notice };
+            let (in_a_row, is_silenced) =
+                (known.in_a_row.max(notice.in_a_row), known.is_silenced.min(notice.is_silenced));
+            *known = Notice { since, first_at, count, workers, in_a_row, is_silenced, ..notice };
         } else if self.entries.len() < MAX_NOTICES {
             self.entries.insert(key, Arc::new(notice));
         } else {
@@ -155,6 +161,8 @@ mod tests {
             count: 1,
             firing: None,
             workers: Since::default(),
+            in_a_row: Since(0),
+            is_silenced: Since(false),
         }
     }
 

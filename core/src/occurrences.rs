@@ -1,4 +1,5 @@
-//! The scheduled times of a definition: the times of all its specs, without exclusions, inside its window. Equal times
+//! The scheduled times of a definition: the times of all its specs, without exclusions, inside its window. An excluded
+//! time can move to another day. Equal times
 //! count once.
 //!
 //! Search bounds are exclusive. `apply` never calls this module, because it needs the tz data.
@@ -6,9 +7,12 @@
 mod count;
 mod input;
 mod mask;
+mod moved;
 mod part;
 mod source;
 mod work;
+
+use std::collections::BTreeSet;
 
 use crate::cron::Occurrence;
 use crate::definition::Definition;
@@ -18,8 +22,9 @@ use crate::time::{Span, Timestamp};
 
 pub use input::{CalendarLookup, NoCalendars, ParseCache, SpecError, SpecList};
 use mask::CompiledExclusion;
+use moved::Mover;
 use part::Part;
-use source::CompiledSpec;
+use source::{CompiledSpec, normal};
 use work::BLOCK;
 pub use work::SearchBudget;
 
@@ -31,6 +36,8 @@ const NEAR: Span = Span::from_secs(86_400);
 #[derive(Debug, Clone)]
 pub struct Occurrences {
     parts: Vec<Part>,
+    /// The specs whose excluded times move, with their indexes.
+    movers: Vec<(usize, Mover)>,
     window: Window,
     rules_at: LogIndex,
 }
@@ -59,14 +66,17 @@ impl Occurrences {
         calendars: &impl CalendarLookup,
         texts: &mut ParseCache,
     ) -> Result<Self, SpecError> {
-        let mut parts = Vec::with_capacity(specs.len());
+        let (mut parts, mut movers) = (Vec::with_capacity(specs.len()), Vec::new());
         for (place, spec) in specs.iter().enumerate() {
             let bad = |error| SpecError { list: SpecList::Specs, place, error };
             let source = CompiledSpec::of(spec, texts).map_err(bad)?;
             let masks = CompiledExclusion::all(exclude, spec.time_zone(), calendars, texts)?;
-            parts.push(Part { source, masks });
+            let part = Part { source, masks };
+            let mover = Mover::of(&part, spec.time_zone(), window.if_excluded.0).map_err(bad)?;
+            movers.extend(mover.map(|mover| (place, mover)));
+            parts.push(part);
         }
-        Ok(Self { parts, window, rules_at: calendars.version() })
+        Ok(Self { parts, movers, window, rules_at: calendars.version() })
     }
 
     /// Returns the log position of the last change of calendars or zones that is included.
@@ -107,6 +117,11 @@ impl Occurrences {
                 last = Some(found);
             }
         }
+        for (_, mover) in &self.movers {
+            if let Some(found) = mover.last_in(after, until) {
+                (after, last) = (found, Some(normal(found)));
+            }
+        }
         last
     }
 
@@ -138,7 +153,37 @@ impl Occurrences {
                 first = Some((place, found));
             }
         }
+        for (place, mover) in &self.movers {
+            if let Some(found) = mover.first_in(after, until, work) {
+                (until, first) = (found - Span::from_millis(1), Some((*place, normal(found))));
+            }
+        }
         first
+    }
+
+    /// Returns where an excluded time has moved.
+    #[must_use]
+    pub fn moved_to(&self, at: Timestamp) -> Option<Timestamp> {
+        let movers = self.movers.iter().filter(|(_, mover)| mover.has(at));
+        movers.filter_map(|(_, mover)| mover.moved(at)).find(|moved| self.contains(*moved))
+    }
+
+    /// Returns the excluded times that have moved to `at`, in order.
+    #[must_use]
+    pub fn moved_from(&self, at: Timestamp) -> BTreeSet<Timestamp> {
+        let moves = self.movers.iter().flat_map(|(_, mover)| mover.all_in(at - Span::from_millis(1), at));
+        moves.map(|(_, from)| from).collect()
+    }
+
+    /// Returns the number of times in `(after, until]` that are scheduled only because a time has moved there.
+    fn count_moved(&self, after: Timestamp, until: Timestamp) -> u64 {
+        let moves = self.movers.iter().flat_map(|(_, mover)| mover.all_in(after, until));
+        let moved: BTreeSet<Timestamp> = moves.map(|(to, _)| to).collect();
+        let work = SearchBudget::up_to(u64::MAX);
+        let is_own = |at: Timestamp| {
+            self.parts.iter().any(|part| part.next(at - Span::from_millis(1), at, &work).is_some())
+        };
+        moved.into_iter().filter(|at| !is_own(*at)).count() as u64
     }
 
     /// Returns whether `at` is a scheduled time.
@@ -164,7 +209,7 @@ impl Occurrences {
         match &*self.parts {
             _ if until <= after => 0,
             [Part { source, masks }] if masks.is_empty() => source.count(after, until),
-            parts => count::count(parts, after, until),
+            parts => count::count(parts, after, until) + self.count_moved(after, until),
         }
     }
 }
@@ -200,7 +245,10 @@ mod tests {
     #[test]
     fn a_window_is_inclusive_at_both_ends() {
         let at = Timestamp::from_millis;
-        let series = series(&[every(1, 0)], Window { start_at: Some(at(2_000)), end_at: Some(at(4_000)) });
+        let series = series(
+            &[every(1, 0)],
+            Window { start_at: Some(at(2_000)), end_at: Some(at(4_000)), ..Window::default() },
+        );
         assert_eq!(series.next(at(0)).map(|o| o.at), Some(at(2_000)));
         assert_eq!(series.next(at(3_000)).map(|o| o.at), Some(at(4_000)));
         assert_eq!(series.next(at(4_000)), None);

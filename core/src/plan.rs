@@ -108,10 +108,12 @@ impl Planner {
         if state.due().next_timer().is_some_and(|(at, _)| at <= now) {
             tick.timers = Since(u32::try_from(all / TIMER_SHARE).unwrap_or(u32::MAX).max(1));
         }
-        // Every command removes replaced secrets that no longer sign, and reports missing schedules. So a
-        // tick is needed even if it is empty.
+        // Every tick removes replaced secrets that no longer sign, reports missing schedules, and checks periods
+        // that are over. So one is needed even if it is empty.
         let due = state.due();
-        let is_needed = due.secret_that_ends_by(now).is_some() || due.success_missing_at(now).is_some();
+        let is_needed = due.secret_that_ends_by(now).is_some()
+            || due.success_missing_at(now).is_some()
+            || state.joins().next_check().is_some_and(|(at, ..)| at <= now);
         (is_needed || !tick.is_empty()).then_some(tick)
     }
 

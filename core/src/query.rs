@@ -17,7 +17,10 @@ use crate::time::Timestamp;
 #[must_use]
 pub fn next_due(state: &MachineState) -> Option<Timestamp> {
     // Follow-ups are due at once.
-    if state.follow_ups().next().is_some() { Some(state.clock()) } else { state.due().next_tick() }
+    if state.follow_ups().next().is_some() {
+        return Some(state.clock());
+    }
+    state.due().next_tick().into_iter().chain(state.joins().next_check().map(|(at, ..)| at)).min()
 }
 
 /// Returns when the next firing is ready for a node to send. Reads one firing per host.

@@ -8,12 +8,15 @@ use std::sync::Arc;
 
 use crate::command::{
     ChangeTimers, Command, Decision, LeaseOps, Operation, PauseQueue, PauseSchedule, Precondition,
-    PutCalendar, PutQueue, PutSchedule, PutSecret, RequestMeta, SetTimer, TimerChange, When,
+    PutCalendar, PutMaintenance, PutQueue, PutSchedule, PutSecret, RequestMeta, SetLimits, SetRecipients,
+    SetTimer, TimerChange, When,
 };
 use crate::event::EventRow;
-use crate::format::Since;
+use crate::format::{Needs, Since};
 use crate::id::LogIndex;
 use crate::machine::Machine;
+use crate::maintenance::Maintenance;
+use crate::namespace::Recipients;
 use crate::reply::{Rejection, Reply};
 use crate::schedule::{Schedule, ScheduleState};
 use crate::state::MachineState;
@@ -35,9 +38,9 @@ pub struct Recreated {
     pub refused: Vec<(String, Rejection)>,
 }
 
-/// Returns a new state machine with the calendars, secrets, queues, schedules and timers of `old`. Each object is
-/// created at `at` by its own log entry, starting after `after`. Paused schedules stay paused. Tokens are copied
-/// without a log entry, and stay valid. Firings, backfills and dead letters are not copied.
+/// Returns a new state machine with the calendars, secrets, queues, schedules, timers and settings of `old`. Each
+/// object is created at `at` by its own log entry, starting after `after`. Paused schedules stay paused. Tokens are
+/// copied without a log entry, and stay valid. Firings, backfills and dead letters are not copied.
 #[must_use]
 pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated {
     // Continues the node ids. A node of the old cluster that still runs is then not mistaken for a new one.
@@ -85,10 +88,37 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
         new.create(schedule, at);
         old.timers_of(schedule.uid).into_iter().for_each(|timers| new.set_timers(schedule, timers, at));
     }
+    new.copy_settings(old, at);
     new
 }
 
 impl Recreated {
+    /// Copies recipients, limits, and the freezes and silences that have not ended.
+    fn copy_settings(&mut self, old: &MachineState, at: Timestamp) {
+        let (condition, needs) = (Precondition::None, Needs);
+        for (namespace, Recipients { settings, updated_by, .. }) in &old.recipients {
+            let (settings, request) = (Some(settings.clone()), by(updated_by));
+            let set = SetRecipients { namespace: namespace.clone(), settings, condition, request, needs };
+            self.apply(namespace.as_deref().unwrap_or("recipients"), at, Operation::SetRecipients(set));
+        }
+        for (namespace, quota) in &old.quotas {
+            let set = SetLimits {
+                namespace: namespace.clone(),
+                limits: quota.limits,
+                request: by("campanile"),
+                needs,
+            };
+            self.apply(namespace, at, Operation::SetLimits(set));
+        }
+        for window in old.windows.iter().filter(|window| window.until > old.clock.max(at)) {
+            let Maintenance { kind, name, selector, note, from, until, updated_by, .. } =
+                Maintenance::clone(window);
+            let (from, request) = (Some(from), by(&updated_by));
+            let put = PutMaintenance { kind, name, selector, note, from, until, condition, request, needs };
+            self.apply(&window.name, at, Operation::PutMaintenance(put));
+        }
+    }
+
     fn set_timers(&mut self, schedule: &Schedule, timers: &TimerSet, at: Timestamp) {
         let mut all = timers.by_time(Timestamp::from_millis(i64::MIN), "").peekable();
         while all.peek().is_some() {

@@ -63,6 +63,8 @@ pub enum Reply {
     Recorded(LogIndex),
     /// Timers were set or cancelled.
     Timers(TimersChanged),
+    /// The result of a write to a window or the settings of a namespace, and the log index of its last change.
+    Setting(Change, LogIndex, Needs<5>),
 }
 
 impl From<Result<Self, Rejection>> for Reply {

@@ -1,4 +1,4 @@
-//! Named secrets that sign webhook requests. Replies, ledger rows and log lines never contain their text.
+//! Named secrets, for signatures, variables, headers and recipients. Replies, ledger rows and log lines never contain their text.
 
 use std::fmt;
 
@@ -13,6 +13,8 @@ pub const MAX_SECRETS: usize = 10_000;
 pub const MAX_KEEP_PREVIOUS: Span = Span::from_secs(30 * 86_400);
 /// The maximum length of a stored text, in bytes. The text is longer than the plain text if it is encrypted.
 pub const MAX_STORED_SECRET: usize = 512;
+/// The same from format version 5 on.
+pub const MAX_STORED_SECRET_5: usize = 12 * 1024;
 
 /// The text of a secret, in plain text or encrypted. Its debug output is redacted.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +27,7 @@ impl SecretText {
         Self(text.into())
     }
 
-    /// Returns the text, for signing.
+    /// Returns the text.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0

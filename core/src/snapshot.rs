@@ -21,8 +21,11 @@ use crate::idempotency::CachedReply;
 use crate::identities::Identities;
 use crate::intern;
 use crate::invariant;
+use crate::join::Join;
 use crate::machine::Machine;
+use crate::maintenance::Windows;
 use crate::mutant::{self, Mutant};
+use crate::namespace::{Limits, Recipients};
 use crate::notice::{Notice, Notices};
 use crate::queue::Queue;
 use crate::roster::{Roster, RosterSnapshot};
@@ -72,6 +75,10 @@ pub struct MachineSnapshot {
     version_4_until: Since<5, LogIndex>,
     identities: Since<5, Identities>,
     deployments: Since<5, Deployments>,
+    joins: Since<5, Vec<(ScheduleUid, Arc<Join>)>>,
+    windows: Since<5, Windows>,
+    limits: Since<5, Vec<(Arc<str>, Limits)>>,
+    recipients: Since<5, OrdMap<Option<Arc<str>>, Recipients>>,
     timers: Since<5, Vec<(ScheduleUid, Arc<TimerSet>)>>,
 }
 
@@ -93,6 +100,7 @@ struct LiveFiring {
     worker: Option<Box<Arc<str>>>,
     is_on_hold: Since<5, bool>,
     timer: Since<5, Option<Box<str>>>,
+    is_slow: Since<5, bool>,
     phase: Phase,
 }
 
@@ -148,6 +156,10 @@ impl MachineSnapshot {
             version_4_until: Since(state.version_4_until),
             identities: Since(state.identities.clone()),
             deployments: Since(state.deployments.clone()),
+            joins: Since(state.joins.iter().map(|(uid, join)| (uid, join.clone())).collect()),
+            windows: Since(state.windows.clone()),
+            limits: Since(state.quotas.iter().map(|(name, quota)| (name.clone(), quota.limits)).collect()),
+            recipients: Since(state.recipients.clone()),
             timers: Since(state.timers.iter().map(|(uid, set)| (*uid, set.clone())).collect()),
         }
     }
@@ -193,6 +205,7 @@ impl MachineSnapshot {
             version_4_until: self.version_4_until.0,
             identities: self.identities.0,
             deployments: self.deployments.0,
+            windows: self.windows.0,
             ..MachineState::default()
         };
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));
@@ -224,6 +237,11 @@ impl MachineSnapshot {
                 return Err(InvalidSnapshot(format!("the timers of schedule {uid} are inconsistent")));
             }
             state.change_timers(uid, |timers| *timers = Arc::unwrap_or_clone(set));
+        }
+        self.joins.0.into_iter().for_each(|(uid, join)| state.joins.insert(uid, Arc::unwrap_or_clone(join)));
+        self.limits.0.into_iter().for_each(|(namespace, limits)| state.set_limits(&namespace, limits));
+        for (namespace, recipients) in self.recipients.0 {
+            state.set_recipients(namespace, Some(recipients));
         }
         for (key, cached) in self.requests {
             state.requests.enter(key, Arc::unwrap_or_clone(cached));
@@ -263,6 +281,7 @@ impl LiveFiring {
             worker: firing.worker.clone(),
             is_on_hold: firing.is_on_hold,
             timer: firing.timer.clone(),
+            is_slow: firing.is_slow,
             phase: firing.phase.clone(),
         }
     }
@@ -295,6 +314,7 @@ impl LiveFiring {
             worker: self.worker,
             is_on_hold: self.is_on_hold,
             timer: self.timer,
+            is_slow: self.is_slow,
             phase,
         })
     }

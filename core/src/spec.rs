@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::Since;
 use crate::time::{Span, Timestamp};
 
 pub use crate::cron::CronSpec;
@@ -36,7 +37,7 @@ pub enum Spec {
     RRule(Box<RRuleSpec>),
 }
 
-/// Times at which a schedule does not run, whatever its specs say. An exclusion tests the local time; it never adds times.
+/// Times at which a schedule does not run, whatever its specs say. An exclusion tests the local time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Exclusion {
     /// Times whose local time matches. Five fields cover whole minutes, six fields cover seconds. Daylight saving has
@@ -91,11 +92,25 @@ impl Exclusion {
     }
 }
 
-/// Limits the scheduled times of a schedule to a period.
+/// What happens to a time that an exclusion covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+pub enum IfExcluded {
+    /// It is not a scheduled time.
+    #[default]
+    Drop,
+    /// It moves to the next day on which its local time is not excluded.
+    NextDay,
+    /// It moves to the previous such day.
+    PreviousDay,
+}
+
+/// Limits the scheduled times of a schedule to a period, and to the days that are not excluded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Window {
     /// The first allowed scheduled time, inclusive.
     pub start_at: Option<Timestamp>,
     /// The last allowed scheduled time, inclusive.
     pub end_at: Option<Timestamp>,
+    /// What happens to excluded times. The limits above apply to the times after they have moved.
+    pub if_excluded: Since<5, IfExcluded>,
 }

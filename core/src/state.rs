@@ -7,6 +7,7 @@
 mod calendars;
 mod ended;
 mod names;
+mod namespaces;
 mod notices;
 mod resources;
 mod retention;
@@ -17,11 +18,11 @@ mod workers;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetters;
-use crate::definition::{Definition, ScheduleName};
+use crate::definition::{Definition, ScheduleName, Target};
 use crate::deployment::{DeploymentId, Deployments};
 use crate::due::DueIndex;
 use crate::firing::{Firing, FiringId, FiringKind, Phase};
@@ -31,6 +32,9 @@ use crate::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, T
 use crate::idempotency::IdempotencyCache;
 use crate::identities::Identities;
 use crate::intern::Interner;
+use crate::join::Joins;
+use crate::maintenance::{Maintenance, MaintenanceKind, Windows};
+use crate::namespace::{Quota, Recipients};
 use crate::notice::Notices;
 use crate::queue::Queue;
 use crate::roster::Roster;
@@ -90,6 +94,10 @@ pub struct MachineState {
     pub(crate) roster: Roster,
     /// Pending follow-ups of ended firings.
     pub(crate) chains: OrdMap<FollowUpId, Arc<FollowUp>>,
+    pub(crate) joins: Joins,
+    pub(crate) windows: Windows,
+    pub(crate) quotas: OrdMap<Arc<str>, Quota>,
+    pub(crate) recipients: OrdMap<Option<Arc<str>>, Recipients>,
     /// Events that were not reported to people yet.
     pub(crate) notices: Notices,
     /// When schedules with `expect_success_within` must have succeeded. `NEVER` after they were reported.
@@ -117,6 +125,8 @@ pub struct MachineState {
     pub(crate) queue_users: RefCounts,
     /// Derived: the number of schedules that select certain workers of a queue.
     pub(crate) worker_groups: OrdMap<WorkerGroup, u32>,
+    /// Derived: the schedules that write backups.
+    pub(crate) backups: OrdSet<ScheduleUid>,
     /// Derived: shared copies of equal policies and user names.
     pub(crate) shared: Interner,
 }
@@ -160,6 +170,10 @@ impl Default for MachineState {
             lost: LostFirings::default(),
             roster: Roster::default(),
             chains: OrdMap::new(),
+            joins: Joins::default(),
+            windows: Windows::default(),
+            quotas: OrdMap::new(),
+            recipients: OrdMap::new(),
             notices: Notices::default(),
             success_due: OrdMap::new(),
             staged: StagedSets::default(),
@@ -174,6 +188,7 @@ impl Default for MachineState {
             secret_users: RefCounts::default(),
             queue_users: RefCounts::default(),
             worker_groups: OrdMap::new(),
+            backups: OrdSet::new(),
             shared: Interner::default(),
         }
     }
@@ -251,6 +266,15 @@ impl MachineState {
         self.firings.range(first..=last).map(|(_, firing)| firing)
     }
 
+    /// Returns the firing that a ping belongs to. An end belongs to the oldest one that has started, if there is one.
+    /// Otherwise it is the newest one that waits, so that a later run never hides a missed one.
+    #[must_use]
+    pub fn firing_for_ping(&self, uid: ScheduleUid, is_end: bool) -> Option<&Arc<Firing>> {
+        let open = || self.live_firings_of(uid).filter(|firing| firing.definition.target.ping().is_some());
+        let started = open().find(|firing| is_end && firing.lease().is_some());
+        started.or_else(|| open().filter(|firing| firing.lease().is_none()).last())
+    }
+
     /// Returns the number of unfinished firings.
     #[must_use]
     pub fn live_count(&self) -> usize {
@@ -275,6 +299,32 @@ impl MachineState {
         &self.roster
     }
 
+    /// Returns the progress of the schedules that run after others.
+    #[must_use]
+    pub const fn joins(&self) -> &Joins {
+        &self.joins
+    }
+
+    /// Returns the freezes and silences.
+    #[must_use]
+    pub const fn windows(&self) -> &Windows {
+        &self.windows
+    }
+
+    /// Returns the freeze that keeps an attempt of a firing from starting at `at`. None holds a notification or a ping.
+    #[must_use]
+    pub fn freeze_of(&self, firing: &Firing, at: Timestamp) -> Option<&Arc<Maintenance>> {
+        if self.windows.is_empty() || firing.is_notification() || firing.definition.target.ping().is_some() {
+            return None;
+        }
+        self.windows.of(MaintenanceKind::Freeze, self.schedule(firing.id.uid)?, at)
+    }
+
+    /// Returns the schedules that write backups.
+    pub fn backup_schedules(&self) -> impl Iterator<Item = &Arc<Schedule>> {
+        self.backups.iter().filter_map(|uid| self.schedule(*uid))
+    }
+
     /// Returns the ids of the cluster and of its disks.
     #[must_use]
     pub const fn identities(&self) -> &Identities {
@@ -296,24 +346,48 @@ impl MachineState {
     pub(crate) fn insert(&mut self, mut schedule: Schedule) {
         self.shared.intern(&mut schedule);
         self.due.insert(&schedule);
-        self.count_names(&schedule.definition, 1);
+        let uid = schedule.uid;
+        self.index_definition(uid, None, Some(&schedule.definition));
         self.ended.add_namespace(schedule.name.namespace());
         self.names.set(&schedule.name, Some(schedule.uid));
         let before = self.schedules.insert(schedule.uid, Arc::new(schedule));
         assert!(before.is_none(), "a new schedule has the uid of an existing one");
+        self.count_in_quota(uid, |usage| usage.schedules += 1);
     }
 
     pub(crate) fn remove(&mut self, uid: ScheduleUid) -> Option<Arc<Schedule>> {
         if self.timers.contains_key(&uid) {
             self.change_timers(uid, std::mem::take);
         }
+        let unfinished = self.schedule(uid)?.unfinished;
+        self.count_in_quota(uid, |usage| {
+            usage.schedules -= 1;
+            usage.firings -= u64::from(unfinished);
+        });
         let schedule = self.schedules.remove(&uid)?;
         self.due.remove(&schedule);
-        self.count_names(&schedule.definition, -1);
+        self.index_definition(uid, Some(&schedule.definition), None);
         self.names.set(&schedule.name, None);
         self.set_success_due(uid, None);
         self.roster.remove_schedule(uid);
         Some(schedule)
+    }
+
+    /// Updates the indexes that follow from the definition of a schedule.
+    fn index_definition(&mut self, uid: ScheduleUid, old: Option<&Definition>, new: Option<&Definition>) {
+        // In this order, so that names in both definitions stay in use.
+        new.into_iter().for_each(|new| self.count_names(new, 1));
+        old.into_iter().for_each(|old| self.count_names(old, -1));
+        self.joins.set_upstream(
+            uid,
+            old.map_or(&[], Definition::upstream),
+            new.map_or(&[], Definition::upstream),
+        );
+        match new.map(|new| &new.target) {
+            Some(Target::Backup(..)) => drop(self.backups.insert(uid)),
+            _ if old.is_some() => drop(self.backups.remove(&uid)),
+            _ => {}
+        }
     }
 
     /// Updates the numbers of schedules that use each calendar, secret, queue and selection of workers.
@@ -346,9 +420,7 @@ impl MachineState {
         let Some(before) = self.schedules.get(&uid).map(|schedule| schedule.definition.clone()) else {
             return;
         };
-        // In this order, so that names in both definitions stay in use.
-        self.count_names(definition, 1);
-        self.count_names(&before, -1);
+        self.index_definition(uid, Some(&before), Some(definition));
         if let Some(schedule) = self.schedules.get_mut(&uid) {
             let schedule = Arc::make_mut(schedule);
             schedule.definition = definition.clone();
@@ -380,6 +452,7 @@ impl MachineState {
         if unfinished == Some(MAX_UNFINISHED) {
             self.index_timers(uid);
         }
+        self.count_in_quota(uid, |usage| usage.firings += 1);
         self.insert_firing(firing);
     }
 
@@ -413,6 +486,7 @@ impl MachineState {
         if unfinished == Some(MAX_UNFINISHED - 1) {
             self.index_timers(id.uid);
         }
+        self.count_in_quota(id.uid, |usage| usage.firings -= 1);
         Some(firing)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::check_segment;
+use crate::format::Needs;
 use crate::time::{Span, Timestamp};
 
 /// The maximum number of tokens in a cluster. Each request compares its token with all of them.
@@ -34,6 +35,8 @@ pub enum Scope {
     Metrics,
     /// Everything, including tokens, nodes and backups.
     Admin,
+    /// Downloads backups.
+    Backup(Needs<5>),
 }
 
 impl Scope {
@@ -60,6 +63,7 @@ impl fmt::Display for Scope {
             Self::Worker(Some(queue)) => write!(out, "worker:{queue}"),
             Self::Metrics => out.write_str("metrics"),
             Self::Admin => out.write_str("admin"),
+            Self::Backup(_) => out.write_str("backup"),
         }
     }
 }
@@ -75,6 +79,7 @@ impl FromStr for Scope {
             "worker" => Self::Worker(None),
             "metrics" => Self::Metrics,
             "admin" => Self::Admin,
+            "backup" => Self::Backup(Needs),
             _ => match text.strip_prefix("worker:") {
                 Some(queue) => {
                     check_segment(queue).map_err(|why| format!("the queue of the scope {text:?} {why}"))?;
@@ -82,7 +87,7 @@ impl FromStr for Scope {
                 }
                 None => {
                     return Err(format!(
-                        "{text:?} is not a scope; use read, operate, write, worker, worker:QUEUE, metrics or admin"
+                        "{text:?} is not a scope; use read, operate, write, worker, worker:QUEUE, metrics, backup or admin"
                     ));
                 }
             },

@@ -9,6 +9,7 @@ mod attempts;
 mod calendars;
 mod context;
 mod decide;
+mod joins;
 mod lifecycle;
 mod monotonic;
 mod on_demand;
@@ -44,6 +45,7 @@ pub struct Verifier {
     schedules: BTreeMap<ScheduleUid, ScheduleTracker>,
     backfills: Backfills,
     timers: TimerTrackers,
+    joins: joins::JoinTracker,
     checker: CheckerState,
     /// The log entry of the last row.
     entry: LogIndex,
@@ -85,6 +87,7 @@ impl Verifier {
             schedules: BTreeMap::new(),
             backfills: Backfills::default(),
             timers: TimerTrackers::new(),
+            joins: joins::JoinTracker::default(),
             checker: CheckerState {
                 scope,
                 findings: Findings::default(),
@@ -123,6 +126,7 @@ impl Verifier {
         }
         self.checker.order.record(place, row, &mut self.checker.findings);
         self.track_timers(place, row);
+        self.track_joins(place, row);
         self.handle_row(place, row);
     }
 

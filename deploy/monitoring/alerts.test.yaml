@@ -131,6 +131,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="CampanileTimersNearLimit", alertstate="firing", severity="ticket"}', value: 1}
 
+  - name: a daily backup that is left out causes one alert
+    interval: 1h
+    input_series:
+      - {series: 'campanile_backup_age_seconds{instance="node1"}', values: 0+3600x24 0+3600x30}
+      - {series: 'campanile_backup_age_seconds{instance="node2"}', values: 0+3600x24 0+3600x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="CampanileBackupOld"}', eval_time: 24h, exp_samples: []}
+      - expr: count(ALERTS{alertname="CampanileBackupOld"})
+        eval_time: 52h
+        exp_samples: [{value: 1}]
+
   - name: one firing that starts late causes no alert
     interval: 1m
     input_series:

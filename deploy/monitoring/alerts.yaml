@@ -116,6 +116,15 @@ groups:
             Look for a paused schedule or one without workers: its timers wait. Otherwise raise `timers.max_size` or
             `timers.max_namespace_size` on every node, if the nodes have the memory.
 
+      - alert: CampanileBackupOld
+        expr: min(campanile_backup_age_seconds) > 26 * 3600
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The newest backup is {{ $value | humanizeDuration }} old."
+          description: >-
+            No schedule with the target `backup` has succeeded for 26 hours. Its last firing has the reason.
+
       - alert: CampanileHostDoesNotAnswer
         expr: max(campanile_circuits_open) > 0
         for: 15m

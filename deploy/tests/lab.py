@@ -76,13 +76,13 @@ class Lab:
         options = {"check": True, "text": True, "capture_output": True} | options
         return subprocess.run(command, env=self.env | (env or {}), cwd=cwd or self.folder, **options).stdout
 
-    def start_node(self, binary=BINARY):
+    def start_node(self, binary=BINARY, env=None):
         """Starts a node with a token, which all later commands use. Sets `url`."""
         port, token = free_port(), self.write("admin.token", TOKEN)
         self.url = f"http://127.0.0.1:{port}"
         self.env |= {"CAMPANILE_ENDPOINT": self.url, "CAMPANILE_TOKEN_FILE": str(token)}
         arguments = ["serve", "--dev", "--listen", f"127.0.0.1:{port}", "--data-dir", f"data-{port}"]
-        self.start("node", binary, *arguments, env={"CAMPANILE_API__TOKEN_FILE": str(token)})
+        self.start("node", binary, *arguments, env={"CAMPANILE_API__TOKEN_FILE": str(token)} | (env or {}))
         self.run(binary, "health", "--wait", "60s")
 
     def campanile(self, *arguments, **options):

@@ -1,4 +1,5 @@
 //! `campanile demo`: runs three nodes with the schedules of a crontab, and a receiver that prints each delivery.
+//! A worker runs some sample commands, so that the dashboard has outputs and a failure.
 //!
 //! ```text
 //!   setup (directory, ports, crontab) ─> 3 node processes ─> leader watch ─> import ─> runner: receiver ─> scoreboard ─> output
@@ -13,6 +14,7 @@ mod receiver;
 mod runner;
 mod scoreboard;
 mod setup;
+mod worker;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -24,12 +26,13 @@ use tokio_util::sync::CancellationToken;
 
 use campanile_cli::DemoArgs;
 use campanile_cli::importers::{Import, Severity};
-use campanile_client::ApiRequest;
+use campanile_client::{ApiRequest, Client};
 use campanile_server::clock::Clock;
 use node_process::Node;
 use runner::{DemoOptions, DemoRunner};
 use scoreboard::Scoreboard;
 use setup::Dir;
+use worker::Worker;
 
 /// How long the nodes may take to elect a leader. A busy machine can need several seconds.
 const START: Duration = Duration::from_secs(30);
@@ -102,16 +105,23 @@ async fn prepare(args: &DemoArgs, dir: &Dir) -> Result<DemoRunner> {
     let mut leader = leader_watch::start(&apis)?;
     wait_for_leader(&mut leader, &mut nodes).await?;
     leader.mark_changed();
-    put(&apis, &import).await?;
+    let client = leader_watch::client(&apis, Duration::from_secs(10))?;
+    let worker = Worker::start(&dir.path, &apis).context("cannot start the worker")?;
+    output::print_line(&format!("  worker    pid {:<8} runs commands", worker.pid()));
+    put(&client, &import).await?;
+    if args.crontab.is_none() {
+        let count = worker::put_commands(&client).await?;
+        output::print_line(&format!(
+            "{count} commands added. One fails on purpose: the dashboard shows why."
+        ));
+    }
+    output::print_line("Press Ctrl-C to stop the nodes and remove their data.");
     let scoreboard = Scoreboard::new(scheduled_times(&import)?, MISSING_AFTER);
-    Ok(DemoRunner::new(nodes, scoreboard, clock, arrivals, leader))
+    Ok(DemoRunner::new(worker, nodes, scoreboard, clock, arrivals, leader))
 }
 
 fn print_nodes(dir: &Dir, nodes: &[Node], receiver: &str) {
-    output::print_line(&format!(
-        "Dashboard: {}/#/schedules?range=10m    (every node serves it)",
-        nodes[0].api
-    ));
+    output::print_line(&format!("Dashboard: {}    (every node serves it)", nodes[0].api));
     output::print_line(&format!("Three nodes on this machine. Data and logs are in {}", dir.path.display()));
     for node in nodes {
         let pid = node.pid().unwrap_or_default();
@@ -154,8 +164,7 @@ async fn wait_for_leader(
     Ok(())
 }
 
-async fn put(apis: &[String], import: &Import) -> Result<()> {
-    let client = leader_watch::client(apis, Duration::from_secs(10))?;
+async fn put(client: &Client, import: &Import) -> Result<()> {
     for found in &import.schedules {
         let call = ApiRequest::put(found.draft.path(), found.draft.to_json());
         client.send(&call).await.with_context(|| format!("line {}: {}", found.line, found.source))?;
@@ -167,7 +176,6 @@ async fn put(apis: &[String], import: &Import) -> Result<()> {
     for remark in import.diagnostics.iter().filter(|remark| remark.severity != Severity::Info) {
         output::print_line(&format!("  line {}: {}", remark.line, remark.detail));
     }
-    output::print_line("Press Ctrl-C to stop the nodes and remove their data.");
     Ok(())
 }
 

@@ -80,7 +80,13 @@ const RULES: &[CrateRules] = &[
     },
     CrateRules {
         folder: "node/server",
-        below: &["campanile-api", "campanile-core", "campanile-raft", "campanile-storage"],
+        below: &[
+            "campanile-api",
+            "campanile-client",
+            "campanile-core",
+            "campanile-raft",
+            "campanile-storage",
+        ],
         only: None,
         never: &["openraft", "sled", "bincode", "postcard", "croner", "jiff"],
     },

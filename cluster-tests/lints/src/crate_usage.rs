@@ -41,6 +41,7 @@ const FENCES: &[CrateUsage] = &[
     },
     CrateUsage { krate: "rcgen", inside: &["node/cli/src/cert", "node/tests/", "raft/"] },
     CrateUsage { krate: "jsonwebtoken", inside: &["node/server/src/auth/oidc"] },
+    CrateUsage { krate: "oauth2", inside: &["node/server/src/auth/oidc/provider.rs"] },
     CrateUsage { krate: "openraft", inside: &["raft/"] },
     CrateUsage {
         krate: "axum",

@@ -26,6 +26,9 @@ pub fn reached(rows: &[(u64, EventRow)], history: &History, met: &Reached) -> Re
                 "follow_up" | "notification" => "follow-up fired",
                 _ => "fired",
             }),
+            Event::Joined { missing, firing: Some(_), .. } => {
+                note(if missing.is_empty() { "started after others" } else { "missing upstream reported" });
+            }
             Event::Skipped { .. } => note("skipped"),
             Event::AttemptEnded { report: None, .. } => note("lease expired"),
             Event::Outage { .. } => note("outage recorded"),
@@ -59,6 +62,8 @@ pub const WANTED: &[&str] = &[
     "election lost",
     "fired",
     "timer fired",
+    "started after others",
+    "missing upstream reported",
     "catch-up run",
     "foreign disk rejected",
     "forwarded request rejected",

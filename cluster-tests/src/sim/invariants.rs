@@ -49,6 +49,8 @@ mod queue_limits;
 
 mod chained_firings;
 
+mod after_starts_once;
+
 mod timers_fire_once;
 
 mod replies_by_key;
@@ -187,6 +189,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(at_most_once::AtMostOnce::default()),
         Box::new(queue_limits::QueueLimits),
         Box::new(chained_firings::ChainedFirings::default()),
+        Box::new(after_starts_once::AfterStartsOnce::default()),
         Box::new(timers_fire_once::TimersFireOnce::new(bounds)),
         Box::new(idempotency_keys::IdempotencyKeys::default()),
         Box::new(durable_writes::DurableWrites::new(bounds)),

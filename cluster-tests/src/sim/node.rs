@@ -321,6 +321,7 @@ impl SimNode {
             records: HistoryStore::new(consensus.ledger()),
             is_preferred_leader: None,
             gate: None,
+            sign_in: None,
             api_certificate: None,
             keeping: None,
             outputs: None,

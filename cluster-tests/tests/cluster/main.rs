@@ -26,6 +26,7 @@ mod paused_leader;
 mod preferred_leader;
 mod retry_durability;
 mod stalled_worker;
+mod teams;
 mod timers;
 mod write_forwarding;
 mod wrong_disks;

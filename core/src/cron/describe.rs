@@ -45,8 +45,13 @@ const ORDINALS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
 /// Returns the whole sentence, without a full stop.
 pub(super) fn describe(cron: &CompiledCron) -> String {
     let Times { hours, minutes, seconds } = cron.pattern.times;
-    let listed = size(hours) * size(minutes) * size(seconds) <= MAX_CLOCKS;
-    let when = if listed { clocks(&cron.pattern.times) } else { pace(&cron.pattern.times) };
+    let of_hours = every_hours(&cron.pattern.times);
+    let listed = of_hours.is_none() && size(hours) * size(minutes) * size(seconds) <= MAX_CLOCKS;
+    let when = match of_hours {
+        Some(text) => text,
+        None if listed => clocks(&cron.pattern.times),
+        None => pace(&cron.pattern.times),
+    };
     // "Every minute" already includes every day.
     let days = match days(&cron.pattern.days) {
         None if listed => " every day".to_owned(),
@@ -60,6 +65,18 @@ pub(super) fn describe(cron: &CompiledCron) -> String {
         }
     };
     format!("{when}{days}{months}, {}{}", zone_name::called(cron.zone.name()), dst::describe(cron))
+}
+
+/// Returns a text such as `Every 2 hours at minute 15`, if the hours are evenly spaced from midnight.
+fn every_hours(times: &Times) -> Option<String> {
+    let minute = members(times.minutes).next().filter(|_| size(times.minutes) == 1 && times.seconds == 1)?;
+    let step =
+        [1, 2, 3, 4, 6].into_iter().find(|step| members(times.hours).eq((0..24).step_by(*step as usize)))?;
+    Some(if minute == 0 {
+        amount(step, "hour")
+    } else {
+        format!("{} at minute {minute}", amount(step, "hour"))
+    })
 }
 
 /// Returns a list of times, such as `At 10:15 and 12:15`.
@@ -95,7 +112,6 @@ fn pace(times: &Times) -> String {
 /// Returns a text such as `Every hour from 09:00 to 17:00`.
 fn hourly(hours: u64) -> String {
     match run(hours) {
-        _ if hours == Field::Hour.all() => "Every hour".to_owned(),
         Some((first, last)) => format!("Every hour from {first:02}:00 to {last:02}:00"),
         None => format!("At minute 0 of {}", counted("hour", hours)),
     }
@@ -248,7 +264,10 @@ mod tests {
             ("*/5 * * * *", "America/New_York", "Every 5 minutes, New York time"),
             ("*/30 * * * * *", "UTC", "Every 30 seconds, UTC"),
             ("0 * * * *", "UTC", "Every hour, UTC"),
-            ("30 * * * *", "UTC", "At minute 30 of every hour, UTC"),
+            ("30 * * * *", "UTC", "Every hour at minute 30, UTC"),
+            ("0 */2 * * *", "UTC", "Every 2 hours, UTC"),
+            ("15 */6 * * 1", "UTC", "Every 6 hours at minute 15 on Monday, UTC"),
+            ("0 */5 * * *", "UTC", "At 00:00, 05:00, 10:00, 15:00 and 20:00 every day, UTC"),
             ("*/7 * * * *", "UTC", "At minutes 0, 7, 14, 21, 28, 35, 42, 49 and 56 of every hour, UTC"),
             ("0-29,45 * * * *", "UTC", "At minutes 0 to 29 and 45 of every hour, UTC"),
             ("*/15 9-17 * * 1-5", "UTC", "Every 15 minutes from 09:00 to 17:59 on Monday to Friday, UTC"),

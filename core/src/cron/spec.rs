@@ -22,6 +22,18 @@ pub struct CronSpec {
 }
 
 impl CronSpec {
+    /// Returns a pattern in a time zone, with the default rules.
+    #[must_use]
+    pub fn new(text: &str, time_zone: &str) -> Self {
+        Self {
+            text: text.into(),
+            time_zone: time_zone.into(),
+            day_match: DayMatch::Any,
+            dst_gap: DstGap::RunAfter,
+            dst_overlap: DstOverlap::First,
+        }
+    }
+
     /// Returns true if the pattern restricts neither the month nor the day of the month. False for nicknames such as `@daily`.
     pub(crate) fn allows_every_date(&self) -> bool {
         let mut fields = self.text.split_ascii_whitespace().rev().skip(1);

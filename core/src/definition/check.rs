@@ -2,11 +2,13 @@
 
 use super::name::check_segment;
 use super::{
-    Action, Command, Deadline, Definition, Jitter, MAX_ADDRESSES, MAX_DEADLINE, MAX_DEFINITION, MAX_EXPECTED,
-    MAX_JITTER, MAX_LABELS, MAX_NAME, MAX_PRIORITY, MAX_QUEUE, MAX_WORKER_LABELS, Overlap, QueueTarget,
-    Target, Webhook, check_payload,
+    Backup, Command, Deadline, Definition, Jitter, MAX_ACTIONS, MAX_ADDRESSES, MAX_DEADLINE, MAX_DEFINITION,
+    MAX_EXPECTED, MAX_JITTER, MAX_LABELS, MAX_NAME, MAX_PRIORITY, MAX_QUEUE, MAX_UPSTREAM, MAX_WORKER_LABELS,
+    Overlap, QueueTarget, Target, Webhook, check_payload,
 };
-use crate::spec::{Exclusion, MAX_EXCLUDED_DATES, MAX_EXCLUSIONS, MAX_SPECS, MIN_EVERY, Spec, Window};
+use crate::spec::{
+    Exclusion, IfExcluded, MAX_EXCLUDED_DATES, MAX_EXCLUSIONS, MAX_SPECS, MIN_EVERY, Spec, Window,
+};
 use crate::time::Span;
 
 /// An error in a definition.
@@ -51,6 +53,8 @@ impl Definition {
             report("/max_firings", "0 would never fire".into(), "leave it out, or pause the schedule");
         }
         self.check_policy(&mut report);
+        self.check_actions(&mut report);
+        self.check_after(&mut report);
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
@@ -89,6 +93,15 @@ impl Definition {
         {
             report("/expect_success_within", "wrong length".into(), "between 1s and 400d, or null");
         }
+        if policy.expect_duration.0.is_some_and(|most| !(Span::from_secs(1)..=MAX_DEADLINE).contains(&most)) {
+            report("/expect_duration", "wrong length".into(), "between 1s and 30d, or null");
+        }
+        if self.target.ping().is_some()
+            && (policy.overlap != Overlap::Allow || self.concurrency_key.is_some())
+        {
+            let detail = "a job that runs elsewhere cannot wait for another firing".into();
+            report("/overlap", detail, "leave out overlap and concurrency_key");
+        }
         if policy.notify.as_ref().is_some_and(|notify| notify.email.len() > MAX_ADDRESSES) {
             report("/notify/email", format!("more than {MAX_ADDRESSES} addresses"), "use a mailing list");
         }
@@ -97,13 +110,44 @@ impl Definition {
             let detail = format!("{} is not possible with deliver: every_worker", policy.overlap.as_str());
             report("/overlap", detail, "\"allow\", or \"skip\", which counts for each worker");
         }
+    }
+
+    fn check_actions(&self, report: &mut impl FnMut(&str, String, &str)) {
         for (action, pointer) in [(&self.on_failure, "/on_failure"), (&self.on_success, "/on_success")] {
-            if let Some(target) = action.as_deref().and_then(Action::target) {
-                check_target(target, pointer, report);
-                if target.is_for_every_worker() {
-                    report(pointer, "a notification goes to one worker".into(), "leave out \"deliver\"");
-                }
+            if action.as_ref().is_some_and(|action| action.items().len() > MAX_ACTIONS) {
+                report(
+                    pointer,
+                    format!("more than {MAX_ACTIONS} follow-ups"),
+                    "give the others `after` instead",
+                );
             }
+        }
+        for (pointer, action) in self.actions_with_pointers() {
+            let Some(target) = action.target() else { continue };
+            check_target(target, &pointer, report);
+            if target.is_for_every_worker() {
+                report(&pointer, "a notification goes to one worker".into(), "leave out \"deliver\"");
+            }
+        }
+    }
+
+    fn check_after(&self, report: &mut impl FnMut(&str, String, &str)) {
+        let Some(after) = &self.policy.after.0 else { return };
+        if !(1..=MAX_UPSTREAM).contains(&after.schedules.len()) {
+            report("/after", format!("{} schedules", after.schedules.len()), "between 1 and 16");
+        }
+        if !self.specs.is_empty() {
+            let detail = "a schedule that runs after others has no times of its own".into();
+            report("/specs", detail, "leave out specs; to change how often it can run, set period");
+        }
+        match &after.period {
+            Some(Spec::At(_)) => report("/period", "one time is no period".into(), "use cron or every"),
+            Some(Spec::Every { every, .. })
+                if *every < MIN_EVERY || !every.as_millis().is_multiple_of(1_000) =>
+            {
+                report("/period/every", format!("{every}"), "whole seconds, at least 1s");
+            }
+            _ => {}
         }
     }
 }
@@ -113,6 +157,20 @@ fn check_target(target: &Target, at: &str, report: &mut impl FnMut(&str, String,
         Target::Webhook(webhook) => check_webhook(webhook, &format!("{at}/webhook"), report),
         Target::Queue(target) => check_queue(target, &format!("{at}/queue"), "name", report),
         Target::Command(command) => check_command(command, &format!("{at}/command"), report),
+        Target::Ping(ping, _) if !(Span::from_secs(1)..=MAX_DEADLINE).contains(&ping.grace) => {
+            report(&format!("{at}/ping/grace"), format!("{}", ping.grace), "between 1s and 30d");
+        }
+        Target::Ping(..) => {}
+        Target::Backup(backup, _) => check_backup(backup, &format!("{at}/backup"), report),
+    }
+}
+
+fn check_backup(backup: &Backup, at: &str, report: &mut impl FnMut(&str, String, &str)) {
+    if !(1..=1000).contains(&backup.keep) {
+        report(&format!("{at}/keep"), format!("{} backups", backup.keep), "between 1 and 1000");
+    }
+    if !(Span::from_secs(1)..=Span::from_secs(86_400)).contains(&backup.timeout) {
+        report(&format!("{at}/timeout"), format!("{}", backup.timeout), "between 1s and 1d");
     }
 }
 
@@ -142,7 +200,7 @@ fn check_command(command: &Command, at: &str, report: &mut impl FnMut(&str, Stri
             "such as \"pg_dump mydb > /backup/mydb.sql\"",
         );
     }
-    if command.env.len() > MAX_LABELS {
+    if command.env.len() + command.secret_env.0.len() > MAX_LABELS {
         report(&format!("{at}/env"), format!("more than {MAX_LABELS} variables"), "set the rest in a script");
     }
     if let Some(timeout) = command.timeout
@@ -162,7 +220,7 @@ fn check_webhook(webhook: &Webhook, at: &str, report: &mut impl FnMut(&str, Stri
     if webhook.timeout < Span::from_millis(100) || webhook.timeout > Span::from_secs(3600) {
         report(&format!("{at}/timeout"), format!("{}", webhook.timeout), "between 100ms and 1h");
     }
-    if webhook.headers.len() > MAX_LABELS {
+    if webhook.headers.len() + webhook.secret_headers.0.len() > MAX_LABELS {
         let hint = "send the rest in the payload";
         report(&format!("{at}/headers"), format!("more than {MAX_LABELS} headers"), hint);
     }
@@ -209,6 +267,9 @@ pub fn check_times(
                 "between 1 and 366; a calendar holds more",
             );
         }
+    }
+    if window.if_excluded.0 != IfExcluded::Drop && exclude.is_empty() {
+        report("/if_excluded", "nothing is excluded".into(), "add exclude, or leave out if_excluded");
     }
     if let (Some(start), Some(end)) = (window.start_at, window.end_at)
         && end < start

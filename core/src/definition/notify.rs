@@ -1,8 +1,11 @@
 //! The recipients of messages about a schedule, and the events that they are about.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use crate::format::Needs;
+use crate::format::{Needs, Since};
 
 /// The most e-mail addresses in one setting.
 pub const MAX_ADDRESSES: usize = 20;
@@ -28,11 +31,14 @@ pub enum NoticeKind {
     WorkerAway(Needs<5>),
     /// The cause of [`NoticeKind::Waiting`] or [`NoticeKind::WorkerAway`] has ended.
     Served(Needs<5>),
+    /// An attempt has run for longer than `expect_duration`.
+    Slow(Needs<5>),
 }
 
 impl NoticeKind {
     /// The kinds that a setting can name, in the order of the documentation. They include the others.
-    pub const ALL: [Self; 5] = [Self::Failed, Self::Recovered, Self::Late, Self::Skipped, Self::Missing];
+    pub const ALL: [Self; 6] =
+        [Self::Failed, Self::Recovered, Self::Late, Self::Skipped, Self::Missing, Self::Slow(Needs)];
     /// The kinds of a setting that names none.
     pub const DEFAULT: [Self; 3] = [Self::Failed, Self::Recovered, Self::Missing];
 
@@ -48,6 +54,33 @@ impl NoticeKind {
             Self::Waiting(_) => "waiting",
             Self::WorkerAway(_) => "worker_away",
             Self::Served(_) => "served",
+            Self::Slow(_) => "slow",
+        }
+    }
+}
+
+/// A kind of recipient whose address allows anyone to send to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Channel {
+    /// A Slack incoming webhook.
+    Slack,
+    /// A PagerDuty service.
+    PagerDuty,
+    /// A URL that receives JSON.
+    Webhook,
+}
+
+impl Channel {
+    /// All channels.
+    pub const ALL: [Self; 3] = [Self::Slack, Self::PagerDuty, Self::Webhook];
+
+    /// Returns the name in the API and the configuration.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Slack => "slack",
+            Self::PagerDuty => "pagerduty",
+            Self::Webhook => "webhook",
         }
     }
 }
@@ -65,6 +98,10 @@ pub struct NotifySettings {
     pub pagerduty: Option<Box<str>>,
     /// A URL that receives the message as JSON.
     pub webhook: Option<Box<str>>,
+    /// The names of the secrets that contain the URL or key of a channel.
+    pub secrets: Since<5, BTreeMap<Channel, Arc<str>>>,
+    /// Failures are reported from this number in a row on. `None` reports the first.
+    pub after_failures: Since<5, Option<u32>>,
 }
 
 impl Default for NotifySettings {
@@ -76,6 +113,8 @@ impl Default for NotifySettings {
             slack: None,
             pagerduty: None,
             webhook: None,
+            secrets: Since::default(),
+            after_failures: Since(None),
         }
     }
 }
@@ -85,6 +124,16 @@ impl NotifySettings {
     #[must_use]
     pub fn is_silent(&self) -> bool {
         self.email.is_empty() && self.texts().next().is_none()
+    }
+
+    /// Returns the URL or key of a channel, unless it is in a secret.
+    #[must_use]
+    pub fn address(&self, channel: Channel) -> Option<&str> {
+        match channel {
+            Channel::Slack => self.slack.as_deref(),
+            Channel::PagerDuty => self.pagerduty.as_deref(),
+            Channel::Webhook => self.webhook.as_deref(),
+        }
     }
 
     /// Returns true if a recipient gets messages about this kind of event.
@@ -97,6 +146,7 @@ impl NotifySettings {
             NoticeKind::TooLate(_) => has(Missing) || has(Skipped),
             NoticeKind::Waiting(_) | NoticeKind::WorkerAway(_) => has(Missing) || has(Late),
             NoticeKind::Served(_) => has(Recovered) && (has(Missing) || has(Late)),
+            NoticeKind::Slow(_) => has(kind) || has(Missing),
         };
         is_selected && !self.is_silent()
     }
@@ -108,6 +158,7 @@ impl NotifySettings {
     }
 
     fn texts(&self) -> impl Iterator<Item = &str> {
-        [&self.slack, &self.pagerduty, &self.webhook].into_iter().filter_map(|text| text.as_deref())
+        let addresses = Channel::ALL.into_iter().filter_map(|channel| self.address(channel));
+        addresses.chain(self.secrets.0.values().map(|name| &**name))
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::after::After;
 use super::notify::NotifySettings;
 use crate::format::Since;
 use crate::time::Span;
@@ -35,6 +36,10 @@ pub struct Policy {
     pub notify: Option<Arc<NotifySettings>>,
     /// The longest time between two successes. After it, the schedule is reported as missing.
     pub expect_success_within: Option<Span>,
+    /// The longest normal duration of an attempt. A longer one is reported as slow, and continues.
+    pub expect_duration: Since<5, Option<Span>>,
+    /// The schedules that it runs after.
+    pub after: Since<5, Option<After>>,
 }
 
 impl Policy {
@@ -273,6 +278,8 @@ impl Default for Policy {
             deadline: Deadline::default(),
             notify: None,
             expect_success_within: None,
+            expect_duration: Since(None),
+            after: Since(None),
         }
     }
 }

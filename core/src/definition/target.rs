@@ -7,11 +7,16 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::ScheduleName;
-use crate::format::Since;
+use crate::format::{Needs, Since};
 use crate::time::Span;
 
 /// The highest priority in a queue. The lowest is `-100`.
 pub const MAX_PRIORITY: i8 = 100;
+/// The most actions after one result.
+pub const MAX_ACTIONS: usize = 16;
+
+/// The names of secrets, by the variable or header that gets their value.
+pub type SecretRefs = BTreeMap<Box<str>, Arc<str>>;
 
 /// Where a firing is sent.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -22,6 +27,33 @@ pub enum Target {
     Queue(Arc<QueueTarget>),
     /// A command that a worker runs.
     Command(Box<Command>),
+    /// A job that runs elsewhere, and reports with a request.
+    Ping(Ping, Needs<5>),
+    /// A backup of the cluster, which a node writes.
+    Backup(Box<Backup>, Needs<5>),
+}
+
+/// The request that is expected for each firing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Ping {
+    /// How long the first request can take, and the result after a start.
+    pub grace: Span,
+}
+
+/// The backup that is written for each firing.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Backup {
+    /// An absolute path, or `s3://bucket/prefix`.
+    pub to: Box<str>,
+    /// How many backups of the schedule stay there.
+    pub keep: u32,
+    /// The longest duration of one attempt.
+    pub timeout: Span,
+}
+
+impl Backup {
+    /// The name under which backups wait for a node, as webhooks do under their host. No host has it.
+    pub const HOST: &str = "(backups)";
 }
 
 /// An HTTP request that is sent for each firing.
@@ -41,6 +73,8 @@ pub struct Webhook {
     pub cloud_events: bool,
     /// The media type of the body. With one, a payload that is a JSON string is sent as its text.
     pub content_type: Since<5, Option<Box<str>>>,
+    /// Additional headers whose values are secrets.
+    pub secret_headers: Since<5, SecretRefs>,
 }
 
 /// The queue that each firing is added to.
@@ -93,6 +127,8 @@ pub struct Command {
     pub stdin: Box<str>,
     /// Additional environment variables.
     pub env: BTreeMap<Box<str>, Box<str>>,
+    /// Additional environment variables whose values are secrets.
+    pub secret_env: Since<5, SecretRefs>,
     /// The user that runs the command. `None` is the user of the worker.
     pub user: Option<Box<str>>,
     /// The working directory. `None` is the home directory of `user`, or the directory of the worker.
@@ -114,6 +150,8 @@ pub enum Action {
     Notify(Target),
     /// Triggers another schedule.
     Trigger(ScheduleName),
+    /// Does all of these. None of them is a list.
+    All(Box<[Action]>, Needs<5>),
 }
 
 impl Target {
@@ -122,21 +160,55 @@ impl Target {
     pub fn secret(&self) -> Option<&Arc<str>> {
         match self {
             Self::Webhook(webhook) => webhook.secret.as_ref(),
-            Self::Queue(_) | Self::Command(_) => None,
+            Self::Queue(_) | Self::Command(_) | Self::Ping(..) | Self::Backup(..) => None,
         }
     }
 
-    /// Returns the name of the queue from which workers lease the firings. `None` for webhooks.
+    /// Returns the secrets whose values it gets, as variables or headers.
+    #[must_use]
+    pub fn secret_refs(&self) -> Option<&SecretRefs> {
+        match self {
+            Self::Webhook(webhook) => Some(&webhook.secret_headers.0),
+            Self::Command(command) => Some(&command.secret_env.0),
+            Self::Queue(_) | Self::Ping(..) | Self::Backup(..) => None,
+        }
+    }
+
+    /// Returns the names of all secrets that it uses.
+    pub fn secrets(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.secret().into_iter().chain(self.secret_refs().into_iter().flat_map(SecretRefs::values))
+    }
+
+    /// Returns where a node sends the firings, and the longest duration of an attempt. `None` if no node does.
+    #[must_use]
+    pub fn host(&self) -> Option<(&str, Span)> {
+        match self {
+            Self::Webhook(webhook) => Some((webhook.host(), webhook.timeout)),
+            Self::Backup(backup, _) => Some((Backup::HOST, backup.timeout)),
+            Self::Queue(_) | Self::Command(_) | Self::Ping(..) => None,
+        }
+    }
+
+    /// Returns the expected request, if the target is one.
+    #[must_use]
+    pub const fn ping(&self) -> Option<Ping> {
+        match self {
+            Self::Ping(ping, _) => Some(*ping),
+            Self::Webhook(_) | Self::Queue(_) | Self::Command(_) | Self::Backup(..) => None,
+        }
+    }
+
+    /// Returns the name of the queue from which workers lease the firings. `None` if no worker runs them.
     #[must_use]
     pub fn queue(&self) -> Option<&Arc<str>> {
         self.queue_target().map(|target| &target.queue)
     }
 
-    /// Returns the queue from which workers lease the firings, with the priority. `None` for webhooks.
+    /// Returns the queue from which workers lease the firings, with the priority.
     #[must_use]
     pub fn queue_target(&self) -> Option<&QueueTarget> {
         match self {
-            Self::Webhook(_) => None,
+            Self::Webhook(_) | Self::Ping(..) | Self::Backup(..) => None,
             Self::Queue(target) => Some(target),
             Self::Command(command) => Some(&command.queue),
         }
@@ -145,7 +217,7 @@ impl Target {
     /// Like [`Target::queue_target`], to change it.
     pub(crate) fn queue_target_mut(&mut self) -> Option<&mut QueueTarget> {
         match self {
-            Self::Webhook(_) => None,
+            Self::Webhook(_) | Self::Ping(..) | Self::Backup(..) => None,
             Self::Queue(target) => Some(Arc::make_mut(target)),
             Self::Command(command) => Some(&mut command.queue),
         }
@@ -163,7 +235,7 @@ impl Target {
     pub fn command(&self) -> Option<&Command> {
         match self {
             Self::Command(command) => Some(command),
-            Self::Webhook(_) | Self::Queue(_) => None,
+            Self::Webhook(_) | Self::Queue(_) | Self::Ping(..) | Self::Backup(..) => None,
         }
     }
 
@@ -172,14 +244,21 @@ impl Target {
         match self {
             Self::Webhook(webhook) => {
                 let content_type = webhook.content_type.0.as_deref().map_or(0, str::len);
-                map_size(&webhook.headers) + webhook.url.len() + content_type + 64
+                map_size(&webhook.headers)
+                    + map_size(&webhook.secret_headers.0)
+                    + webhook.url.len()
+                    + content_type
+                    + 64
             }
             Self::Queue(target) => target.encoded_size(),
+            Self::Ping(..) => 16,
+            Self::Backup(backup, _) => backup.to.len() + 32,
             Self::Command(command) => {
                 let texts = [&*command.run, &*command.stdin];
                 let options =
                     [&command.user, &command.working_dir].map(|text| text.as_deref().map_or(0, str::len));
                 map_size(&command.env)
+                    + map_size(&command.secret_env.0)
                     + command.queue.encoded_size()
                     + texts.iter().map(|text| text.len()).sum::<usize>()
                     + options.iter().sum::<usize>()
@@ -242,6 +321,7 @@ impl Command {
             shell: true,
             stdin: "".into(),
             env: BTreeMap::new(),
+            secret_env: Since::default(),
             user: None,
             working_dir: None,
             timeout: None,
@@ -264,6 +344,7 @@ impl Webhook {
             secret: None,
             cloud_events: false,
             content_type: Since(None),
+            secret_headers: Since::default(),
         }
     }
 
@@ -277,12 +358,21 @@ impl Webhook {
 }
 
 impl Action {
+    /// Returns the actions of a list, or else this one.
+    #[must_use]
+    pub fn items(&self) -> &[Self] {
+        match self {
+            Self::All(actions, _) => actions,
+            Self::Notify(_) | Self::Trigger(_) => std::slice::from_ref(self),
+        }
+    }
+
     /// Returns the target that is notified, if any.
     #[must_use]
     pub const fn target(&self) -> Option<&Target> {
         match self {
             Self::Notify(target) => Some(target),
-            Self::Trigger(_) => None,
+            Self::Trigger(_) | Self::All(..) => None,
         }
     }
 
@@ -290,12 +380,12 @@ impl Action {
     #[must_use]
     pub const fn schedule(&self) -> Option<&ScheduleName> {
         match self {
-            Self::Notify(_) => None,
+            Self::Notify(_) | Self::All(..) => None,
             Self::Trigger(name) => Some(name),
         }
     }
 }
 
-fn map_size(map: &BTreeMap<Box<str>, Box<str>>) -> usize {
-    map.iter().map(|(key, value)| key.len() + value.len() + 16).sum()
+fn map_size(map: &BTreeMap<Box<str>, impl AsRef<str>>) -> usize {
+    map.iter().map(|(key, value)| key.len() + value.as_ref().len() + 16).sum()
 }

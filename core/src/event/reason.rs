@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::firing::FiringResult;
+use crate::format::Needs;
 use crate::time::{Span, Timestamp};
 
 /// The reason for which a follow-up was dropped.
@@ -18,6 +19,10 @@ pub enum DropReason {
     Overlap,
     /// The schedule has `deliver: every_worker`, and there was no live worker.
     NoWorker,
+    /// The namespace has reached its limit of firings.
+    NamespaceLimit(Needs<5>),
+    /// The period of an upstream firing is older than those that the schedule remembers.
+    TooOld(Needs<5>),
 }
 
 impl DropReason {
@@ -30,6 +35,8 @@ impl DropReason {
             Self::Errored => "errored",
             Self::Overlap => "overlap",
             Self::NoWorker => "no_worker",
+            Self::NamespaceLimit(_) => "namespace_limit",
+            Self::TooOld(_) => "too_old",
         }
     }
 }
@@ -80,6 +87,10 @@ pub enum SkipReason {
     Backlog,
     /// The schedule has `deliver: every_worker`, and there was no live worker.
     NoWorker,
+    /// It was in a freeze.
+    Frozen(Needs<5>),
+    /// The namespace had reached its limit of firings.
+    NamespaceLimit(Needs<5>),
 }
 
 impl SkipReason {
@@ -95,6 +106,8 @@ impl SkipReason {
             Self::Limit => "limit",
             Self::Backlog => "backlog",
             Self::NoWorker => "no_worker",
+            Self::Frozen(_) => "frozen",
+            Self::NamespaceLimit(_) => "namespace_limit",
         }
     }
 }

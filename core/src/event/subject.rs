@@ -40,6 +40,7 @@ impl Event {
             | Self::ScheduleCheckpoint { uid, .. }
             | Self::BackfillCreated { uid, .. }
             | Self::TimersChanged { uid, .. }
+            | Self::Joined { uid, .. }
             | Self::NextChanged { uid, .. } => Subject::Schedule(*uid),
             Self::LeaderEpoch { .. }
             | Self::NodeJoined { .. }
@@ -65,6 +66,10 @@ impl Event {
             | Self::TokenRotated { .. }
             | Self::TokenDeleted { .. }
             | Self::ActionRecorded { .. }
+            | Self::MaintenancePut { .. }
+            | Self::MaintenanceDeleted { .. }
+            | Self::LimitsSet { .. }
+            | Self::RecipientsSet { .. }
             | Self::UserRequest { .. } => Subject::Cluster,
         }
     }

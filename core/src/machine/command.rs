@@ -11,8 +11,9 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::context::ApplyContext;
 use super::{
-    backfill, bulk, calendar, cancel, deployment, format, identities, leader, lease_ops, notice, queue,
-    rerun, retention, roster, schedule, staged, tick, token, trigger, watermark, workers,
+    backfill, bulk, calendar, cancel, deployment, format, identities, leader, lease_ops, maintenance,
+    namespace, notice, ping, queue, rerun, retention, roster, schedule, staged, tick, token, trigger,
+    watermark, workers,
 };
 use crate::event::LedgerDigest;
 use crate::format::FormatVersion;
@@ -31,7 +32,10 @@ pub use super::identities::RecordIdentities;
 pub use super::leader::{AdmitNode, LeaderEpoch};
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue};
 pub use super::lease_ops::LeaseOps;
+pub use super::maintenance::{DeleteMaintenance, PutMaintenance};
+pub use super::namespace::{SetLimits, SetRecipients};
 pub use super::notice::RemoveNotices;
+pub use super::ping::RecordPing;
 pub use super::queue::{
     DeleteQueue, DeleteSecret, DiscardDeadLetters, PauseQueue, PutQueue, PutSecret, ReencryptSecrets,
     ReencryptedSecret, ResumeQueue,
@@ -203,6 +207,16 @@ operations! {
     RecordIdentities(RecordIdentities) by leader => identities::record;
     /// Records that a deployment of an application runs.
     ClaimDeployment(ClaimDeployment) by user => deployment::claim;
+    /// Creates or replaces a freeze or a silence.
+    PutMaintenance(PutMaintenance) by user => maintenance::put;
+    /// Deletes a freeze or a silence.
+    DeleteMaintenance(DeleteMaintenance) by user => maintenance::delete;
+    /// Sets the limits of a namespace.
+    SetLimits(SetLimits) by user => namespace::set_limits;
+    /// Sets the recipients of a namespace or the cluster.
+    SetRecipients(SetRecipients) by user => namespace::set_recipients;
+    /// Records the start or the end of a job that runs elsewhere.
+    RecordPing(RecordPing) by user => ping::record;
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Rejects follow-up jobs that form a cycle (`on_failure`, `on_success`).
+//! Rejects follow-up jobs that form a cycle (`on_failure`, `on_success`, `after`).
 //!
 //! The last put of a cycle closes it, so it is enough to search from the new definition.
 
@@ -27,7 +27,19 @@ impl CycleCheck {
         name: &ScheduleName,
         definition: &Definition,
     ) -> Result<(), Rejection> {
-        let mut path: Vec<Step> = vec![(name.clone(), followers(definition))];
+        // The state can still have an older definition of `name`.
+        let followers = |of: &ScheduleName, own: Option<&Definition>| -> Vec<ScheduleName> {
+            let triggered = own.into_iter().flat_map(Definition::actions).filter_map(Action::schedule);
+            let dependents = cx.state.joins.dependents(of).filter_map(|uid| cx.state.schedule(uid));
+            let dependents =
+                dependents.map(|dependent| &dependent.name).filter(|dependent| *dependent != name);
+            triggered
+                .chain(dependents)
+                .chain(definition.upstream().contains(of).then_some(name))
+                .cloned()
+                .collect()
+        };
+        let mut path: Vec<Step> = vec![(name.clone(), followers(name, Some(definition)))];
         let mut on_path: BTreeSet<ScheduleName> = [name.clone()].into();
         let known = self.done.len();
         while let Some((_, unvisited)) = path.last_mut() {
@@ -44,20 +56,19 @@ impl CycleCheck {
             if self.done.contains(&next) {
                 continue;
             }
-            if self.done.len() - known + path.len() > MAX_FOLLOW_UP_DEPTH {
+            // One schedule can have many dependents, so they count only by the length of their chain.
+            let visited = if cx.since(5) { 0 } else { self.done.len() - known };
+            if visited + path.len() > MAX_FOLLOW_UP_DEPTH {
                 let why = format!("more than {MAX_FOLLOW_UP_DEPTH} schedules in a chain of follow-up jobs");
                 return Err(Rejection::Limit(why.into()));
             }
-            let next_followers = cx.state.named(&next).map(|schedule| followers(&schedule.definition));
+            let next_followers =
+                followers(&next, cx.state.named(&next).map(|schedule| &*schedule.definition));
             on_path.insert(next.clone());
-            path.push((next, next_followers.unwrap_or_default()));
+            path.push((next, next_followers));
         }
         Ok(())
     }
-}
-
-fn followers(definition: &Definition) -> Vec<ScheduleName> {
-    definition.actions().filter_map(Action::schedule).cloned().collect()
 }
 
 fn cycle_error(path: &[Step], repeated: &ScheduleName) -> Rejection {

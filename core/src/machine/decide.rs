@@ -1,13 +1,16 @@
 //! Applies decisions about scheduled times. Only this module moves watermarks and finishes schedules.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::start::{NewFiring, admit_and_start};
-use super::{notice, waiting};
+use super::{maintenance, notice, waiting};
 use crate::definition::{Overlap, Target};
 use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
+use crate::format::{Needs, Since};
 use crate::id::{LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::reply::TickResult;
 use crate::schedule::{Schedule, ScheduleState};
@@ -126,10 +129,11 @@ fn emit_skip(cx: &mut ApplyContext<'_>, decision: &Decision, skip: &Skip) {
         from: skip.from,
         to: skip.to,
         count: skip.count,
+        freeze: Since(None),
     });
 }
 
-/// Fires one scheduled time, unless the overlap rule or `max_firings` prevents it. These are checked here
+/// Fires one scheduled time, unless a freeze, the overlap rule or a limit prevents it. These are checked here
 /// because they depend on the current state. `skips` are those of the same decision.
 pub(super) fn fire_time(
     cx: &mut ApplyContext<'_>,
@@ -150,6 +154,17 @@ pub(super) fn fire_time(
         return;
     }
     let (revision, overlap) = (schedule.revision, schedule.definition.policy.overlap);
+    if let Some(freeze) = maintenance::skips(cx, schedule, fire.scheduled_at) {
+        ticked.skipped += 1;
+        return skip_one(
+            cx,
+            uid,
+            revision,
+            (SkipReason::Frozen(Needs), Some(freeze)),
+            fire.scheduled_at,
+            skips,
+        );
+    }
     let has_unfinished = schedule.unfinished > 0;
     let overtaken_at = if fire.kind == FiringKind::Scheduled { overtaken_at } else { None };
     let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::of(id, fire.kind) };
@@ -161,7 +176,7 @@ pub(super) fn fire_time(
         Err(reason) => {
             ticked.skipped += 1;
             ticked.no_worker += u64::from(reason == SkipReason::NoWorker);
-            skip_one(cx, uid, revision, reason, fire.scheduled_at, skips);
+            skip_one(cx, uid, revision, (reason, None), fire.scheduled_at, skips);
         }
     }
 }
@@ -182,7 +197,7 @@ pub(super) fn skip_for_backlog(
         ticked.skipped += fires.len() as u64;
         ticked.backlog += fires.len() as u64;
         for fire in fires {
-            skip_one(cx, uid, revision, SkipReason::Backlog, fire.scheduled_at, skips);
+            skip_one(cx, uid, revision, (SkipReason::Backlog, None), fire.scheduled_at, skips);
         }
     }
     is_full
@@ -207,20 +222,29 @@ fn skip_one(
     cx: &mut ApplyContext<'_>,
     uid: ScheduleUid,
     revision: Revision,
-    reason: SkipReason,
+    (reason, freeze): (SkipReason, Option<Arc<str>>),
     scheduled_at: Timestamp,
     skips: &[Skip],
 ) {
     notice::times_skipped(cx, uid, reason, scheduled_at, 1);
-    if let Some(Event::Skipped { uid: last_uid, reason: last_reason, to, count, .. }) = cx.events.last_mut()
-        && (*last_uid, *last_reason) == (uid, reason)
+    if let Some(Event::Skipped { uid: last_uid, reason: last_reason, to, count, freeze: last_freeze, .. }) =
+        cx.events.last_mut()
+        && (*last_uid, *last_reason, &last_freeze.0) == (uid, reason, &freeze)
         && !skips.iter().any(|skip| skip.from > *to && skip.to < scheduled_at)
     {
         *to = scheduled_at;
         *count += 1;
         return;
     }
-    cx.emit(Event::Skipped { uid, revision, reason, from: scheduled_at, to: scheduled_at, count: 1 });
+    cx.emit(Event::Skipped {
+        uid,
+        revision,
+        reason,
+        from: scheduled_at,
+        to: scheduled_at,
+        count: 1,
+        freeze: Since(freeze),
+    });
 }
 
 /// Moves the watermark. Finishes the schedule if no scheduled times are left or `max_firings` is reached. A

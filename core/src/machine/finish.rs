@@ -13,7 +13,8 @@ use crate::definition::{
 use crate::event::{AfterAttempt, Event};
 use crate::firing::{Firing, FiringKind, FiringResult, MAX_ERROR_BYTES, UpstreamResult};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
-use crate::id::{BackfillId, Revision};
+use crate::format::{Needs, Since};
+use crate::id::{BackfillId, Revision, ScheduleUid};
 use crate::unreported::LostFiring;
 
 /// Ends a firing. Then deletes the schedule if it was only kept for that firing.
@@ -122,15 +123,23 @@ fn record_end(
             timer: firing.timer.clone(),
         }));
     }
-    let cause =
-        UpstreamResult { firing: firing.id, schedule: name, state, attempts: firing.attempt, status, error };
+    let chain_at = Since(firing.cause.as_ref().filter(|_| cx.since(5)).map(|cause| cause.logical_time()));
+    let cause = UpstreamResult {
+        firing: firing.id,
+        schedule: name,
+        state,
+        attempts: firing.attempt,
+        status,
+        error,
+        chain_at,
+    };
     // A notification has no follow-ups.
     if !firing.is_notification() {
         create_follow_up(cx, &firing.definition, firing.revision, cause);
     }
 }
 
-/// Creates the follow-up that the definition requests for this result. The schedule must exist.
+/// Creates the follow-ups for this result: those of the definition, and one for each dependent. The schedule must exist.
 pub(super) fn create_follow_up(
     cx: &mut ApplyContext<'_>,
     definition: &Definition,
@@ -142,19 +151,35 @@ pub(super) fn create_follow_up(
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
             definition.on_failure.as_deref()
         }
-        FiringResult::Cancelled => None,
+        FiringResult::Cancelled => return,
     };
-    let Some(action) = action else { return };
-    let next = match action {
-        Action::Trigger(name) => FollowUpAction::Trigger(name.clone()),
+    let own = action.into_iter().flat_map(Action::items).filter_map(|action| match action {
+        Action::Trigger(name) => Some(FollowUpAction::Trigger(name.clone())),
         Action::Notify(target) => {
             let definition = notification_definition(definition, target.clone());
-            FollowUpAction::Notify { definition: Arc::new(definition), revision }
+            Some(FollowUpAction::Notify { definition: Arc::new(definition), revision })
         }
-    };
+        Action::All(..) => None,
+    });
+    let dependents = cx.state.joins.dependents(&cause.schedule);
+    let joins = dependents.map(|uid| FollowUpAction::Join { uid, is_check: false, needs: Needs });
+    let all: Vec<FollowUpAction> = own.chain(joins).collect();
+    if !all.is_empty() {
+        let cause = Arc::new(cause);
+        all.into_iter().for_each(|next| add_follow_up(cx, cause.firing.uid, &cause, next));
+    }
+}
+
+/// Adds a follow-up for the next tick. It keeps the schedule `from` until then.
+pub(super) fn add_follow_up(
+    cx: &mut ApplyContext<'_>,
+    from: ScheduleUid,
+    cause: &Arc<UpstreamResult>,
+    next: FollowUpAction,
+) {
     let id = FollowUpId { index: cx.commit.index, place: cx.chained };
     cx.chained += 1;
-    cx.state.insert_follow_up(FollowUp { id, from: cause.firing.uid, cause: Arc::new(cause), next });
+    cx.state.insert_follow_up(FollowUp { id, from, cause: cause.clone(), next });
 }
 
 /// Returns the definition of a notification. It has the new target and the same delivery settings, but no
@@ -167,6 +192,8 @@ fn notification_definition(definition: &Definition, target: Target) -> Definitio
         catch_up: CatchUp::default(),
         retry: RetryPolicy { until_next: false, ..policy.retry },
         pause_after_failures: None,
+        expect_duration: Since(None),
+        after: Since(None),
         ..Policy::clone(policy)
     };
     Definition {

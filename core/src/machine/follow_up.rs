@@ -1,18 +1,18 @@
 //! Decides follow-ups. `finish` creates them when a firing ends, and a tick decides them here. `cycle`
 //! rejects definitions that would follow themselves.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::lifecycle;
 use super::overlap::Admission;
 use super::start::{self, NewFiring};
+use super::{join, lifecycle, settle};
 use crate::event::{DropReason, SkipReason};
 use crate::firing::{FiringId, FiringKind};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
-use crate::id::RerunNumber;
+use crate::format::{Needs, Since};
+use crate::id::{MAX_LEASES_PER_ENTRY, RerunNumber};
+use crate::join::{JoinState, Period};
 use crate::schedule::{Schedule, ScheduleState};
 use crate::time::Timestamp;
 
@@ -24,6 +24,8 @@ pub struct FireFollowUp {
     /// The scheduled time of the new firing, chosen as for a [`super::trigger::Trigger`]. `None` drops the
     /// follow-up, because its schedule does not exist or cannot fire.
     pub scheduled_at: Option<Timestamp>,
+    /// For a schedule that runs after others: the period of the firing that ended. `None` if it cannot be evaluated.
+    pub period: Since<5, Option<Period>>,
 }
 
 /// Fires or drops a follow-up and removes it from the state, so that it is decided once. Returns `false` if
@@ -31,11 +33,50 @@ pub struct FireFollowUp {
 /// it again.
 pub(super) fn fire(cx: &mut ApplyContext<'_>, item: &FireFollowUp) -> bool {
     let Some(follow_up) = cx.state.chains.get(&item.id).cloned() else { return false };
-    let schedule = schedule_of(cx, &follow_up).cloned();
-    if let Some(reason) = drop_reason(schedule.as_deref(), &follow_up) {
-        return drop_follow_up(cx, &follow_up, reason);
+    let is_decided = match (cx.state.follower(&follow_up).cloned(), &follow_up.next) {
+        (None, _) => {
+            lifecycle::emit_dropped(cx, &follow_up, DropReason::NoSchedule);
+            true
+        }
+        (Some(schedule), FollowUpAction::Join { .. }) => decide_join(cx, &schedule, &follow_up, item),
+        (Some(schedule), _) => start(cx, &schedule, &follow_up, item).is_some(),
+    };
+    if is_decided {
+        remove(cx, &follow_up);
     }
-    let (Some(schedule), Some(scheduled_at)) = (schedule, item.scheduled_at) else { return false };
+    is_decided
+}
+
+/// Creates the firing of a follow-up, or records why there is none. Returns `None` if the plan is stale.
+fn start(
+    cx: &mut ApplyContext<'_>,
+    schedule: &Schedule,
+    follow_up: &FollowUp,
+    item: &FireFollowUp,
+) -> Option<Result<FiringId, DropReason>> {
+    let started = match drop_reason(schedule, follow_up) {
+        Some(reason) => Err(reason),
+        None => {
+            let new = new_firing(cx, schedule, follow_up, item)?;
+            let id = new.id;
+            admit(cx, schedule, follow_up, new).map(|()| id)
+        }
+    };
+    match started {
+        Ok(id) => take_time(cx, id),
+        Err(reason) => lifecycle::emit_dropped(cx, follow_up, reason),
+    }
+    Some(started)
+}
+
+/// Returns the firing of a follow-up, unless its scheduled time is taken.
+fn new_firing(
+    cx: &ApplyContext<'_>,
+    schedule: &Schedule,
+    follow_up: &FollowUp,
+    item: &FireFollowUp,
+) -> Option<NewFiring> {
+    let scheduled_at = item.scheduled_at?;
     let id = FiringId { uid: schedule.uid, scheduled_at, run: RerunNumber(0) };
     // An edit after planning may have made it a regular scheduled time. Those start at `next_at`.
     if schedule.next_at.is_some_and(|next_at| scheduled_at >= next_at)
@@ -43,53 +84,88 @@ pub(super) fn fire(cx: &mut ApplyContext<'_>, item: &FireFollowUp) -> bool {
         || scheduled_at > cx.commit.at
         || cx.state.firing(id).is_some()
     {
-        return false;
+        return None;
     }
     let kind = match follow_up.next {
-        FollowUpAction::Trigger(_) => FiringKind::FollowUp(follow_up.cause.firing),
+        FollowUpAction::Trigger(_) | FollowUpAction::Join { .. } => {
+            FiringKind::FollowUp(follow_up.cause.firing)
+        }
         FollowUpAction::Notify { .. } => FiringKind::Notification(follow_up.cause.firing),
     };
-    let new = NewFiring { cause: Some(follow_up.cause.clone()), ..NewFiring::of(id, kind) };
-    let started = match &follow_up.next {
-        FollowUpAction::Trigger(_) => start::admit_and_start(cx, new, schedule.definition.policy.overlap),
-        FollowUpAction::Notify { definition, revision } => {
-            start::start_as(cx, new, Admission::Start, *revision, definition.clone());
-            Ok(())
-        }
-    };
-    match started {
-        Ok(()) => {}
-        Err(SkipReason::NoWorker) => return drop_follow_up(cx, &follow_up, DropReason::NoWorker),
-        Err(_) => return drop_follow_up(cx, &follow_up, DropReason::Overlap),
-    }
-    cx.state.update_unindexed(id.uid, |schedule| schedule.last_manual_time = scheduled_at);
-    remove(cx, &follow_up);
-    true
+    Some(NewFiring { cause: Some(follow_up.cause.clone()), ..NewFiring::of(id, kind) })
 }
 
-/// Returns the schedule of the new firing.
-fn schedule_of<'a>(cx: &'a ApplyContext<'_>, follow_up: &FollowUp) -> Option<&'a Arc<Schedule>> {
-    match &follow_up.next {
-        FollowUpAction::Trigger(name) => cx.state.named(name),
-        FollowUpAction::Notify { .. } => cx.state.schedule(follow_up.from),
+fn admit(
+    cx: &mut ApplyContext<'_>,
+    schedule: &Schedule,
+    follow_up: &FollowUp,
+    new: NewFiring,
+) -> Result<(), DropReason> {
+    if let FollowUpAction::Notify { definition, revision } = &follow_up.next {
+        start::start_as(cx, new, Admission::Start, *revision, definition.clone());
+        return Ok(());
     }
+    start::admit_and_start(cx, new, schedule.definition.policy.overlap).map_err(|reason| match reason {
+        SkipReason::NoWorker => DropReason::NoWorker,
+        SkipReason::NamespaceLimit(needs) => DropReason::NamespaceLimit(needs),
+        _ => DropReason::Overlap,
+    })
+}
+
+fn take_time(cx: &mut ApplyContext<'_>, id: FiringId) {
+    cx.state.update_unindexed(id.uid, |schedule| schedule.last_manual_time = id.scheduled_at);
+}
+
+/// Counts the result of an upstream firing. Returns `false` if the plan is stale.
+fn decide_join(
+    cx: &mut ApplyContext<'_>,
+    schedule: &Schedule,
+    follow_up: &FollowUp,
+    item: &FireFollowUp,
+) -> bool {
+    let period = match item.period.0 {
+        _ if schedule.definition.upstream().is_empty() => return true,
+        Some(period) if !cx.state.joins.has_forgotten(schedule.uid, period) => period,
+        unusable => {
+            let reason = if unusable.is_some() { DropReason::TooOld(Needs) } else { DropReason::Errored };
+            lifecycle::emit_dropped(cx, follow_up, reason);
+            return true;
+        }
+    };
+    let known = cx.state.joins.at(schedule.uid, follow_up.cause.logical_time());
+    let was_reported = known.is_some_and(|known| known.state == JoinState::Reported);
+    let Some(join) = join::advance(cx, schedule, follow_up, period) else { return true };
+    let firing = match join.state {
+        JoinState::Started => match start(cx, schedule, follow_up, item) {
+            Some(started) => started.ok(),
+            None => return false,
+        },
+        JoinState::Reported if !was_reported && schedule.is_active() => {
+            let new =
+                new_firing(cx, schedule, follow_up, item).filter(|_| cx.leases_given < MAX_LEASES_PER_ENTRY);
+            let Some(new) = new else { return false };
+            let id = new.id;
+            start::start(cx, new, Admission::Start);
+            take_time(cx, id);
+            if let Some(firing) = cx.state.firing(id).cloned() {
+                settle::fail(cx, &firing, &join::error(schedule, &join));
+            }
+            Some(id)
+        }
+        JoinState::Reported | JoinState::Waiting { .. } => None,
+    };
+    join::record(cx, schedule, join, follow_up.cause.firing, firing);
+    true
 }
 
 /// Returns the reason to drop a follow-up, if there is one. A paused schedule does not run follow-up jobs,
 /// but its notifications are sent.
-fn drop_reason(schedule: Option<&Schedule>, follow_up: &FollowUp) -> Option<DropReason> {
-    let Some(schedule) = schedule else { return Some(DropReason::NoSchedule) };
+fn drop_reason(schedule: &Schedule, follow_up: &FollowUp) -> Option<DropReason> {
     match (&schedule.state, &follow_up.next) {
-        (ScheduleState::Paused { .. }, FollowUpAction::Trigger(_)) => Some(DropReason::Paused),
-        (ScheduleState::Errored { .. }, FollowUpAction::Trigger(_)) => Some(DropReason::Errored),
-        _ => None,
+        (_, FollowUpAction::Notify { .. }) | (ScheduleState::Active | ScheduleState::Finished, _) => None,
+        (ScheduleState::Paused { .. }, _) => Some(DropReason::Paused),
+        (ScheduleState::Errored { .. }, _) => Some(DropReason::Errored),
     }
-}
-
-fn drop_follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) -> bool {
-    lifecycle::emit_dropped(cx, follow_up, reason);
-    remove(cx, follow_up);
-    true
 }
 
 fn remove(cx: &mut ApplyContext<'_>, follow_up: &FollowUp) {

@@ -107,8 +107,16 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
     results::correct(cx, lost, state);
     if state == FiringResult::Succeeded {
         let (firing, attempts) = (lost.id, lost.attempt);
-        let cause =
-            UpstreamResult { firing, schedule: schedule.name.clone(), state, attempts, status: None, error };
+        let chain_at = Since(lost.kind.cause().map(|cause| cause.scheduled_at));
+        let cause = UpstreamResult {
+            firing,
+            schedule: schedule.name.clone(),
+            state,
+            attempts,
+            status: None,
+            error,
+            chain_at,
+        };
         finish::create_follow_up(cx, &schedule.definition, schedule.revision, cause);
     }
 }

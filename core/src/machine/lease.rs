@@ -8,19 +8,20 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::{late, notice, settle};
+use super::grant::grant;
+use super::{late, maintenance, settle};
 use crate::attempt::{Holder, Lease};
 use crate::definition::WorkerLabels;
 use crate::due::WorkerRef;
-use crate::event::{Event, MIN_OUTAGE};
+use crate::event::MIN_OUTAGE;
 use crate::firing::{Firing, FiringId, Phase};
 use crate::format::Since;
-use crate::id::{AttemptNumber, FencingToken, MAX_LEASES_PER_ENTRY};
+use crate::id::{AttemptNumber, MAX_LEASES_PER_ENTRY};
 use crate::idempotency::RequestMeta;
 use crate::query::{self, Taker};
 use crate::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::reply::{LeaseError, LeaseExtension, LeasedFiring, Rejection, Reply};
-use crate::time::{Span, Timestamp};
+use crate::time::Span;
 
 /// Requests leases on attempts for one holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,10 +107,13 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
         Phase::Waiting { until } if until > cx.commit.at => return Err(LeaseError::NotYet(until)),
         Phase::Ready | Phase::Waiting { .. } => {}
     }
-    if firing.definition.target.queue().is_some() {
+    if firing.definition.target.host().is_none() {
         return Err(LeaseError::InQueue);
     }
     let firing = firing.clone();
+    if maintenance::hold(cx, &firing) {
+        return Err(LeaseError::Held);
+    }
     if settle::end_overdue(cx, firing.id) {
         return Err(LeaseError::NotLive);
     }
@@ -130,14 +134,13 @@ pub(super) fn take(
     let ttl = command.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
     let most = command.most.min(MAX_LEASES);
     let mut leased = Vec::new();
-    // Each iteration leases a firing or ends an overdue one. The number of overdue ones per request is
-    // bounded.
+    // Each iteration leases a firing, holds a frozen one or ends an overdue one. The number of the last two is bounded.
     for _ in 0..most + MAX_LEASES {
         if leased.len() >= most as usize || cx.leases_given >= MAX_LEASES_PER_ENTRY {
             break;
         }
         let Some(firing) = next_firing(cx, command) else { break };
-        if settle::end_overdue(cx, firing.id) {
+        if maintenance::hold(cx, &firing) || settle::end_overdue(cx, firing.id) {
             continue;
         }
         if !take_token(cx, &command.queue) {
@@ -173,32 +176,6 @@ fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> bool {
     let queue = Queue { bucket: Some(bucket), ..Queue::clone(queue) };
     cx.state.queues.insert(name.clone(), Arc::new(queue));
     true
-}
-
-/// Grants a lease on the next attempt of a waiting firing.
-fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, ttl: Span) -> Lease {
-    let now = cx.commit.at;
-    let lease = Lease {
-        attempt: AttemptNumber(firing.attempt.0 + 1),
-        holder,
-        started_at: now,
-        until: lease_end(firing, now, ttl),
-        fencing_token: FencingToken::of(cx.commit.index, cx.leases_given),
-    };
-    cx.leases_given += 1;
-    notice::firing_started(cx, firing);
-    cx.state.roster.clear_missed(firing.id.uid);
-    cx.state.change_firing(firing.id, |firing| {
-        firing.attempt = lease.attempt;
-        firing.phase = Phase::Running(lease.clone());
-    });
-    cx.emit(Event::AttemptStarted { firing: firing.id, lease: lease.clone() });
-    lease
-}
-
-/// Returns the end of a new lease. It is never after the deadline of the firing.
-fn lease_end(firing: &Firing, now: Timestamp, ttl: Span) -> Timestamp {
-    (now + ttl).min(firing.deadline()).max(now.next_millis())
 }
 
 /// Extends a lease. This writes no ledger row, because it decides nothing. An expired lease can

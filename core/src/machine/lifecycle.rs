@@ -109,6 +109,7 @@ pub(super) fn emit_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reas
     let to = match &follow_up.next {
         FollowUpAction::Trigger(name) => Some(name.clone()),
         FollowUpAction::Notify { .. } => None,
+        FollowUpAction::Join { uid, .. } => cx.state.schedule(*uid).map(|schedule| schedule.name.clone()),
     };
     cx.emit(Event::FollowUpDropped { cause: follow_up.cause.firing, to, reason });
 }

@@ -13,6 +13,7 @@ use crate::event::SkipReason;
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
 use crate::format::{Needs, Since};
 use crate::id::{RerunNumber, ScheduleUid};
+use crate::maintenance::MaintenanceKind;
 use crate::notice::{Notice, ReportedNotice};
 use crate::reply::Reply;
 use crate::schedule::ScheduleState;
@@ -38,28 +39,38 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, command: &RemoveNotices) -> Repl
     Reply::Changed(changed)
 }
 
-/// Adds a notice for a firing that failed, or that succeeded after a failure. `worker` is its only worker.
+/// Adds a notice for a firing that failed, or that succeeded after a failure. `worker` is its only worker, and `failures`
+/// the number in a row before it.
 pub(super) fn firing_ended(
     cx: &mut ApplyContext<'_>,
     firing: FiringId,
     worker: Option<&Arc<str>>,
     state: FiringResult,
-    had_failed: bool,
+    failures: u32,
 ) {
-    let kind = match state {
-        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => NoticeKind::Failed,
+    let (kind, in_a_row) = match state {
+        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
+            (NoticeKind::Failed, failures.saturating_add(1))
+        }
         FiringResult::Cancelled => return,
         FiringResult::Succeeded => {
             let Some(schedule) = cx.state.schedule(firing.uid) else { return };
             let is_expected = schedule.definition.policy.expect_success_within.is_some();
             let was_missing = is_expected && expect_success(cx, firing.uid);
-            if !had_failed && !was_missing {
+            if failures == 0 && !was_missing {
                 return;
             }
-            NoticeKind::Recovered
+            (NoticeKind::Recovered, if was_missing { u32::MAX } else { failures })
         }
     };
-    add(cx, firing.uid, kind, Some(firing), worker, 1);
+    if let Some(notice) = new(cx, firing.uid, kind, Some(firing), worker, 1) {
+        cx.state.notices.add(Notice { in_a_row: Since(if cx.since(5) { in_a_row } else { 0 }), ..notice });
+    }
+}
+
+/// Adds a notice for an attempt that runs for longer than expected.
+pub(super) fn firing_is_slow(cx: &mut ApplyContext<'_>, firing: &Firing) {
+    add(cx, firing.id.uid, NoticeKind::Slow(Needs), Some(firing.id), firing.worker.as_deref(), 1);
 }
 
 /// Adds a notice for a firing that is about to start late, unless its wait was reported. Jitter does not count.
@@ -68,7 +79,8 @@ pub(super) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
         Phase::Waiting { until } => until,
         Phase::Ready | Phase::Running(_) | Phase::Blocked => firing.id.scheduled_at,
     };
-    let has_time = matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp);
+    let has_time = matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp)
+        && firing.definition.target.ping().is_none();
     let is_late = has_time && firing.attempt.0 == 0 && cx.commit.at.since(planned_at) > LATE_AFTER;
     if is_late && !cx.state.roster.is_reported(firing.id.uid) {
         add(cx, firing.id.uid, NoticeKind::Late, Some(firing.id), None, 1);
@@ -84,12 +96,15 @@ pub(super) fn times_skipped(
     count: u64,
 ) {
     let kind = match reason {
-        SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded => return,
+        SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded | SkipReason::Frozen(_) => {
+            return;
+        }
         SkipReason::TooLate if cx.since(5) => NoticeKind::TooLate(Needs),
         SkipReason::Overlap
         | SkipReason::TooLate
         | SkipReason::Limit
         | SkipReason::Backlog
+        | SkipReason::NamespaceLimit(_)
         | SkipReason::NoWorker => NoticeKind::Skipped,
     };
     let last = FiringId { uid, scheduled_at: to, run: RerunNumber(0) };
@@ -108,8 +123,21 @@ pub(super) fn expect_success(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> boo
 pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
     for _ in 0..MISSING_PER_COMMAND {
         let Some(uid) = cx.state.due().success_missing_at(cx.commit.at) else { return };
-        let state = cx.state.schedule(uid).map(|schedule| &schedule.state);
-        if matches!(state, Some(ScheduleState::Active | ScheduleState::Errored { .. })) {
+        let schedule = cx.state.schedule(uid);
+        let resumed_at = schedule.and_then(|schedule| {
+            let within = schedule.definition.policy.expect_success_within?;
+            // As after a pause, the period starts again at the end of a freeze.
+            let freezes = cx.state.windows.iter().filter(|window| window.kind == MaintenanceKind::Freeze);
+            let own =
+                freezes.filter(|freeze| freeze.from <= cx.commit.at && freeze.selector.selects(schedule));
+            own.map(|freeze| freeze.until + within).max().filter(|at| *at > cx.commit.at)
+        });
+        if resumed_at.is_some() {
+            cx.state.set_success_due(uid, resumed_at);
+        } else if matches!(
+            schedule.map(|schedule| &schedule.state),
+            Some(ScheduleState::Active | ScheduleState::Errored { .. })
+        ) {
             cx.state.set_success_due(uid, Some(Timestamp::NEVER));
             add(cx, uid, NoticeKind::Missing, None, None, 1);
         } else {
@@ -129,12 +157,25 @@ pub(super) fn add(
     worker: Option<&Arc<str>>,
     count: u64,
 ) {
-    let Some(schedule) = cx.state.schedule(uid) else { return };
+    if let Some(notice) = new(cx, uid, kind, firing, worker, count) {
+        cx.state.notices.add(notice);
+    }
+}
+
+fn new(
+    cx: &ApplyContext<'_>,
+    uid: ScheduleUid,
+    kind: NoticeKind,
+    firing: Option<FiringId>,
+    worker: Option<&Arc<str>>,
+    count: u64,
+) -> Option<Notice> {
+    let schedule = cx.state.schedule(uid)?;
     let notify = schedule.definition.policy.notify.clone();
     if notify.as_ref().is_some_and(|notify| !notify.includes(kind)) {
-        return;
+        return None;
     }
-    let notice = Notice {
+    Some(Notice {
         uid,
         kind,
         schedule: schedule.name.clone(),
@@ -145,6 +186,7 @@ pub(super) fn add(
         count,
         firing,
         workers: Since(worker.filter(|_| cx.since(5)).cloned().into_iter().collect()),
-    };
-    cx.state.notices.add(notice);
+        in_a_row: Since(0),
+        is_silenced: Since(cx.state.windows.of(MaintenanceKind::Silence, schedule, cx.commit.at).is_some()),
+    })
 }

@@ -12,7 +12,9 @@ use crate::id::LogIndex;
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::queue::{MAX_QUEUES, Queue, QueuePause, QueueSettings, TokenBucket};
 use crate::reply::{Change, Rejection, Reply};
-use crate::secret::{MAX_KEEP_PREVIOUS, MAX_SECRETS, MAX_STORED_SECRET, Secret, SecretText};
+use crate::secret::{
+    MAX_KEEP_PREVIOUS, MAX_SECRETS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText,
+};
 use crate::time::{Span, Timestamp};
 
 /// Sets the settings of a queue.
@@ -207,8 +209,9 @@ fn change_queue(
 }
 
 pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Result<Reply, Rejection> {
-    if !(1..=MAX_STORED_SECRET).contains(&command.text.expose().len()) {
-        return Err(Rejection::Invalid(format!("a secret must have 1-{MAX_STORED_SECRET} bytes").into()));
+    let most = if cx.since(5) { MAX_STORED_SECRET_5 } else { MAX_STORED_SECRET };
+    if !(1..=most).contains(&command.text.expose().len()) {
+        return Err(Rejection::Invalid(format!("a secret must have 1-{most} bytes").into()));
     }
     let moment = cx.commit;
     let current = cx.state.secret(&command.name).cloned();

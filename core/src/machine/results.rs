@@ -17,7 +17,7 @@ pub(super) fn count(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringRes
     let (uid, now) = (firing.id.uid, cx.commit.at);
     let worker = firing.worker.as_deref().filter(|_| cx.since(5));
     let before = failures(cx, uid, worker);
-    notice::firing_ended(cx, firing.id, worker, state, before > 0);
+    notice::firing_ended(cx, firing.id, worker, state, before);
     cx.state.count_end(uid, state);
     let outcome = RecentFiring {
         scheduled_at: firing.id.scheduled_at,
@@ -50,7 +50,13 @@ pub(super) fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, state: Firin
     let failed_later =
         schedule.newest_outcomes().any(|past| past.scheduled_at > scheduled_at && past.state.is_failure());
     let recovers = state == FiringResult::Succeeded && !failed_later;
-    notice::firing_ended(cx, lost.id, worker, state, recovers && failures(cx, uid, worker) > 0);
+    // The firing itself is one of the failures in a row.
+    let before = match state {
+        FiringResult::Succeeded if !recovers => 0,
+        FiringResult::Succeeded => failures(cx, uid, worker),
+        _ => failures(cx, uid, worker).saturating_sub(1),
+    };
+    notice::firing_ended(cx, lost.id, worker, state, before);
     let highest = recovers.then(|| set_failures(cx, uid, worker, 0));
     cx.state.update_unindexed(uid, |schedule| {
         schedule.correct_result(lost.id, state, now);

@@ -11,8 +11,8 @@ use super::cycle::CycleCheck;
 use super::decide::{self, Decision};
 use super::lifecycle::{self, stamp, stop};
 use super::waiting::{self, WaitingFirings};
-use super::{finish, notice, release, workers};
-use crate::definition::{Definition, Overlap, ScheduleName};
+use super::{finish, namespace, notice, release, workers};
+use crate::definition::{Definition, MAX_DEPENDENTS, Overlap, ScheduleName};
 use crate::event::Event;
 use crate::firing::{FiringResult, Phase};
 use crate::format::Since;
@@ -99,7 +99,7 @@ pub struct ResumeSchedule {
 /// Creates or replaces a schedule.
 pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutSchedule) -> Result<Reply, Rejection> {
     check_put(cx, command)?;
-    if command.definition.actions().next().is_some() {
+    if command.definition.actions().next().is_some() || !command.definition.upstream().is_empty() {
         CycleCheck::default().check(cx, &command.name, &command.definition)?;
     }
     write(cx, command, ScheduleUid::of(cx.commit.index, 0)).map(Reply::Schedule)
@@ -120,7 +120,28 @@ fn check_put(cx: &ApplyContext<'_>, command: &PutSchedule) -> Result<(), Rejecti
     let before = cx.state.named(&command.name).map(|schedule| &**schedule);
     check(before, command.condition, command.seen)?;
     workers::check_selections(cx, before, &command.definition)?;
+    check_limits(cx, before, command)?;
     check_rules(cx, command)
+}
+
+/// Checks the limit of the namespace, and that of the schedules that run after one schedule.
+fn check_limits(
+    cx: &ApplyContext<'_>,
+    before: Option<&Schedule>,
+    command: &PutSchedule,
+) -> Result<(), Rejection> {
+    let quota = cx.state.quotas.get(command.name.namespace()).filter(|_| before.is_none());
+    if quota.is_some_and(|quota| quota.limits.schedules.is_some_and(|most| quota.usage.schedules >= most)) {
+        return Err(namespace::limit_reached(command.name.namespace(), "schedules"));
+    }
+    let others =
+        |name| cx.state.joins.dependents(name).filter(|uid| before.is_none_or(|own| own.uid != *uid)).count();
+    match command.definition.upstream().iter().find(|name| others(name) >= MAX_DEPENDENTS) {
+        Some(name) => {
+            Err(Rejection::Limit(format!("more than {MAX_DEPENDENTS} schedules run after {name}").into()))
+        }
+        None => Ok(()),
+    }
 }
 
 fn write(

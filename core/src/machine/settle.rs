@@ -5,16 +5,17 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::finish::{emit_attempt_ended, end_firing};
-use super::{late, lifecycle, waiting};
+use super::{grant, late, lifecycle, notice, waiting};
 use crate::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::definition::Delivery;
 use crate::event::AfterAttempt;
 use crate::firing::{Firing, FiringId, FiringResult, Phase};
-use crate::id::AttemptNumber;
+use crate::format::Since;
+use crate::id::{AttemptNumber, MAX_LEASES_PER_ENTRY};
 use crate::mutant::{self, Mutant};
 use crate::reply::{LeaseError, SettleResult};
 use crate::retry::{MAX_RETRY_AFTER, wait_after};
-use crate::time::Timestamp;
+use crate::time::{Span, Timestamp};
 
 /// Reports the result of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,12 +62,41 @@ fn is_repeated_report(cx: &ApplyContext<'_>, item: &SettleAttempt) -> Option<Tim
 pub(super) fn end_lease(cx: &mut ApplyContext<'_>, id: FiringId, attempt: AttemptNumber) -> bool {
     let is_expired = running(cx, id, attempt).is_ok_and(|until| until <= cx.commit.at);
     if is_expired {
-        end_attempt(cx, id, None);
+        let ping =
+            cx.state.firing(id).and_then(|firing| Some((firing.definition.target.ping()?, firing.lease()?)));
+        let report = ping.map(|(ping, lease)| {
+            let error = format!("the job started, and sent no result within {}", ping.grace);
+            own_report(AttemptResult::TimedOut, lease.started_at, &error)
+        });
+        end_attempt(cx, id, report.as_ref());
     }
     is_expired
 }
 
-fn end_attempt(cx: &mut ApplyContext<'_>, id: FiringId, report: Option<&AttemptReport>) -> SettleResult {
+/// Ends a firing that cannot run as failed. An attempt that sends nothing records the reason. Returns `false` if this
+/// log entry can grant no further lease.
+pub(super) fn fail(cx: &mut ApplyContext<'_>, firing: &Firing, error: &str) -> bool {
+    if cx.leases_given >= MAX_LEASES_PER_ENTRY {
+        return false;
+    }
+    grant::grant(cx, firing, Holder::Node(cx.state.current_leader.node), Span::ZERO);
+    let report = own_report(AttemptResult::NotSent, cx.commit.at, error);
+    if let Some(firing) = cx.state.firing(firing.id).cloned() {
+        end_firing(cx, &firing, Some(&report), FiringResult::Failed);
+    }
+    true
+}
+
+fn own_report(result: AttemptResult, sent_at: Timestamp, error: &str) -> AttemptReport {
+    AttemptReport { result, sent_at, status: None, error: error.into(), output: "".into() }
+}
+
+/// Ends the running attempt, and the firing unless another attempt follows.
+pub(super) fn end_attempt(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    report: Option<&AttemptReport>,
+) -> SettleResult {
     let Some(firing) = cx.state.firing(id).cloned() else {
         return SettleResult::End(FiringResult::Cancelled);
     };
@@ -91,10 +121,15 @@ fn end_attempt(cx: &mut ApplyContext<'_>, id: FiringId, report: Option<&AttemptR
     }
 }
 
-/// Ends a firing that has not started in time. Returns `false` if it runs, has ended or has time left.
+/// Ends a firing that has not started in time, or reports a slow attempt. Returns `false` if there is nothing to do.
 pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
     let Some(firing) = cx.state.firing(id).cloned() else { return false };
     let now = cx.commit.at;
+    if firing.slow_at().is_some_and(|at| at <= now) {
+        cx.state.change_firing(id, |firing| firing.is_slow = Since(true));
+        notice::firing_is_slow(cx, &firing);
+        return true;
+    }
     let is_held = firing.is_on_hold.0 && firing.deadline() > now;
     if firing.lease().is_some() || firing.begin_by > now || is_held {
         return false;
@@ -105,6 +140,9 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
     if begin_by > now {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
+    }
+    if let Some(ping) = firing.definition.target.ping() {
+        return fail(cx, &firing, &format!("no ping within {}", ping.grace));
     }
     if firing.missed_at(now).is_some() && firing.deadline() > now {
         waiting::cancel_missed(cx, &firing);
@@ -131,6 +169,9 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
         )
         | AttemptEnd::LeaseEnded => FiringResult::Failed,
     };
+    if firing.definition.target.ping().is_some() {
+        return Err(final_result);
+    }
     if policy.delivery == Delivery::AtMostOnce {
         match end {
             AttemptEnd::Reported(AttemptResult::NotSent) => {}

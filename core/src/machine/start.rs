@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use super::context::ApplyContext;
-use super::finish;
 use super::overlap::{self, Admission};
 use super::workers::{self, Recipients};
+use super::{finish, maintenance};
 use crate::definition::{Definition, Overlap};
 use crate::event::{Event, SkipReason};
 use crate::firing::{Firing, FiringId, FiringKind, Phase, UpstreamResult};
-use crate::format::Since;
+use crate::format::{Needs, Since};
 use crate::id::{AttemptNumber, Revision};
+use crate::namespace::Quota;
 use crate::time::{Span, Timestamp};
 
 /// The data of a new firing.
@@ -52,6 +53,12 @@ pub(super) fn admit_and_start(
     mode: Overlap,
 ) -> Result<(), SkipReason> {
     let uid = new.id.uid;
+    // A backfill has its own limit, and cannot return to a skipped time.
+    if !matches!(new.kind, FiringKind::Backfill(_))
+        && cx.state.quota_of(uid).is_some_and(Quota::has_all_firings)
+    {
+        return Err(SkipReason::NamespaceLimit(Needs));
+    }
     let is_for_all =
         cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.target.is_for_every_worker());
     if !is_for_all || new.timer.is_some() {
@@ -101,7 +108,7 @@ pub(super) fn start_as(
     assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
     let phase = match admission {
         Admission::Hold | Admission::Skip => Phase::Blocked,
-        Admission::Start if id.scheduled_at + delay > now => {
+        Admission::Start if id.scheduled_at + delay > now && definition.target.ping().is_none() => {
             Phase::Waiting { until: id.scheduled_at + delay }
         }
         Admission::Start => Phase::Ready,
@@ -123,11 +130,18 @@ pub(super) fn start_as(
         worker: worker.clone().map(Box::new),
         is_on_hold: Since(false),
         timer: Since(timer.clone()),
+        is_slow: Since(false),
         phase,
     };
+    let mut from = now.max(id.scheduled_at + delay);
+    if let Some(until) =
+        maintenance::held_until(cx, &firing).filter(|until| *until > from && firing.phase != Phase::Blocked)
+    {
+        (from, firing.phase) = (until, Phase::Waiting { until });
+    }
     firing.begin_by = match firing.phase {
         Phase::Blocked => firing.deadline(),
-        _ => firing.begin_by_from(now.max(id.scheduled_at + delay)),
+        _ => firing.begin_by_from(from),
     };
     cx.state.add_firing(firing);
     cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded, timer: Since(timer) });

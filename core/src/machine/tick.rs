@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{lease, lifecycle, schedule, settle, timers};
+use super::{join, lease, lifecycle, schedule, settle, timers};
 use crate::event::Event;
 use crate::firing::{FiringId, FiringKind};
 use crate::format::Since;
@@ -130,6 +130,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
             ticked.stale += 1;
         }
     }
+    join::begin_checks(cx);
     ticked.timers = Since(timers::fire_due(cx, command.timers.0));
     Reply::TickResult(ticked)
 }

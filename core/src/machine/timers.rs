@@ -7,9 +7,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::lifecycle;
 use super::overlap::{self, Admission};
 use super::start::{self, NewFiring};
+use super::{lifecycle, namespace};
 use crate::definition::ScheduleName;
 use crate::event::Event;
 use crate::firing::{FiringId, FiringKind};
@@ -107,6 +107,7 @@ pub(super) fn change(cx: &mut ApplyContext<'_>, command: &ChangeTimers) -> Resul
     let uid = schedule.uid;
     check(schedule, &changes)?;
     check_limits(cx, schedule, &changes, command.limits)?;
+    check_quota(cx, schedule, &changes)?;
 
     let (now, by) = (cx.commit.at, &command.request.by);
     let existed = cx.state.change_timers(uid, |set| apply_to(set, &changes, now));
@@ -168,6 +169,30 @@ fn check_limits(
         Some(why) => Err(Rejection::Limit(why.into())),
         None => Ok(()),
     }
+}
+
+/// Rejects further timers of a namespace that is at its limit of timers or firings. No limit holds a timer that is set.
+fn check_quota(
+    cx: &ApplyContext<'_>,
+    schedule: &Schedule,
+    changes: &[&TimerChange],
+) -> Result<(), Rejection> {
+    let Some(quota) = cx.state.quota_of(schedule.uid) else { return Ok(()) };
+    let exists = |key: &str| cx.state.timers_of(schedule.uid).is_some_and(|set| set.get(key).is_some());
+    let count = |is_set| {
+        changes
+            .iter()
+            .filter(|change| change.set.is_some() == is_set && exists(&change.key) != is_set)
+            .count()
+    };
+    let added = count(true).saturating_sub(count(false)) as u64;
+    let what = match quota.limits.timers {
+        _ if added == 0 => return Ok(()),
+        Some(most) if quota.usage.timers + added > most => "timers",
+        _ if quota.has_all_firings() => "firings",
+        _ => return Ok(()),
+    };
+    Err(namespace::limit_reached(schedule.name.namespace(), what))
 }
 
 /// Returns for each change whether its key had a timer.

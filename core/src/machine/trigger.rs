@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::namespace;
 use super::start::{self, NewFiring};
 use crate::definition::{Overlap, ScheduleName};
 use crate::event::SkipReason;
@@ -61,10 +62,12 @@ pub(super) fn fire_by_request(
     let id = new.id;
     let schedule = cx.state.schedule(id.uid).ok_or(Rejection::NotFound)?;
     let decided = DecidedFiring { id, kind: new.kind, revision: schedule.revision, decided: cx.commit };
+    let name = schedule.name.clone();
     let mode = overlap.unwrap_or(schedule.definition.policy.overlap);
     match start::admit_and_start(cx, new, mode) {
         Ok(()) => Ok(Some(Reply::Fired(decided))),
         Err(SkipReason::NoWorker) => Err(Rejection::NoWorker),
+        Err(SkipReason::NamespaceLimit(_)) => Err(namespace::limit_reached(name.namespace(), "firings")),
         Err(_) => Ok(None),
     }
 }

@@ -8,6 +8,7 @@ use super::decide::{self, Decision, Skip};
 use super::{lifecycle, schedule};
 use crate::definition::ScheduleName;
 use crate::event::{Event, SkipReason};
+use crate::format::Since;
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::reply::{Rejection, Reply};
 use crate::schedule::{Schedule, ScheduleVersion};
@@ -69,6 +70,7 @@ fn skip_ahead(cx: &mut ApplyContext<'_>, schedule: &Schedule, command: &SetWater
     cx.emit(Event::WatermarkSet { uid, to: command.to, by: command.request.by.clone() });
     if let Some(skip) = &command.skip {
         cx.emit(Event::Skipped {
+            freeze: Since(None),
             uid,
             revision: schedule.revision,
             reason: SkipReason::Superseded,

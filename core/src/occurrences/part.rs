@@ -55,7 +55,7 @@ impl Part {
         None
     }
 
-    fn covers(&self, at: Timestamp) -> bool {
+    pub(super) fn covers(&self, at: Timestamp) -> bool {
         self.masks.iter().any(|mask| mask.covers(at))
     }
 

@@ -85,7 +85,7 @@ impl CompiledSpec {
     }
 }
 
-fn normal(at: Timestamp) -> Occurrence {
+pub(super) fn normal(at: Timestamp) -> Occurrence {
     Occurrence { at, note: DstEffect::Normal }
 }
 

@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use super::Planner;
 use crate::command::FireFollowUp;
+use crate::definition::{After, Definition};
 use crate::firing::FiringId;
 use crate::follow_up::{FollowUp, FollowUpAction};
+use crate::format::Since;
 use crate::id::{RerunNumber, ScheduleUid};
+use crate::join::Period;
 use crate::schedule::{Schedule, ScheduleState};
 use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
@@ -28,8 +31,12 @@ impl Planner {
         let mut taken: BTreeMap<ScheduleUid, Timestamp> = BTreeMap::new();
         let mut planned = Vec::with_capacity(due.len());
         for follow_up in due {
+            let dependent =
+                state.follower(follow_up).filter(|_| matches!(follow_up.next, FollowUpAction::Join { .. }));
+            let at = follow_up.cause.logical_time();
+            let period = Since(dependent.and_then(|dependent| self.period(state, &dependent.definition, at)));
             let Some(schedule) = target(state, follow_up) else {
-                planned.push(FireFollowUp { id: follow_up.id, scheduled_at: None });
+                planned.push(FireFollowUp { id: follow_up.id, scheduled_at: None, period });
                 continue;
             };
             let wanted = pending.get(&schedule.uid).copied().unwrap_or(1).max(1);
@@ -38,9 +45,16 @@ impl Planner {
             let after = taken.get(&schedule.uid).copied().unwrap_or(first);
             let Some(scheduled_at) = self.free_time(state, schedule, after, now) else { continue };
             taken.insert(schedule.uid, scheduled_at);
-            planned.push(FireFollowUp { id: follow_up.id, scheduled_at: Some(scheduled_at) });
+            planned.push(FireFollowUp { id: follow_up.id, scheduled_at: Some(scheduled_at), period });
         }
         planned
+    }
+
+    /// Returns the period that contains `at`, for a schedule that runs after others.
+    fn period(&mut self, state: &MachineState, definition: &Definition, at: Timestamp) -> Option<Period> {
+        let first_upstream = |own: &&Definition| Some(&*state.named(own.upstream().first()?)?.definition);
+        let spec = After::period_spec(std::iter::successors(Some(definition), first_upstream))?;
+        Period::of(&spec, at, &mut self.texts)
     }
 
     /// Returns the first free millisecond in `(after, now]`: not a scheduled time, and not used by another
@@ -66,10 +80,8 @@ impl Planner {
 
 /// Returns the schedule of the new firing, unless it does not exist, is paused or is errored.
 fn target<'a>(state: &'a MachineState, follow_up: &FollowUp) -> Option<&'a Arc<Schedule>> {
-    match &follow_up.next {
-        FollowUpAction::Notify { .. } => state.schedule(follow_up.from),
-        FollowUpAction::Trigger(name) => state.named(name).filter(|schedule| {
-            !matches!(schedule.state, ScheduleState::Paused { .. } | ScheduleState::Errored { .. })
-        }),
-    }
+    state.follower(follow_up).filter(|schedule| {
+        matches!(follow_up.next, FollowUpAction::Notify { .. })
+            || !matches!(schedule.state, ScheduleState::Paused { .. } | ScheduleState::Errored { .. })
+    })
 }

@@ -26,6 +26,11 @@ impl NameIndex {
             Bound::Included(name) => name.to_string(),
             Bound::Excluded(name) => format!("{name}\0"),
         };
+        self.iter_from_text(&first)
+    }
+
+    /// Returns the uids in the order of their names, starting at a text that need not be a name.
+    pub(crate) fn iter_from_text<'a>(&'a self, first: &str) -> impl Iterator<Item = ScheduleUid> + use<'a> {
         self.0.iter_from(first.as_bytes()).map(|(_, uid)| read_uid(uid))
     }
 

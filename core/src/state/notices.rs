@@ -12,6 +12,12 @@ impl MachineState {
         &self.notices
     }
 
+    /// Returns true if a schedule has not succeeded within its `expect_success_within`.
+    #[must_use]
+    pub fn is_missing(&self, uid: ScheduleUid) -> bool {
+        self.success_due.get(&uid) == Some(&Timestamp::NEVER)
+    }
+
     /// Sets when a schedule must have succeeded, and returns the previous time. [`Timestamp::NEVER`] means
     /// that it was reported as missing. `None` means that no success is expected.
     pub(crate) fn set_success_due(&mut self, uid: ScheduleUid, at: Option<Timestamp>) -> Option<Timestamp> {

@@ -10,9 +10,10 @@ use imbl::OrdMap;
 use super::{CalendarEntry, MachineState};
 use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetters;
-use crate::follow_up::{FollowUp, FollowUpId};
+use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::id::{BackfillId, ScheduleUid};
 use crate::queue::{Queue, QueueSettings};
+use crate::schedule::Schedule;
 use crate::token::Token;
 
 /// Returns the range of all names after `after`, or of all names.
@@ -127,6 +128,15 @@ impl MachineState {
     /// Returns the pending follow-ups, in the order in which their firings ended.
     pub fn follow_ups(&self) -> impl Iterator<Item = &Arc<FollowUp>> {
         self.chains.values()
+    }
+
+    /// Returns the schedule that gets the firing of a follow-up.
+    pub(crate) fn follower(&self, follow_up: &FollowUp) -> Option<&Arc<Schedule>> {
+        match &follow_up.next {
+            FollowUpAction::Trigger(name) => self.named(name),
+            FollowUpAction::Notify { .. } => self.schedule(follow_up.from),
+            FollowUpAction::Join { uid, .. } => self.schedule(*uid),
+        }
     }
 
     pub(crate) fn insert_backfill(&mut self, backfill: Backfill) {

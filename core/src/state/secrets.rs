@@ -47,7 +47,7 @@ impl MachineState {
         self.secrets.range::<_, str>(behind(after))
     }
 
-    /// Returns the number of schedules that use a secret.
+    /// Returns the number of schedules and lists of recipients that use a secret.
     #[must_use]
     pub fn secret_users(&self, name: &str) -> u32 {
         self.secret_users.of(name)

@@ -68,10 +68,12 @@ impl MachineState {
         let size = |set: &TimerSet| (set.len() as u64, set.bytes());
         let before = size(set);
         let result = change(set);
-        self.timer_usage.replace(name.namespace(), before, size(set));
+        let after = size(set);
+        self.timer_usage.replace(name.namespace(), before, after);
         if set.is_empty() {
             self.timers.remove(&uid);
         }
+        self.count_in_quota(uid, |usage| usage.timers = usage.timers + after.0 - before.0);
         self.index_timers(uid);
         result
     }

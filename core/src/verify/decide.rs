@@ -181,6 +181,8 @@ impl DecisionRange {
                 | SkipReason::Overlap
                 | SkipReason::Superseded
                 | SkipReason::Backlog
+                | SkipReason::Frozen(_)
+                | SkipReason::NamespaceLimit(_)
                 | SkipReason::NoWorker,
             ) => false,
         }

@@ -19,7 +19,7 @@ impl Verifier {
             Event::Fired { firing, revision, kind, .. } => {
                 self.fired(place, row.at, *firing, *revision, *kind)
             }
-            Event::Skipped { uid, revision, reason, from, to, count } => {
+            Event::Skipped { uid, revision, reason, from, to, count, .. } => {
                 let skipped = Some(*reason);
                 let (from, to) = (*from, *to);
                 let part = DecisionRange {
@@ -62,7 +62,7 @@ impl Verifier {
             Event::TzdbVersionSet { version: zones } | Event::CheckpointStarted { zones, .. } => {
                 self.checker.rules.compare(zones);
             }
-            Event::TimersChanged { .. } => {}
+            Event::TimersChanged { .. } | Event::Joined { .. } => {}
             // These events are not checked.
             Event::LeaderEpoch { .. }
             | Event::NodeJoined { .. }
@@ -88,6 +88,10 @@ impl Verifier {
             | Event::TokenRotated { .. }
             | Event::TokenDeleted { .. }
             | Event::ActionRecorded { .. }
+            | Event::MaintenancePut { .. }
+            | Event::MaintenanceDeleted { .. }
+            | Event::LimitsSet { .. }
+            | Event::RecipientsSet { .. }
             | Event::UserRequest { .. } => {}
         }
     }

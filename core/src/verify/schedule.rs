@@ -66,7 +66,7 @@ pub(super) struct ScheduleTracker {
     pub(super) is_in_scope: bool,
     pub(super) state: TrackedState,
     pub(super) revision: Revision,
-    definition: Arc<Definition>,
+    pub(super) definition: Arc<Definition>,
     uses_calendars: bool,
     /// The scheduled times; `None` if they cannot be evaluated here.
     series: Option<Occurrences>,

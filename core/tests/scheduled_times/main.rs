@@ -9,6 +9,7 @@ mod cron_reference;
 mod cron_tables;
 mod descriptions;
 mod ical;
+mod moved_days;
 mod rrule_properties;
 mod rrule_reference;
 mod rrule_rfc;

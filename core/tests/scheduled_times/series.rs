@@ -120,7 +120,7 @@ proptest! {
     ) {
         let until = Timestamp::from_millis(after.as_millis() + millis);
         let start_at = Some(parse_timestamp("2026-03-29T00:30:00Z").unwrap());
-        let window = if windowed { Window { start_at, end_at: None } } else { Window::default() };
+        let window = if windowed { Window { start_at, end_at: None, if_excluded: Default::default(),} } else { Window::default() };
         let series = series(&specs, &exclude, window);
         let found = walk(&series, after, until);
         prop_assert!(found.is_sorted() && found.windows(2).all(|pair| pair[0] < pair[1]));

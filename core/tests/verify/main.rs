@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)]
 #![allow(dead_code, reason = "other tests use the world too")]
 
+mod after;
 mod ledger;
 mod plant;
 mod planted;

@@ -53,8 +53,12 @@ pub fn write_target() -> WriteTarget {
 impl Story {
     /// Starts with a leader, and with a schedule that `definition` describes.
     pub fn begin(definition: Arc<Definition>) -> Self {
+        Self::begin_with(Machine::default(), definition)
+    }
+
+    pub fn begin_with(machine: Machine, definition: Arc<Definition>) -> Self {
         let mut story = Self {
-            machine: Machine::default(),
+            machine,
             planner: Planner::new(PlannerOptions::default()),
             rows: Vec::new(),
             epoch: Epoch(0),

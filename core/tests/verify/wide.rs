@@ -77,8 +77,12 @@ fn widened(definition: &Arc<Definition>, at: Timestamp, dice: &mut Dice) -> Arc<
     }
     wider.max_firings = dice.one_in(5).then(|| 1 + dice.below(12));
     if dice.one_in(8) {
-        wider.window =
-            Window { start_at: Some(at + span(dice, 60_000)), end_at: Some(at + span(dice, 600_000)) }.into();
+        wider.window = Window {
+            start_at: Some(at + span(dice, 60_000)),
+            end_at: Some(at + span(dice, 600_000)),
+            if_excluded: Default::default(),
+        }
+        .into();
     }
     wider.policy = Arc::new(policy(&definition.policy, dice));
     Arc::new(wider)

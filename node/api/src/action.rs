@@ -3,6 +3,7 @@
 //! The state machine detects cycles between schedules, since it knows all of them.
 
 use campanile_core::definition::{Action as CoreAction, ScheduleName, Target as CoreTarget};
+use campanile_core::format::Needs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -11,7 +12,7 @@ use super::object_reader::{FromJson, Json};
 use super::target::{KeyedTarget, QueueTarget};
 use super::webhook::Webhook;
 
-/// The follow-up of a firing. Set exactly one field.
+/// The follow-up of a firing. Set exactly one field. In a request, a list is short for `all`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(min_properties = 1, max_properties = 1)]
 pub struct Action {
@@ -31,6 +32,10 @@ pub struct Action {
         examples("billing/clean-up")
     )]
     pub schedule: Option<String>,
+    /// Does each of these, at most 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(no_recursion)]
+    pub all: Option<Vec<Action>>,
 }
 
 impl From<&CoreAction> for Action {
@@ -45,6 +50,11 @@ impl From<&CoreAction> for Action {
             CoreAction::Notify(CoreTarget::Command(command)) => {
                 Self { command: Some((&**command).into()), ..Self::default() }
             }
+            // No request can set these.
+            CoreAction::Notify(CoreTarget::Ping(..) | CoreTarget::Backup(..)) => Self::default(),
+            CoreAction::All(all, _) => {
+                Self { all: Some(all.iter().map(Self::from).collect()), ..Self::default() }
+            }
             CoreAction::Trigger(name) => Self { schedule: Some(name.to_string()), ..Self::default() },
         }
     }
@@ -52,6 +62,19 @@ impl From<&CoreAction> for Action {
 
 /// Reads the field `on_failure` or `on_success` of `schedule`.
 pub fn read_action(json: Json<'_>, schedule: &ScheduleName) -> Option<CoreAction> {
+    let read_list = |json: Json<'_>| json.items(|json| read_one(json, schedule));
+    let mut all = match json.value() {
+        list if list.is_array() => read_list(json)?,
+        object if object.get("all").is_some_and(|all| !all.is_null()) => {
+            json.one_of(&["webhook", "queue", "command", "schedule", "all"], "")?;
+            json.object(|fields| fields.read_with("all", read_list))?
+        }
+        _ => return read_one(json, schedule),
+    };
+    if all.len() > 1 { Some(CoreAction::All(all.into(), Needs)) } else { all.pop() }
+}
+
+fn read_one(json: Json<'_>, schedule: &ScheduleName) -> Option<CoreAction> {
     const HINT: &str =
         "such as {\"schedule\": \"billing/clean-up\"} or {\"webhook\": {\"url\": \"https://…\"}}";
     if json.one_of(&["webhook", "queue", "command", "schedule"], HINT)? == "schedule" {
@@ -67,7 +90,8 @@ pub fn read_action(json: Json<'_>, schedule: &ScheduleName) -> Option<CoreAction
     Some(CoreAction::Notify(target))
 }
 
-fn read_schedule(json: Json<'_>, schedule: &ScheduleName) -> Option<ScheduleName> {
+/// Reads the name of another schedule, which is in the namespace of `schedule` by default.
+pub(super) fn read_schedule(json: Json<'_>, schedule: &ScheduleName) -> Option<ScheduleName> {
     let given = json.text()?;
     let (namespace, name) = given.split_once('/').unwrap_or((schedule.namespace(), given));
     let name = ScheduleName::new(namespace, name).map_err(|bad| {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::object_reader::{FromJson, Json, ObjectReader};
+use super::secret::{read_values, shown_refs};
 use super::size::ByteSize;
 use super::time::DurationText;
 use super::worker::{is_one_worker, read_selection, selection_of};
@@ -29,9 +30,13 @@ pub struct Command {
     /// The text on standard input. By default, it is the payload.
     #[serde(default)]
     pub stdin: String,
-    /// Additional environment variables.
+    /// Additional environment variables. In a request, a value can also be `{"secret": "NAME"}`; responses have those in
+    /// `secret_env`.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
+    /// Environment variables with the names of the secrets that are their values. Only a lease has the values, in `env`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secret_env: BTreeMap<String, String>,
     /// The user that runs the command. The worker must allow it. The default is the user of the worker.
     #[serde(default)]
     #[schema(max_length = 200, examples("postgres"))]
@@ -96,6 +101,7 @@ impl From<&CoreCommand> for Command {
             shell,
             stdin,
             env,
+            secret_env,
             user,
             working_dir,
             timeout,
@@ -109,6 +115,7 @@ impl From<&CoreCommand> for Command {
             shell: *shell,
             stdin: stdin.to_string(),
             env: env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            secret_env: shown_refs(&secret_env.0),
             user: user.as_deref().map(str::to_owned),
             working_dir: working_dir.as_deref().map(str::to_owned),
             timeout: timeout.map(DurationText),
@@ -127,10 +134,12 @@ impl FromJson for CoreCommand {
         const HINT: &str = "such as \"pg_dump mydb > /backup/mydb.sql\"";
         json.object(|fields| {
             let run: Option<Box<str>> = fields.required("run", "a command needs a command line", HINT);
+            let (env, secret_env) = read_values(fields, ("env", "secret_env"), check_variable);
             let command = Self {
                 shell: fields.read("shell").unwrap_or(true),
                 stdin: fields.read("stdin").unwrap_or_default(),
-                env: read_env(fields),
+                env,
+                secret_env: Since(secret_env),
                 user: fields.read("user"),
                 working_dir: fields.read("working_dir"),
                 timeout: fields.read("timeout"),
@@ -172,17 +181,13 @@ fn check_texts(fields: &ObjectReader<'_>, command: &CoreCommand) {
     }
 }
 
-fn read_env(fields: &mut ObjectReader<'_>) -> BTreeMap<Box<str>, Box<str>> {
-    let mut env = BTreeMap::new();
-    for (name, value) in fields.string_map("env") {
-        if let Err((detail, hint)) = check_variable_name(name) {
-            fields.add_error_at_key("env", name, detail, hint);
-        } else if value.contains('\0') {
-            fields.add_error_at_key("env", name, "contains a NUL character", "remove it");
-        }
-        env.insert(name.into(), value.into());
+fn check_variable(json: Json<'_>, name: &str, value: &str) -> Box<str> {
+    if let Err((detail, hint)) = check_variable_name(name) {
+        json.add_error(detail, hint);
+    } else if value.contains('\0') {
+        json.add_error("contains a NUL character", "remove it");
     }
-    env
+    name.into()
 }
 
 /// Checks the name of an additional environment variable.

@@ -9,12 +9,12 @@ use campanile_core::definition::{
     Deadline, Definition as CoreDefinition, Policy, ScheduleName, Target as CoreTarget,
 };
 use campanile_core::format::Since;
-use campanile_core::spec::Window;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::action::{Action, read_action};
-use super::exclusion::Exclusion;
+use super::after::read_after;
+use super::exclusion::{Exclusion, if_excluded_name, read_window};
 use super::notify::Notify;
 use super::object_reader::ObjectReader;
 use super::parse_definition::{read_concurrency_key, read_metadata};
@@ -50,6 +50,19 @@ pub struct ScheduleDefinition {
     /// Exclusions. The schedule does not run at times that any of them covers.
     #[serde(default)]
     pub exclude: Vec<Exclusion>,
+    /// What happens to an excluded time: `drop`, or it moves to the same local time on the `next_day` or the `previous_day`
+    /// that allows it, at most 31 days away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(default = "drop", pattern = "^(drop|next_day|previous_day)$")]
+    pub if_excluded: Option<String>,
+    /// Runs the schedule once for each period in which all of these have succeeded: `namespace/name`, or a name in the same
+    /// namespace. `specs` must then be empty, and a request can leave it out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 16)]
+    pub after: Vec<String>,
+    /// The times at which a period of `after` begins. The default is midnight in the time zone of its first schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Spec>,
     /// The first possible scheduled time, inclusive.
     pub start_at: Option<Rfc3339>,
     /// The last possible scheduled time, inclusive.
@@ -68,7 +81,7 @@ pub struct ScheduleDefinition {
         pattern = "^(auto|([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?)$"
     )]
     pub jitter: Option<String>,
-    /// The webhook, queue or command that receives each firing.
+    /// What each firing runs.
     pub target: Target,
     /// Any JSON, at most 64 KiB. It is sent with each firing.
     #[serde(default)]
@@ -117,21 +130,25 @@ pub struct ScheduleDefinition {
     /// The longest time between two successful firings. After it, the schedule is reported as `missing`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expect_success_within: Option<DurationText>,
+    /// The longest normal duration of an attempt. A longer one is reported as `slow`, and continues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expect_duration: Option<DurationText>,
 }
 
 /// Reads the fields of the definition. `schedule` is its name.
 pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName) -> Option<CoreDefinition> {
     let defaults = Policy::default();
-    let specs = read_specs(fields);
+    let is_dependent = fields.get("specs").is_none() && fields.get("after").is_some();
+    let specs = if is_dependent { Some(Vec::new()) } else { read_specs(fields) };
     let target: Option<KeyedTarget> = fields.required("target", "a schedule needs a target", TARGET_HINT);
     let key = target.as_ref().and_then(|target| target.concurrency_key.as_deref());
-    let is_webhook = target.as_ref().is_some_and(|target| matches!(target.target, CoreTarget::Webhook(_)));
+    let has_no_worker = target.as_ref().is_some_and(|target| target.target.queue().is_none());
     Some(CoreDefinition {
         about: Arc::new(read_metadata(fields)),
         paused: fields.read("paused").unwrap_or(false),
         has_limited_author: Since(false),
         exclude: fields.read::<Vec<_>>("exclude").unwrap_or_default().into(),
-        window: Window { start_at: fields.read("start_at"), end_at: fields.read("end_at") }.into(),
+        window: read_window(fields).into(),
         max_firings: fields.read_in_range("max_firings", 0..=i64::MAX as u64),
         payload: fields.payload().into(),
         concurrency_key: read_concurrency_key(fields, key),
@@ -149,11 +166,13 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
                 Some(None) => Deadline::Unlimited,
                 Some(Some(after)) => Deadline::After(after),
             },
-            retry_on: read_retry_on(fields, is_webhook),
+            retry_on: read_retry_on(fields, has_no_worker),
             retry: fields.read("retry").unwrap_or(defaults.retry),
             pause_after_failures: fields.read("pause_after_failures"),
             notify: fields.read("notify").map(Arc::new),
             expect_success_within: fields.read("expect_success_within"),
+            expect_duration: Since(fields.read("expect_duration")),
+            after: Since(read_after(fields, schedule)),
         }),
         on_failure: fields.read_with("on_failure", |json| read_action(json, schedule)).map(Box::new),
         on_success: fields.read_with("on_success", |json| read_action(json, schedule)).map(Box::new),
@@ -188,6 +207,9 @@ impl From<&CoreDefinition> for ScheduleDefinition {
             labels: about.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
             specs: specs.iter().map(Spec::from).collect(),
             exclude: exclude.iter().map(Exclusion::from).collect(),
+            if_excluded: if_excluded_name(window.if_excluded.0),
+            after: definition.upstream().iter().map(ToString::to_string).collect(),
+            period: policy.after.0.as_ref().and_then(|after| after.period.as_ref()).map(Spec::from),
             start_at: window.start_at.map(Rfc3339),
             end_at: window.end_at.map(Rfc3339),
             max_firings: *max_firings,
@@ -208,6 +230,7 @@ impl From<&CoreDefinition> for ScheduleDefinition {
             on_success: on_success.as_deref().map(Action::from),
             notify: policy.notify.as_deref().map(Notify::from),
             expect_success_within: policy.expect_success_within.map(DurationText),
+            expect_duration: policy.expect_duration.0.map(DurationText),
             paused: *paused,
         }
     }

@@ -3,7 +3,9 @@
 use campanile_core::calendar;
 use campanile_core::cron::{Cron, DstGap, DstOverlap, known_zone};
 use campanile_core::definition::ScheduleName;
+use campanile_core::format::Since;
 use campanile_core::spec::{CronSpec, Exclusion as CoreExclusion};
+use campanile_core::spec::{IfExcluded, Window};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -155,4 +157,24 @@ pub fn read_zone(fields: &mut ObjectReader<'_>) -> Option<Box<str>> {
         );
     }
     Some(zone.into())
+}
+
+const MOVES: [(&str, IfExcluded); 3] = [
+    ("drop", IfExcluded::Drop),
+    ("next_day", IfExcluded::NextDay),
+    ("previous_day", IfExcluded::PreviousDay),
+];
+
+/// Returns the value of `if_excluded`. `None` for the default.
+pub(super) fn if_excluded_name(rule: IfExcluded) -> Option<String> {
+    (rule != IfExcluded::Drop).then(|| name_of(&MOVES, &rule).to_owned())
+}
+
+/// Reads `start_at`, `end_at` and `if_excluded`.
+pub(super) fn read_window(fields: &mut ObjectReader<'_>) -> Window {
+    Window {
+        start_at: fields.read("start_at"),
+        end_at: fields.read("end_at"),
+        if_excluded: Since(fields.enum_value("if_excluded", &MOVES).unwrap_or_default()),
+    }
 }

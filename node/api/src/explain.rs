@@ -114,6 +114,9 @@ pub struct SkipDetail {
     pub lateness_ms: u64,
     /// The firing that was active (`overlap`), or that ran instead (`coalesced`).
     pub firing: Option<String>,
+    /// The name of the freeze that is the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<String>,
 }
 
 /// One step between the scheduled time of a firing and its end.

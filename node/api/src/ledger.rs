@@ -15,6 +15,8 @@ pub use references::{FiringRef, QueueRate, TimerRef};
 use super::backfill::{backfill_id, backfill_state_name};
 use super::definition::ScheduleDefinition;
 use super::firing::{LeaseHolder, outcome_name};
+use super::maintenance::MaintenanceRequest;
+use super::namespace::NamespaceLimits;
 use super::schedule::{end_state_name, state_name};
 use super::time::Rfc3339;
 use super::verify::ChainHead;
@@ -106,7 +108,7 @@ facts! {
         timer: Option<String> = timer.0.as_deref().map(str::to_owned),
     }
     /// A range of scheduled times was skipped.
-    Skipped { uid, revision, reason, from, to, count } => {
+    Skipped { uid, revision, reason, from, to, count, freeze } => {
         /// The uid of the schedule.
         uid: String = uid.to_string(),
         /// The revision of the definition that decided this.
@@ -119,6 +121,9 @@ facts! {
         to: Rfc3339 = Rfc3339(*to),
         /// The number of skipped times.
         count: u64 = *count,
+        /// The name of the freeze that is the reason.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        freeze: Option<String> = freeze.0.as_deref().map(str::to_owned),
     }
     /// An attempt started: a node or worker got its lease.
     AttemptStarted { firing, lease } => {
@@ -370,7 +375,7 @@ facts! {
         firing: FiringRef = cause.into(),
         /// The schedule that was to be triggered. `null` for a notification.
         to: Option<String> = to.as_ref().map(|name| name.to_string()),
-        /// `no_schedule`, `paused`, `errored`, `overlap` or `no_worker`.
+        /// `no_schedule`, `paused`, `errored`, `overlap`, `no_worker`, `namespace_limit` or `too_old`.
         reason: String = reason.as_str().into(),
     }
     /// A dead letter was discarded.
@@ -531,6 +536,59 @@ facts! {
         /// The keys of the timers that were cancelled.
         cancelled: Vec<String> = cancelled.iter().map(ToString::to_string).collect(),
         /// The user who made the changes.
+        by: String = by.to_string(),
+    }
+    /// A schedule with `after` has counted the result of another one, or the time for a period was over.
+    Joined { uid, period, cause, missing, firing } => {
+        /// The uid of the schedule with `after`.
+        uid: String = uid.to_string(),
+        /// The start of the period.
+        from: Rfc3339 = Rfc3339(period.from),
+        /// Its end, exclusive.
+        until: Rfc3339 = Rfc3339(period.until),
+        /// The firing of another schedule that ended last.
+        cause: String = cause.to_string(),
+        /// The schedules that have not succeeded. If there is none, the schedule starts.
+        missing: Vec<String> = missing.iter().map(ToString::to_string).collect(),
+        /// The firing that runs the schedule, or that fails to report the missing ones.
+        firing: Option<String> = firing.map(|firing| firing.to_string()),
+    }
+    /// A freeze or a silence was created or changed.
+    MaintenancePut { window } => {
+        /// `freeze` or `silence`.
+        kind: String = window.kind.as_str().into(),
+        /// Its name.
+        name: String = window.name.to_string(),
+        /// Its schedules and its time.
+        window: Box<MaintenanceRequest> = Box::new((&**window).into()),
+        /// The user who made the change.
+        by: String = window.updated_by.to_string(),
+    }
+    /// A freeze or a silence was deleted.
+    MaintenanceDeleted { window, by } => {
+        /// `freeze` or `silence`.
+        kind: String = window.kind.as_str().into(),
+        /// Its name.
+        name: String = window.name.to_string(),
+        /// The user who deleted it.
+        by: String = by.to_string(),
+    }
+    /// The limits of a namespace were changed.
+    LimitsSet { namespace, limits, by } => {
+        /// The namespace.
+        namespace: String = namespace.to_string(),
+        /// The new limits.
+        limits: NamespaceLimits = limits.into(),
+        /// The user who made the change.
+        by: String = by.to_string(),
+    }
+    /// The recipients of a namespace or the cluster were changed. The ledger does not contain them.
+    RecipientsSet { namespace, is_removed, by } => {
+        /// The namespace. `null` is the cluster.
+        namespace: Option<String> = namespace.as_deref().map(str::to_owned),
+        /// True if they were removed.
+        removed: bool = *is_removed,
+        /// The user who made the change.
         by: String = by.to_string(),
     }
 }

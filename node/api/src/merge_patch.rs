@@ -39,6 +39,16 @@ pub fn merge_definition(current: Value, payload: &Payload, patch: &JsonBody) -> 
     JsonBody { value: merge(current, &patch.value), payload }
 }
 
+/// Returns a patch whose payload is not merged with the current one, even if it is an object.
+#[must_use]
+pub fn replacing_payload(mut patch: JsonBody) -> JsonBody {
+    if let Some(payload) = patch.value.get_mut("payload").filter(|payload| payload.is_object()) {
+        // Only objects are merged. The text of the payload stays.
+        *payload = Value::Array(Vec::new());
+    }
+    patch
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

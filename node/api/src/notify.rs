@@ -1,11 +1,15 @@
 //! Notifications as JSON: their recipients, the messages that webhooks receive, and test messages.
 
-use campanile_core::definition::{NoticeKind, NotifySettings, ScheduleName};
+use std::collections::BTreeMap;
+
+use campanile_core::definition::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings, ScheduleName};
+use campanile_core::format::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::firing::Firing;
-use super::object_reader::{FromJson, Json, from_json};
+use super::object_reader::{FromJson, Json, ObjectReader, from_json};
+use super::secret::{TextOrSecret, read_secret_name};
 use super::time::Rfc3339;
 use super::webhook::check_url;
 
@@ -15,8 +19,8 @@ const MAX_ADDRESS: usize = 254;
 /// The recipients of messages about a schedule. Without any recipient, no messages are sent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Notify {
-    /// The events that are reported: `failed`, `recovered`, `late`, `skipped` and `missing`. The default is
-    /// `failed`, `recovered` and `missing`.
+    /// The events that are reported: `failed`, `recovered`, `late`, `skipped`, `slow` and `missing`, which includes
+    /// `slow`. The default is `failed`, `recovered` and `missing`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on: Option<Vec<String>>,
     /// E-mail addresses. The configuration of the nodes needs a mail server in `[smtp]`.
@@ -34,6 +38,28 @@ pub struct Notify {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(format = "uri")]
     pub webhook: Option<String>,
+    /// The names of the secrets that contain the value of `slack`, `pagerduty` or `webhook`. In a request, those fields can
+    /// also be `{"secret": "NAME"}`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
+    /// Reports failures only from this number in a row on, and a recovery only after them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 1000)]
+    pub after_failures: Option<u32>,
+}
+
+/// The recipients of a namespace or the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Recipients {
+    /// The namespace. `null` is the cluster.
+    pub namespace: Option<String>,
+    /// `api`, or `configuration` for a `[[notify]]` table of this node. The URLs and keys of that are shortened.
+    pub source: String,
+    /// Who gets which messages.
+    #[serde(flatten)]
+    pub notify: Notify,
+    /// The user who made the last change.
+    pub updated_by: Option<String>,
 }
 
 /// A message about one or more schedules, as a webhook receives it.
@@ -60,13 +86,16 @@ pub struct NotifyMessage {
 pub struct NotifyEvent {
     /// The schedule, `namespace/name`.
     pub schedule: String,
-    /// `failed`, `recovered`, `late`, `skipped`, `missing`, `waiting`, `worker_away`, or `served` at the end of the last two.
+    /// `failed`, `recovered`, `late`, `skipped`, `missing`, `slow`, `waiting`, `worker_away`, or `served` at the end of the last two.
     pub kind: String,
     /// The workers that the event is about, at most 10.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers: Vec<String>,
     /// The number of runs, or of skipped times.
     pub count: u64,
+    /// The number of failures in a row, if it is higher than `count`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_a_row: Option<u32>,
     /// The error of the last run, or why the times were skipped. Only for the first 10 events, like `firing`.
     pub reason: Option<String>,
     /// When the first one was recorded.
@@ -87,9 +116,19 @@ pub struct NotifyTestRequest {
     pub schedule: Option<ScheduleName>,
     /// Tests the recipients of this namespace.
     pub namespace: Option<String>,
+    /// Tests these recipients, as a schedule in `namespace` would have them. Needs the scope `write`.
+    #[schema(value_type = Option<Notify>)]
+    pub notify: Option<NotifySettings>,
 }
 
-from_json!(NotifyTestRequest { schedule, namespace } => |request, fields| {
+from_json!(NotifyTestRequest { schedule, namespace, notify } => |request, fields| {
+    if let Some(notify) = &request.notify {
+        if request.namespace.is_none() {
+            fields.add_error("namespace", "is missing", "the namespace of the schedule that these recipients are for");
+        } else if notify.email.len() > MAX_ADDRESSES {
+            fields.add_error("notify", format!("more than {MAX_ADDRESSES} addresses"), "use a mailing list");
+        }
+    }
     if request.schedule.is_some() && request.namespace.is_some() {
         fields.add_error("namespace", "a schedule is given too", "keep one of them");
     }
@@ -118,12 +157,15 @@ pub struct NotifyTestResult {
 impl From<&NotifySettings> for Notify {
     fn from(settings: &NotifySettings) -> Self {
         let text = |text: &Option<Box<str>>| text.as_deref().map(str::to_owned);
+        let secrets = settings.secrets.0.iter();
         Self {
             on: Some(settings.on.iter().map(|kind| kind.as_str().to_owned()).collect()),
             email: settings.email.iter().map(|address| address.to_string()).collect(),
             slack: text(&settings.slack),
             pagerduty: text(&settings.pagerduty),
             webhook: text(&settings.webhook),
+            secrets: secrets.map(|(channel, name)| (channel.as_str().to_owned(), name.to_string())).collect(),
+            after_failures: settings.after_failures.0,
         }
     }
 }
@@ -136,21 +178,67 @@ impl FromJson for NoticeKind {
 
 impl FromJson for NotifySettings {
     fn from_json(json: Json<'_>) -> Option<Self> {
-        json.object(|fields| {
-            let on: Option<Vec<NoticeKind>> = fields.read("on");
-            let email: Option<Vec<Box<str>>> = fields.read("email");
-            let settings = Self {
-                on: on.unwrap_or_else(|| NoticeKind::DEFAULT.to_vec()).into(),
-                email: email.unwrap_or_default().into(),
-                slack: fields.read("slack"),
-                pagerduty: fields.read("pagerduty"),
-                webhook: fields.read("webhook"),
-            };
-            for (field, detail, hint) in check_recipients(&settings) {
-                fields.add_error(field, detail, hint);
-            }
-            Some(settings)
+        json.object(|fields| Some(read_settings(fields)))
+    }
+}
+
+fn read_settings(fields: &mut ObjectReader<'_>) -> NotifySettings {
+    let on: Option<Vec<NoticeKind>> = fields.read("on");
+    let email: Option<Vec<Box<str>>> = fields.read("email");
+    let mut secrets = BTreeMap::new();
+    fields.read_with("secrets", |json| {
+        json.object(|inner| {
+            let name =
+                |channel: Channel| Some((channel, inner.read_with(channel.as_str(), read_secret_name)?));
+            secrets.extend(Channel::ALL.into_iter().filter_map(name));
+            Some(())
         })
+    });
+    let [slack, pagerduty, webhook] = Channel::ALL.map(|channel| match fields.read(channel.as_str())? {
+        TextOrSecret::Text(_) if secrets.contains_key(&channel) => {
+            fields.add_error(
+                channel.as_str(),
+                "is also a secret",
+                "keep one; in a patch, set it to null in secrets",
+            );
+            None
+        }
+        TextOrSecret::Text(text) => Some(text),
+        TextOrSecret::Secret(name) => secrets.insert(channel, name).and(None),
+    });
+    let settings = NotifySettings {
+        on: on.unwrap_or_else(|| NoticeKind::DEFAULT.to_vec()).into(),
+        email: email.unwrap_or_default().into(),
+        slack,
+        pagerduty,
+        webhook,
+        secrets: Since(secrets),
+        after_failures: Since(fields.read_in_range("after_failures", 1..=1000)),
+    };
+    for (field, detail, hint) in check_recipients(&settings) {
+        fields.add_error(field, detail, hint);
+    }
+    settings
+}
+
+/// The body that sets the recipients of a namespace or the cluster. It can be a response.
+#[derive(Debug)]
+pub struct RecipientsRequest(pub NotifySettings);
+
+impl FromJson for RecipientsRequest {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        let settings = json.object(|fields| {
+            fields.ignore(&["namespace", "source", "updated_by"]);
+            Some(read_settings(fields))
+        })?;
+        if settings.email.len() > MAX_ADDRESSES {
+            json.add_error_inside(
+                "/email",
+                format!("more than {MAX_ADDRESSES} addresses"),
+                "use a mailing list",
+            );
+        }
+        Some(Self(settings))
     }
 }
 

@@ -186,6 +186,17 @@ impl<'a> Json<'a> {
         Some(ObjectReader { map, json: *self, known: Vec::new() })
     }
 
+    /// Reads each item of a list with a function. Returns `None` if one is wrong: later errors contain item indexes,
+    /// which a shorter list would shift.
+    pub fn items<T>(&self, read: impl Fn(Json<'_>) -> Option<T>) -> Option<Vec<T>> {
+        let items = self.typed("a list", Value::as_array)?.iter().enumerate();
+        // Read all items before the first error returns.
+        let all: Vec<Option<T>> = items
+            .map(|(index, value)| read(Json { value, pointer: Pointer::Item(&self.pointer, index), ..*self }))
+            .collect();
+        all.into_iter().collect()
+    }
+
     /// Returns the value as it is.
     #[must_use]
     pub fn value(&self) -> &'a Value {
@@ -255,6 +266,15 @@ impl<'a> ObjectReader<'a> {
         let Some(value) = self.get(name) else { return &[] };
         self.field(name, value).typed("a list", Value::as_array);
         value.as_array().map_or(&[], Vec::as_slice)
+    }
+
+    /// Reads each field of an inner object with a function, which also gets its name.
+    pub fn for_each_in(&mut self, name: &'static str, mut read: impl FnMut(&str, Json<'_>)) {
+        let Some(value) = self.get(name) else { return };
+        let json = self.field(name, value);
+        for (key, value) in json.typed("an object of texts", Value::as_object).into_iter().flatten() {
+            read(key, Json { value, pointer: Pointer::Field(&json.pointer, key), ..json });
+        }
     }
 
     /// Returns the keys and texts of an object such as `labels`, in their order.

@@ -39,6 +39,9 @@ pub struct ScheduleCounts {
     /// Schedules with a firing that has waited for a worker for more than 5 seconds, or with a worker that is away.
     #[serde(default)]
     pub waiting: u64,
+    /// Schedules that have not succeeded within their `expect_success_within`.
+    #[serde(default)]
+    pub missing: u64,
 }
 
 /// The next scheduled time of all schedules.
@@ -63,13 +66,16 @@ pub enum Condition {
     Paused,
     /// No worker takes its firings, or one of its workers is away.
     Waiting,
+    /// It has not succeeded within its `expect_success_within`.
+    Missing,
 }
 
 /// The values of the parameter `status` of a list of schedules.
-pub const CONDITIONS: [(&str, Condition); 5] = [
+pub const CONDITIONS: [(&str, Condition); 6] = [
     ("failing", Condition::Failing),
     ("late", Condition::Late),
     ("running", Condition::Running),
     ("paused", Condition::Paused),
     ("waiting", Condition::Waiting),
+    ("missing", Condition::Missing),
 ];

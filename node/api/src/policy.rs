@@ -207,7 +207,7 @@ impl FromJson for RetryPolicy {
 }
 
 /// Reads the field `retry_on`. Its default depends on the field `retry`.
-pub(super) fn read_retry_on(fields: &mut ObjectReader<'_>, is_webhook: bool) -> RetryOn {
+pub(super) fn read_retry_on(fields: &mut ObjectReader<'_>, has_no_worker: bool) -> RetryOn {
     const HINT: &str = "\"any\", or a list of exit codes such as [1, 75]";
     let given = fields.read_with("retry_on", |json| match json.value() {
         Value::String(word) if word == "any" => Some(RetryOn::Any),
@@ -228,7 +228,7 @@ pub(super) fn read_retry_on(fields: &mut ObjectReader<'_>, is_webhook: bool) -> 
     });
     match given {
         // A patch can replace a command by a webhook, and leave this field.
-        _ if is_webhook => RetryOn::default(),
+        _ if has_no_worker => RetryOn::default(),
         Some(retry_on) => retry_on,
         None if fields.get("retry").is_some() => RetryOn::Any,
         None => RetryOn::default(),

@@ -27,6 +27,11 @@ pub struct PreviewRequest {
     /// Exclusions. Times that any of them covers are left out.
     #[serde(default)]
     pub exclude: Vec<Exclusion>,
+    /// What happens to an excluded time: `drop`, or it moves to the same local time on the `next_day` or the `previous_day`
+    /// that allows it, at most 31 days away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(default = "drop", pattern = "^(drop|next_day|previous_day)$")]
+    pub if_excluded: Option<String>,
     /// The first possible scheduled time, inclusive.
     #[serde(default)]
     pub start_at: Option<Rfc3339>,
@@ -116,7 +121,7 @@ impl FromJson for PreviewParams {
             let count = fields.read_in_range("count", 1..=MAX_COUNT as u64);
             let question = Self {
                 exclude: fields.read::<Vec<_>>("exclude").unwrap_or_default().into(),
-                window: Window { start_at: fields.read("start_at"), end_at: fields.read("end_at") },
+                window: super::exclusion::read_window(fields),
                 after: fields.read("after"),
                 count: count.and_then(|count| count.try_into().ok()).unwrap_or(DEFAULT_COUNT),
                 specs: specs?,

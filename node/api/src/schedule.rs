@@ -8,8 +8,10 @@ use campanile_core::schedule::{RecentFiring, Schedule as CoreSchedule, ScheduleS
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::after::PeriodStatus;
 use super::definition::ScheduleDefinition;
 use super::firing::firing_id;
+use super::maintenance::Maintenance;
 use super::time::Rfc3339;
 
 /// A schedule.
@@ -54,8 +56,14 @@ pub struct ScheduleStatus {
     pub text: String,
     /// The last firing that ended.
     pub last: Option<LastFiring>,
+    /// With `recent=true`: the last firings that ended, newest first, at most 20.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recent: Vec<LastFiring>,
     /// When a firing last succeeded.
     pub last_success_at: Option<Rfc3339>,
+    /// Since when `expect_success_within` is exceeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_since: Option<Rfc3339>,
     /// The number of scheduled times that have fired.
     pub fired: u64,
     /// The number of firings with an active attempt.
@@ -79,6 +87,15 @@ pub struct ScheduleStatus {
     /// Why no worker takes its firings. Only with `waiting_since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_reason: Option<String>,
+    /// The freeze that holds the schedule now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<Box<Maintenance>>,
+    /// The silence that mutes the messages about it now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silence: Option<Box<Maintenance>>,
+    /// With `after`: the last period in which one of those schedules has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<PeriodStatus>,
     /// The permanent workers that could run it, and are away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub away_workers: Vec<String>,

@@ -1,11 +1,15 @@
 //! Secrets as JSON. Responses never contain the text of a secret.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use campanile_core::definition::{SecretRefs, check_segment};
 use campanile_core::secret::{MAX_KEEP_PREVIOUS, Secret as CoreSecret, SecretText};
 use campanile_core::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::object_reader::{FromJson, Json, from_json};
+use super::object_reader::{FromJson, Json, ObjectReader, from_json};
 use super::queue::check_name;
 use super::time::{DurationText, Rfc3339};
 use crate::problem::Problem;
@@ -14,13 +18,16 @@ use crate::sign::SigningKey;
 /// How long a replaced text stays valid by default. Receivers have one day to switch to the new one.
 const DEFAULT_KEEP: Span = Span::from_secs(86_400);
 /// The maximum length of the plain text of a secret, in bytes. The stored text can be encrypted, and is then longer.
-pub const MAX_SECRET_TEXT: usize = 256;
+pub const MAX_SECRET_TEXT: usize = 8 * 1024;
+/// The start of a text that signs webhook requests.
+const SIGNING_PREFIX: &str = "whsec_";
 
-/// A secret that signs webhook requests.
+/// A secret: a password, a key or a URL.
 #[derive(ToSchema)]
 pub struct SecretRequest {
-    /// The text: `whsec_` and the base64 of 24 to 64 random bytes. Responses never contain it.
-    #[schema(value_type = String, write_only, pattern = "^whsec_[A-Za-z0-9+/]{32,86}={0,2}$")]
+    /// The text, at most 8 KiB. Responses never contain it. To sign webhook requests, it must be `whsec_` and the base64
+    /// of 24 to 64 random bytes.
+    #[schema(value_type = String, write_only)]
     pub secret: SecretText,
     /// How long requests are also signed with the previous text, at most `30d`. The default is `1d`, and `0s` stops
     /// immediately.
@@ -39,7 +46,7 @@ pub struct Secret {
     pub rotated_at: Rfc3339,
     /// Until this time, requests are also signed with the previous text. `null` if they are not.
     pub previous_until: Option<Rfc3339>,
-    /// The number of schedules that use the secret.
+    /// The number of schedules and lists of recipients that use the secret.
     pub users: u32,
     /// The user who last changed the secret.
     pub updated_by: String,
@@ -70,17 +77,21 @@ pub fn check_secret_name(name: &str) -> Result<(), Problem> {
 }
 
 from_json!(SecretRequest {
-    secret: "make one with: echo \"whsec_$(openssl rand -base64 32)\"",
+    secret: "any text; for signatures, make one with: echo \"whsec_$(openssl rand -base64 32)\"",
     keep_previous in (DurationText(Span::ZERO)..=DurationText(MAX_KEEP_PREVIOUS)) = DurationText(DEFAULT_KEEP),
 });
 
 impl FromJson for SecretText {
     /// Reads the text of a secret. Errors never contain any part of it.
     fn from_json(json: Json<'_>) -> Option<Self> {
-        let text = json.text()?.trim();
-        if text.len() > MAX_SECRET_TEXT {
+        let given = json.text()?;
+        let signs = given.trim().starts_with(SIGNING_PREFIX);
+        let text = if signs { given.trim() } else { given };
+        if text.trim().is_empty() || text.contains('\0') {
+            json.add_error("is empty, or contains a NUL character", "encode binary data as base64");
+        } else if text.len() > MAX_SECRET_TEXT {
             json.add_error("is too long", format!("at most {MAX_SECRET_TEXT} bytes"));
-        } else if let Err(bad) = SigningKey::parse(text) {
+        } else if signs && let Err(bad) = SigningKey::parse(text) {
             // The message has the error and the hint, separated by a semicolon.
             let message = bad.to_string();
             let (detail, hint) = message.split_once("; ").unwrap_or((&message, ""));
@@ -88,4 +99,69 @@ impl FromJson for SecretText {
         }
         Some(Self::new(text))
     }
+}
+
+/// Reads the name of a secret. The service checks later whether it exists.
+pub(super) fn read_secret_name(json: Json<'_>) -> Option<Arc<str>> {
+    let name = json.text()?;
+    if let Err(why) = check_segment(name) {
+        json.add_error(
+            format!("the name of a secret {why}"),
+            "such as \"billing.db\"; `campanile secret ls` lists them",
+        );
+    }
+    Some(name.into())
+}
+
+/// A value in a definition: a text, or `{"secret": NAME}`.
+pub(super) enum TextOrSecret {
+    Text(Box<str>),
+    Secret(Arc<str>),
+}
+
+impl FromJson for TextOrSecret {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        if !json.value().is_object() {
+            return json.text().map(|text| Self::Text(text.into()));
+        }
+        json.one_of(&["secret"], "a text, or {\"secret\": \"NAME\"}")?;
+        json.object(|fields| fields.read_with("secret", read_secret_name)).map(Self::Secret)
+    }
+}
+
+/// Reads variables or headers: the field `plain` with texts and secrets, and the field `secrets` with names of secrets.
+/// `check` adds errors for a name and its text, and returns the name to store.
+pub(super) fn read_values(
+    fields: &mut ObjectReader<'_>,
+    (plain, secrets): (&'static str, &'static str),
+    check: impl Fn(Json<'_>, &str, &str) -> Box<str>,
+) -> (BTreeMap<Box<str>, Box<str>>, SecretRefs) {
+    let (mut texts, mut refs) = (BTreeMap::new(), SecretRefs::new());
+    fields.for_each_in(secrets, |name, json| {
+        refs.extend(Some(check(json, name, "")).zip(read_secret_name(json)))
+    });
+    fields.for_each_in(plain, |name, json| {
+        let Some(value) = TextOrSecret::from_json(json) else { return };
+        let name = check(json, name, if let TextOrSecret::Text(text) = &value { text } else { "" });
+        match value {
+            _ if texts.contains_key(&name) => {
+                json.add_error(format!("{name:?} is set twice"), "keep one; case does not count")
+            }
+            TextOrSecret::Text(_) if refs.contains_key(&name) => {
+                json.add_error(
+                    format!("{name:?} is also a secret"),
+                    format!("keep one; in a patch, set it to null in {secrets}"),
+                );
+            }
+            TextOrSecret::Text(text) => drop(texts.insert(name, text)),
+            // A patch can replace the secret that a response has shown in the other field.
+            TextOrSecret::Secret(secret) => drop(refs.insert(name, secret)),
+        }
+    });
+    (texts, refs)
+}
+
+/// Returns references to secrets for a response.
+pub(super) fn shown_refs(refs: &SecretRefs) -> BTreeMap<String, String> {
+    refs.iter().map(|(name, secret)| (name.to_string(), secret.to_string())).collect()
 }

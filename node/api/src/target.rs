@@ -1,4 +1,4 @@
-//! The target of a firing as JSON: a webhook, a queue or a command.
+//! The target of a firing as JSON: a webhook, a queue, a command, a ping or a backup.
 //!
 //! A target is checked only by its syntax. Whether it responds is known when the first firing is sent.
 
@@ -8,11 +8,14 @@ use std::sync::Arc;
 use campanile_core::definition::{
     DeliverTo, MAX_PRIORITY, QueueTarget as CoreQueueTarget, Target as CoreTarget,
 };
+use campanile_core::format::Needs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::backup::Backup;
 use super::command::Command;
 use super::object_reader::{FromJson, Json};
+use super::ping::Ping;
 use super::webhook::Webhook;
 use super::worker::{is_one_worker, read_selection, selection_of};
 
@@ -31,6 +34,12 @@ pub struct Target {
     /// Runs a command for each firing, on a machine with a worker (`campanile worker`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Command>,
+    /// Runs nothing, and expects a request for each firing from a job that runs elsewhere.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ping: Option<Ping>,
+    /// Writes a backup of the cluster for each firing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
 }
 
 impl From<Webhook> for Target {
@@ -59,6 +68,8 @@ impl Target {
             CoreTarget::Webhook(webhook) => Webhook::from(&**webhook).into(),
             CoreTarget::Queue(target) => QueueTarget::of(target, key).into(),
             CoreTarget::Command(command) => Command::from(&**command).into(),
+            CoreTarget::Ping(ping, _) => Self { ping: Some(ping.into()), ..Self::default() },
+            CoreTarget::Backup(backup, _) => Self { backup: Some((&**backup).into()), ..Self::default() },
         }
     }
 }
@@ -118,7 +129,12 @@ pub(super) struct KeyedTarget {
 impl FromJson for KeyedTarget {
     fn from_json(json: Json<'_>) -> Option<Self> {
         let without_key = |target| Self { target, concurrency_key: None };
-        match json.one_of(&["webhook", "queue", "command"], TARGET_HINT)? {
+        match json.one_of(&["webhook", "queue", "command", "ping", "backup"], TARGET_HINT)? {
+            "ping" => Some(without_key(CoreTarget::Ping(json.object(|fields| fields.read("ping"))?, Needs))),
+            "backup" => {
+                let backup = json.object(|fields| fields.read("backup"))?;
+                Some(without_key(CoreTarget::Backup(Box::new(backup), Needs)))
+            }
             "webhook" => {
                 let webhook = json.object(|fields| fields.read("webhook"))?;
                 Some(without_key(CoreTarget::Webhook(Box::new(webhook))))

@@ -31,7 +31,7 @@ const EXPIRES_IN: RangeInclusive<DurationText> =
 pub struct CreateTokenRequest {
     /// The name of the token. It is also the user name of the requests with this token.
     pub name: String,
-    /// What the token allows: `read`, `operate`, `write`, `worker`, `worker:QUEUE`, `metrics` or `admin`.
+    /// What the token allows: `read`, `operate`, `write`, `worker`, `worker:QUEUE`, `metrics`, `backup` or `admin`.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 32)]
     pub scopes: Vec<Scope>,
     /// The namespaces that the token can see and change. The default is all namespaces. A worker gets only their
@@ -162,10 +162,11 @@ impl CreateTokenRequest {
                 "such as [\"billing\"]",
             );
         }
-        if self.scopes.contains(&Scope::Admin) && !self.namespaces.is_empty() {
+        let for_all = self.scopes.iter().find(|scope| matches!(scope, Scope::Admin | Scope::Backup(_)));
+        if let Some(scope) = for_all.filter(|_| !self.namespaces.is_empty()) {
             fields.add_error(
                 "namespaces",
-                "the scope admin applies to all namespaces",
+                format!("the scope {scope} applies to all namespaces"),
                 "leave out the namespaces, or use the scopes read, operate, write, worker and metrics",
             );
         }

@@ -1,16 +1,16 @@
 //! Webhook targets as JSON. Only the syntax is checked here.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use campanile_core::definition::{Webhook as CoreWebhook, check_segment};
+use campanile_core::definition::Webhook as CoreWebhook;
 use campanile_core::format::Since;
 use campanile_core::time::Span;
 use serde::{Deserialize, Serialize};
 use url::Url;
 use utoipa::ToSchema;
 
-use super::object_reader::{FromJson, Json, ObjectReader};
+use super::object_reader::{FromJson, Json};
+use super::secret::{read_secret_name, read_values, shown_refs};
 use super::suggest;
 use super::time::DurationText;
 
@@ -23,9 +23,13 @@ pub struct Webhook {
     /// The HTTP method.
     #[schema(default = "POST", pattern = "^(POST|PUT|PATCH|GET|DELETE)$")]
     pub method: Option<String>,
-    /// Additional headers. Names are stored in lower case.
+    /// Additional headers. Names are stored in lower case. In a request, a value can also be `{"secret": "NAME"}`;
+    /// responses have those in `secret_headers`.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
+    /// Headers with the names of the secrets that are their values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secret_headers: BTreeMap<String, String>,
     /// The time limit of one attempt. The default is `30s`.
     #[schema(nullable = false)]
     pub timeout: Option<DurationText>,
@@ -85,11 +89,13 @@ impl Webhook {
 
 impl From<&CoreWebhook> for Webhook {
     fn from(webhook: &CoreWebhook) -> Self {
-        let CoreWebhook { url, method, headers, timeout, secret, cloud_events, content_type } = webhook;
+        let CoreWebhook { url, method, headers, timeout, secret, cloud_events, content_type, secret_headers } =
+            webhook;
         Self {
             url: url.to_string(),
             method: Some(method.to_string()),
             headers: headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            secret_headers: shown_refs(&secret_headers.0),
             timeout: Some(DurationText(*timeout)),
             secret_ref: secret.as_ref().map(|name| name.to_string()),
             cloud_events: *cloud_events,
@@ -106,29 +112,20 @@ impl FromJson for CoreWebhook {
             if let Some(Err(why)) = url.as_deref().map(check_url) {
                 fields.add_error("url", why, HINT);
             }
+            let method = fields.enum_value("method", &METHODS).unwrap_or("POST").into();
+            let (headers, secret_headers) = read_values(fields, ("headers", "secret_headers"), read_header);
             Some(Self {
-                method: fields.enum_value("method", &METHODS).unwrap_or("POST").into(),
-                headers: read_headers(fields),
+                method,
+                headers,
+                secret_headers: Since(secret_headers),
                 timeout: fields.read("timeout").unwrap_or(DEFAULT_TIMEOUT),
-                secret: fields.read_with("secret_ref", read_secret),
+                secret: fields.read_with("secret_ref", read_secret_name),
                 cloud_events: fields.read("cloud_events").unwrap_or(false),
                 content_type: Since(fields.read_with("content_type", read_content_type)),
                 url: url?,
             })
         })
     }
-}
-
-/// Reads the name of a secret. The service checks later whether it exists.
-fn read_secret(json: Json<'_>) -> Option<Arc<str>> {
-    let name = json.text()?;
-    if let Err(why) = check_segment(name) {
-        json.add_error(
-            format!("the name of a secret {why}"),
-            "such as \"billing-hook\", or null for requests without a signature",
-        );
-    }
-    Some(name.into())
 }
 
 fn read_content_type(json: Json<'_>) -> Option<Box<str>> {
@@ -171,18 +168,13 @@ pub(super) fn check_url(given: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn read_headers(fields: &mut ObjectReader<'_>) -> BTreeMap<Box<str>, Box<str>> {
-    let mut headers = BTreeMap::new();
-    for (name, value) in fields.string_map("headers") {
-        let lower = name.to_ascii_lowercase();
-        if let Err((detail, hint)) = check_header(&lower, value) {
-            fields.add_error_at_key("headers", name, detail, hint);
-        } else if headers.insert(lower.clone().into_boxed_str(), value.into()).is_some() {
-            let detail = format!("the header {lower:?} is set twice");
-            fields.add_error_at_key("headers", name, detail, "header names are not case-sensitive");
-        }
+/// Checks a header, and returns its name in lower case.
+fn read_header(json: Json<'_>, name: &str, value: &str) -> Box<str> {
+    let lower = name.to_ascii_lowercase();
+    if let Err((detail, hint)) = check_header(&lower, value) {
+        json.add_error(detail, hint);
     }
-    headers
+    lower.into()
 }
 
 fn check_header(name: &str, value: &str) -> Result<(), (String, &'static str)> {

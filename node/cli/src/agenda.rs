@@ -3,13 +3,16 @@
 //! The scheduled times are computed here from the definitions. A cluster with 10,000 schedules therefore
 //! needs ten requests, and one for each calendar.
 
+mod after;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::describe::describe;
+use campanile_core::definition::{Definition, ScheduleName};
+use campanile_core::describe::{describe, describe_definition, describe_moves};
 use campanile_core::occurrences::{Occurrences, ParseCache};
 use campanile_core::spec::{Exclusion, Window};
 use campanile_core::time::{Span, Timestamp};
@@ -18,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::Io;
 use super::args::{self, Connect, Format, Output};
-use super::connection::{connect, name_of};
+use super::connection::{connect, has_code, name_of, path_of};
 use super::error::CliError;
 use super::explain_cron::CalendarMap;
 use super::format::{escape_control, field};
@@ -27,8 +30,10 @@ use super::table::{Column, TablePrinter, TableSpec};
 use campanile_api::calendar::read_calendar;
 use campanile_api::object_reader::read;
 use campanile_api::output::grouped;
+use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
 use campanile_api::preview::PreviewParams;
+use campanile_api::problem::Code;
 use campanile_api::problem::Problem;
 use campanile_client::{ApiRequest, Client, Error};
 
@@ -97,12 +102,15 @@ pub(super) async fn run(args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliErro
         texts: ParseCache::default(),
         entries: Vec::new(),
         inactive: 0,
+        dependents: Vec::new(),
+        in_files: BTreeMap::new(),
     };
     if args.files.is_empty() {
         agenda.add_cluster(&args, io).await?;
     } else {
         agenda.add_files(&args, io).await?;
     }
+    agenda.add_dependents().await?;
     agenda.entries.sort_by(|a, b| a.order().cmp(&b.order()));
     agenda.print(args.output.format, io)
 }
@@ -120,6 +128,10 @@ struct Agenda<'a> {
     entries: Vec<Entry>,
     /// Number of schedules that do not run because of their state.
     inactive: usize,
+    /// The schedules with `after`, each with the first time at which its state lets it run.
+    dependents: Vec<(ScheduleName, Definition, Timestamp)>,
+    /// The schedules of the files. They count in place of those of the cluster.
+    in_files: BTreeMap<ScheduleName, Value>,
 }
 
 /// One run, or all runs of a schedule that runs often.
@@ -158,6 +170,7 @@ impl Agenda<'_> {
                 let source = format!("{} ({})", document.name, document.source);
                 self.add(&document.body, &source, io).await?;
             }
+            self.in_files.insert(document.name, document.body);
         }
         Ok(())
     }
@@ -176,6 +189,13 @@ impl Agenda<'_> {
             self.inactive += 1;
             return Ok(());
         };
+        if schedule["after"].as_array().is_some_and(|after| !after.is_empty()) {
+            let name = args::name(&name_of(schedule)).map_err(|why| CliError::usage(why, ""))?;
+            let definition =
+                parse_definition::read(&JsonBody::from_value(schedule.clone()), &name).map_err(rejected)?;
+            self.dependents.push((name, definition, from));
+            return Ok(());
+        }
         let PreviewParams { specs, exclude, window, .. } = times_of(schedule)?;
         for calendar in exclude.iter().filter_map(Exclusion::calendar) {
             self.fetch_calendar(calendar).await?;
@@ -184,6 +204,7 @@ impl Agenda<'_> {
         let window = Window {
             start_at: Some(window.start_at.map_or(from, |start| start.max(from))),
             end_at: Some(window.end_at.map_or(self.until, |end| end.min(self.until))),
+            ..window
         };
         let series = Occurrences::of_specs(&specs, &exclude, window, &self.calendars, &mut self.texts)
             .map_err(|bad| CliError::failed(bad.to_string(), ""))?;
@@ -196,7 +217,8 @@ impl Agenda<'_> {
             .take(usize::try_from(left).unwrap_or(usize::MAX).min(LISTED + 1))
             .collect();
         let name: Rc<str> = name_of(schedule).into();
-        let text: Rc<str> = describe(&specs, &exclude, &mut self.texts).into();
+        let text: Rc<str> =
+            (describe(&specs, &exclude, &mut self.texts) + describe_moves(window.if_excluded.0)).into();
         let entry = |at, count| Entry { at, count, schedule: name.clone(), text: text.clone() };
         if times.len() > LISTED {
             self.entries.push(entry(times[0], series.count(before, self.until).min(left)));
@@ -204,6 +226,57 @@ impl Agenda<'_> {
             self.entries.extend(times.into_iter().map(|at| entry(at, 1)));
         }
         Ok(())
+    }
+
+    /// Adds the schedules with `after`, at the earliest time at which they can start.
+    async fn add_dependents(&mut self) -> Result<(), CliError> {
+        let dependents = std::mem::take(&mut self.dependents);
+        let mut definitions: BTreeMap<_, _> =
+            dependents.iter().map(|(name, own, _)| (name.clone(), own.clone())).collect();
+        let mut wanted: Vec<ScheduleName> =
+            definitions.values().flat_map(|own| own.upstream().to_vec()).collect();
+        while let Some(name) = wanted.pop() {
+            if !definitions.contains_key(&name)
+                && let Some(definition) = self.upstream(&name).await?
+            {
+                wanted.extend_from_slice(definition.upstream());
+                definitions.insert(name, definition);
+            }
+        }
+        for (name, definition, from) in dependents {
+            let text: Rc<str> = describe_definition(&definition, &mut self.texts).into();
+            let (calendars, texts) = (&self.calendars, &mut self.texts);
+            let mut chains =
+                after::Chains { definitions: &definitions, calendars, texts, known: BTreeMap::new() };
+            let starts = chains.starts(&name, from, self.until);
+            let entry = |at, count| Entry { at, count, schedule: name.as_str().into(), text: text.clone() };
+            match starts.len() {
+                count if count > LISTED => self.entries.push(entry(starts[0], count as u64)),
+                _ => self.entries.extend(starts.into_iter().map(|at| entry(at, 1))),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the definition of a schedule that another one runs after. `None` if it does not exist or does not run.
+    async fn upstream(&mut self, name: &ScheduleName) -> Result<Option<Definition>, CliError> {
+        let schedule = match self.in_files.get(name) {
+            Some(schedule) => schedule.clone(),
+            None => match self.client.send(&ApiRequest::get(path_of(name))).await {
+                Err(error) if has_code(&error, Code::NotFound) || has_code(&error, Code::Forbidden) => {
+                    return Ok(None);
+                }
+                response => response?.body,
+            },
+        };
+        if self.start_of(&schedule).is_none() {
+            return Ok(None);
+        }
+        let definition = parse_definition::read(&JsonBody::from_value(schedule), name).map_err(rejected)?;
+        for calendar in definition.exclude.iter().filter_map(Exclusion::calendar) {
+            self.fetch_calendar(calendar).await?;
+        }
+        Ok(Some(definition))
     }
 
     /// Returns the first time of the range at which a schedule can run. `None` if its state prevents it.
@@ -300,7 +373,7 @@ fn listed(texts: &BTreeSet<&str>, separator: &str) -> String {
 
 /// Reads the fields of a schedule that its scheduled times depend on.
 fn times_of(schedule: &Value) -> Result<PreviewParams, CliError> {
-    let fields = ["specs", "exclude", "start_at", "end_at"];
+    let fields = ["specs", "exclude", "if_excluded", "start_at", "end_at"];
     let fields: Value = fields.into_iter().map(|name| (name, schedule[name].clone())).collect();
     read(&JsonBody::from_value(fields)).map_err(rejected)
 }

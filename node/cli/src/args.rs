@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::{ScheduleName, check_segment};
 use campanile_core::time::Span;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, ValueEnum};
 
 pub(super) use super::time_args::{past_time, timestamp};
 
@@ -31,6 +32,13 @@ pub(super) const GLOBAL: &str = "Global options";
 /// Flags that select the nodes to call.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Connect {
+    /// Where the values come from. It must be first, because each field removes its value from the matches.
+    #[command(flatten)]
+    pub(super) given: Given,
+    /// Context with the nodes and the credentials of a cluster [default: the current one]
+    #[arg(long, value_name = "NAME", env = "CAMPANILE_CONTEXT", global = true, help_heading = GLOBAL)]
+    #[arg(value_parser = |text: &str| if text.is_empty() { Ok(String::new()) } else { segment(text) })]
+    context: Option<String>,
     /// Address of a node; repeat it or separate with commas to try several
     #[arg(
         long = "endpoint",
@@ -57,6 +65,45 @@ pub(super) struct Connect {
     /// Time limit for a request with its retries; with --wait, for the whole wait
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = span, global = true, help_heading = GLOBAL)]
     pub(super) timeout: Span,
+}
+
+impl Connect {
+    /// Returns the context that the flag or the variable names.
+    pub(super) fn context_name(&self) -> Option<&str> {
+        self.context.as_deref().filter(|name| !name.is_empty())
+    }
+}
+
+/// Says which connection flags the user has set. It has no flags of its own.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Given {
+    /// True if a flag or the variable has set the endpoints.
+    pub(super) endpoints: bool,
+    /// True if the flag has named the context, and not the variable.
+    pub(super) context_flag: bool,
+}
+
+impl FromArgMatches for Given {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self {
+            endpoints: matches.value_source("endpoints") != Some(ValueSource::DefaultValue),
+            context_flag: matches.value_source("context") == Some(ValueSource::CommandLine),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|given| *self = given)
+    }
+}
+
+impl Args for Given {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }
 
 /// Flags that select the output format.

@@ -27,7 +27,7 @@ pub(super) struct BackupArgs {
     /// Output flags for the summary of the backup; only with FILE.
     #[command(flatten)]
     pub(super) output: Output,
-    /// File to write [default: standard output]. It contains secrets in plain text: protect it
+    /// File to write [default: standard output]. Without secrets.key_file, it contains secrets in plain text
     #[arg(value_name = "FILE")]
     pub(super) file: Option<PathBuf>,
 }

@@ -11,12 +11,13 @@ use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use super::args::{Connect, Format};
+use super::context::{Context, Selected, renewal};
 use super::error::{CliError, ExitStatus};
 use super::format::{escape_control, field, text};
 use super::table::{TablePrinter, TableSpec};
 use super::{Io, ordered};
 use campanile_api::problem::Code;
-use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options, Token};
+use campanile_client::{ApiRequest, Client, Error, Token};
 
 /// Maximum size of an input file. A list of 100,000 schedules with their status has about 120 MiB.
 const MAX_FILE: u64 = 256 * 1024 * 1024;
@@ -27,17 +28,30 @@ const ANSWER: usize = 64;
 /// Maximum number of schedules for which the same warning is printed separately.
 const REPEATED: usize = 3;
 
-/// Creates a client from the connection flags.
+/// Creates a client from the connection flags and their context, with its sign-in.
 pub(super) fn connect(args: &Connect) -> Result<Client, CliError> {
-    let endpoints: Result<Vec<Endpoint>, _> =
-        args.endpoints.iter().map(|text| Endpoint::parse(text)).collect();
+    let Some(selected) = Selected::of(args)? else { return with_token_file(args) };
+    let args = selected.context.complete(args);
+    let sign_in = if args.token_file.is_none() { selected.sign_in()? } else { None };
+    let Some(sign_in) = sign_in else { return with_token_file(&args) };
+    let token = renewal::token(selected, &sign_in, with_token_file(&args)?)?;
+    Context::of(&args).client(Some(token), duration(args.timeout))
+}
+
+/// Creates the client of a worker. It ignores the current context, which could make it run the jobs of another cluster.
+/// It uses no sign-in, because it outlives those.
+pub(super) fn connect_worker(args: &Connect) -> Result<Client, CliError> {
+    with_token_file(&if args.context_name().is_some() { with_context(args)? } else { args.clone() })
+}
+
+/// Returns the connection flags with the values of their context.
+pub(super) fn with_context(args: &Connect) -> Result<Connect, CliError> {
+    Ok(Selected::of(args)?.map_or_else(|| args.clone(), |selected| selected.context.complete(args)))
+}
+
+fn with_token_file(args: &Connect) -> Result<Client, CliError> {
     let token = args.token_file.as_deref().map(Token::from_file).transpose()?;
-    let tls = ClientTls {
-        ca_file: args.ca_file.clone(),
-        cert_file: args.cert_file.clone(),
-        key_file: args.key_file.clone(),
-    };
-    Ok(Client::new(Options { endpoints: endpoints?, token, timeout: duration(args.timeout), tls })?)
+    Context::of(args).client(token, duration(args.timeout))
 }
 
 /// Converts a `Span` to a `Duration`.

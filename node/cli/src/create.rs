@@ -10,9 +10,12 @@ use super::connection::{payload, print_one, print_warnings};
 use super::error::{CliError, ExitStatus};
 use super::ordered;
 use campanile_api::action::Action;
+use campanile_api::backup::Backup;
 use campanile_api::command::{Command, DEFAULT_QUEUE};
 use campanile_api::definition::ScheduleDefinition;
+use campanile_api::exclusion::Exclusion;
 use campanile_api::payload::Payload;
+use campanile_api::ping::Ping;
 use campanile_api::policy::{CatchUpFields, RetryFields};
 use campanile_api::spec::Spec;
 use campanile_api::target::{QueueTarget, Target};
@@ -20,6 +23,7 @@ use campanile_api::time::DurationText;
 use campanile_api::webhook::Webhook;
 use campanile_client::draft::NewSchedule;
 use campanile_client::{ApiRequest, Client, Error, Precondition};
+use serde_json::json;
 
 pub(super) use args::CreateArgs;
 use args::TargetArgs;
@@ -89,7 +93,16 @@ fn draft(args: &CreateArgs, io: &mut Io<'_>) -> Result<NewSchedule, CliError> {
         deadline: policy.deadline.clone(),
         retry: policy.retry.map(|max_attempts| RetryFields { max_attempts, ..RetryFields::default() }),
         retry_on: policy.retry_on.clone(),
-        on_failure: policy.on_failure.as_deref().map(follow_up),
+        on_failure: follow_ups(&policy.on_failure),
+        on_success: follow_ups(&policy.on_success),
+        expect_duration: policy.expect_duration.map(DurationText),
+        after: args.after.clone(),
+        period: args
+            .period
+            .as_deref()
+            .map(|text| text.parse().map_or_else(|_| Spec::cron(text, &args.tz), Spec::every)),
+        exclude: exclusions(args),
+        if_excluded: args.if_excluded.clone(),
         ..ScheduleDefinition::default()
     };
     Ok(NewSchedule { name: args.name.clone(), definition })
@@ -98,10 +111,18 @@ fn draft(args: &CreateArgs, io: &mut Io<'_>) -> Result<NewSchedule, CliError> {
 fn target(args: &TargetArgs) -> Target {
     let timeout = args.attempt_timeout.map(DurationText);
     let priority = args.priority.unwrap_or_default();
+    if let Some(grace) = args.ping {
+        return Target { ping: Some(Ping { grace: Some(DurationText(grace)) }), ..Target::default() };
+    }
+    if let Some(to) = args.backup_to.clone() {
+        return Target { backup: Some(Backup { to, keep: args.keep, timeout }), ..Target::default() };
+    }
     if let Some(url) = &args.url {
+        let secret_headers = args.secret_header.iter().cloned().collect();
         let headers = args.header.iter().cloned().collect();
         let (method, content_type) = (args.method.clone(), args.content_type.clone());
-        return Webhook { method, headers, timeout, content_type, ..Webhook::new(url) }.into();
+        return Webhook { method, headers, secret_headers, timeout, content_type, ..Webhook::new(url) }
+            .into();
     }
     let queue = args.queue.clone().unwrap_or_else(|| DEFAULT_QUEUE.to_owned());
     let worker_labels = args.worker_label.iter().cloned().collect();
@@ -127,6 +148,7 @@ fn target(args: &TargetArgs) -> Target {
         shell,
         stdin: args.stdin.clone().unwrap_or_default(),
         env: args.env.iter().cloned().collect(),
+        secret_env: args.secret_env.iter().cloned().collect(),
         user: args.user.clone(),
         working_dir: args.working_dir.clone(),
         timeout,
@@ -144,6 +166,17 @@ fn target(args: &TargetArgs) -> Target {
 fn catch_up(mode: &str) -> CatchUpFields {
     let window = if mode == "none" { "" } else { "unlimited" };
     CatchUpFields { mode: mode.to_owned(), window: window.to_owned(), in_queue: false }
+}
+
+fn exclusions(args: &CreateArgs) -> Vec<Exclusion> {
+    let calendars = args.exclude_calendar.iter().map(|name| json!({ "calendar": name }));
+    let weekends = args.exclude_weekends.then(|| json!({ "cron": "* * * * SAT,SUN", "time_zone": args.tz }));
+    calendars.chain(weekends).filter_map(|exclusion| serde_json::from_value(exclusion).ok()).collect()
+}
+
+fn follow_ups(texts: &[String]) -> Option<Action> {
+    let mut all: Vec<Action> = texts.iter().map(|text| follow_up(text)).collect();
+    if all.len() > 1 { Some(Action { all: Some(all), ..Action::default() }) } else { all.pop() }
 }
 
 /// Returns the follow-up for a URL or the name of a schedule.

@@ -164,7 +164,9 @@ const HINT_UNKNOWN: &str = "the change may have been made: check before you try 
 
 fn hint_for(code: &str) -> &'static str {
     match code {
-        "unauthenticated" => "set a token with --token-file or CAMPANILE_TOKEN_FILE",
+        "unauthenticated" => {
+            "set a token with --token-file or CAMPANILE_TOKEN_FILE, or run `campanile login`"
+        }
         "already_exists" => "`campanile schedule put` replaces a schedule",
         "version_conflict" => "it was changed in the meantime: get it again, then put it with the new ETag",
         "unknown_outcome" => HINT_UNKNOWN,

@@ -8,6 +8,7 @@ mod crontab;
 mod dkron;
 mod k8s;
 mod machine;
+mod secrets;
 mod stored;
 mod systemd;
 mod worker_options;
@@ -34,6 +35,7 @@ use crontab::ImportCrontabArgs;
 use dkron::ImportDkronArgs;
 use k8s::ImportK8sArgs;
 use machine::ImportMachineArgs;
+use secrets::Secrets;
 use systemd::ImportSystemdArgs;
 
 /// Arguments of `campanile import`.
@@ -93,6 +95,9 @@ pub(super) struct SharedArgs {
     /// Time limit for one attempt, if the file has none
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     pub(super) attempt_timeout: Option<Span>,
+    /// Replace passwords, tokens and keys in variables and headers by secrets; --apply stores their values
+    #[arg(long)]
+    pub(super) secrets: bool,
     /// Create or replace the schedules instead of printing them
     #[arg(long)]
     pub(super) apply: bool,
@@ -162,15 +167,18 @@ async fn carry(
     }
     bound_attempts(&mut import, shared);
     report(io, &file, source.items, &import);
+    let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
     let strictly_lost = shared.strict && import.error_count() > 0;
     if !shared.apply {
         print(io, import.schedules.iter().map(|found| (place(found), found)))?;
+        secrets.print_needed(io);
     } else if !strictly_lost && !import.schedules.is_empty() {
         let client = connect(connection)?;
         let documents: Vec<_> = import.schedules.iter().map(|found| document(&file, found)).collect();
         if !shared.replace {
             stored::check_queues(&client, &documents).await?;
         }
+        secrets.store(&client, io).await?;
         apply::apply_all(&client, documents, None, io).await?;
     }
     if strictly_lost {

@@ -21,6 +21,7 @@ mod cert;
 mod cluster;
 mod cluster_files;
 mod connection;
+mod context;
 mod create;
 mod dead_letter;
 mod diff;
@@ -38,8 +39,11 @@ mod init;
 mod io;
 mod ledger;
 mod local_time;
+mod login;
 mod logs;
+mod maintenance;
 mod manifest;
+mod namespace;
 mod notify;
 mod ordered;
 mod outage;
@@ -64,6 +68,7 @@ mod yaml;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use campanile_core::maintenance::MaintenanceKind;
 use clap::{CommandFactory, Parser, Subcommand};
 
 pub use args::DemoArgs;
@@ -109,6 +114,18 @@ enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
+    /// Sign in to a cluster with OpenID Connect
+    Login(login::LoginArgs),
+    /// End the sign-in of a context
+    Logout(login::LogoutArgs),
+    /// Show as which user commands run, and what it can do
+    Whoami(login::WhoamiArgs),
+    /// Manage contexts: names for clusters, with their nodes and credentials
+    Context {
+        /// The selected command.
+        #[command(subcommand)]
+        command: context::ContextCommand,
+    },
     /// Manage schedules: list, show, create, pause, trigger
     Schedule(RemoteArgs<schedule::ScheduleCommand>),
     /// Manage timers: delayed triggers of a schedule, each with a key
@@ -127,7 +144,13 @@ enum Command {
     DeadLetter(RemoteArgs<dead_letter::DeadLetterCommand>),
     /// Manage queues: waiting firings, limits, pauses
     Queue(RemoteArgs<queue::QueueCommand>),
-    /// Manage the secrets that sign webhook requests
+    /// Manage freezes: times in which schedules do not run
+    Freeze(RemoteArgs<maintenance::MaintenanceCommand>),
+    /// Manage silences: times in which no message about schedules is sent
+    Silence(RemoteArgs<maintenance::MaintenanceCommand>),
+    /// Show namespaces, and limit their schedules, timers and firings
+    Namespace(RemoteArgs<namespace::NamespaceCommand>),
+    /// Manage secrets: passwords, keys and URLs for jobs and recipients
     Secret(RemoteArgs<secret::SecretCommand>),
     /// Manage API tokens: what programs and people can do
     Token(RemoteArgs<token::TokenCommand>),
@@ -139,7 +162,7 @@ enum Command {
         #[command(subcommand)]
         command: cert::CertCommand,
     },
-    /// Test the messages that people get about failed runs
+    /// Set who gets messages about failed runs, and test them
     Notify(RemoteArgs<notify::NotifyCommand>),
     /// Run the commands of schedules on this machine
     Worker(WorkerArgs),
@@ -249,6 +272,10 @@ fn client_command(command: Command, io: &mut Io<'_>) -> Result<(), CliError> {
     // A client command waits for one response at a time, so one thread is enough.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match command {
+        Command::Login(args) => runtime.block_on(login::login(args, io)),
+        Command::Logout(args) => runtime.block_on(login::logout(args, io)),
+        Command::Whoami(args) => runtime.block_on(login::whoami(args, io)),
+        Command::Context { command } => runtime.block_on(context::run(command, io)),
         Command::Schedule(args) => runtime.block_on(schedule::run(args, io)),
         Command::Timer(args) => runtime.block_on(timer::run(args, io)),
         Command::Agenda(args) => runtime.block_on(agenda::run(args, io)),
@@ -261,6 +288,9 @@ fn client_command(command: Command, io: &mut Io<'_>) -> Result<(), CliError> {
         }
         Command::DeadLetter(args) => runtime.block_on(dead_letter::run(args, io)),
         Command::Queue(args) => runtime.block_on(queue::run(args, io)),
+        Command::Freeze(args) => runtime.block_on(maintenance::run(MaintenanceKind::Freeze, args, io)),
+        Command::Silence(args) => runtime.block_on(maintenance::run(MaintenanceKind::Silence, args, io)),
+        Command::Namespace(args) => runtime.block_on(namespace::run(args, io)),
         Command::Secret(args) => runtime.block_on(secret::run(args, io)),
         Command::Token(args) => runtime.block_on(token::run(args, io)),
         Command::Audit(args) => runtime.block_on(audit::run(args, io)),

@@ -125,6 +125,15 @@ pub(super) fn read_text(file: &str, text: &str) -> Result<Vec<ScheduleManifest>,
         .collect()
 }
 
+/// Reads a file with one object, such as a freeze.
+pub(super) fn read_object(io: &mut Io<'_>, path: &Path) -> Result<Value, CliError> {
+    let wrong = |why: &str| CliError::usage(format!("{}: {why}", path.display()), "");
+    match <[Value; 1]>::try_from(parse(&read_text_file(io, path)?).map_err(|why| wrong(&why))?) {
+        Ok([object]) if object.is_object() => Ok(object),
+        _ => Err(wrong("the file must have one YAML or JSON object")),
+    }
+}
+
 /// Parses a stream of JSON documents, as printed by `-o json` and `-o jsonl`, or a YAML stream.
 fn parse(text: &str) -> Result<Vec<Value>, String> {
     if text.trim_start().starts_with(['{', '['])

@@ -71,6 +71,13 @@ pub(super) async fn run(args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> R
         ScheduleCommand::Backfill(args) => backfill::create(&client, args, format, io).await,
         ScheduleCommand::Watermark(args) => watermark::run(&client, args, format, io).await,
         ScheduleCommand::Revisions(args) => revisions::run(&client, args, format, io).await,
+        ScheduleCommand::PingUrl { name } => {
+            let ping = act(&client, &name, "ping_url", serde_json::json!({})).await?;
+            let first = client.endpoints().first().map(ToString::to_string).unwrap_or_default();
+            let own = || format!("{}{}", first.trim_end_matches('/'), field(&ping, "/path"));
+            let url = if ping["url"].is_string() { field(&ping, "/url") } else { own() };
+            print_one(io, format, &ping, &url, |io, _| Ok(writeln!(io.out, "{url}")?))
+        }
         ScheduleCommand::Next { name, count, after } => {
             let call = ApiRequest::get(format!("{}/next", path_of(&name))).query("count", &count);
             let response = client.send(&call.query_if("after", after.map(timestamp_text))).await?;
@@ -145,9 +152,12 @@ fn overview(schedule: &Value, etag: Option<&str>) -> Vec<(&'static str, String)>
         ("State", field(schedule, "/status/state")),
         ("Note", field(schedule, "/status/note")),
         ("Until", field(schedule, "/status/until")),
+        ("Freeze", crate::maintenance::describe(&schedule["status"]["freeze"])),
+        ("Silence", crate::maintenance::describe(&schedule["status"]["silence"])),
         ("When", field(schedule, "/status/text")),
         ("Specs", specs(schedule)),
         ("Next", next),
+        ("Waits for", format::joined(&schedule["status"]["period"], "missing", "")),
         ("Timers", field(schedule, "/status/timers")),
         ("Next timer", field(schedule, "/status/next_timer_at")),
         ("Last", last.unwrap_or_default()),
@@ -229,6 +239,10 @@ pub(super) fn target(definition: &Value) -> String {
         format!("queue {}, priority {}", field(queue, "/name"), field(queue, "/priority"))
     } else if let Some(command) = target.get("command") {
         format!("{}, in queue {}", field(command, "/run"), field(command, "/queue"))
+    } else if let Some(ping) = target.get("ping") {
+        format!("a ping within {}", field(ping, "/grace"))
+    } else if let Some(backup) = target.get("backup") {
+        format!("backup to {}, keeps {}", field(backup, "/to"), field(backup, "/keep"))
     } else {
         format::text(target)
     }

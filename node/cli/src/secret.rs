@@ -1,4 +1,4 @@
-//! `campanile secret`: manages the secrets that sign webhook requests.
+//! `campanile secret`: manages the passwords, keys and URLs that jobs and recipients use.
 //!
 //! The value of a secret is read from a file and sent to a node. It never appears in arguments, messages or output.
 
@@ -26,7 +26,7 @@ pub(super) enum SecretCommand {
         #[arg(long, value_name = "N")]
         limit: Option<u64>,
     },
-    /// Create a secret or replace its value; requests carry signatures with both values for a while
+    /// Create a secret or replace its value; signed requests carry signatures with both values for a while
     Put(SecretPutArgs),
     /// Delete secrets that no schedule uses
     #[command(visible_alias = "delete")]
@@ -39,13 +39,16 @@ pub(super) enum SecretCommand {
 
 /// Arguments of `campanile secret put`.
 #[derive(Debug, Args)]
-#[command(after_help = "A good value is whsec_ followed by 32 random bytes in base64:\n  \
-    echo \"whsec_$(openssl rand -base64 32)\" | campanile secret put NAME --from-file -")]
+#[command(
+    after_help = "A schedule uses it as `{secret: NAME}` in env, headers and notify. Begin the name with your \
+    namespace, such as shop.db.\n\nTo sign webhooks, the value must be whsec_ followed by 32 random bytes in base64:\n  \
+    echo \"whsec_$(openssl rand -base64 32)\" | campanile secret put NAME --from-file -"
+)]
 pub(super) struct SecretPutArgs {
-    /// Name of the secret, for `secret_ref` in schedules
+    /// Name of the secret
     #[arg(value_name = "NAME", value_parser = args::segment)]
     pub(super) name: String,
-    /// File with the value, without a final newline; `-` reads standard input
+    /// File with the value, at most 8 KiB. A final newline does not count; `-` reads standard input
     #[arg(short, long, value_name = "FILE")]
     pub(super) from_file: PathBuf,
     /// How long the previous value also signs, so that receivers can switch; 0s disables it [default: 24h]
@@ -53,8 +56,8 @@ pub(super) struct SecretPutArgs {
     pub(super) keep_previous: Option<Span>,
 }
 
-/// Maximum size of the file. It is larger than any secret, and small enough to reject a wrong file before sending it.
-const MAX_FILE: u64 = 4 * 1024;
+/// Maximum size of the file. It is larger than any secret, also in UTF-16, and rejects a wrong file before sending it.
+const MAX_FILE: u64 = 20 * 1024;
 
 static SECRETS: TableSpec = TableSpec {
     plural: "secrets",
@@ -89,14 +92,15 @@ fn path_of(name: &str) -> String {
 }
 
 async fn put(client: &Client, args: &SecretPutArgs, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
-    let mut body = json!({ "secret": read(io, &args.from_file)? });
+    let text = read(io, &args.from_file)?;
+    let (signs, mut body) = (text.starts_with("whsec_"), json!({ "secret": text }));
     if let Some(keep) = args.keep_previous {
         body["keep_previous"] = keep.to_string().into();
     }
     let response = client.send(&ApiRequest::put(path_of(&args.name), body)).await?;
     print_one(io, format, &response.body, &args.name, |io, secret| {
         let done = if response.status == 201 { "created" } else { "put" };
-        let beside = io.local_times(&beside(secret));
+        let beside = if signs { io.local_times(&beside(secret)).to_string() } else { String::new() };
         Ok(writeln!(io.out, "{done} {}{beside}", args.name)?)
     })
 }
@@ -125,7 +129,7 @@ fn read(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
     }
     let bytes = read_at_most(io, path, MAX_FILE + 1)
         .map_err(|error| CliError::usage(format!("cannot read {shown}: {error}"), ""))?;
-    let hint = "make one with: echo \"whsec_$(openssl rand -base64 32)\"";
+    let hint = "a secret is a text of at most 8 KiB";
     let wrong = |why: &str| CliError::usage(format!("{shown} {why}"), hint);
     if bytes.len() as u64 > MAX_FILE {
         return Err(wrong("is too large for a secret"));
@@ -134,7 +138,9 @@ fn read(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
     let line = text.strip_suffix('\n').unwrap_or(&text);
     match line {
         "" => Err(wrong("is empty")),
-        line if line.contains(['\n', '\r']) => Err(wrong("has more than one line")),
+        line if line.starts_with("whsec_") && line.contains(['\n', '\r']) => {
+            Err(wrong("has more than one line"))
+        }
         line => Ok(line.to_owned()),
     }
 }

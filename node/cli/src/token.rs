@@ -53,6 +53,7 @@ Scopes:
   write         operate; change schedules, calendars, queues and secrets
   worker:QUEUE  run the jobs of a queue; worker alone is for all queues
   metrics       read the metrics
+  backup        download backups
   admin         everything, including tokens, nodes and backups
 
 Example: campanile token create ci --scope write --namespace shop --expires 90d > ci.token";

@@ -42,7 +42,7 @@ use clap::Args;
 use rustix::process::geteuid;
 
 use super::args::{self, Connect};
-use super::connection::{connect, duration};
+use super::connection::{connect_worker, duration};
 use super::error::{self, CliError};
 use super::io::Io;
 use archive::OutputArchive;
@@ -187,7 +187,7 @@ fn run(args: &WorkerArgs) -> Result<(), CliError> {
         (duration(args.ttl), args.labels.iter().cloned().collect());
     let options = |queue| Options { concurrency, ttl, labels: labels.clone(), ..Options::new(queue, &name) };
     let plan = Plan {
-        client: connect(&args.connect)?,
+        client: connect_worker(&args.connect)?,
         queues: args.queues.iter().map(options).collect(),
         namespaces: args.namespaces.clone(),
         is_permanent: !args.ephemeral,

@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use reqwest::Url;
@@ -72,7 +73,21 @@ pub struct Token {
     /// Clones share it, so that all of them use a token that was read again.
     header: Arc<Mutex<HeaderValue>>,
     file: Option<PathBuf>,
+    source: Option<Arc<dyn TokenSource>>,
 }
+
+/// Replaces a token that expires. See [`Token::with_source`].
+pub trait TokenSource: Send + Sync {
+    /// Returns true if the last token has expired. A request with a body then gets a new one first, because a node can
+    /// close the connection before it has read a long body.
+    fn is_expired(&self) -> bool;
+
+    /// Returns the token that replaces `old`, for a request to `node`. Several requests can call this at the same time.
+    fn renew<'a>(&'a self, old: &'a str, node: &'a Endpoint) -> NewToken<'a>;
+}
+
+/// The result of [`TokenSource::renew`].
+pub type NewToken<'a> = Pin<Box<dyn Future<Output = Result<Token, Error>> + Send + 'a>>;
 
 impl Token {
     /// Creates a token. Removes surrounding whitespace.
@@ -87,7 +102,7 @@ impl Token {
                 || Error::InvalidConfig("the token is empty or contains spaces or control characters".into()),
             )?;
         value.set_sensitive(true);
-        Ok(Self { header: Arc::new(Mutex::new(value)), file: None })
+        Ok(Self { header: Arc::new(Mutex::new(value)), file: None, source: None })
     }
 
     /// Reads a token from a file. A file keeps it out of the process list and the shell history. A client
@@ -105,14 +120,20 @@ impl Token {
         Ok(token.with_file(path.is_file().then(|| path.to_owned())))
     }
 
+    /// Returns a token that `source` replaces when a node rejects it. The client then repeats the request. The
+    /// supervisors of a worker's commands get only the current text.
+    #[must_use]
+    pub fn with_source(self, source: impl TokenSource + 'static) -> Self {
+        Self { source: Some(Arc::new(source)), ..self }
+    }
+
     pub(super) fn header(&self) -> HeaderValue {
         self.lock().clone()
     }
 
     /// Returns the text of the token.
     pub(super) fn expose(&self) -> String {
-        let header = self.header();
-        header.to_str().ok().and_then(|text| text.strip_prefix("Bearer ")).unwrap_or_default().to_owned()
+        text_of(&self.header()).to_owned()
     }
 
     /// Returns the file that can have a newer token.
@@ -124,17 +145,30 @@ impl Token {
         Self { file, ..self }
     }
 
-    /// Reads the file again. Returns true if the token is now another one than `rejected`.
-    pub(super) fn replace(&self, rejected: &HeaderValue) -> bool {
-        if let Some(Ok(newer)) = self.file().map(Self::from_file) {
+    /// Returns true if the source knows that a node would reject the token.
+    pub(super) fn is_expired(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.is_expired())
+    }
+
+    /// Asks the source, or reads the file again. Returns true if the token is now another one than `rejected`.
+    pub(super) async fn replace(&self, rejected: &HeaderValue, node: &Endpoint) -> Result<bool, Error> {
+        let newer = match &self.source {
+            Some(source) => Some(source.renew(text_of(rejected), node).await?),
+            None => self.file().and_then(|file| Self::from_file(file).ok()),
+        };
+        if let Some(newer) = newer {
             *self.lock() = newer.header();
         }
-        *self.lock() != *rejected
+        Ok(*self.lock() != *rejected)
     }
 
     fn lock(&self) -> MutexGuard<'_, HeaderValue> {
         self.header.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn text_of(header: &HeaderValue) -> &str {
+    header.to_str().ok().and_then(|text| text.strip_prefix("Bearer ")).unwrap_or_default()
 }
 
 impl fmt::Debug for Token {

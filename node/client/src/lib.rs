@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-pub use endpoint::{Endpoint, Token};
+pub use endpoint::{Endpoint, NewToken, Token, TokenSource};
 pub use error::{Error, FieldError, Problem, TryOutcome};
 pub use ledger_stream::{LedgerFilter, LedgerStream, StreamEvent};
 pub use open::Download;

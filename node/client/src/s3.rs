@@ -1,4 +1,4 @@
-//! Uploads files to a bucket of Amazon S3, or of a service with the same API.
+//! Uploads, lists and deletes files in a bucket of Amazon S3, or of a service with the same API.
 
 mod credentials;
 
@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use md5::{Digest, Md5};
 use reqwest::header::CONTENT_LENGTH;
-use reqwest::{Response, StatusCode, Url};
+use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use rusty_s3::{Bucket, S3Action as _, UrlStyle};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
@@ -37,10 +37,16 @@ pub struct S3Bucket {
     credentials: Source,
 }
 
-/// Why one try of an upload failed.
+/// Why a request failed.
 struct PutFailure {
     why: String,
     is_retryable: bool,
+}
+
+impl From<PutFailure> for io::Error {
+    fn from(failure: PutFailure) -> Self {
+        Self::other(failure.why)
+    }
 }
 
 impl S3Bucket {
@@ -100,10 +106,48 @@ impl S3Bucket {
             };
             let wait = waits.next();
             if !failure.is_retryable || Instant::now() + wait >= until {
-                return Err(io::Error::other(failure.why));
+                return Err(failure.into());
             }
             tokio::time::sleep(wait).await;
         }
+    }
+
+    /// Returns the keys that start with `prefix`.
+    ///
+    /// # Errors
+    /// Fails if the service does not respond or refuses.
+    pub async fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
+        let (mut keys, mut next) = (Vec::new(), None);
+        loop {
+            let credentials = self.credentials.get().await?;
+            // `list_objects_v2` would need an XML library.
+            let mut action = self.bucket.get_object(Some(&credentials), "");
+            action.query_mut().insert("list-type", "2");
+            action.query_mut().insert("prefix", prefix);
+            if let Some(token) = next {
+                action.query_mut().insert("continuation-token", token);
+            }
+            let page = self.send(self.http.get(action.sign(SIGNED_FOR))).await?.text().await;
+            let page = page.map_err(|error| io::Error::other(error_chain(error.without_url())))?;
+            keys.extend(
+                page.split("<Contents>").skip(1).filter_map(|item| element(item, "Key")).map(str::to_owned),
+            );
+            next =
+                element(&page, "NextContinuationToken").filter(|token| !token.is_empty()).map(str::to_owned);
+            if next.is_none() {
+                return Ok(keys);
+            }
+        }
+    }
+
+    /// Deletes the object `key`, if it exists.
+    ///
+    /// # Errors
+    /// Fails if the service does not respond or refuses.
+    pub async fn delete(&self, key: &str) -> io::Result<()> {
+        let credentials = self.credentials.get().await?;
+        let url = self.bucket.delete_object(Some(&credentials), key).sign(SIGNED_FOR);
+        Ok(self.send(self.http.delete(url)).await.map(drop)?)
     }
 
     async fn try_put(
@@ -118,7 +162,10 @@ impl S3Bucket {
         action.headers_mut().insert("content-md5", digest);
         // The service does not accept a request without the length.
         let request = self.http.put(action.sign(SIGNED_FOR)).header(CONTENT_LENGTH, length);
-        let request = request.header("content-md5", digest).body(content).timeout(limit);
+        self.send(request.header("content-md5", digest).body(content).timeout(limit)).await.map(drop)
+    }
+
+    async fn send(&self, request: RequestBuilder) -> Result<Response, PutFailure> {
         let response = request.send().await.map_err(|error| PutFailure {
             // The URL has a signature, which must not be logged.
             why: error_chain(error.without_url()),
@@ -126,7 +173,7 @@ impl S3Bucket {
         })?;
         let status = response.status();
         if status.is_success() {
-            return Ok(());
+            return Ok(response);
         }
         let code = error_code(response).await;
         let is_retryable = status.is_server_error()

@@ -47,10 +47,9 @@ pub(super) async fn send_once(
     call: &ApiRequest,
     limit: Duration,
 ) -> Result<ApiResponse, TryError> {
-    match send(token, || build_request(http, endpoint, call).timeout(limit)).await {
-        Ok(response) => read(endpoint, response, call.is_raw).await,
-        Err(error) => Err(transport_error(error, limit)),
-    }
+    let response =
+        send(token, (endpoint, call), limit, || build_request(http, endpoint, call).timeout(limit)).await?;
+    read(endpoint, response, call.is_raw).await
 }
 
 /// Sends a request whose response is read as a stream. The response must start within `limit`, but can take
@@ -62,9 +61,10 @@ pub(super) async fn open_stream(
     call: &ApiRequest,
     limit: Duration,
 ) -> Result<Response, TryError> {
-    match tokio::time::timeout(limit, send(token, || build_request(http, endpoint, call))).await {
+    let response = send(token, (endpoint, call), limit, || build_request(http, endpoint, call));
+    match tokio::time::timeout(limit, response).await {
         Err(_) => Err(TryError::NoResponse(format!("no response within {:.1}s", limit.as_secs_f32()))),
-        Ok(Err(error)) => Err(transport_error(error, limit)),
+        Ok(Err(error)) => Err(error),
         Ok(Ok(response)) if response.status().is_success() => Ok(response),
         Ok(Ok(response)) => {
             let (status, headers) = (response.status(), response.headers().clone());
@@ -74,15 +74,38 @@ pub(super) async fn open_stream(
     }
 }
 
-/// Sends a request with the token. If the token is rejected and its file has another one, sends it again.
-async fn send(token: Option<&Token>, request: impl Fn() -> RequestBuilder) -> reqwest::Result<Response> {
-    let Some(token) = token else { return request().send().await };
+/// Sends a request with the token. If the token is rejected and there is another one, sends it again.
+async fn send(
+    token: Option<&Token>,
+    (endpoint, call): (&Endpoint, &ApiRequest),
+    limit: Duration,
+    request: impl Fn() -> RequestBuilder,
+) -> Result<Response, TryError> {
+    let failed = |error| transport_error(error, limit);
+    let Some(token) = token else { return request().send().await.map_err(failed) };
+    if call.body.is_some() && token.is_expired() {
+        token.replace(&token.header(), endpoint).await.map_err(renewal_error)?;
+    }
     let header = token.header();
-    let response = request().header(AUTHORIZATION, header.clone()).send().await?;
-    if response.status() == StatusCode::UNAUTHORIZED && token.replace(&header) {
-        return request().header(AUTHORIZATION, token.header()).send().await;
+    let response = request().header(AUTHORIZATION, header.clone()).send().await.map_err(failed)?;
+    if response.status() == StatusCode::UNAUTHORIZED
+        && token.replace(&header, endpoint).await.map_err(renewal_error)?
+    {
+        return request().header(AUTHORIZATION, token.header()).send().await.map_err(failed);
     }
     Ok(response)
+}
+
+/// Classifies a failure to get a new token. The request itself has had no effect.
+fn renewal_error(error: Error) -> TryError {
+    match error {
+        Error::Problem(problem) if problem.is_retryable() => TryError::Retryable(problem),
+        Error::Unreachable { tried } | Error::TimedOut { tried, .. } => {
+            let why = tried.last().map_or("no response", |tried| &tried.why);
+            TryError::NotSent(format!("cannot renew the token: {why}"))
+        }
+        other => TryError::Final(other),
+    }
 }
 
 /// Classifies an error without a response.

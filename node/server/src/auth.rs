@@ -69,7 +69,7 @@ pub struct AuthOptions {
     /// How many requests per second this node accepts from each user. 0 is no limit.
     pub rate_limit: u32,
     /// Authenticates users of an OIDC issuer. `None` if no issuer is configured.
-    pub oidc: Option<Oidc>,
+    pub oidc: Option<Arc<Oidc>>,
 }
 
 /// The request has no valid token.

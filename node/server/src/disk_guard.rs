@@ -198,6 +198,9 @@ const fn is_always_allowed(operation: &Operation) -> bool {
             | Operation::DeleteSecret(_)
             | Operation::DiscardDeadLetters(_)
             | Operation::DeleteToken(_)
+            | Operation::PutMaintenance(_)
+            | Operation::DeleteMaintenance(_)
+            | Operation::RecordPing(_)
     )
 }
 

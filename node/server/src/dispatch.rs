@@ -12,10 +12,11 @@
 //! Every voter sends webhooks, not only the leader. Leases name their holder, and [`crate::lease_commands`] forwards
 //! commands to the leader. If a node dies, its leases expire, and any node can make the next attempt.
 //!
-//! `cancellation` stops requests whose run is to be cancelled or has ended.
+//! `cancellation` stops requests whose run is to be cancelled or has ended. `backup` writes a backup in place of a request.
 
 mod affinity;
 mod attempt;
+mod backup;
 pub mod breaker;
 mod cancellation;
 pub mod hosts;
@@ -45,6 +46,7 @@ use tokio_util::task::TaskTracker;
 
 pub use limiter::{DispatchLimiter, DispatchLimits};
 
+use crate::backup::BackupService;
 use crate::clock::Clock;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
 use crate::lease_commands::LeaseCommands;
@@ -77,6 +79,8 @@ const MEMBERSHIP_MAX_AGE: Duration = Duration::from_millis(250);
 pub struct DispatchContext {
     /// Sends requests.
     pub sender: webhook::WebhookSender,
+    /// Takes the backups that schedules write. `None` if the node has no disk.
+    pub backups: Option<BackupService>,
     /// Limits the requests in progress.
     pub limiter: Arc<DispatchLimiter>,
     /// Tracks the running requests, and the results that are being committed.
@@ -280,18 +284,17 @@ fn next_attempt(firing: &Firing) -> AttemptNumber {
     AttemptNumber(firing.attempt.0 + 1)
 }
 
-/// Returns the duration of a lease: the timeout of the webhook, and 10 seconds to report the result.
+/// Returns the duration of a lease: the timeout of the target, and 10 seconds to report the result.
 fn lease_of(firing: &Firing) -> Span {
-    webhook_of(firing).map_or(REPORT_MARGIN, |webhook| {
-        Span::from_millis(webhook.timeout.as_millis() + REPORT_MARGIN.as_millis())
-    })
+    let timeout = firing.definition.target.host().map_or(Span::ZERO, |(_, timeout)| timeout);
+    Span::from_millis(timeout.as_millis() + REPORT_MARGIN.as_millis())
 }
 
-/// Returns the webhook of a run. `None` if workers run it.
+/// Returns the webhook of a run. `None` for other targets.
 fn webhook_of(firing: &Firing) -> Option<&Webhook> {
     match &firing.definition.target {
         Target::Webhook(webhook) => Some(webhook),
-        Target::Queue(_) | Target::Command(_) => None,
+        Target::Queue(_) | Target::Command(_) | Target::Ping(..) | Target::Backup(..) => None,
     }
 }
 

@@ -34,6 +34,7 @@ mod lanes;
 mod leases;
 mod ledger;
 mod ledger_stream;
+mod maintenance;
 mod middleware;
 mod namespaces;
 mod not_found;
@@ -43,15 +44,18 @@ mod operations;
 mod outages;
 mod output;
 mod overview;
+mod pings;
 mod preconditions;
 mod preview;
 mod query;
 mod queues;
+mod quotas;
 pub(crate) mod response;
 mod schedules;
 mod secrets;
 mod serve;
 mod session;
+mod sign_in;
 mod stats;
 mod timeline;
 mod timers;
@@ -62,9 +66,9 @@ mod workers;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use axum::Router;
 use axum::middleware::from_fn_with_state;
-use axum::routing::get;
+use axum::routing::{get, post};
+use axum::{Extension, Router};
 use campanile_core::command::Origin;
 use campanile_core::id::NodeId;
 use futures_util::future::BoxFuture;
@@ -72,6 +76,7 @@ use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
 use crate::auth::Authenticator;
+use crate::auth::oidc::SignIn;
 use crate::metrics;
 use crate::service::Service;
 use campanile_api::problem::Problem;
@@ -139,6 +144,8 @@ pub struct AppState {
     pub service: Arc<Service>,
     /// Authenticates requests. `None` if the node has no token: then all local programs are `anonymous`.
     pub authenticator: Option<Authenticator>,
+    /// Signs users in at the OIDC issuer. `None` if no client is configured.
+    pub sign_in: Option<Arc<SignIn>>,
     /// The content of `/metrics`.
     pub metrics: MetricsText,
     /// The content of `/readyz`.
@@ -154,9 +161,14 @@ pub struct AppState {
 /// Returns the router for the API address of a node.
 pub fn router(app: App) -> Router {
     let handlers = handlers(&app).layer(from_fn_with_state(app.clone(), middleware::run_for_user));
+    let record = Router::new().route(pings::ROUTE, post(pings::record)).with_state(app.clone());
+    let record = record.layer(from_fn_with_state(app.clone(), middleware::run_own));
+    let ping = get(pings::receive).post(pings::receive).layer(Extension(pings::Recorder(record)));
     let open = Router::new()
         .route("/livez", get(health::livez))
         .route("/readyz", get(health::readyz))
+        .route("/ping/{uuid}", ping.clone())
+        .route("/ping/{uuid}/{signal}", ping)
         .route("/", get(dashboard::page))
         .route("/app.js", get(dashboard::script))
         .route("/app.css", get(dashboard::styles))
@@ -255,6 +267,13 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(cluster::accept_clock),
         routes!(session::whoami),
         routes!(session::create, session::delete),
+        routes!(sign_in::provider),
+        routes!(sign_in::authorize),
+        routes!(sign_in::callback),
+        routes!(sign_in::device),
+        routes!(sign_in::device_token),
+        routes!(sign_in::refresh),
+        routes!(sign_in::revoke),
         routes!(tokens::list, tokens::create),
         routes!(tokens::get, tokens::delete),
         routes!(tokens::rotate),
@@ -262,5 +281,15 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(backup::restore),
         routes!(hosts::list),
         routes!(notify::test),
+        routes!(notify::list, notify::put_of_cluster, notify::delete_of_cluster),
+        routes!(notify::put, notify::delete),
+        routes!(maintenance::freezes::list),
+        routes!(maintenance::freezes::put, maintenance::freezes::delete),
+        routes!(maintenance::silences::list),
+        routes!(maintenance::silences::put, maintenance::silences::delete),
+        routes!(quotas::list),
+        routes!(quotas::put),
+        routes!(pings::record),
+        routes!(pings::url),
     ]
 }

@@ -8,6 +8,7 @@
 
 pub mod archive;
 pub mod auth;
+pub mod backup;
 pub mod clock;
 pub mod cluster_handle;
 pub mod config;

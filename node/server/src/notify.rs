@@ -11,23 +11,27 @@ mod error;
 pub(crate) mod message;
 mod pace;
 mod pagerduty;
+pub(crate) mod silence;
 mod slack;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_api::notify::{NotifyMessage, NotifyTestResponse, NotifyTestResult};
-use campanile_core::definition::NotifySettings;
+use campanile_api::mask::Mask;
+use campanile_api::notify::{Notify, NotifyMessage, NotifyTestResponse, NotifyTestResult, Recipients};
+use campanile_core::definition::{Channel, NotifySettings};
+use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
 use rustls::pki_types::CertificateDer;
 use serde::Serialize;
 use tokio::time::timeout;
-use url::{Host, Url};
+use url::{Host, Position, Url};
 
 use crate::config::Config;
+use crate::secret_cipher::SecretCipher;
 use email::Mailer;
 pub(crate) use error::SendError;
 pub use pace::Pace;
@@ -35,6 +39,8 @@ use pagerduty::PagerDuty;
 
 /// Maximum time for a test message. A write of the API takes at most 10 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(7);
+/// A path of a URL with this length can be a key.
+const SECRET_PATH: usize = 12;
 
 /// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
 pub type PostJson = Arc<
@@ -53,8 +59,9 @@ pub(crate) struct ClusterInfo {
 pub struct Notifier {
     pub(crate) cluster: ClusterInfo,
     pub(crate) pace: Pace,
-    of_cluster: Option<NotifySettings>,
-    of_namespaces: BTreeMap<String, NotifySettings>,
+    /// The recipients of the configuration, by namespace. `None` is the cluster.
+    configured: BTreeMap<Option<Arc<str>>, NotifySettings>,
+    secrets: SecretCipher,
     mailer: Option<Mailer>,
     pagerduty: PagerDuty,
     pagerduty_url: String,
@@ -68,6 +75,8 @@ pub(crate) enum Recipient {
     Slack(Box<str>),
     PagerDuty(Box<str>),
     Webhook(Box<str>),
+    /// This node cannot read the secret with its address, for this reason.
+    Unreadable(Channel, Box<str>),
 }
 
 impl Notifier {
@@ -81,21 +90,18 @@ impl Notifier {
         authorities: &[CertificateDer<'_>],
         post_json: PostJson,
     ) -> Result<Self, String> {
-        let (mut of_cluster, mut of_namespaces) = (None, BTreeMap::new());
+        let mut configured = BTreeMap::new();
         for rule in &config.notify {
             let settings = rule.settings().map_err(|errors| errors.join("; "))?;
-            match &rule.namespace {
-                Some(namespace) => drop(of_namespaces.insert(namespace.clone(), settings)),
-                None => of_cluster = Some(settings),
-            }
+            configured.insert(rule.namespace.as_deref().map(Arc::from), settings);
         }
         let advertised = Some(config.api.advertise.clone()).filter(|url| is_reachable(url));
         let url = config.api.public_url.clone().or(advertised);
         Ok(Self {
             cluster: ClusterInfo { name: config.cluster.name.clone(), url },
             pace: Pace::from_environment(),
-            of_cluster,
-            of_namespaces,
+            configured,
+            secrets: SecretCipher::new(&config.secrets.keys),
             mailer: Mailer::new(&config.smtp, authorities)?,
             pagerduty: PagerDuty::default(),
             pagerduty_url: config.pagerduty.url.clone(),
@@ -109,34 +115,88 @@ impl Notifier {
         self.mailer.is_some()
     }
 
-    /// Returns the settings that apply, and where they are set. `own` are those of the schedule.
-    #[must_use]
-    pub fn settings<'a>(
+    /// Returns the settings that apply, and where they are set. `own` are those of the schedule. A namespace or the cluster
+    /// can have two: from the API, and from the configuration.
+    pub(crate) fn settings<'a>(
         &'a self,
+        machine: &'a Machine,
         namespace: Option<&str>,
         own: Option<&'a NotifySettings>,
-    ) -> Option<(&'static str, &'a NotifySettings)> {
-        let of_namespace = namespace.and_then(|namespace| self.of_namespaces.get(namespace));
-        own.map(|own| ("schedule", own))
-            .or_else(|| of_namespace.map(|settings| ("namespace", settings)))
-            .or_else(|| self.of_cluster.as_ref().map(|settings| ("cluster", settings)))
+    ) -> Option<(&'static str, Vec<&'a NotifySettings>)> {
+        let level = |source, namespace: Option<&str>| {
+            let key = namespace.map(Arc::from);
+            let stored = machine.recipients().get(&key).map(|stored| &*stored.settings);
+            let all: Vec<&NotifySettings> = stored.into_iter().chain(self.configured.get(&key)).collect();
+            (!all.is_empty()).then_some((source, all))
+        };
+        own.map(|own| ("schedule", vec![own]))
+            .or_else(|| level("namespace", Some(namespace?)))
+            .or_else(|| level("cluster", None))
     }
 
-    /// Returns the recipients that this node can reach. E-mail needs a mail server.
-    pub(crate) fn recipients(&self, settings: &NotifySettings) -> Vec<Recipient> {
-        let mut recipients = recipients(settings);
-        recipients.retain(|recipient| self.mailer.is_some() || !matches!(recipient, Recipient::Email(_)));
+    /// Returns the recipients of the configuration, without their secret parts.
+    pub(crate) fn configured(&self) -> impl Iterator<Item = Recipients> {
+        self.configured.iter().map(|(namespace, settings)| {
+            let [slack, pagerduty, webhook] = Channel::ALL
+                .map(|channel| Some(Recipient::of(channel, settings.address(channel)?).to_string()));
+            let notify = Notify { slack, pagerduty, webhook, ..settings.into() };
+            let namespace = namespace.as_deref().map(str::to_owned);
+            Recipients { namespace, source: "configuration".into(), notify, updated_by: None }
+        })
+    }
+
+    /// Returns the recipients of all these settings, each once.
+    pub(crate) fn recipients<'a>(
+        &self,
+        machine: &Machine,
+        all: impl IntoIterator<Item = &'a NotifySettings>,
+    ) -> BTreeSet<Recipient> {
+        let mut recipients = BTreeSet::new();
+        for settings in all {
+            recipients.extend(settings.email.iter().cloned().map(Recipient::Email));
+            recipients.extend(
+                Channel::ALL
+                    .into_iter()
+                    .filter_map(|channel| Some(Recipient::of(channel, settings.address(channel)?))),
+            );
+            recipients.extend(settings.secrets.0.iter().map(|(channel, name)| {
+                match self.secrets.value(machine, name) {
+                    Ok(address) => Recipient::of(*channel, address.expose().trim()),
+                    Err(why) => Recipient::Unreadable(*channel, why.into()),
+                }
+            }));
+        }
         recipients
     }
 
-    /// Sends a message. The error says why the recipient has not accepted it.
+    /// Returns false for e-mail without a mail server.
+    pub(crate) fn can_reach(&self, recipient: &Recipient) -> bool {
+        self.mailer.is_some() || !matches!(recipient, Recipient::Email(_))
+    }
+
+    /// Sends a message. The error says why the recipient has not accepted it, without its URL or key.
     pub(crate) async fn send(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), SendError> {
+        self.send_to(recipient, message).await.map_err(|error| match recipient {
+            Recipient::Slack(address) | Recipient::PagerDuty(address) | Recipient::Webhook(address) => {
+                let url = Url::parse(address).ok();
+                let path = url
+                    .as_ref()
+                    .map(|url| &url[Position::BeforePath..])
+                    .filter(|path| path.len() >= SECRET_PATH);
+                SendError { why: Mask::new([&**address].into_iter().chain(path)).text(&error.why), ..error }
+            }
+            Recipient::Email(_) | Recipient::Unreadable(..) => error,
+        })
+    }
+
+    async fn send_to(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), SendError> {
         match recipient {
             Recipient::Email(address) => match &self.mailer {
                 Some(mailer) => mailer.send(address, message).await,
                 None => Err("no mail server is configured: set host and from in [smtp]".to_owned().into()),
             },
             Recipient::Slack(url) => self.post(url, &slack::body(url, message), &[400, 403, 404, 410]).await,
+            Recipient::Unreadable(_, why) => Err(why.to_string().into()),
             // A receiver can answer 404 while it is deployed.
             Recipient::Webhook(url) => self.post(url, message, &[410]).await,
             Recipient::PagerDuty(key) => {
@@ -147,14 +207,16 @@ impl Notifier {
     }
 
     /// Sends a test message to all recipients of these settings. `subject` says whose they are.
-    pub async fn test(
+    pub(crate) async fn test(
         &self,
-        settings: Option<(&'static str, &NotifySettings)>,
+        machine: &Machine,
+        settings: Option<(&'static str, Vec<&NotifySettings>)>,
         subject: &str,
         now: Timestamp,
     ) -> NotifyTestResponse {
         let message = &message::test_message(&self.cluster, subject, now);
-        let recipients = settings.map(|(_, settings)| recipients(settings)).unwrap_or_default();
+        let (source, settings) = settings.unzip();
+        let recipients = self.recipients(machine, settings.unwrap_or_default());
         let sends = recipients.iter().map(|recipient| async move {
             let sent = timeout(TEST_TIMEOUT, self.send(recipient, message)).await;
             let sent = sent
@@ -165,8 +227,7 @@ impl Notifier {
                 error: sent.err().map(|error| error.why),
             }
         });
-        let source = settings.map(|(source, _)| source.to_owned());
-        NotifyTestResponse { source, items: join_all(sends).await }
+        NotifyTestResponse { source: source.map(str::to_owned), items: join_all(sends).await }
     }
 
     /// Sends JSON. A response with one of the `permanent` statuses is not worth another try.
@@ -191,11 +252,19 @@ impl fmt::Debug for Notifier {
 }
 
 impl Recipient {
+    fn of(channel: Channel, address: &str) -> Self {
+        match channel {
+            Channel::Slack => Self::Slack(address.into()),
+            Channel::PagerDuty => Self::PagerDuty(address.into()),
+            Channel::Webhook => Self::Webhook(address.into()),
+        }
+    }
+
     /// Returns the maximum number of events in a message. PagerDuty needs each recovery to end its incident.
     pub(crate) const fn max_events(&self) -> usize {
         match self {
             Self::PagerDuty(_) => usize::MAX,
-            Self::Email(_) | Self::Slack(_) | Self::Webhook(_) => 100,
+            Self::Email(_) | Self::Slack(_) | Self::Webhook(_) | Self::Unreadable(..) => 100,
         }
     }
 
@@ -205,6 +274,7 @@ impl Recipient {
             Self::Slack(_) => "slack",
             Self::PagerDuty(_) => "pagerduty",
             Self::Webhook(_) => "webhook",
+            Self::Unreadable(channel, _) => channel.as_str(),
         }
     }
 }
@@ -214,6 +284,7 @@ impl fmt::Display for Recipient {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Email(address) => out.write_str(address),
+            Self::Unreadable(..) => out.write_str("a secret"),
             Self::Slack(url) | Self::Webhook(url) => {
                 let url = Url::parse(url).ok();
                 out.write_str(url.as_ref().and_then(Url::host_str).unwrap_or("an invalid URL"))
@@ -224,15 +295,6 @@ impl fmt::Display for Recipient {
             }
         }
     }
-}
-
-fn recipients(settings: &NotifySettings) -> Vec<Recipient> {
-    let NotifySettings { on: _, email, slack, pagerduty, webhook } = settings;
-    let mut recipients: Vec<Recipient> = email.iter().cloned().map(Recipient::Email).collect();
-    recipients.extend(slack.clone().map(Recipient::Slack));
-    recipients.extend(pagerduty.clone().map(Recipient::PagerDuty));
-    recipients.extend(webhook.clone().map(Recipient::Webhook));
-    recipients
 }
 
 /// Returns true if other machines can open the URL of this node.

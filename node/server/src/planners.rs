@@ -33,8 +33,7 @@ impl Planners {
 
     /// Describes in English when a definition runs.
     pub(crate) fn english(&self, definition: &Definition) -> String {
-        let Definition { specs, exclude, .. } = definition;
-        self.with(|planner| describe::describe(specs, exclude, planner.parse_cache()))
+        self.with(|planner| describe::describe_definition(definition, planner.parse_cache()))
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Planner>> {

@@ -11,13 +11,16 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use campanile_core::definition::SecretRefs;
+use campanile_core::machine::Machine;
 use campanile_core::secret::{Secret, SecretText};
+use campanile_core::time::Timestamp;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 
 use crate::config::EncryptionKey;
 
-/// Marks an encrypted text. Plain texts begin with `whsec_`.
+/// Marks an encrypted text. No plain text is stored that begins with it.
 const PREFIX: &str = "enc1:";
 
 /// Encrypts and decrypts secrets with the keys of `secrets.key_file`. Without keys, it leaves plain texts as they are.
@@ -59,6 +62,32 @@ impl SecretCipher {
         })?;
         key.decrypt(name, body)
             .ok_or_else(|| format!("the stored text of the secret {name} is damaged: set the secret again"))
+    }
+
+    /// Returns false if the stored form of a text would be mistaken for an encrypted one.
+    pub(crate) fn can_store(&self, text: &SecretText) -> bool {
+        !self.0.is_empty() || !text.expose().starts_with(PREFIX)
+    }
+
+    /// Returns the current text of a secret, or why this node cannot.
+    pub(crate) fn value(&self, machine: &Machine, name: &str) -> Result<SecretText, String> {
+        let secret = machine.secret(name).ok_or_else(|| format!("there is no secret {name}"))?;
+        self.decrypt(name, &secret.current)
+    }
+
+    /// Returns the texts of a secret that are valid at `now`, as far as this node can read them.
+    pub(crate) fn values(&self, machine: &Machine, name: &str, now: Timestamp) -> Vec<SecretText> {
+        let stored = machine.secret(name).into_iter().flat_map(|secret| secret.signing(now));
+        stored.filter_map(|text| self.decrypt(name, text).ok()).collect()
+    }
+
+    /// Returns variables or headers with the current texts of their secrets.
+    pub(crate) fn resolve<'a>(
+        &self,
+        machine: &Machine,
+        refs: &'a SecretRefs,
+    ) -> Result<Vec<(&'a str, SecretText)>, String> {
+        refs.iter().map(|(name, secret)| Ok((&**name, self.value(machine, secret)?))).collect()
     }
 
     /// Returns true if this node can decrypt all texts of a secret.

@@ -60,17 +60,7 @@ impl Node {
     /// Starts the process, or restarts it with the same data.
     pub(super) fn start(&mut self) -> io::Result<()> {
         let log = File::options().create(true).append(true).open(&self.log)?;
-        let mut command = Command::new(std::env::current_exe()?);
-        command.arg("serve").arg("--config").arg(&self.config);
-        // Variables of the user's environment may configure another node.
-        for (name, _) in
-            std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CAMPANILE_"))
-        {
-            command.env_remove(name);
-        }
-        // In its own process group, the node does not receive Ctrl-C. The demo stops it.
-        command.process_group(0);
-        self.process = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
+        self.process = Some(own_program(log)?.arg("serve").arg("--config").arg(&self.config).spawn()?);
         Ok(())
     }
 
@@ -110,4 +100,17 @@ impl Drop for Node {
             let _ = process.wait();
         }
     }
+}
+
+/// Returns a command that runs this program and writes to `log`.
+pub(super) fn own_program(log: File) -> io::Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    // Variables of the user's environment may configure another node.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CAMPANILE_"))
+    {
+        command.env_remove(name);
+    }
+    // In its own process group, the process does not receive Ctrl-C. The demo stops it.
+    command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    Ok(command)
 }

@@ -14,6 +14,7 @@ use super::leader_watch::{LeaderInfo, to_span};
 use super::node_process::Node;
 use super::output;
 use super::scoreboard::{Delivery, Scoreboard};
+use super::worker::Worker;
 use campanile_server::clock::Clock;
 
 /// Time between two checks for dead processes.
@@ -36,6 +37,8 @@ pub(super) struct DemoOptions {
 
 /// The state of the demo.
 pub(super) struct DemoRunner {
+    /// Is dropped before the nodes, so that it can report its last results.
+    _worker: Worker,
     pub(super) nodes: Vec<Node>,
     pub(super) scoreboard: Scoreboard,
     pub(super) clock: Clock,
@@ -61,6 +64,7 @@ enum Event {
 
 impl DemoRunner {
     pub(super) fn new(
+        worker: Worker,
         nodes: Vec<Node>,
         scoreboard: Scoreboard,
         clock: Clock,
@@ -68,6 +72,7 @@ impl DemoRunner {
         leader_updates: watch::Receiver<Option<LeaderInfo>>,
     ) -> Self {
         Self {
+            _worker: worker,
             nodes,
             scoreboard,
             clock,

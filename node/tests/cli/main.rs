@@ -6,6 +6,7 @@ mod agenda;
 mod cli_support;
 mod client;
 mod commands;
+mod contexts;
 mod delivery;
 mod edit;
 #[path = "../family/mod.rs"]

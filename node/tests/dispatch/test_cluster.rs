@@ -238,6 +238,7 @@ impl Member {
             metrics,
             quorum,
             lease_commands: intake,
+            backups: Default::default(),
         };
         let stop = Shutdown::default();
         let run = dispatch::run(context.clone(), stop.drain.clone(), stop.stop.clone());

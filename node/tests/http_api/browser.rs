@@ -49,7 +49,7 @@ async fn every_response_has_the_security_headers() {
                 .into_iter()
                 .find(|known| known.eq_ignore_ascii_case(method));
             requests.push((&open, method.unwrap(), path.clone(), 0));
-            let needs_token = path != "/v1/session";
+            let needs_token = !path.starts_with("/v1/session");
             requests.push((&closed, method.unwrap(), path.clone(), if needs_token { 401 } else { 0 }));
         }
     }

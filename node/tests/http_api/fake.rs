@@ -285,6 +285,7 @@ impl Api {
                     .with_outputs(Some(log.outputs(id))),
             ),
             authenticator,
+            sign_in: None,
             metrics: Arc::new(|format| async move { Ok(format!("{format:?}\n")) }.boxed()),
             not_ready: Arc::new(|_| Vec::new()),
             hosts: Arc::new(|| vec![down()]),

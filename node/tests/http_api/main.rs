@@ -45,6 +45,7 @@ mod stream;
 mod stream_client;
 mod tables;
 mod targets;
+mod teams;
 mod timeline;
 mod timers;
 mod tokens;

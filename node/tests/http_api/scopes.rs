@@ -15,8 +15,8 @@ use tower::ServiceExt;
 use crate::access::authenticator;
 use crate::fake::{Api, minutely};
 
-const SCOPES: [&str; 8] =
-    ["read", "operate", "write", "metrics", "worker", "worker:batch", "worker:other", "admin"];
+const SCOPES: [&str; 9] =
+    ["read", "operate", "write", "metrics", "worker", "worker:batch", "worker:other", "backup", "admin"];
 
 /// The users who can call an operation if they have access to all namespaces.
 const ANYONE: &[&str] = &SCOPES;
@@ -24,6 +24,7 @@ const READ: &[&str] = &["read", "operate", "write", "admin"];
 const OPERATE: &[&str] = &["operate", "write", "admin"];
 const WRITE: &[&str] = &["write", "admin"];
 const ADMIN: &[&str] = &["admin"];
+const BACKUP: &[&str] = &["backup", "admin"];
 const METRICS: &[&str] = &["metrics", "read", "operate", "write", "admin"];
 /// The path has the queue `batch`.
 const WORKER: &[&str] = &["worker", "worker:batch", "admin"];
@@ -36,19 +37,28 @@ enum Bound {
     All,
     /// Those with access to the namespace of the object.
     Own,
+    /// Those whose namespace the name begins with. Nobody for a name without a prefix.
+    Prefix,
     /// None.
     None,
 }
 
-const TABLE: [(&[&str], Bound, &str); 15] = [
+const TABLE: [(&[&str], Bound, &str); 19] = [
     (METRICS, Bound::All, "GET /metrics"),
-    (ANYONE, Bound::All, "GET /v1/openapi.json GET /v1/whoami POST /v1/session DELETE /v1/session"),
+    (
+        ANYONE,
+        Bound::All,
+        "GET /v1/openapi.json GET /v1/whoami POST /v1/session DELETE /v1/session GET /v1/session/provider \
+         POST /v1/session/authorize POST /v1/session/callback POST /v1/session/device POST /v1/session/device/token \
+         POST /v1/session/refresh POST /v1/session/revoke",
+    ),
     (
         READ,
         Bound::All,
         "GET /v1/schedules GET /v1/firings GET /v1/backfills GET /v1/dead_letters GET /v1/timeline GET /v1/stats \
          GET /v1/lanes GET /v1/overview GET /v1/outages GET /v1/outages/{id} GET /v1/ledger GET /v1/ledger/stream GET /v1/verify GET /v1/audit \
-         GET /v1/calendars GET /v1/calendars/{name} POST /v1/preview GET /v1/queues GET /v1/workers",
+         GET /v1/calendars GET /v1/calendars/{name} POST /v1/preview GET /v1/queues GET /v1/workers \
+         GET /v1/secrets GET /v1/freezes GET /v1/silences GET /v1/namespaces GET /v1/recipients",
     ),
     (
         READ,
@@ -59,12 +69,8 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
          GET /v1/schedules/{namespace}/{name}/timers GET /v1/schedules/{namespace}/{name}/timers/{key} \
          GET /v1/explain/{namespace}/{name}/timers/{key}",
     ),
-    (
-        READ,
-        Bound::None,
-        "GET /v1/ledger/export GET /v1/secrets GET /v1/secrets/{name} GET /v1/queues/{name} \
-         GET /v1/hosts GET /v1/cluster",
-    ),
+    (READ, Bound::None, "GET /v1/ledger/export GET /v1/hosts GET /v1/cluster"),
+    (READ, Bound::Prefix, "GET /v1/secrets/{name} GET /v1/queues/{name}"),
     (
         OPERATE,
         Bound::All,
@@ -77,23 +83,29 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
          POST /v1/schedules/{namespace}/{name}/trigger POST /v1/schedules/{namespace}/{name}/watermark \
          POST /v1/firings/{id}/rerun POST /v1/firings/{id}/cancel DELETE /v1/backfills/{id} \
          DELETE /v1/dead_letters/{firing} POST /v1/schedules/{namespace}/{name}/timers \
-         PUT /v1/schedules/{namespace}/{name}/timers/{key} DELETE /v1/schedules/{namespace}/{name}/timers/{key}",
+         PUT /v1/schedules/{namespace}/{name}/timers/{key} DELETE /v1/schedules/{namespace}/{name}/timers/{key} \
+         POST /v1/schedules/{namespace}/{name}/ping POST /v1/schedules/{namespace}/{name}/ping_url",
     ),
     (
         OPERATE,
-        Bound::None,
-        "POST /v1/queues/{name}/pause POST /v1/queues/{name}/resume POST /v1/queues/{name}/workers/{worker}/forget",
+        Bound::Prefix,
+        "POST /v1/queues/{name}/pause POST /v1/queues/{name}/resume POST /v1/queues/{name}/workers/{worker}/forget \
+         PUT /v1/freezes/{name} DELETE /v1/freezes/{name} PUT /v1/silences/{name} DELETE /v1/silences/{name}",
     ),
     (WRITE, Bound::All, "POST /v1/apply"),
     (
         WRITE,
         Bound::Own,
         "PUT /v1/schedules/{namespace}/{name} PATCH /v1/schedules/{namespace}/{name} \
-         DELETE /v1/schedules/{namespace}/{name} PUT /v1/applications/{namespace}/{name}/deployments/{id}",
+         DELETE /v1/schedules/{namespace}/{name} PUT /v1/applications/{namespace}/{name}/deployments/{id} \
+         PUT /v1/recipients/{namespace} DELETE /v1/recipients/{namespace}",
     ),
+    (WRITE, Bound::None, "PUT /v1/recipients DELETE /v1/recipients"),
+    (BACKUP, Bound::None, "GET /v1/backup"),
+    (ADMIN, Bound::None, "PUT /v1/namespaces/{name}/limits"),
     (
         WRITE,
-        Bound::None,
+        Bound::Prefix,
         "PUT /v1/calendars/{name} DELETE /v1/calendars/{name} PUT /v1/secrets/{name} DELETE /v1/secrets/{name} \
          PUT /v1/queues/{name} DELETE /v1/queues/{name}",
     ),
@@ -115,8 +127,7 @@ const TABLE: [(&[&str], Bound, &str); 15] = [
     (
         ADMIN,
         Bound::None,
-        "DELETE /v1/cluster/nodes/{id} POST /v1/cluster/transfer POST /v1/cluster/accept-clock GET /v1/backup \
-         POST /v1/restore",
+        "DELETE /v1/cluster/nodes/{id} POST /v1/cluster/transfer POST /v1/cluster/accept-clock POST /v1/restore",
     ),
 ];
 
@@ -170,15 +181,24 @@ async fn every_operation_accepts_exactly_the_scopes_and_namespaces_of_the_table(
             let path = route.replace("{namespace}", "a").replace("{name}", "batch").replace("{worker}", "w");
             let path = path.replace("{lease}", &format!("{}_1", firing.replace("frg_", "lse_")));
             let path = path.replace("{id}", id).replace("{firing}", id).replace("{key}", "k");
-            for scope in SCOPES {
-                for (namespaces, has_access) in
-                    [("", true), ("@a", bound != Bound::None), ("@z", bound == Bound::All)]
-                {
+            // A path, and whether users of all namespaces, of `a` and of `z` have access to it.
+            let mut cases =
+                vec![(path.clone(), [true, matches!(bound, Bound::All | Bound::Own), bound == Bound::All])];
+            cases.extend(
+                (bound == Bound::Prefix).then(|| (path.replace("batch", "a.batch"), [true, true, false])),
+            );
+            for (scope, (path, access)) in
+                SCOPES.iter().flat_map(|scope| cases.iter().map(move |case| (scope, case)))
+            {
+                for (namespaces, has_access) in ["", "@a", "@z"].into_iter().zip(*access) {
                     let user = format!("{scope}{namespaces}");
-                    let status = status(&api, method, &path, &user).await;
-                    let is_allowed = scopes.contains(&scope) && has_access;
+                    let status = status(&api, method, path, &user).await;
                     assert_ne!(status, 401, "{user}: {method} {path}");
-                    assert_eq!(status != 403, is_allowed, "{user}: {method} {path}: {status}");
+                    assert_eq!(
+                        status != 403,
+                        scopes.contains(scope) && has_access,
+                        "{user}: {method} {path}: {status}"
+                    );
                 }
             }
             assert!(tested.insert(format!("{method} {route}")), "{method} {route} is in the table twice");

@@ -86,9 +86,10 @@ async fn an_invalid_secret_is_rejected_and_not_included_in_the_error() {
     let (bare, cut) = (&FIRST[6..], &FIRST[..20]);
     for (body, pointer) in [
         (json!({}), "/secret"),
-        (json!({"secret": bare}), "/secret"),
+        (json!({"secret": " "}), "/secret"),
         (json!({"secret": cut}), "/secret"),
-        (json!({"secret": format!("whsk_{bare}")}), "/secret"),
+        (json!({"secret": format!("{bare}\0")}), "/secret"),
+        (json!({"secret": bare.repeat(200)}), "/secret"),
         (json!({"secret": FIRST.repeat(9)}), "/secret"),
         (json!({"secret": [FIRST]}), "/secret"),
         (json!({"secret": FIRST, "keep_previous": "31d"}), "/keep_previous"),

@@ -6,6 +6,7 @@ mod backup;
 mod cli_support;
 mod config_files;
 mod config_security;
+mod config_sign_in;
 mod disk_guard;
 mod egress;
 mod exit_codes;

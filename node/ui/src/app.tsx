@@ -16,25 +16,14 @@ import { SettingsPage } from "./pages/settings";
 import { SignInPage } from "./pages/sign-in";
 import { VerifyPage } from "./pages/verify";
 import { href, parts, path } from "./router";
+import { currentSection, sections } from "./sections";
 import { cluster, loadUser, now, problem, theme, user, zone } from "./state";
 import { Button } from "./ui/controls";
 import { Icon } from "./ui/icons";
 import { Empty, Page } from "./ui/layout";
+import { Palette, PaletteButton } from "./ui/palette";
 import { Shortcuts } from "./ui/shortcuts";
 import { Toasts } from "./ui/toasts";
-
-/** The first part of the address, the title, and whether users with some namespaces can open it. */
-const NAVIGATION: [string, string, boolean][] = [
-  ["schedules", "Schedules", true],
-  ["firings", "Firings", true],
-  ["missed", "Missed", true],
-  ["dead-letters", "Dead letters", true],
-  ["backfills", "Backfills", true],
-  ["queues", "Queues", true],
-  ["cluster", "Cluster", false],
-  ["verify", "Verify", true],
-  ["audit", "Audit", true],
-];
 
 function Route() {
   const [page, first, second] = parts.value;
@@ -49,6 +38,7 @@ function Route() {
       return <DeadLettersPage />;
     case "backfills":
       return <BackfillsPage />;
+    case "workers":
     case "queues":
       return <QueuesPage />;
     case "cluster":
@@ -58,7 +48,7 @@ function Route() {
     case "audit":
       return <AuditPage />;
     case "settings":
-      return <SettingsPage />;
+      return <SettingsPage tab={first} />;
     default:
       return (
         <Page title="Not found">
@@ -70,14 +60,9 @@ function Route() {
   }
 }
 
-/** On a phone, the navigation is wider than the screen. */
-const reveal = (link: HTMLElement | null) => link?.scrollIntoView({ block: "nearest", inline: "center" });
-
 export function App() {
   if (user.value === null) return <SignInPage />;
   if (user.value === undefined) return problem.value ? <Banner /> : null;
-  const isBound = user.value.namespaces.length > 0;
-  const current = parts.value[0];
   return (
     <>
       <a class="skip" href="#main" onClick={(event) => (event.preventDefault(), document.getElementById("main")?.focus())}>
@@ -89,25 +74,24 @@ export function App() {
           Campanile
         </a>
         <nav aria-label="Pages">
-          {NAVIGATION.filter(([, , forBound]) => forBound || !isBound).map(([page, title]) => (
-            <a key={page} ref={page === current ? reveal : undefined} href={href([page])} aria-current={page === current ? "page" : undefined}>
+          {sections.value.map(({ title, pages }) => (
+            <a key={title} href={`#${pages[0]?.path}`} aria-current={title === currentSection.value?.title ? "true" : undefined}>
               {title}
             </a>
           ))}
         </nav>
         <div class="bar-end">
+          <PaletteButton />
           {cluster.value && <ClusterBadge />}
-          <a class="pill clock" href={href(["settings"])} title="Time zone, theme and tokens">
+          <a class="pill clock" href={href(["settings"])} title={`Signed in as ${user.value.principal}. Time zone and theme`}>
             <strong>{clock(now.value, true)}</strong> {zone.value === "utc" ? "UTC" : zoneLabel(now.value)}
           </a>
           <ThemeButton />
-          <a class="button quiet icon-only" href={href(["settings"])} aria-label="Settings" title={`Settings (${user.value.principal})`}>
-            <Icon name="user" />
-          </a>
         </div>
       </header>
       <Banner />
       <Route />
+      <Palette />
       <Shortcuts />
       <Toasts />
     </>
@@ -124,7 +108,7 @@ export function Logo() {
 
 /** One dot for each node; the leader has a ring. */
 function ClusterBadge() {
-  const { nodes, leader, term, tolerates_failures: spare } = cluster.value!;
+  const { nodes, leader, tolerates_failures: spare } = cluster.value!;
   const up = nodes.filter((node) => node.reachable !== false && !node.problem).length;
   const status = leader === null ? "failed" : up < nodes.length || spare === 0 && nodes.length > 1 ? "late" : "ok";
   return (
@@ -134,10 +118,9 @@ function ClusterBadge() {
           <i key={node.id} class={`${node.reachable === false || node.problem ? "failed" : "ok"} ${node.id === leader ? "leader" : ""}`} />
         ))}
       </span>
-      <strong>
-        {up} of {nodes.length} up
+      <strong class="badge-text">
+        {up} of {nodes.length} up{leader === null && ", no leader"}
       </strong>
-      <span class="leader-name">{leader === null ? "no leader" : `leader ${leader} · term ${term}`}</span>
     </a>
   );
 }

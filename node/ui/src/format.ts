@@ -40,6 +40,14 @@ export const ago = (at: number, now: number) => (now - at < 1_000 ? "now" : `${r
 export const count = (number: number) => number.toLocaleString("en-US");
 export const plural = (number: number, one: string, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
 
+export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** Returns labels by their values as the choices of a switch. */
+export const choicesOf = <T extends string>(labels: Record<T, string>) => (Object.keys(labels) as T[]).map((value) => ({ value, label: labels[value] }));
+
+/** Writes a duration of the API, such as `1h30m`, as `1 h 30 min`. */
+export const spoken = (text: string) => text.replace(/(\d+)(ms|[dhms])/g, (_, number, unit) => `${number} ${unit === "m" ? "min" : unit} `).trim();
+
 /** Splits a list that a user has typed, at commas and spaces. */
 export const words = (text: string) => text.split(/[\s,]+/).filter(Boolean);
 

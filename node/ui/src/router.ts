@@ -10,7 +10,7 @@ addEventListener("hashchange", () => {
 });
 
 /** The path without `#`, such as `/schedules/shop/backup`. */
-export const path = computed(() => hash.value.slice(1).split("?")[0] || "/schedules");
+export const path = computed(() => hash.value.slice(1).split("?")[0]?.replace(/\/$/, "") || "/schedules");
 /** The parts of the path, decoded. */
 export const parts = computed(() => path.value.split("/").slice(1).map(decodeURIComponent));
 /** The parameters after `?`. Filters are there, so that a link shows the same as the page. */

@@ -6,6 +6,11 @@ import { type Api, ApiError, get, listeners, requestWithHeaders } from "./api/cl
 /** The time in milliseconds, updated each second while the page is visible. */
 export const now = signal(Date.now());
 
+export const screenWidth = signal(innerWidth);
+addEventListener("resize", () => (screenWidth.value = innerWidth));
+/** True on a phone, where the list of schedules has two lines for each. */
+export const isNarrow = computed(() => screenWidth.value <= 900);
+
 export type Theme = "system" | "light" | "dark";
 /** `schedule` shows each schedule in its own time zone. */
 type Zone = "local" | "utc" | "schedule";
@@ -20,6 +25,8 @@ function setting<T extends string>(name: string, initial: T) {
 export const theme = setting<Theme>("theme", "system");
 export const zone = setting<Zone>("zone", "local");
 export const density = setting<Density>("density", "normal");
+/** Whether long lines of an output continue on the next line. */
+export const wrapping = setting<"on" | "off">("wrapping", "on");
 
 effect(() => {
   document.documentElement.dataset.theme = theme.value;
@@ -62,6 +69,15 @@ export function can(scope: Scope): boolean {
   const own = user.value?.scopes.map((name) => order.indexOf(name)) ?? [];
   return Math.max(-1, ...own) >= order.indexOf(scope);
 }
+
+/** Returns true if the token is for some namespaces only. */
+export const isBound = () => Boolean(user.value?.namespaces.length);
+
+/** Returns the start of the names that the user can give, such as `shop.`. Empty if all names are allowed. */
+export const ownPrefix = () => (isBound() ? `${user.value?.namespaces[0]}.` : "");
+
+/** Returns true if the user can change the secret, calendar, queue, freeze or silence with this name. */
+export const owns = (name: string) => !isBound() || Boolean(user.value?.namespaces.some((namespace) => name.startsWith(`${namespace}.`)));
 
 /** Returns why a write with this scope would fail now, or `undefined`. */
 export function denied(scope: Scope): string | undefined {

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, find, press, withPage } from "./session.js";
+import { cluster, find, press, rowsOf, withPage } from "./session.js";
 
 const LIMIT = { timeout: 120_000 };
 
@@ -50,15 +50,15 @@ test("a user of an empty namespace sees what would be on each page", LIMIT, asyn
       await page.goto(`/#/${path}`);
       await find(page, "heading", title).waitFor();
     }
-    assert.equal(await page.getByRole("link", { name: "Cluster" }).count(), 0);
+    assert.equal(await page.getByRole("link", { name: "Nodes" }).count(), 0);
   });
 });
 
 test("the keyboard reaches every row and page", LIMIT, () =>
   withPage({}, async (page) => {
-    const rows = page.getByRole("table", { name: "Schedules" }).getByRole("link");
+    const rows = rowsOf(page);
     await rows.first().waitFor();
-    const focused = () => page.evaluate(() => document.activeElement.textContent);
+    const focused = () => page.evaluate(() => document.activeElement.ariaLabel);
     await page.keyboard.press("j");
     const first = await focused();
     await page.keyboard.press("j");
@@ -80,6 +80,12 @@ test("the keyboard reaches every row and page", LIMIT, () =>
     await page.getByRole("dialog", { name: "Keyboard shortcuts" }).waitFor();
     await page.keyboard.press("Escape");
     await page.getByRole("dialog").waitFor({ state: "detached" });
+    await page.keyboard.press("Control+k");
+    await page.keyboard.type("ops/rot");
+    await page.keyboard.press("Enter");
+    await find(page, "heading", "ops/rotate-logs").waitFor();
+    await page.goBack();
+    await rows.first().waitFor();
     await page.keyboard.press("n");
     await page.getByRole("dialog", { name: "New schedule" }).waitFor();
   }),

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, find, message, press, receiver, withPage } from "./session.js";
+import { cluster, confirm, dialog, find, message, press, receiver, withPage } from "./session.js";
 
 const LIMIT = { timeout: 120_000 };
 
@@ -26,21 +26,17 @@ function recorded(type, fields, schedule = "") {
   });
 }
 
-const dialog = (page) => page.getByRole("dialog");
-/** Clicks the button of the open dialog, and waits until it is closed. */
-async function confirm(page, name) {
-  await dialog(page).getByRole("button", { name, exact: true }).click();
-  await dialog(page).waitFor({ state: "detached" });
-}
-
-test("run now starts a run, which appears on the page", LIMIT, async () => {
+test("run now starts a firing with a payload, which appears on the page", LIMIT, async () => {
   const path = `schedules/${await create("tests/run-now")}`;
   await withPage({ path }, async (page) => {
-    await page.getByText("No firings").waitFor();
+    await find(page, "heading", "No firings").waitFor();
     await press(page, "Run now");
+    await dialog(page).getByRole("textbox", { name: "Payload" }).fill('{"id": 1234567890123456789}');
+    await confirm(page, "Run now");
     await message(page, "Started tests/run-now");
     await recorded("fired", { kind: "manual" }, "tests/run-now");
-    await page.getByRole("table", { name: "Firings" }).getByRole("link", { name: "OK" }).waitFor();
+    await page.getByRole("table", { name: "Firings" }).getByRole("link", { name: "Succeeded" }).click();
+    await find(page, "region", "Request").getByText("1234567890123456789").waitFor();
   });
 });
 
@@ -66,9 +62,11 @@ test("a schedule is created, changed and deleted", LIMIT, () =>
   // The pattern is wrong at first, and the page of the schedule asks for it once more when it is deleted.
   withPage({ allowed: /422|404/ }, async (page) => {
     await press(page, "New schedule");
-    await dialog(page).getByLabel("Name").fill("tests/nightly");
+    await dialog(page).getByLabel("Name", { exact: true }).fill("tests/nightly");
     await dialog(page).getByLabel("Pattern").fill("61 2 * * *");
     await dialog(page).getByRole("alert").first().waitFor();
+    await press(page, "Hourly");
+    await dialog(page).getByText("Every hour").waitFor();
     await dialog(page).getByLabel("Pattern").fill("15 2 * * mon-fri");
     await dialog(page).getByText("At 02:15 on Monday to Friday").waitFor();
     await dialog(page).getByLabel("Command line").fill("echo done");
@@ -99,11 +97,11 @@ test("a backfill shows its number of runs first, and can be cancelled", LIMIT, a
   await withPage({ path }, async (page) => {
     await press(page, "More actions");
     await find(page, "menuitem", "Backfill").click();
-    const size = await dialog(page).getByText(/^\d+ runs for \d+ scheduled times/).innerText();
+    const size = await dialog(page).getByText(/^\d+ firings for \d+ scheduled times/).innerText();
     const count = Number.parseInt(size, 10);
     // The last day has 25 of these times if it starts and ends with one.
-    assert.ok([24, 25].includes(count) && size.startsWith(`${count} runs for ${count} scheduled times`), size);
-    await dialog(page).getByLabel("Runs at the same time").fill("2");
+    assert.ok([24, 25].includes(count) && size.startsWith(`${count} firings for ${count} scheduled times`), size);
+    await dialog(page).getByLabel("Firings at the same time").fill("2");
     await confirm(page, `Run ${count} times`);
     const { backfill } = await recorded("backfill_created", { instants: count, by: "admin" }, "tests/backfill");
 
@@ -123,7 +121,7 @@ test("a failed run runs again", LIMIT, async () => {
   await withPage({ path: `firings/${id}` }, async (page) => {
     await press(page, "Run again");
     await recorded("fired", { kind: "rerun" }, "tests/rerun");
-    await page.getByRole("region", { name: "Summary" }).getByText("OK", { exact: true }).waitFor();
+    await page.getByRole("region", { name: "Summary" }).getByText("Succeeded", { exact: true }).waitFor();
   });
 });
 
@@ -143,13 +141,13 @@ test("dead letters are discarded and run again", LIMIT, async () => {
   for (const id of ids) await firing(id, "failed");
   await create(name);
   await withPage({ path: "dead-letters?schedule=tests%2Fletters" }, async (page) => {
-    await press(page, "Show the runs");
-    await page.getByLabel("Select this run").first().check();
+    await press(page, "Show the list");
+    await page.getByLabel("Select this firing").first().check();
     await press(page, "Discard");
     await confirm(page, "Discard");
     const { firing } = await recorded("dead_letter_discarded", { by: "admin" }, name);
     assert.ok(ids.includes(firing));
-    await page.getByText(/^1 run/).waitFor();
+    await page.getByText(/^1 firing/).waitFor();
 
     await page.getByLabel("Select all").check();
     await press(page, "Run again");
@@ -196,7 +194,7 @@ test("a queue is paused and resumed", LIMIT, () =>
   }),
 );
 
-test("the leadership is transferred, and the badge shows the new leader", LIMIT, async () => {
+test("the leadership is transferred, and the page shows the new leader", LIMIT, async () => {
   const { leader, nodes } = await cluster.leader();
   const to = nodes.find(({ id }) => id !== leader).id;
   await withPage({ path: "cluster" }, async (page) => {
@@ -204,6 +202,6 @@ test("the leadership is transferred, and the badge shows the new leader", LIMIT,
     await find(page, "menuitem", "Make it the leader").click();
     await confirm(page, "Transfer");
     await recorded("leader_epoch", { node: to });
-    await page.getByRole("banner").getByText(`leader ${to}`).waitFor();
+    await page.getByText(`Node ${to} has led for`).waitFor();
   });
 });

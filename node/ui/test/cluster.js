@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const BINARY = resolve(process.env.CAMPANILE_BINARY ?? join(import.meta.dirname, "../../../target/debug/campanile"));
+export const BINARY = resolve(process.env.CAMPANILE_BINARY ?? join(import.meta.dirname, "../../../target/debug/campanile"));
 const NODES = 3;
 
 /** Returns the first result of `check` that is neither false nor an error. Fails after `ms` milliseconds. */
@@ -27,7 +27,7 @@ export async function waitFor(what, check, ms = 20_000) {
 }
 
 /** Returns a free port. An open connection keeps the kernel from choosing it again, also while its node is down. */
-async function freePort() {
+export async function freePort() {
   const server = createServer((socket) => socket.unref()).listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = server.address();
@@ -43,8 +43,8 @@ export class Cluster {
   nodes = [];
   #others = [];
 
-  /** Starts the nodes. With `startAt`, their clocks show that time, and `moveTo` moves them. */
-  static async start({ startAt } = {}) {
+  /** Starts the nodes. With `startAt`, their clocks show that time, and `moveTo` moves them. `sections` end their configuration. */
+  static async start({ startAt, sections = "" } = {}) {
     const cluster = new Cluster();
     // Also if a test fails or is interrupted.
     process.on("exit", () => cluster.stop());
@@ -56,7 +56,7 @@ export class Cluster {
     writeFileSync(cluster.#file("cluster.secret"), "secret-of-the-dashboard-tests");
     cluster.nodes = peers.map((peer, place) => {
       const [name, url] = [`node-${place + 1}`, `http://127.0.0.1:${ports[place]}`];
-      writeFileSync(cluster.#file(`${name}.toml`), cluster.#configuration(name, url, peer, peers));
+      writeFileSync(cluster.#file(`${name}.toml`), cluster.#configuration(name, url, peer, peers) + sections);
       return { name, url };
     });
     await Promise.all(cluster.nodes.map((_, place) => cluster.startNode(place)));

@@ -1,6 +1,9 @@
 /** All tests of the dashboard. They share one cluster, so they are in one process, and those that stop nodes come last. */
 
 import "./pages.js";
+import "./tasks.js";
+import "./editor.js";
+import "./teams.js";
 import "./access.js";
 import "./actions.js";
 import "./waiting.js";

@@ -18,7 +18,7 @@ async function without(places, use) {
   }
 }
 
-const badge = (page) => page.getByRole("banner").getByRole("link", { name: / up / });
+const badge = (page) => page.getByRole("banner").getByRole("link", { name: / up\b/ });
 
 test("an error shows its reason, and can be tried again", LIMIT, () =>
   withPage({ path: "settings", allowed }, async (page) => {
@@ -48,15 +48,15 @@ test("a new leader continues, and the page shows each run once", LIMIT, async ()
   const old = await cluster.leader();
   const node = (old.place + 1) % 3;
   await withPage({ path: `firings?schedule=${encodeURIComponent(schedule)}`, node, allowed }, async (page) => {
-    await badge(page).getByText(`leader ${old.leader}`).waitFor();
+    await badge(page).getByText("3 of 3 up").waitFor();
     const table = page.getByRole("table", { name: "Firings" });
-    await table.getByRole("link", { name: "OK" }).nth(4).waitFor();
+    await table.getByRole("link", { name: "Succeeded" }).nth(4).waitFor();
     await without([old.place], async () => {
       const killedAt = Date.now();
       await badge(page).getByText("2 of 3 up").waitFor();
       const { leader } = await cluster.leader();
       assert.notEqual(leader, old.leader);
-      await badge(page).getByText(`leader ${leader}`).waitFor();
+      await badge(page).getByText("2 of 3 up", { exact: true }).waitFor();
 
       const times = async () => (await table.locator("time").evaluateAll((all) => all.map((one) => Date.parse(one.dateTime)))).sort();
       await waitFor("runs after the failure", async () => (await times()).at(-1) > killedAt + 8_000);

@@ -13,7 +13,8 @@ const OUTAGE_MS = 42 * MINUTE;
 export async function startReceiver() {
   const calls = [];
   const server = createServer((request, response) => {
-    calls.push({ path: request.url, firing: request.headers["campanile-firing"], schedule: request.headers["campanile-schedule"] });
+    const call = { path: request.url, headers: request.headers, body: "" };
+    request.on("data", (part) => (call.body += part)).on("end", () => calls.push(call));
     if (request.url === "/hangs") return;
     const isError = request.url === "/fails";
     setTimeout(() => response.writeHead(isError ? 500 : 200).end(isError ? "cannot connect to warehouse-db:5432: connection refused\n" : "imported 1,284 rows\n"), 20 + Math.random() * 60);
@@ -27,6 +28,9 @@ const cron = (cron, time_zone = "UTC") => [{ cron, time_zone }];
 
 const command = (run, fields) => ({ command: { run, ...fields } });
 
+/** Fails after 2,500 lines, which is more than the page shows at once. */
+const BACKUP = String.raw`seq -f 'dumping table %g' 2500; printf '\033[31merror:\033[0m No space left on device\n'; exit 1`;
+
 /** Schedules with runs in the history. */
 function regular(url) {
   const target = { webhook: { url: `${url}/ok` } };
@@ -35,7 +39,7 @@ function regular(url) {
     "billing/invoice-run": { specs: cron("30 2 * * *", "Europe/Berlin"), target, overlap: "skip", catch_up: { mode: "all", window: "6h" }, labels: { team: "billing", tier: "1" } },
     "billing/send-receipts": { specs: [], target, labels: { team: "billing" } },
     "etl/import-orders": { specs: cron("10 * * * *"), target: { webhook: { url: `${url}/fails` } }, retry: { max_attempts: 2, initial: "1s" }, labels: { team: "data" } },
-    "ops/backup-database": { specs: cron("40 * * * *"), target: command("echo 'dumping 42 tables'; echo 'wrote backup-shop.sql.gz, 1.2 GB'"), labels: { team: "platform", tier: "1" } },
+    "ops/backup-database": { specs: cron("40 * * * *"), target: command(BACKUP), labels: { team: "platform", tier: "1" } },
     "ops/check-certificates": { specs: cron("0 6 * * mon-fri", "Europe/Berlin"), target: command("true", { deliver: "every_worker" }), labels: { team: "platform" } },
     "ops/rotate-logs": { specs: cron("*/30 * * * *"), target: command("true"), labels: { team: "platform" } },
     "shop/refresh-search": { specs: cron("10,40 * * * *"), target, labels: { team: "shop" } },

@@ -63,3 +63,14 @@ export const press = (page, name) => find(page, "button", name, { exact: true })
 
 /** Waits for the message about an action. */
 export const message = (page, text) => page.getByRole("status").filter({ hasText: text }).first().waitFor();
+
+export const dialog = (page) => page.getByRole("dialog").last();
+
+/** Clicks the button of the open dialog, and waits until it is closed. */
+export async function confirm(page, name) {
+  await press(dialog(page), name);
+  await dialog(page).waitFor({ state: "detached" });
+}
+
+/** The links to the schedules in the list. */
+export const rowsOf = (page) => page.getByRole("table", { name: "Schedules" }).locator("[data-row]");

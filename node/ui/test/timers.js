@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, find, press, withPage } from "./session.js";
+import { cluster, confirm, find, press, rowsOf, withPage } from "./session.js";
 
 test("timers have one row, their key is on a firing, and an edit keeps the handler", { timeout: 180_000 }, async () => {
   const [path, key] = ["/v1/schedules/trials/remind", "<b>user:42@x</b>"];
@@ -21,25 +21,31 @@ test("timers have one row, their key is on a firing, and an edit keeps the handl
   await waitFor("its end", async () => (await cluster.get("/v1/schedules/trials/once")).status.state === "finished");
 
   await withPage({ path: "schedules?namespace=trials" }, async (page) => {
-    const names = page.getByRole("table", { name: "Schedules" }).getByRole("link");
+    const names = rowsOf(page);
     for (const [filter, name] of Object.entries({ "Only finished": "once", "Without finished": "remind" })) {
       await page.getByLabel("Finished schedules").selectOption(filter);
-      await waitFor(filter, async () => String(await names.allInnerTexts()) === `trials/${name}`);
+      await waitFor(filter, async () => String(await names.allInnerTexts()) === name);
     }
-    await find(page, "row", /1,200 timers wait 1[34] d/).waitFor();
+    await find(page, "row", /1,200 timers wait .* in 1[34] d/).waitFor();
 
     await names.click();
-    await find(page, "table", "Next timers").getByText("user-0", { exact: true }).waitFor();
+    await page.getByLabel("Start of a key").fill("user-1199");
+    await press(page, "Cancel timer user-1199");
+    await confirm(page, "Cancel the timer");
+    await page.getByText("No key begins with this").waitFor();
     await page.getByText("send-reminder").waitFor();
     await press(page, "Edit");
     await page.getByRole("dialog").getByLabel("Description").fill("Ends a trial");
     await press(page.getByRole("dialog"), "Save");
     await page.getByRole("dialog").waitFor({ state: "detached" });
     const saved = await cluster.get(path);
-    assert.deepEqual([saved.description, saved.target.queue.handler], ["Ends a trial", "send-reminder"]);
+    assert.deepEqual(
+      [saved.description, saved.target.queue.handler, saved.status.timers],
+      ["Ends a trial", "send-reminder", 1_199],
+    );
 
     await page.goto("/#/dead-letters?schedule=trials/remind");
-    await press(page, "Show the runs");
+    await press(page, "Show the list");
     await page.getByText(`Timer ${key}`).waitFor();
     await page.goto(`/#/firings/${saved.status.last.firing}`);
     await find(page, "region", "Summary").getByText(key).waitFor();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, find, press, settle, withPage } from "./session.js";
+import { cluster, confirm, dialog, find, press, rowsOf, settle, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 
@@ -14,33 +14,22 @@ async function create(name, queue) {
 
 const trigger = (name) => cluster.api("POST", `/v1/schedules/${name}/trigger`, {});
 const stateOf = async ({ id }) => (await cluster.get(`/v1/firings/${id}`)).state;
-const dialog = (page) => page.getByRole("dialog");
 
-/** Clicks the button of the open dialog, and waits until it is closed. */
-async function confirm(page, name) {
-  await press(dialog(page), name);
-  await dialog(page).waitFor({ state: "detached" });
-}
-
-test("a schedule without a worker moves to the top, and says why until a worker starts", LIMIT, async () => {
+test("a schedule without a worker needs attention, and says why until a worker starts", LIMIT, async () => {
   await create("render/audio", "render");
   await create("render/video", "render");
   const viewport = { width: 1280, height: 800 };
   await withPage({ path: "schedules?namespace=render", viewport }, async (page, context) => {
-    const names = page.getByRole("table", { name: "Schedules" }).getByRole("link");
-    const allRan = page.getByText("All scheduled times ran");
-    await allRan.waitFor();
-    await waitFor("the order by name", async () => (await names.first().innerText()) === "render/audio");
+    const allWell = page.getByText("Nothing is failing, waiting or missing");
+    await allWell.waitFor();
 
     const { id } = await trigger("render/video");
     const sentence = /^Waiting \d[\d.]* \w+, no worker for queue render$/;
-    await page.getByText(sentence).waitFor();
-    await waitFor("the schedule to be first", async () => (await names.first().innerText()) === "render/video");
-    const isCut = ({ parentElement: line }) => line.scrollWidth > line.clientWidth;
-    assert.equal(await page.getByText(sentence).evaluate(isCut), false);
-    assert.equal(await allRan.count(), 0);
+    await find(page, "region", "Needs attention").getByText(sentence).waitFor();
+    assert.equal(await allWell.count(), 0);
     await find(page, "radio", "Waiting 1").check();
-    await waitFor("the filter", async () => (await names.count()) === 1);
+    await waitFor("the filter", async () => (await rowsOf(page).count()) === 1);
+    await find(page, "row", "render/video").getByText(sentence).waitFor();
 
     const other = await context.newPage();
     await other.goto("/#/schedules/render/video");
@@ -55,7 +44,8 @@ test("a schedule without a worker moves to the top, and says why until a worker 
     await other.getByText("Started late by").waitFor();
     await find(other, "region", "Summary").getByText("Late", { exact: true }).waitFor();
     await page.getByText(sentence).waitFor({ state: "detached" });
-    await allRan.waitFor();
+    await find(page, "radio", "All").check();
+    await allWell.waitFor();
   });
 });
 
@@ -90,9 +80,10 @@ test("the times in a pause count before it ends", LIMIT, async () => {
     assert.ok(shown >= 3 && shown <= elapsed(), `${shown} of ${elapsed()} times`);
   };
   await withPage({ path: "schedules?namespace=paused" }, async (page) => {
-    await check(page.getByText(/^\d+\sin\sa\spause$/));
-    await find(page, "link", "Missed, last 24 h").click();
-    await find(page, "radio", /^Paused or skipped by a user [1-9]/).check();
+    const link = find(page, "link", /^\d+ in a pause/);
+    await check(link);
+    await link.click();
+    await find(page, "radio", /^Skipped on purpose [1-9]/, { checked: true }).waitFor();
     await check(find(page, "table", "Still paused").getByRole("cell").nth(1));
   });
 });
@@ -122,28 +113,28 @@ test("a team gets a queue and a worker token, and sees its queue", LIMIT, async 
     await confirm(page, "Save");
     assert.deepEqual((await cluster.get("/v1/queues/lab")).namespaces, ["lab", "ml"]);
 
-    await page.goto("/#/settings");
+    await page.goto("/#/settings/tokens");
     await press(page, "New token");
     await dialog(page).getByLabel("Name", { exact: true }).fill("lab-worker");
     await find(dialog(page), "checkbox", /^read/).uncheck();
     await find(dialog(page), "checkbox", /^worker/).check();
     await dialog(page).getByLabel("Namespaces").fill("lab");
     await press(dialog(page), "Create");
-    await page.getByText("Copy the text now").waitFor();
+    await page.getByText("Copy the value now").waitFor();
     const { scopes, namespaces } = (await cluster.get("/v1/tokens")).items.find(({ name }) => name === "lab-worker");
     assert.deepEqual([scopes, namespaces], [["worker"], ["lab"]]);
   });
 
   const { token } = await cluster.api("POST", "/v1/tokens", { name: "lab", scopes: ["write"], namespaces: ["lab"] });
   await withPage({ token }, async (page) => {
-    await find(page, "link", "Queues").click();
+    await find(page, "link", "Workers").click();
     await find(page, "row", /^lab /).waitFor();
     await settle(page);
     assert.equal(await page.getByText("finance").count(), 0);
   });
 });
 
-test("the editor and a copy keep the fields that the form does not have", LIMIT, async () => {
+test("the editor and a copy keep the fields that the user has not changed", LIMIT, async () => {
   const command = { run: "true", max_memory: "512MiB", max_cpu_time: "5m" };
   const catchUp = { mode: "latest", window: "1h", in_queue: true };
   await cluster.api("PUT", "/v1/schedules/tests/limits", { specs: [], target: { command }, catch_up: catchUp });
@@ -195,7 +186,7 @@ test("a new webhook gets a retry rule that outlasts a deployment", LIMIT, async 
     await press(page, "New schedule");
     await dialog(page).getByLabel("Name", { exact: true }).fill("tests/lasting");
     await dialog(page).getByText("Webhook", { exact: true }).click();
-    await dialog(page).getByLabel("URL").fill("http://127.0.0.1:1/");
+    await dialog(page).getByLabel("URL", { exact: true }).fill("http://127.0.0.1:1/");
     await confirm(page, "Create");
     const { max_attempts, max } = (await cluster.get("/v1/schedules/tests/lasting")).retry;
     assert.deepEqual([max_attempts, max], [10, "2m"]);

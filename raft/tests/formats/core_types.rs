@@ -5,6 +5,7 @@
 mod commands;
 mod events;
 mod machine;
+mod teams;
 mod values;
 mod version_5;
 

@@ -2,10 +2,13 @@
 //! waits. No other follow-up occurs, except `on_success` after a late report has corrected a failure.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::follow_up::{FollowUp, FollowUpAction};
 use campanile_core::format::Since;
+use campanile_core::schedule::Schedule;
 
 use super::{Findings, Invariant};
 use crate::sim::history::{CommittedEntry, FinalState};
@@ -37,13 +40,36 @@ fn asks_for_more(step: &CommittedEntry<'_>, id: FiringId, state: FiringResult) -
     action.is_some() && step.before.schedule(id.uid).is_some()
 }
 
+/// Returns a test for the firings and refusals that `after` causes in this entry. They have their own invariant.
+fn decided_by_joins<'a>(step: &'a CommittedEntry<'_>) -> impl FnMut(&Event) -> bool + 'a {
+    let is_orphan = |it: &&Arc<FollowUp>| {
+        matches!(it.next, FollowUpAction::Join { uid, .. } if step.after.schedule(uid).is_none())
+            && step.after.follow_ups().all(|other| other.id != it.id)
+    };
+    let mut orphans: Vec<FiringId> =
+        step.before.follow_ups().filter(is_orphan).map(|it| it.cause.firing).collect();
+    let has_after = |schedule: &Arc<Schedule>| !schedule.definition.upstream().is_empty();
+    move |event| match event {
+        Event::Fired { firing, .. } => step.before.schedule(firing.uid).is_some_and(has_after),
+        Event::FollowUpDropped { to: Some(to), .. } => step.before.named(to).is_some_and(has_after),
+        Event::FollowUpDropped { cause, .. } => {
+            orphans.iter().position(|own| own == cause).map(|place| orphans.remove(place)).is_some()
+        }
+        _ => false,
+    }
+}
+
 impl Invariant for ChainedFirings {
     fn name(&self) -> &'static str {
         "chained firings run once"
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
+        let mut of_joins = decided_by_joins(step);
         for row in step.rows {
+            if of_joins(&row.event) {
+                continue;
+            }
             let cause = match &row.event {
                 Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
                     if asks_for_more(step, *firing, *state) {
@@ -85,7 +111,9 @@ impl Invariant for ChainedFirings {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        let waiting: BTreeSet<FiringId> = end.machine.follow_ups().map(|chain| chain.cause.firing).collect();
+        let chains =
+            end.machine.follow_ups().filter(|chain| !matches!(chain.next, FollowUpAction::Join { .. }));
+        let waiting: BTreeSet<FiringId> = chains.map(|chain| chain.cause.firing).collect();
         self.open.append(&mut self.corrected);
         for firing in self.open.symmetric_difference(&waiting) {
             found.add(self.name(), || {

@@ -16,3 +16,5 @@ mod client_calls;
 mod workers;
 
 mod timers;
+
+mod after;

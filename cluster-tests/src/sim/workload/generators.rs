@@ -33,6 +33,11 @@ pub fn draw(rng: &mut Rng, now: Timestamp) -> Value {
     Value::Object(body)
 }
 
+/// Generates a definition without times and follow-ups.
+pub fn manual(rng: &mut Rng) -> Value {
+    json!({ "specs": [], "target": target(rng), "retry": retry(rng), "overlap": overlap(rng) })
+}
+
 /// Generates a merge patch for a schedule.
 pub fn patch(rng: &mut Rng, now: Timestamp) -> Value {
     let (name, _, draw) = FIELDS[rng.below(FIELDS.len() as u64) as usize];

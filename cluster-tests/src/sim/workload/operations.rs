@@ -96,7 +96,27 @@ pub(super) fn draw(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Operatio
     if rng.percent(12) {
         return vec![Operation::Ask(timers(rng, now))];
     }
+    if rng.percent(4) {
+        return vec![Operation::Ask(dependent(rng))];
+    }
     requests(rng, known, now).into_iter().map(Operation::Ask).collect()
+}
+
+/// Creates, pauses, resumes or deletes a schedule that runs after two jobs. Its jobs and its period follow from its name.
+fn dependent(rng: &mut Rng) -> Request {
+    let number = rng.below(6);
+    let path = format!("/v1/schedules/sim/after-{number}");
+    match rng.below(12) {
+        0 => Request::bare("DELETE", path),
+        1 => Request::with("POST", format!("{path}/pause"), json!({})),
+        2 => Request::with("POST", format!("{path}/resume"), json!({})),
+        _ => {
+            let mut body = generators::manual(rng);
+            body["after"] = json!([format!("job-{number}"), format!("job-{}", number + 1)]);
+            body["period"] = json!({ "every": generators::seconds(10 + 4 * number) });
+            Request::with("PUT", path, body)
+        }
+    }
 }
 
 /// Finds a firing that has not ended, and cancels it.

@@ -6,6 +6,7 @@ mod past_times;
 mod queues;
 pub mod script;
 mod show;
+mod teams;
 mod timers;
 mod tokens;
 mod verbs;
@@ -101,6 +102,7 @@ impl Runner {
             "dead_letters" => queues::letters(&self.machine),
             "chains" => queues::chains(&self.machine),
             "notices" => notices::all(&self.machine),
+            "periods" => teams::periods(&self.machine, &words),
             "cause" => queues::cause(self, &words),
             "count-backfill" => past_times::count_backfill(self, &words),
             "count-mark" => past_times::count_mark(self, &words),

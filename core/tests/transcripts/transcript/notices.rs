@@ -34,8 +34,9 @@ pub fn all(machine: &Machine) -> Vec<String> {
 
 fn line(notice: &Notice) -> String {
     let workers: String = notice.workers.0.iter().map(|name| format!(" worker={name}")).collect();
+    let silenced = if notice.is_silenced.0 { " silenced" } else { "" };
     format!(
-        "{} {} count={} since={} {}..{} last={}{workers}",
+        "{} {} count={} since={} {}..{} last={}{workers}{silenced}",
         notice.kind.as_str(),
         notice.schedule,
         notice.count,

@@ -9,7 +9,7 @@ use campanile_core::command::{
 };
 use campanile_core::dead_letter::DeadLetterRecord;
 use campanile_core::definition::{
-    Action, DeliverTo, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels, WorkerSelection,
+    Action, DeliverTo, Ping, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels, WorkerSelection,
 };
 use campanile_core::due::WorkerRef;
 use campanile_core::follow_up::FollowUpAction;
@@ -183,8 +183,11 @@ fn settings(words: &Words) -> QueueSettings {
     }
 }
 
-/// `queue=Q [priority=N] [needs=LABEL] [handler=H] [every-worker]`, or `[url=U] [secret=N]`.
+/// `queue=Q [priority=N] [needs=LABEL] [handler=H] [every-worker]`, `ping=GRACE`, or `[url=U] [secret=N]`.
 pub fn target(words: &Words) -> Target {
+    if let Some(grace) = words.value("ping") {
+        return Target::Ping(Ping { grace: span(grace) }, Needs);
+    }
     match words.value("queue") {
         Some(queue) => {
             let deliver =
@@ -205,12 +208,14 @@ fn webhook(url: &str, secret: Option<&str>) -> Target {
     Target::Webhook(Box::new(Webhook { secret: secret.map(Into::into), ..Webhook::new(url) }))
 }
 
-/// `on-failure=NAME` triggers a schedule, `tell-failure=URL` (or `queue:NAME`) sends a notification. `on-success` and
+/// `on-failure=A[,B]` triggers schedules, `tell-failure=URL` (or `queue:NAME`) sends a notification. `on-success` and
 /// `tell-success` do the same.
 pub fn action(words: &Words, end: &str) -> Option<Box<Action>> {
     let trigger = words.value(&format!("on-{end}"));
     let notify = words.value(&format!("tell-{end}"));
-    let trigger = trigger.map(|name| Action::Trigger(ScheduleName::parse(name).expect("a name")));
+    let one = |name: &str| Action::Trigger(ScheduleName::parse(name).expect("a name"));
+    let all = |names: &str| Action::All(names.split(',').map(one).collect(), Needs);
+    let trigger = trigger.map(|names| if names.contains(',') { all(names) } else { one(names) });
     let notify = notify.map(|to| match to.strip_prefix("queue:") {
         Some(queue) => Target::Queue(Arc::new(QueueTarget::new(queue, 0))),
         None => webhook(to, words.value("tell-secret")),
@@ -275,6 +280,9 @@ pub fn chains(machine: &Machine) -> Vec<String> {
     let next = |next: &FollowUpAction| match next {
         FollowUpAction::Trigger(name) => format!("trigger {name}"),
         FollowUpAction::Notify { revision, .. } => format!("notify r{revision}"),
+        FollowUpAction::Join { uid, is_check, .. } => {
+            format!("{} {uid}", if *is_check { "check" } else { "join" })
+        }
     };
     let chain = |it: &Arc<campanile_core::follow_up::FollowUp>| {
         format!("after {} {:?}: {}", id(it.cause.firing), it.cause.state, next(&it.next))

@@ -29,9 +29,10 @@ fn event_text(event: &Event) -> String {
             let payload = payload.0.as_ref().map_or(String::new(), |payload| format!(" payload={payload}"));
             format!("fired {} r{revision} {}{timer}{payload}", id(*firing), kind_text(*kind))
         }
-        Event::Skipped { uid, revision, reason, from, to, count } => {
+        Event::Skipped { uid, revision, reason, from, to, count, freeze } => {
+            let freeze = freeze.0.as_ref().map_or(String::new(), |name| format!(" freeze={name}"));
             format!(
-                "skipped {uid} r{revision} {} {}..{} count={count}",
+                "skipped {uid} r{revision} {} {}..{} count={count}{freeze}",
                 reason.as_str(),
                 shown(*from),
                 shown(*to)
@@ -130,6 +131,33 @@ fn event_text(event: &Event) -> String {
                 set.chain(cancelled.iter().map(|key| format!(" {key}=cancelled"))).collect();
             format!("timers of {uid}{changes} by={by}")
         }
+        Event::Joined { uid, period, cause, missing, firing, .. } => {
+            let missing: String = missing.iter().map(|name| format!(" missing={name}")).collect();
+            let firing = firing.map_or(String::new(), |firing| format!(" firing={}", id(firing)));
+            format!(
+                "joined {uid} {}..{} after {}{missing}{firing}",
+                shown(period.from),
+                shown(period.until),
+                id(*cause)
+            )
+        }
+        Event::MaintenancePut { window: it, .. } => {
+            format!(
+                "{} {} {}..{} by={}",
+                it.kind.as_str(),
+                it.name,
+                shown(it.from),
+                shown(it.until),
+                it.updated_by
+            )
+        }
+        Event::MaintenanceDeleted { window, by, .. } => {
+            format!("{} {} deleted by={by}", window.kind.as_str(), window.name)
+        }
+        Event::LimitsSet { namespace, limits, by, .. } => format!("limits of {namespace} {limits:?} by={by}"),
+        Event::RecipientsSet { namespace, is_removed, by, .. } => {
+            format!("recipients of {namespace:?} removed={is_removed} by={by}")
+        }
         Event::UserRequest { by, origin, operation } => {
             format!("request {operation} by={by} from {} through node {}", origin.address, origin.node)
         }
@@ -172,6 +200,7 @@ pub fn reply(reply: &Reply) -> String {
         Reply::Token(change, index) => format!("token {change:?} tag={index}"),
         Reply::Recorded(entry) => format!("recorded in entry {entry}"),
         Reply::Timers(changed) => timers::result(changed),
+        Reply::Setting(change, index, _) => format!("setting {change:?} tag={index}"),
         Reply::Rejected(rejection) => format!("rejected {rejection:?}"),
     }
 }

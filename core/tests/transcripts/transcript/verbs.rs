@@ -21,7 +21,7 @@ use campanile_core::query;
 use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
 
-use super::{Runner, Words, instant, notices, orders, past_times, queues, timers, tokens};
+use super::{Runner, Words, instant, notices, orders, past_times, queues, teams, timers, tokens};
 
 /// Plans the operation of a line, at the current time of the script.
 pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
@@ -93,6 +93,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
         _ => queues::plan(runner, words)
             .or_else(|| tokens::plan(words))
             .or_else(|| timers::plan(words))
+            .or_else(|| teams::plan(runner, words))
             .or_else(|| orders::plan(runner, words)),
     }
 }
@@ -134,6 +135,7 @@ pub fn definition(words: &Words) -> Definition {
         window: Arc::new(Window {
             start_at: words.value("start").map(instant),
             end_at: words.value("end").map(instant),
+            ..Window::default()
         }),
         max_firings: words.number("max-firings"),
         concurrency_key: words.value("lane").map(Into::into),
@@ -211,6 +213,8 @@ fn policy(words: &Words) -> Policy {
         },
         notify: notices::settings(words),
         expect_success_within: words.value("expect").map(span),
+        expect_duration: Since(words.value("takes").map(span)),
+        after: Since(teams::after(words)),
         ..Policy::default()
     }
 }

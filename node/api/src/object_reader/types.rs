@@ -30,15 +30,8 @@ impl<T: FromJson> FromJson for Option<T> {
 }
 
 impl<T: FromJson> FromJson for Vec<T> {
-    /// Reads a list. Returns `None` if any item is wrong: later errors contain item indexes, which a shorter list would
-    /// shift.
     fn from_json(json: Json<'_>) -> Option<Self> {
-        let values = json.typed("a list", Value::as_array)?;
-        let item = |(index, value)| {
-            T::from_json(Json { value, pointer: Pointer::Item(&json.pointer, index), ..json })
-        };
-        let items: Vec<Option<T>> = values.iter().enumerate().map(item).collect();
-        items.into_iter().collect()
+        json.items(T::from_json)
     }
 }
 

@@ -123,6 +123,8 @@ fn policy() -> impl Strategy<Value = Policy> {
             retry_on: RetryOn::default(),
             notify: None,
             expect_success_within: None,
+            after: Since::default(),
+            expect_duration: Since::default(),
         })
 }
 
@@ -145,6 +147,7 @@ fn webhook() -> impl Strategy<Value = Target> {
             secret: signed.0.map(Arc::from),
             cloud_events: signed.1,
             content_type: Since(signed.1.then(|| "text/plain".into())),
+            secret_headers: Since::default(),
         }))
     })
 }
@@ -172,6 +175,7 @@ fn target() -> impl Strategy<Value = Target> {
             queue,
             max_memory: Since::default(),
             max_cpu_time: Since::default(),
+            secret_env: Since::default(),
         }))
     });
     prop_oneof![webhook(), queue.prop_map(|queue| Target::Queue(Arc::new(queue))), command]
@@ -219,7 +223,7 @@ prop_compose! {
                 description: texts.1.into(),
                 labels: labels.into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
             }),
-            window: Window { start_at: window.0, end_at }.into(),
+            window: Window { start_at: window.0, end_at, if_excluded: Since::default(),}.into(),
             max_firings,
             policy: Arc::new(Policy { retry_on, ..policy }),
             on_failure: actions.0,

@@ -19,7 +19,8 @@ A worker (`campanile worker`) must be running to run commands.";
 /// Arguments of `campanile schedule create`.
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
-#[command(group = ArgGroup::new("when").required(true).multiple(true).args(["cron", "every", "at", "manual"]))]
+#[command(group = ArgGroup::new("when").required(true).multiple(true).args(["cron", "every", "at", "manual", "after"]))]
+#[command(group = ArgGroup::new("patterns").multiple(true).args(["cron", "period"]))]
 pub(crate) struct CreateArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME", value_parser = name)]
@@ -28,7 +29,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "PATTERN")]
     pub(super) cron: Vec<String>,
     /// Time zone of the patterns, such as Europe/Berlin
-    #[arg(long, value_name = "ZONE", default_value = "UTC", requires = "cron")]
+    #[arg(long, value_name = "ZONE", default_value = "UTC", requires = "patterns")]
     pub(super) tz: String,
     /// Interval between runs, aligned to the Unix epoch
     #[arg(long, value_name = "DURATION", value_parser = span)]
@@ -39,6 +40,21 @@ pub(crate) struct CreateArgs {
     /// Run only when triggered, by timers, or after another schedule
     #[arg(long, conflicts_with_all = ["cron", "every", "at"])]
     pub(super) manual: bool,
+    /// Run once a day, when these schedules have all succeeded
+    #[arg(long, value_name = "SCHEDULES", value_delimiter = ',', conflicts_with_all = ["cron", "every", "at", "manual"])]
+    pub(super) after: Vec<String>,
+    /// Period of --after in place of the day: a duration, or a cron pattern for its start
+    #[arg(long, value_name = "DURATION|PATTERN", requires = "after")]
+    pub(super) period: Option<String>,
+    /// Calendar on whose days the schedule does not run; repeat it for several
+    #[arg(long, value_name = "CALENDAR", value_parser = segment)]
+    pub(super) exclude_calendar: Vec<String>,
+    /// Do not run on Saturdays and Sundays
+    #[arg(long)]
+    pub(super) exclude_weekends: bool,
+    /// What happens to an excluded time [default: drop]
+    #[arg(long, value_name = "RULE", value_parser = ["drop", "next_day", "previous_day"])]
+    pub(super) if_excluded: Option<String>,
     /// Payload of each firing: JSON, or @FILE. Commands get it on standard input
     #[arg(long, value_name = "JSON")]
     pub(super) payload: Option<String>,
@@ -66,7 +82,21 @@ pub(crate) struct CreateArgs {
 }
 
 /// Flags of which at least one is required.
-const TARGETS: [&str; 4] = ["command", "words", "url", "queue"];
+const TARGETS: [&str; 6] = ["command", "words", "url", "queue", "ping", "backup_to"];
+/// Flags that have no effect on a ping or a backup.
+const NO_JOB: [&str; 11] = [
+    "command",
+    "words",
+    "url",
+    "queue",
+    "handler",
+    "priority",
+    "worker_label",
+    "every_worker",
+    "method",
+    "header",
+    "content_type",
+];
 /// Flags that have no effect on a webhook.
 const NO_WEBHOOK: [&str; 3] = ["command", "words", "queue"];
 
@@ -74,7 +104,7 @@ const NO_WEBHOOK: [&str; 3] = ["command", "words", "queue"];
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("where").required(true).multiple(true).args(TARGETS))]
 #[command(group = ArgGroup::new("program").args(["command", "words"]))]
-#[command(group = ArgGroup::new("timed").multiple(true).args(["command", "words", "url"]))]
+#[command(group = ArgGroup::new("timed").multiple(true).args(["command", "words", "url", "backup_to"]))]
 pub(crate) struct TargetArgs {
     /// Command line that a worker runs in a shell
     #[arg(long, value_name = "LINE")]
@@ -89,6 +119,15 @@ pub(crate) struct TargetArgs {
     /// queue decide what to run
     #[arg(long, value_name = "QUEUE", value_parser = segment)]
     pub(super) queue: Option<String>,
+    /// Run nothing, and expect a request at the URL of `schedule ping-url` within this time, such as 15m
+    #[arg(long, value_name = "GRACE", value_parser = span, conflicts_with_all = NO_JOB, conflicts_with = "backup_to")]
+    pub(super) ping: Option<Span>,
+    /// Write a backup of the cluster to this directory of a node, or to s3://bucket/prefix
+    #[arg(long, value_name = "PLACE", conflicts_with_all = NO_JOB)]
+    pub(super) backup_to: Option<String>,
+    /// Number of backups that stay [default: 7]
+    #[arg(long, value_name = "N", requires = "backup_to")]
+    pub(super) keep: Option<u32>,
     /// Function of the queue's workers that runs the firings [default: the name of the schedule selects it]
     #[arg(long, value_name = "NAME", value_parser = segment, conflicts_with_all = ["command", "words", "url"])]
     pub(super) handler: Option<String>,
@@ -110,10 +149,13 @@ pub(crate) struct TargetArgs {
     /// Environment variable of the command; repeat it for several
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair, requires = "program")]
     pub(super) env: Vec<(String, String)>,
+    /// Environment variable that gets the value of a secret; repeat it for several
+    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "program")]
+    pub(super) secret_env: Vec<(String, String)>,
     /// Standard input of the command [default: the payload]
     #[arg(long, value_name = "TEXT", requires = "program")]
     pub(super) stdin: Option<String>,
-    /// Time limit for one attempt [default: 30s for webhooks, none for commands]
+    /// Time limit for one attempt [default: 30s for webhooks, 15m for backups, none for commands]
     #[arg(long, value_name = "DURATION", value_parser = span, requires = "timed")]
     pub(super) attempt_timeout: Option<Span>,
     /// Memory limit for all processes of an attempt together, such as 512MiB [default: no limit]
@@ -128,6 +170,9 @@ pub(crate) struct TargetArgs {
     /// HTTP header of the webhook, as `name: value`
     #[arg(long, value_name = "HEADER", value_parser = header, conflicts_with_all = NO_WEBHOOK)]
     pub(super) header: Vec<(String, String)>,
+    /// HTTP header that gets the value of a secret; repeat it for several
+    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "url")]
+    pub(super) secret_header: Vec<(String, String)>,
     /// Media type of the body of the webhook; a payload that is a JSON string is then sent without its quotes
     #[arg(long, value_name = "TYPE", conflicts_with_all = NO_WEBHOOK)]
     pub(super) content_type: Option<String>,
@@ -163,9 +208,15 @@ pub(crate) struct PolicyArgs {
     /// Schedules with the same key count as one for --overlap
     #[arg(long, value_name = "KEY")]
     pub(super) concurrency_key: Option<String>,
-    /// Schedule to trigger, or URL to call, after a firing has failed
+    /// Schedule to trigger, or URL to call, after a firing has failed; repeat it for several
     #[arg(long, value_name = "SCHEDULE|URL")]
-    pub(super) on_failure: Option<String>,
+    pub(super) on_failure: Vec<String>,
+    /// Schedule to trigger, or URL to call, after a firing has succeeded; repeat it for several
+    #[arg(long, value_name = "SCHEDULE|URL")]
+    pub(super) on_success: Vec<String>,
+    /// Report an attempt that takes longer, without stopping it
+    #[arg(long, value_name = "DURATION", value_parser = span)]
+    pub(super) expect_duration: Option<Span>,
 }
 
 /// Parses `name: value`.

@@ -16,7 +16,7 @@ use clap::Args;
 use super::SharedArgs;
 use super::worker_options::WorkerOptions;
 use crate::args::{self, Connect};
-use crate::connection::connect;
+use crate::connection::{connect, with_context};
 use crate::error::{CliError, ExitStatus};
 use crate::importers::crontab::{CrontabOptions, read_machine};
 use crate::importers::{CommandTarget, Import, Severity, hash};
@@ -82,13 +82,16 @@ pub(super) async fn run(
     let root = args.root.as_deref().unwrap_or(Path::new("/"));
     let crontabs = Crontabs::read(root)?;
     let machine = Machine::of(args, root)?;
-    let imports = convert(&machine, &crontabs, &args.shared, root, io);
+    let mut imports = convert(&machine, &crontabs, &args.shared, root, io);
+    let all = imports.iter_mut().flat_map(|(_, import)| &mut import.schedules);
+    let secrets = super::Secrets::extract(all, args.shared.secrets, io);
     let schedules = || {
         let files = imports.iter();
         files.flat_map(|(file, import)| import.schedules.iter().map(move |found| (file, found)))
     };
     if !args.shared.apply {
         super::print(io, schedules().map(|(file, found)| (format!("{file}, line {}", found.line), found)))?;
+        secrets.print_needed(io);
     }
     check_readable(&crontabs)?;
     let has_lost_lines = imports.iter().any(|(_, import)| import.error_count() > 0);
@@ -99,8 +102,9 @@ pub(super) async fn run(
         let hint = "no line in etc/crontab, etc/cron.d or var/spool/cron below it gives a schedule";
         return Err(CliError::usage(format!("{}: nothing to import", root.display()), hint));
     };
+    let flags = &with_context(connection)?;
     let steps =
-        Steps { machine: &machine, worker, connection, cron: crontabs.cron.service(), has_lost_lines };
+        Steps { machine: &machine, worker, connection: flags, cron: crontabs.cron.service(), has_lost_lines };
     let mut step = steps.before_apply();
     if args.shared.apply {
         let client = connect(connection)?;
@@ -113,6 +117,7 @@ pub(super) async fn run(
             update.check_deletions()?;
         }
         step = if update.is_switched() { steps.after_update() } else { steps.while_paused() };
+        secrets.store(&client, io).await?;
         update.apply(&client, io).await?;
     }
     super::print_next_step(io, &step);

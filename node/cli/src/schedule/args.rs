@@ -147,6 +147,12 @@ pub(crate) enum ScheduleCommand {
         #[arg(long, value_name = "TIME", value_parser = timestamp, allow_hyphen_values = true)]
         after: Option<Timestamp>,
     },
+    /// Print the secret URL that the job of a schedule with the target `ping` requests
+    PingUrl {
+        /// Name of the schedule
+        #[arg(value_name = "NAME", value_parser = name)]
+        name: ScheduleName,
+    },
 }
 
 /// Schedule states to filter by.

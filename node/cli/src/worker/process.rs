@@ -29,6 +29,7 @@ use super::tree::{MARK, Reaper, Tree, still_running};
 use super::users::Account;
 use crate::connection::duration;
 use campanile_api::lease::LeasedFiring;
+use campanile_api::mask::Mask;
 use campanile_api::policy::RetryOnCodes;
 use campanile_client::worker::parts::Holder;
 use campanile_client::worker::{Outcome, StopReason};
@@ -144,6 +145,7 @@ impl Runner {
         let mut reader = AbortOnDropHandle::new(tokio::spawn(forward_output(
             output,
             print,
+            secrets_of(leased),
             job.output().clone(),
             archive,
         )));
@@ -209,6 +211,15 @@ impl Runner {
         }
         tree.kill(cgroup).await
     }
+}
+
+/// Returns the mask for the values of the secrets that a command gets.
+fn secrets_of(leased: &LeasedFiring) -> Mask {
+    let values = leased
+        .command
+        .iter()
+        .flat_map(|command| command.secret_env.keys().filter_map(|name| command.env.get(name)));
+    Mask::new(values.map(String::as_str))
 }
 
 /// Returns a pipe that the user of the command can open again.

@@ -7,7 +7,9 @@
 //! A token with an unknown key id makes the node read the keys again, because issuers replace their keys. Anyone can
 //! send such tokens, so this happens at most once in 10 seconds.
 
+mod provider;
 mod session;
+mod sign_in;
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -25,6 +27,11 @@ use tokio::time::Instant;
 
 use super::Principal;
 use crate::config::Secret;
+pub(crate) use provider::DeviceState;
+use provider::Endpoints;
+pub use provider::{HttpRequest, HttpResponse, Post, Provider};
+pub(crate) use sign_in::Grant;
+pub use sign_in::SignIn;
 
 /// The prefix of the names of these users. The names of tokens cannot have it.
 pub const USER_PREFIX: &str = "oidc:";
@@ -87,10 +94,11 @@ pub struct Oidc {
     tried: Mutex<Option<Instant>>,
 }
 
-/// The keys of the issuer, and when they were read.
+/// The keys and the endpoints of the issuer, and when they were read.
 #[derive(Clone)]
 struct IssuerKeys {
     set: Arc<JwkSet>,
+    endpoints: Arc<Endpoints>,
     read: Instant,
 }
 
@@ -130,6 +138,17 @@ impl Oidc {
         if session::is_session(&header) {
             return session::open(&self.options, token);
         }
+        let claims = self.verify(token, &self.options.audience).await?;
+        let (name, role, expires) = self.identify(&claims)?;
+        Ok(Principal {
+            session: session::for_long_token(&self.options, token, (name, role), expires),
+            ..role.user(name)
+        })
+    }
+
+    /// Checks the signature, the issuer and the audience of a token of the issuer, and returns its claims.
+    async fn verify(&self, token: &str, audience: &str) -> Result<Value, Problem> {
+        let header = decode_header(token).map_err(|error| invalid(&error))?;
         if !ALGORITHMS.contains(&header.alg) {
             return Err(unauthenticated(&format!("the algorithm {:?} is not accepted", header.alg)));
         }
@@ -138,14 +157,15 @@ impl Oidc {
         // The library cannot read times with a fraction if numbers keep all their digits.
         validation.validate_exp = false;
         validation.set_issuer(&[&self.options.issuer]);
-        validation.set_audience(&[&self.options.audience]);
+        validation.set_audience(&[audience]);
         validation.set_required_spec_claims(&["iss", "aud"]);
         let claims =
             decode::<Map<String, Value>>(token, &key, &validation).map_err(|error| invalid(&error))?;
-        self.principal(&Value::Object(claims.claims), token)
+        Ok(Value::Object(claims.claims))
     }
 
-    fn principal(&self, claims: &Value, token: &str) -> Result<Principal, Problem> {
+    /// Checks the times of a token. Returns the name and the role of its user, and when it expires.
+    fn identify<'a>(&'a self, claims: &'a Value) -> Result<(&'a str, &'a Role, f64), Problem> {
         let OidcOptions { user_claim, roles, .. } = &self.options;
         let expires = check_times(claims)?;
         let name = claim(claims, user_claim).and_then(Value::as_str);
@@ -165,10 +185,7 @@ impl Oidc {
         let role = role.ok_or_else(|| {
             Problem::new(Code::Forbidden, format!("no role in oidc.roles matches the claims of {name}"))
         })?;
-        Ok(Principal {
-            session: session::for_long_token(&self.options, token, (name, role), expires),
-            ..role.user(name)
-        })
+        Ok((name, role, expires))
     }
 
     /// Returns the key with this id. Without an id, the issuer must have only one key.
@@ -183,14 +200,25 @@ impl Oidc {
                 Err(_) => drop(self.tried.lock().await),
             }
         }
-        let usable = self.keys().filter(|keys| keys.read.elapsed() < KEYS_MAX_AGE_WITHOUT_ISSUER);
-        let Some(keys) = usable else {
-            let detail = "the keys of the OIDC issuer cannot be read, see the log of this node; try again, or use a token \
-                          of Campanile";
-            return Err(Problem::new(Code::NotReady, detail));
-        };
+        let keys = self.usable_keys()?;
         let key = find(&keys.set, id).ok_or_else(|| unauthenticated("its key is not one of the issuer's"))?;
         DecodingKey::from_jwk(key).map_err(|error| invalid(&error))
+    }
+
+    /// Returns the endpoints. The keys are then known too, so that no code or refresh token is spent in vain.
+    async fn endpoints(&self) -> Result<Arc<Endpoints>, Problem> {
+        if self.keys().is_none_or(|keys| keys.read.elapsed() >= KEYS_MAX_AGE) {
+            self.renew(self.tried.lock().await).await;
+        }
+        Ok(self.usable_keys()?.endpoints)
+    }
+
+    fn usable_keys(&self) -> Result<IssuerKeys, Problem> {
+        self.keys().filter(|keys| keys.read.elapsed() < KEYS_MAX_AGE_WITHOUT_ISSUER).ok_or_else(|| {
+            let detail = "the keys of the OIDC issuer cannot be read, see the log of this node; try again, or use a token \
+                          of Campanile";
+            Problem::new(Code::NotReady, detail)
+        })
     }
 
     fn keys(&self) -> Option<IssuerKeys> {
@@ -204,20 +232,18 @@ impl Oidc {
         }
         *tried = Some(Instant::now());
         match self.read_keys().await {
-            Ok(set) => {
-                let keys = IssuerKeys { set: Arc::new(set), read: Instant::now() };
-                *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some(keys);
-            }
+            Ok(keys) => *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some(keys),
             Err(why) => {
                 tracing::warn!(issuer = self.options.issuer, why, "cannot read the keys of the OIDC issuer");
             }
         }
     }
 
-    async fn read_keys(&self) -> Result<JwkSet, String> {
+    async fn read_keys(&self) -> Result<IssuerKeys, String> {
         let issuer = &self.options.issuer;
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let found: Discovery = self.read(url).await?;
+        let document: Value = self.read(url.clone()).await?;
+        let found = Discovery::deserialize(&document).map_err(|error| format!("{url}: {error}"))?;
         if found.issuer != *issuer {
             return Err(format!(
                 "the issuer calls itself {:?}: write it like that in oidc.issuer",
@@ -227,7 +253,8 @@ impl Oidc {
         let found: PublishedKeys = self.read(found.jwks_uri).await?;
         // A key of an unknown type must not disable the others.
         let keys = found.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok());
-        Ok(JwkSet { keys: keys.collect() })
+        let set = Arc::new(JwkSet { keys: keys.collect() });
+        Ok(IssuerKeys { set, endpoints: Arc::new(Endpoints::of(&document)), read: Instant::now() })
     }
 
     async fn read<T: serde::de::DeserializeOwned>(&self, url: String) -> Result<T, String> {

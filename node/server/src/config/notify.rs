@@ -65,6 +65,9 @@ pub struct NotifyRule {
     /// The events that are reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<Vec<String>>,
+    /// Failures are reported from this number in a row on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after_failures: Option<u32>,
     /// E-mail addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub email: Vec<String>,
@@ -106,6 +109,8 @@ impl NotifyRule {
             slack: text(&self.slack_secret, &self.slack),
             pagerduty: text(&self.pagerduty_secret, &self.pagerduty),
             webhook: self.webhook.clone(),
+            after_failures: self.after_failures,
+            ..Notify::default()
         };
         // A struct of strings and lists always serializes.
         let body = JsonBody::from_value(serde_json::to_value(&notify).unwrap_or_default());

@@ -13,7 +13,7 @@ use url::{Host, Url};
 
 use super::source::Settings;
 use super::value::optional;
-use super::{Config, secret};
+use super::{Config, Secret, secret};
 
 /// The size of a key that encrypts secrets, in bytes.
 const KEY_BYTES: usize = 32;
@@ -61,9 +61,20 @@ pub struct Oidc {
     /// URL of the issuer. Without it, only tokens of this cluster are accepted.
     #[serde(deserialize_with = "optional")]
     pub issuer: Option<String>,
-    /// The audience that a token must have.
+    /// The audience that a token must have. The default is the client id.
     #[serde(deserialize_with = "optional")]
     pub audience: Option<String>,
+    /// The id of the client at the issuer. Without it, users must bring a token.
+    #[serde(deserialize_with = "optional")]
+    pub client_id: Option<String>,
+    /// File with the secret of the client, as configured.
+    #[serde(deserialize_with = "optional")]
+    pub client_secret_file: Option<PathBuf>,
+    /// The secret of the client.
+    #[serde(skip)]
+    pub client_secret: Option<Secret>,
+    /// The scopes that a sign-in asks the issuer for.
+    pub scopes: Vec<String>,
     /// The claim with the name of the user.
     pub user_claim: String,
     /// What users with certain claims can do.
@@ -105,8 +116,12 @@ impl Config {
     }
 }
 
-/// Reads the keys that encrypt secrets.
+/// Reads the secret of the OIDC client, and the keys that encrypt secrets.
 pub(super) fn read_keys(config: &mut Config, settings: &mut Settings) {
+    match config.oidc.client_secret_file.as_deref().map(secret::password_from_file).transpose() {
+        Ok(secret) => config.oidc.client_secret = secret,
+        Err(why) => settings.error("oidc.client_secret_file", &why),
+    }
     let Some(file) = &config.secrets.key_file else { return };
     match keys(file) {
         Ok(keys) => config.secrets.keys = keys,
@@ -143,6 +158,7 @@ pub(super) fn validate(config: &Config, settings: &mut Settings) {
     api_port(config, settings);
     peer_port(config, settings);
     oidc(config, settings);
+    oidc_client(config, settings);
 }
 
 fn certificates(config: &Config, settings: &mut Settings) {
@@ -249,9 +265,9 @@ fn peer_port(config: &Config, settings: &mut Settings) {
 }
 
 fn oidc(config: &Config, settings: &mut Settings) {
-    let Oidc { issuer, audience, roles, .. } = &config.oidc;
+    let Oidc { issuer, audience, client_id, roles, .. } = &config.oidc;
     let Some(issuer) = issuer else {
-        if audience.is_some() || !roles.is_empty() {
+        if audience.is_some() || client_id.is_some() || !roles.is_empty() {
             settings.error("oidc.issuer", "is missing; write the URL of the issuer, or remove [oidc]");
         }
         return;
@@ -261,7 +277,7 @@ fn oidc(config: &Config, settings: &mut Settings) {
             format!("{issuer:?} is not the URL of an issuer; write it like \"https://login.example.com\"");
         settings.error("oidc.issuer", &why);
     }
-    if audience.is_none() {
+    if audience.is_none() && client_id.is_none() {
         let why =
             "is missing; write the client id of Campanile, or tokens for other services would be accepted";
         settings.error("oidc.audience", why);
@@ -276,6 +292,25 @@ fn oidc(config: &Config, settings: &mut Settings) {
         if let Err(why) = check_role(role) {
             settings.error("oidc.roles", &format!("for {} {:?}: {why}", role.claim, role.value));
         }
+    }
+}
+
+fn oidc_client(config: &Config, settings: &mut Settings) {
+    let Oidc { client_id, client_secret_file, scopes, .. } = &config.oidc;
+    if client_id.is_none() {
+        if client_secret_file.is_some() {
+            settings.error("oidc.client_secret_file", "has no effect alone; set oidc.client_id too");
+        }
+        return;
+    }
+    if config.api.token_file.is_none() {
+        settings.error("oidc.client_id", "needs the admin token, which signs sessions; set api.token_file");
+    }
+    let is_word = |scope: &&String| !scope.is_empty() && scope.bytes().all(|byte| byte.is_ascii_graphic());
+    if let Some(scope) = scopes.iter().find(|scope| !is_word(scope)) {
+        settings.error("oidc.scopes", &format!("has {scope:?}; write one word in each item of the list"));
+    } else if !scopes.iter().any(|scope| scope == "openid") {
+        settings.error("oidc.scopes", "lacks \"openid\", so the issuer would send no ID token; add it");
     }
 }
 
@@ -308,7 +343,7 @@ fn check_role(role: &OidcRole) -> Result<(), String> {
     role.namespaces.iter().try_for_each(|name| check_segment(name).map_err(|why| format!("namespace {why}")))
 }
 
-/// Returns warnings about connections without encryption.
+/// Returns warnings about connections without encryption, and about a client secret that others can read.
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let insecure = "insecure is set: tokens and data can be sent unencrypted; set up [tls], then remove it";
     let plain = "tls.allow_plain is set: connections without encryption are accepted; remove it when all nodes and \
@@ -317,5 +352,6 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         .into_iter()
         .filter(|(is_set, _)| *is_set)
         .map(|(_, warning)| warning.to_owned())
+        .chain(config.oidc.client_secret_file.as_deref().and_then(secret::permission_warning))
         .collect()
 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::command::SettleAttempt;
+use campanile_core::definition::Target;
 use campanile_core::time::Timestamp;
 
 use super::DispatchContext;
@@ -15,7 +16,7 @@ use super::breaker::RequestResult;
 use super::cancellation::StopKind;
 use super::limiter::ReadyFiring;
 use super::webhook::{SendResult, WebhookRequest};
-use super::{lease_recovery, webhook_of};
+use super::{backup, lease_recovery};
 
 /// Time of the lease that is reserved for the report after the request. At most a quarter of the lease.
 const REPORT_RESERVE: Duration = Duration::from_secs(2);
@@ -106,7 +107,7 @@ impl Attempt {
     /// Returns the timeout for the request: that of the webhook, or less if the lease is shorter. Returns `None` if the
     /// lease is about to end.
     fn request_timeout(&self) -> Option<Duration> {
-        let timeout = Duration::from_millis(webhook_of(&self.place.firing)?.timeout.as_millis());
+        let timeout = Duration::from_millis(self.place.firing.definition.target.host()?.1.as_millis());
         let reporting = REPORT_RESERVE.min(self.lasts() / 4);
         let left = self.ends_at().saturating_duration_since(Instant::now()).checked_sub(reporting)?;
         (left >= MIN_TIMEOUT.min(timeout)).then(|| timeout.min(left))
@@ -131,6 +132,11 @@ impl Attempt {
         }
         let Holder::Node(node) = self.lease.holder else { return self.too_late(tools) };
         let order = WebhookRequest { firing, name: &self.place.name, lease: &self.lease, node, within };
+        if let Target::Backup(target, _) = &firing.definition.target {
+            let report =
+                Box::pin(backup::write(tools.backups.as_ref(), target, order, tools.clock.now())).await;
+            return SendResult { report, host: RequestResult::NotAttempted };
+        }
         tools.sender.send(order, tools.quorum.state(), tools.clock).await
     }
 }

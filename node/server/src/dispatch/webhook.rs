@@ -27,6 +27,7 @@ use crate::firing_request::body_of;
 use crate::output_store::OutputStore;
 use crate::secret_cipher::SecretCipher;
 use campanile_api::lease_id::LeaseId;
+use campanile_api::mask::Mask;
 use campanile_api::sign::SigningKey;
 
 /// Sends webhooks. Clones share their connections.
@@ -90,7 +91,7 @@ impl WebhookSender {
         Self { outputs, ..self }
     }
 
-    /// Decrypts the secrets that sign requests with these keys.
+    /// Decrypts the secrets of signatures and headers with these keys.
     #[must_use]
     pub fn with_secret_cipher(self, secrets: SecretCipher) -> Self {
         Self { secrets, ..self }
@@ -101,12 +102,19 @@ impl WebhookSender {
         let sent_at = clock.now();
         let built = self.keys(order.firing, &machine, sent_at).and_then(|keys| {
             let invalid = |why| TransportError::new(RequestFailure::InvalidRequest, why);
-            build_request(order, &keys, sent_at).map_err(invalid)
+            let mut outgoing = build_request(order, &keys, sent_at).map_err(invalid)?;
+            let refs = order.firing.definition.target.secret_refs();
+            let secrets = refs.map(|refs| self.secrets.resolve(&machine, refs)).transpose();
+            let secrets = secrets
+                .map_err(|why| TransportError::new(RequestFailure::CannotSign, why))?
+                .unwrap_or_default();
+            headers::add_secrets(&mut outgoing.headers, &secrets).map_err(invalid)?;
+            Ok((outgoing, Mask::new(secrets.iter().map(|(_, value)| value.expose()))))
         });
         // Otherwise each slow request would keep its own copy of every schedule that changes meanwhile.
         drop(machine);
-        let outgoing = match built {
-            Ok(outgoing) => outgoing,
+        let (outgoing, mask) = match built {
+            Ok(built) => built,
             Err(unsent) => return failure(unsent, sent_at),
         };
         let mut response = match self.exit.send(outgoing).await {
@@ -117,7 +125,7 @@ impl WebhookSender {
         let verdict =
             response_verdict::result_for_response(status, response.retry_after.as_deref(), clock.now());
         // Only the status decides. An incomplete body does not change the result.
-        let (body, error) = output::read(&mut response.body).await;
+        let (body, error) = output::read(&mut response.body, mask).await;
         let lease = LeaseId { firing: order.firing.id, attempt: order.lease.attempt };
         let output = output::report(self.outputs.as_ref(), lease, &body).await;
         let report = AttemptReport {

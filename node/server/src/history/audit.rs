@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use campanile_core::definition::ScheduleName;
 use campanile_core::event::Event;
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
@@ -34,6 +35,8 @@ pub struct AuditFilter {
     pub user: Option<String>,
     /// Only requests that changed something in these namespaces.
     pub namespaces: NamespaceFilter,
+    /// Only requests that changed a schedule with this name.
+    pub schedule: Option<ScheduleName>,
     /// Only requests with this operation.
     pub operation: Option<&'static str>,
     /// Only requests at this time or later.
@@ -151,12 +154,12 @@ impl HistoryReader<'_> {
         budget: &mut ScanBudget,
     ) -> Result<Option<Changes>, Problem> {
         // Only the namespaces of all changes decide whether the request is visible.
-        let needs_all = !filter.namespaces.is_all() || !filter.visible.is_all();
+        let needs_all = !filter.namespaces.is_all() || !filter.visible.is_all() || filter.schedule.is_some();
         let count = request.n as usize;
         let mut left = if needs_all { count } else { count.min(SHOWN_ROWS) };
         let mut after = request.index.checked_sub(1).map(Position::end_of);
         let (mut changes, mut schedules) = (Vec::new(), BTreeMap::new());
-        let mut is_in_namespace = filter.namespaces.is_all();
+        let mut is_selected = filter.namespaces.is_all() && filter.schedule.is_none();
         while left > 0 {
             let rows = self.records.rows_after(after, left)?;
             let last = rows.last().map(|row| row.position).filter(|last| last.index == request.index);
@@ -168,12 +171,15 @@ impl HistoryReader<'_> {
                 if needs_all || is_shown {
                     let uid = self.schedule_of(&change.event)?;
                     let name = uid.map(|uid| self.name_of(uid)).transpose()?.flatten();
-                    if !filter.visible.is_all()
-                        && !name.as_ref().is_some_and(|name| filter.visible.includes(name))
-                    {
+                    let is_in = |namespaces: &NamespaceFilter| match &name {
+                        Some(name) => namespaces.includes(name),
+                        None => namespaces.is_all() || namespaces.owns_setting(self.machine, &change.event),
+                    };
+                    if !is_in(&filter.visible) {
                         return Ok(None);
                     }
-                    is_in_namespace |= name.as_ref().is_some_and(|name| filter.namespaces.includes(name));
+                    is_selected |=
+                        is_in(&filter.namespaces) && (filter.schedule.is_none() || filter.schedule == name);
                     if let (true, Some(uid), Some(name)) = (is_shown, uid, name) {
                         schedules.insert(uid.to_string(), name.to_string());
                     }
@@ -184,6 +190,6 @@ impl HistoryReader<'_> {
             }
             (after, left) = (Some(last), left.saturating_sub(rows.len()));
         }
-        Ok(is_in_namespace.then_some((changes, schedules)))
+        Ok(is_selected.then_some((changes, schedules)))
     }
 }

@@ -266,9 +266,12 @@ impl FiringBuilder {
             ("running", _) if cancel_requested_at.is_some() => {
                 Some("it is being cancelled, so that a newer firing can start".to_owned())
             }
+            ("queued" | "waiting", _) if live.is_some_and(|live| machine.freeze_of(live, now).is_some()) => {
+                live.map(|live| pending::waiting_reason(machine, live, now, &[], false))
+            }
             ("queued", _) => live.map(|live| match &live.definition.target {
                 Target::Webhook(webhook) => format!("waits to be sent to {}", webhook.host()),
-                Target::Queue(_) | Target::Command(_) => {
+                Target::Queue(_) | Target::Command(_) | Target::Ping(..) | Target::Backup(..) => {
                     pending::waiting_reason(machine, live, now, &[], false)
                 }
             }),

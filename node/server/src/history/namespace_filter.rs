@@ -1,55 +1,114 @@
 //! Selects schedules by namespace.
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::event::Event;
 use campanile_core::machine::Machine;
 use campanile_core::queue::Namespaces;
-use campanile_core::token::Access;
+use campanile_core::token::{Access, Scope, Token};
 
 /// The namespaces that a request reads and changes: those of its user, or the one that it asks for. The default is all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NamespaceFilter(Vec<Box<str>>);
+pub struct NamespaceFilter {
+    names: Vec<Box<str>>,
+    /// True if the user is no admin, and so must not copy the whole cluster.
+    pub(crate) lacks_admin: bool,
+}
 
 impl NamespaceFilter {
     /// Selects one namespace.
     #[must_use]
     pub fn only(namespace: &str) -> Self {
-        Self(vec![namespace.into()])
+        Self { names: vec![namespace.into()], lacks_admin: true }
     }
 
     /// Returns true if all namespaces are selected.
     #[must_use]
     pub fn is_all(&self) -> bool {
-        self.0.is_empty()
+        self.names.is_empty()
+    }
+
+    /// Returns true if the namespace is selected.
+    #[must_use]
+    pub fn has(&self, namespace: &str) -> bool {
+        self.is_all() || self.names.iter().any(|own| **own == *namespace)
     }
 
     /// Returns true if the namespace of the schedule is selected.
     #[must_use]
     pub fn includes(&self, name: &ScheduleName) -> bool {
-        self.is_all() || self.0.iter().any(|own| **own == *name.namespace())
+        self.has(name.namespace())
+    }
+
+    /// Returns true if all namespaces are selected, or if a name such as `shop.db` has the prefix of a selected one.
+    #[must_use]
+    pub fn owns(&self, machine: &Machine, name: &str) -> bool {
+        self.is_all() || self.owner(machine, name).is_some_and(|owner| self.has(owner))
+    }
+
+    /// Returns the other namespace whose prefix a name has. Names without one are for all.
+    #[must_use]
+    pub fn foreign_owner<'a>(&self, machine: &Machine, name: &'a str) -> Option<&'a str> {
+        if self.is_all() { None } else { self.owner(machine, name).filter(|owner| !self.has(owner)) }
+    }
+
+    /// Returns the longest prefix of a name that is a namespace: a selected one, or one with a schedule, a token or limits.
+    fn owner<'a>(&self, machine: &Machine, name: &'a str) -> Option<&'a str> {
+        let is_named =
+            |token: &Token, prefix: &str| token.access.namespaces.iter().any(|own| **own == *prefix);
+        name.rmatch_indices('.').map(|(end, _)| &name[..end]).find(|prefix| {
+            self.has(prefix)
+                || machine.in_namespace(prefix).next().is_some()
+                || machine.quotas().contains_key(*prefix)
+                || machine.tokens().values().any(|token| is_named(token, prefix))
+        })
+    }
+
+    /// Returns true if an event is about a setting of a selected namespace, such as its freeze or its secret.
+    #[must_use]
+    pub fn owns_setting(&self, machine: &Machine, event: &Event) -> bool {
+        match event {
+            Event::MaintenancePut { window, .. } | Event::MaintenanceDeleted { window, .. } => {
+                window.selector.namespace.as_deref().is_some_and(|namespace| self.has(namespace))
+            }
+            Event::LimitsSet { namespace, .. } | Event::RecipientsSet { namespace: Some(namespace), .. } => {
+                self.has(namespace)
+            }
+            Event::CalendarPut { name, .. } | Event::CalendarDeleted { name, .. } => self.owns(machine, name),
+            Event::SecretPut { name, .. }
+            | Event::SecretDeleted { name, .. }
+            | Event::QueuePut { name, .. }
+            | Event::QueueDeleted { name, .. }
+            | Event::QueuePaused { name, .. }
+            | Event::QueueResumed { name, .. } => self.owns(machine, name),
+            _ => false,
+        }
     }
 
     /// Returns true if all namespaces are selected, or if `served` names a selected one.
     #[must_use]
     pub fn is_named_in(&self, served: &Namespaces) -> bool {
-        self.is_all() || served.0.iter().any(|name| self.0.contains(name))
+        self.is_all() || served.0.iter().any(|name| self.names.contains(name))
     }
 
-    /// Returns true if all namespaces are selected, or if a queue names a selected one.
+    /// Returns true if all namespaces are selected, or if a queue has the prefix of a selected one or names one.
     #[must_use]
     pub fn owns_queue(&self, machine: &Machine, queue: &str) -> bool {
-        self.is_all()
+        self.owns(machine, queue)
             || machine.queue(queue).is_some_and(|queue| self.is_named_in(&queue.settings.namespaces.0))
     }
 
     /// Returns the selected namespaces. Empty for all.
     #[must_use]
     pub fn names(&self) -> &[Box<str>] {
-        &self.0
+        &self.names
     }
 }
 
 impl From<&Access> for NamespaceFilter {
     fn from(access: &Access) -> Self {
-        Self(access.namespaces.clone())
+        Self {
+            names: access.namespaces.clone(),
+            lacks_admin: !(access.covers_all() && access.allows(&Scope::Admin)),
+        }
     }
 }

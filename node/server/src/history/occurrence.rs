@@ -93,6 +93,8 @@ pub(crate) struct SkipRecord {
     pub(crate) firing: Option<FiringId>,
     /// The user who moved the watermark, and its new value.
     pub(crate) skipped_ahead: Option<(String, Timestamp)>,
+    /// The name of the freeze that is the reason.
+    pub(crate) freeze: Option<Arc<str>>,
 }
 
 /// A gap between leaders.

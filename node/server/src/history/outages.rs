@@ -231,6 +231,11 @@ impl HistoryStore {
 const fn is_caused_by_delay(reason: SkipReason) -> bool {
     match reason {
         SkipReason::TooLate | SkipReason::Coalesced | SkipReason::Limit | SkipReason::Overlap => true,
-        SkipReason::PausedGap | SkipReason::Superseded | SkipReason::Backlog | SkipReason::NoWorker => false,
+        SkipReason::PausedGap
+        | SkipReason::Superseded
+        | SkipReason::Backlog
+        | SkipReason::NoWorker
+        | SkipReason::Frozen(_)
+        | SkipReason::NamespaceLimit(_) => false,
     }
 }

@@ -9,6 +9,7 @@ use campanile_core::cron::timestamp_text;
 use campanile_core::definition::{Definition, QueueTarget, Target};
 use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use campanile_core::machine::Machine;
+use campanile_core::maintenance::Maintenance;
 use campanile_core::query;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::{Span, Timestamp};
@@ -39,11 +40,16 @@ pub(crate) fn waiting_reason(
         _ if firing.is_on_hold.0 => format!("it {ON_HOLD}"),
         (Phase::Blocked, _) => format!("it {}", held(machine, firing)),
         (Phase::Running(_), _) => format!("attempt {} is running", firing.attempt),
+        _ if let Some(freeze) = machine.freeze_of(firing, now) => {
+            format!("it waits for the end of {}", window(freeze))
+        }
+        (_, Target::Ping(..)) => format!("it waits for a ping until {}", timestamp_text(firing.begin_by)),
         (Phase::Waiting { until }, _) if *until > now => {
             format!("attempt {next} starts at {}", timestamp_text(*until))
         }
         (_, Target::Queue(target)) => queue_reason(machine, firing, target, now, lacks_worker),
         (_, Target::Command(command)) => queue_reason(machine, firing, &command.queue, now, lacks_worker),
+        (_, Target::Backup(..)) => "no node has started it yet".to_owned(),
         (_, Target::Webhook(webhook)) => {
             let closed = hosts.iter().find(|host| host.host == webhook.host() && host.state == "open");
             match closed {
@@ -54,6 +60,13 @@ pub(crate) fn waiting_reason(
             }
         }
     }
+}
+
+/// Describes a freeze: `the freeze db-move ("new disks"), from 2026-… until 2026-…`.
+pub(crate) fn window(window: &Maintenance) -> String {
+    let note = if window.note.is_empty() { String::new() } else { format!(" (\"{}\")", window.note) };
+    let (from, until) = (timestamp_text(window.from), timestamp_text(window.until));
+    format!("the {} {}{note}, from {from} until {until}", window.kind.as_str(), window.name)
 }
 
 /// Describes why a firing in a queue has no lease. See [`waiting_reason`] for `lacks_worker`.

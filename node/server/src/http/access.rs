@@ -5,9 +5,11 @@
 
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request};
 use axum::http::{Extensions, Method};
+use campanile_core::format;
 use campanile_core::token::{Access, Scope};
 use serde_json::{Value, json};
 
+use super::App;
 use crate::auth::Principal;
 use campanile_api::problem::{Code, Problem};
 
@@ -23,6 +25,8 @@ enum Needs {
     Write,
     Metrics,
     Admin,
+    /// The scope `admin` or `backup`.
+    Backup,
     /// A worker scope for the queue in the path.
     WorkerOfQueue,
     /// Any worker scope. The handler checks the queue of the lease.
@@ -34,6 +38,8 @@ enum Needs {
 enum Area {
     /// The namespace in the path.
     Namespace,
+    /// The namespace that the name in the path begins with, such as `shop` of `shop.db`. Otherwise all.
+    Prefix,
     /// Several namespaces. The handler shows and changes only those of the user.
     Filtered,
     /// None. Users of all namespaces can call it.
@@ -48,6 +54,13 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("GET /v1/openapi.json", Needs::Token, Area::Shared),
     ("POST /v1/session", Needs::Nothing, Area::Shared),
     ("DELETE /v1/session", Needs::Nothing, Area::Shared),
+    ("GET /v1/session/provider", Needs::Nothing, Area::Shared),
+    ("POST /v1/session/authorize", Needs::Nothing, Area::Shared),
+    ("POST /v1/session/callback", Needs::Nothing, Area::Shared),
+    ("POST /v1/session/device", Needs::Nothing, Area::Shared),
+    ("POST /v1/session/device/token", Needs::Nothing, Area::Shared),
+    ("POST /v1/session/refresh", Needs::Nothing, Area::Shared),
+    ("POST /v1/session/revoke", Needs::Nothing, Area::Shared),
     ("GET /v1/whoami", Needs::Token, Area::Shared),
     ("GET /v1/schedules", Needs::Read, Area::Filtered),
     ("GET /v1/schedules/{namespace}/{name}", Needs::Read, Area::Namespace),
@@ -97,21 +110,35 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("GET /v1/verify", Needs::Read, Area::Filtered),
     ("GET /v1/audit", Needs::Read, Area::Filtered),
     ("POST /v1/notify/test", Needs::Operate, Area::Filtered),
-    // A change to a calendar moves the schedules of all namespaces that use it.
+    ("POST /v1/schedules/{namespace}/{name}/ping", Needs::Operate, Area::Namespace),
+    ("POST /v1/schedules/{namespace}/{name}/ping_url", Needs::Operate, Area::Namespace),
+    ("GET /v1/freezes", Needs::Read, Area::Filtered),
+    ("PUT /v1/freezes/{name}", Needs::Operate, Area::Prefix),
+    ("DELETE /v1/freezes/{name}", Needs::Operate, Area::Prefix),
+    ("GET /v1/silences", Needs::Read, Area::Filtered),
+    ("PUT /v1/silences/{name}", Needs::Operate, Area::Prefix),
+    ("DELETE /v1/silences/{name}", Needs::Operate, Area::Prefix),
+    ("GET /v1/namespaces", Needs::Read, Area::Filtered),
+    ("PUT /v1/namespaces/{name}/limits", Needs::Admin, Area::Cluster),
+    ("GET /v1/recipients", Needs::Read, Area::Filtered),
+    ("PUT /v1/recipients", Needs::Write, Area::Cluster),
+    ("DELETE /v1/recipients", Needs::Write, Area::Cluster),
+    ("PUT /v1/recipients/{namespace}", Needs::Write, Area::Namespace),
+    ("DELETE /v1/recipients/{namespace}", Needs::Write, Area::Namespace),
     ("GET /v1/calendars", Needs::Read, Area::Shared),
     ("GET /v1/calendars/{name}", Needs::Read, Area::Shared),
-    ("PUT /v1/calendars/{name}", Needs::Write, Area::Cluster),
-    ("DELETE /v1/calendars/{name}", Needs::Write, Area::Cluster),
-    ("GET /v1/secrets", Needs::Read, Area::Cluster),
-    ("GET /v1/secrets/{name}", Needs::Read, Area::Cluster),
-    ("PUT /v1/secrets/{name}", Needs::Write, Area::Cluster),
-    ("DELETE /v1/secrets/{name}", Needs::Write, Area::Cluster),
+    ("PUT /v1/calendars/{name}", Needs::Write, Area::Prefix),
+    ("DELETE /v1/calendars/{name}", Needs::Write, Area::Prefix),
+    ("GET /v1/secrets", Needs::Read, Area::Filtered),
+    ("GET /v1/secrets/{name}", Needs::Read, Area::Prefix),
+    ("PUT /v1/secrets/{name}", Needs::Write, Area::Prefix),
+    ("DELETE /v1/secrets/{name}", Needs::Write, Area::Prefix),
     ("GET /v1/queues", Needs::Read, Area::Filtered),
     ("GET /v1/queues/{name}", Needs::Read, Area::Filtered),
-    ("PUT /v1/queues/{name}", Needs::Write, Area::Cluster),
-    ("DELETE /v1/queues/{name}", Needs::Write, Area::Cluster),
-    ("POST /v1/queues/{name}/pause", Needs::Operate, Area::Cluster),
-    ("POST /v1/queues/{name}/resume", Needs::Operate, Area::Cluster),
+    ("PUT /v1/queues/{name}", Needs::Write, Area::Prefix),
+    ("DELETE /v1/queues/{name}", Needs::Write, Area::Prefix),
+    ("POST /v1/queues/{name}/pause", Needs::Operate, Area::Prefix),
+    ("POST /v1/queues/{name}/resume", Needs::Operate, Area::Prefix),
     ("POST /v1/queues/{name}/lease", Needs::WorkerOfQueue, Area::Filtered),
     ("POST /v1/queues/{name}/settle", Needs::WorkerOfQueue, Area::Filtered),
     ("DELETE /v1/queues/{name}/workers/{worker}", Needs::WorkerOfQueue, Area::Shared),
@@ -126,7 +153,7 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("DELETE /v1/cluster/nodes/{id}", Needs::Admin, Area::Cluster),
     ("POST /v1/cluster/transfer", Needs::Admin, Area::Cluster),
     ("POST /v1/cluster/accept-clock", Needs::Admin, Area::Cluster),
-    ("GET /v1/backup", Needs::Admin, Area::Cluster),
+    ("GET /v1/backup", Needs::Backup, Area::Cluster),
     ("POST /v1/restore", Needs::Admin, Area::Cluster),
     ("GET /v1/tokens", Needs::Admin, Area::Cluster),
     ("POST /v1/tokens", Needs::Admin, Area::Cluster),
@@ -144,7 +171,7 @@ impl Needs {
             Self::Operate => Scope::Operate,
             Self::Write => Scope::Write,
             Self::Metrics => Scope::Metrics,
-            Self::Admin => Scope::Admin,
+            Self::Admin | Self::Backup => Scope::Admin,
             Self::WorkerOfQueue => Scope::Worker(Some(queue.into())),
             Self::AnyWorker => Scope::Worker(None),
         })
@@ -153,7 +180,11 @@ impl Needs {
     /// Returns true if the access includes the needed scope. For [`Needs::AnyWorker`], each worker scope is enough.
     fn is_met(self, access: &Access, scope: &Scope) -> bool {
         let is_worker = |own: &Scope| matches!(own, Scope::Worker(_) | Scope::Admin);
-        if self == Self::AnyWorker { access.scopes.iter().any(is_worker) } else { access.allows(scope) }
+        match self {
+            Self::AnyWorker => access.scopes.iter().any(is_worker),
+            Self::Backup => access.allows(&Scope::Backup(format::Needs)),
+            _ => access.allows(scope),
+        }
     }
 }
 
@@ -161,7 +192,7 @@ impl Needs {
 ///
 /// # Errors
 /// `forbidden` if not; `unauthenticated` if the request has no user and needs one.
-pub(crate) async fn authorize(request: Request) -> Result<Request, Problem> {
+pub(crate) async fn authorize(app: &App, request: Request) -> Result<Request, Problem> {
     // Paths and methods that do not exist have no rule. The router answers them with 404 and 405.
     let Some((needs, area)) = rule_of(&request) else { return Ok(request) };
     let (mut parts, body) = request.into_parts();
@@ -171,7 +202,7 @@ pub(crate) async fn authorize(request: Request) -> Result<Request, Problem> {
         let mut parameters = parameters.iter().flat_map(RawPathParams::iter);
         parameters.find(|(own, _)| *own == name).map_or("", |(_, value)| value)
     };
-    check(&parts.extensions, needs, area, parameter)?;
+    check(app, &parts.extensions, needs, area, parameter)?;
     Ok(Request::from_parts(parts, body))
 }
 
@@ -194,6 +225,7 @@ fn rule(method: &str, route: &str) -> Option<(Needs, Area)> {
 }
 
 fn check<'a>(
+    app: &App,
     extensions: &Extensions,
     needs: Needs,
     area: Area,
@@ -210,11 +242,13 @@ fn check<'a>(
     {
         let own: Vec<String> = user.access.scopes.iter().map(ToString::to_string).collect();
         let (name, own) = (&user.name, own.join(", "));
-        let detail = format!("{name} needs the scope {needed} for this request, and has {own}");
+        let or = if needs == Needs::Backup { " or backup" } else { "" };
+        let detail = format!("{name} needs the scope {needed}{or} for this request, and has {own}");
         return Err(Problem::new(Code::Forbidden, detail));
     }
     match area {
         Area::Namespace => user.check_namespace(parameter("namespace")),
+        Area::Prefix => user.check_prefix(&app.service.cluster_handle().state(), parameter("name")),
         Area::Cluster => user.check_all_namespaces("this request"),
         Area::Filtered | Area::Shared => Ok(()),
     }
@@ -231,8 +265,15 @@ pub(crate) fn describe(method: &str, route: &str, operation: &mut Value) {
         None => "Needs a token with any scope.".to_owned(),
         Some(scope) => {
             operation["x-scope"] = json!(scope.to_string());
-            let all = if area == Area::Cluster { " for all namespaces" } else { "" };
-            format!("Needs the scope `{scope}`{all}.")
+            let or = if needs == Needs::Backup { " or `backup`" } else { "" };
+            let all = match area {
+                Area::Cluster => " for all namespaces",
+                Area::Prefix => {
+                    " for all namespaces, or for the one that the name begins with (`shop` of `shop.db`)"
+                }
+                Area::Namespace | Area::Filtered | Area::Shared => "",
+            };
+            format!("Needs the scope `{scope}`{or}{all}.")
         }
     };
     let description = match operation["description"].as_str() {

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use axum::extract::State;
 use campanile_core::command::Operation;
+use campanile_core::definition::ScheduleName;
 
 use super::App;
 use super::query::QueryParams;
@@ -12,6 +13,7 @@ use crate::history::AuditFilter;
 use crate::service::audit::ACTIONS;
 use campanile_api::audit::AuditEntry;
 use campanile_api::page::Page;
+use campanile_api::problem::Problem;
 
 /// The values of `operation`.
 pub(super) static OPERATIONS: LazyLock<Vec<&'static str>> =
@@ -26,6 +28,7 @@ pub(super) static OPERATIONS: LazyLock<Vec<&'static str>> =
     params(
         ("user" = Option<String>, Query, description = "Only requests of this user, such as the name of a token."),
         ("namespace" = Option<String>, Query, description = "Only requests that changed schedules in this namespace."),
+        ("schedule" = Option<String>, Query, description = "Only requests that changed this schedule, `namespace/name`."),
         ("operation" = Option<String>, Query, description = "Only this operation, such as `put_schedule` or `take_backup`."),
         ("since" = Option<String>, Query, description = "Only requests at this time or later."),
         ("until" = Option<String>, Query, description = "Only requests before this time."),
@@ -40,6 +43,14 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
     let filter = AuditFilter {
         user: params.one("user")?,
         namespaces: params.namespaces()?,
+        schedule: params.one("schedule")?.map(|name| ScheduleName::parse(&name)).transpose().map_err(
+            |bad| {
+                Problem::bad_request(format!(
+                    "schedule must be namespace/name: its {} {}",
+                    bad.segment, bad.why
+                ))
+            },
+        )?,
         operation: params.enum_value("operation", &OPERATIONS)?,
         since: params.instant("since")?,
         until: params.instant("until")?,

@@ -10,6 +10,7 @@ use super::App;
 use super::preconditions::{precondition, single_header};
 use super::query::{NoParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, read_state, with_etag};
+use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::calendars::no_such_calendar;
 use crate::service::write::Caller;
@@ -87,7 +88,7 @@ pub(crate) async fn put(
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
-    let dry_run = params.flag("dry_run")?;
+    let (dry_run, visible) = (params.flag("dry_run")?, params.visible_namespaces());
     params.reject_unknown()?;
     check_name(&name)?;
     let condition = precondition(&headers)?;
@@ -97,7 +98,7 @@ pub(crate) async fn put(
         .run_blocking_for_write(move |service| read_calendar(&body, is_ical, service.now()))
         .await?;
     if dry_run {
-        return ok(&app.service.dry_run_put_calendar(name, condition, calendar, notes).await?);
+        return ok(&app.service.dry_run_put_calendar(name, condition, calendar, notes, visible).await?);
     }
     let written = app.service.put_calendar(&caller, &name, condition, (calendar, notes)).await?;
     Ok(response::written(&name, &written))
@@ -129,10 +130,11 @@ pub(crate) async fn delete(
     State(app): State<App>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
+    Extension(principal): Extension<Principal>,
     _: NoParams,
     headers: HeaderMap,
 ) -> ApiResult {
-    app.service.delete_calendar(&caller, &name, precondition(&headers)?).await?;
+    app.service.delete_calendar(&caller, &name, precondition(&headers)?, principal.namespaces()).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

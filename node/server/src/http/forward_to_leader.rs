@@ -56,7 +56,7 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
     if let Err(problem) = operations::check_media_type(operation, &request) {
         return problem_response(&problem);
     }
-    if NOT_FORWARDED.contains(&request.uri().path()) {
+    if NOT_FORWARDED.contains(&request.uri().path()) || request.uri().path().starts_with("/v1/session/") {
         return next.run(request).await;
     }
     let is_of_holder = is_lease_request(request.uri().path());

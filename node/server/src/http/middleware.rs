@@ -29,19 +29,27 @@ pub(super) async fn run_for_user(State(app): State<App>, request: Request, next:
             Err(problem) => return problem_response(&problem),
             Ok(in_progress) => in_progress,
         };
-        let response = match access::authorize(request).await {
-            Err(problem) => problem_response(&problem),
-            Ok(request) => forward_to_leader::forward_writes(app, request, next).await,
-        };
-        serve::busy_until_sent(in_progress, response)
+        serve::busy_until_sent(in_progress, authorize_and_run(app, request, next).await)
     };
     run(app, request, handler).await
+}
+
+/// Runs a request that this node has made for a user, such as that of a ping URL.
+pub(super) async fn run_own(State(app): State<App>, request: Request, next: Next) -> Response {
+    authorize_and_run(&app, request, next).await
+}
+
+async fn authorize_and_run(app: &App, request: Request, next: Next) -> Response {
+    match access::authorize(app, request).await {
+        Err(problem) => problem_response(&problem),
+        Ok(request) => forward_to_leader::forward_writes(app, request, next).await,
+    }
 }
 
 /// Authorizes and runs a request that another node has authenticated.
 pub(super) async fn run_forwarded(State(app): State<App>, request: Request, next: Next) -> Response {
     let handler = pin!(async {
-        match access::authorize(request).await {
+        match access::authorize(&app, request).await {
             Err(problem) => problem_response(&problem),
             Ok(request) => next.run(request).await,
         }
@@ -69,6 +77,8 @@ async fn run<F: Future<Output = Response>>(
     headers::add_to(response.headers_mut());
     let (took, status) = (started.elapsed(), response.status().as_u16());
     let route = route.as_ref().map_or("unknown", MatchedPath::as_str);
+    // The path of a ping is a secret.
+    let path = if path.starts_with("/ping/") { route } else { &path };
     tracing::debug!(%method, path, route, status, took_us = took.as_micros(), "request answered");
     if let Some(observer) = &app.observer {
         observer(&RequestInfo { method: known_method(&method), route, status, took });

@@ -46,6 +46,19 @@ impl Principal {
         Err(Problem::new(Code::Forbidden, detail))
     }
 
+    /// Fails unless the user has access to all namespaces, or to the one that a name begins with.
+    pub(crate) fn check_prefix(&self, machine: &Machine, name: &str) -> Result<(), Problem> {
+        if self.namespaces().owns(machine, name) {
+            return Ok(());
+        }
+        let own = self.access.namespaces.join(".\" or \"");
+        let detail = format!(
+            "{name:?} does not belong to a namespace of {}: use a name that begins with \"{own}.\"",
+            self.name
+        );
+        Err(Problem::new(Code::Forbidden, detail))
+    }
+
     /// Fails if the user has no access to the schedule of a firing.
     pub(crate) async fn check_firing(&self, app: &App, id: FiringId) -> Result<(), Problem> {
         // Workers ask for each lease, so the usual case does not switch threads.

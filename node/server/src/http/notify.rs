@@ -1,16 +1,28 @@
-//! `/v1/notify`: tests the notifications to people.
+//! `/v1/recipients` and `/v1/notify`: who gets messages, and test messages to them.
 
 use axum::Extension;
 use axum::body::Bytes;
-use axum::extract::State;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
 
 use super::App;
 use super::body::read_json;
+use super::preconditions::precondition;
 use super::query::NoParams;
-use super::response::{ApiResult, ok};
+use super::response::{self, ApiResult, ok, read_state};
 use crate::auth::Principal;
-use campanile_api::notify::{NotifyTestRequest, NotifyTestResponse};
+use crate::service::Consistency;
+use crate::service::write::Caller;
+use campanile_api::notify::{Notify, NotifyTestRequest, NotifyTestResponse, Recipients, RecipientsRequest};
 use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::queue::check_name;
+use campanile_core::token::Scope;
+
+/// The parts of a write.
+type Write = (Extension<Caller>, Extension<Principal>, NoParams, HeaderMap);
 
 /// Send a test message.
 ///
@@ -33,5 +45,113 @@ pub(crate) async fn test(
         (None, Some(namespace)) => principal.check_namespace(namespace)?,
         (None, None) => principal.check_all_namespaces("a message to the recipients of the cluster")?,
     }
+    if let Some(settings) = &request.notify {
+        if !principal.access.allows(&Scope::Write) {
+            let detail = format!("{} needs the scope write to choose the recipients", principal.name);
+            return Err(Problem::new(Code::Forbidden, detail).into());
+        }
+        app.service.check_recipients("/notify", None, settings, &principal.namespaces())?;
+    }
     ok(&app.service.test_notification(&request).await?)
+}
+
+/// List the recipients of namespaces and the cluster.
+#[utoipa::path(
+    get, path = "/v1/recipients", operation_id = "list_recipients", tag = "namespaces",
+    params(("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`.")),
+    responses((status = 200, description = "All recipients of the user's namespaces.", body = Page<Recipients>)),
+)]
+pub(crate) async fn list(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    consistency: Consistency,
+) -> ApiResult {
+    read_state(&app, consistency, move |service, machine| {
+        Ok(Page { items: service.recipients(machine, &principal.namespaces()), next_page_token: None })
+    })
+    .await
+}
+
+/// Set the recipients of the cluster.
+///
+/// They get the messages about schedules for which neither the schedule nor its namespace names any. Recipients in the configuration
+/// of the nodes get them too.
+#[utoipa::path(
+    put, path = "/v1/recipients", operation_id = "put_cluster_recipients", tag = "namespaces",
+    params(("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`.")),
+    request_body = Notify,
+    responses(
+        (status = 200, description = "Replaced or unchanged.", body = Recipients),
+        (status = 201, description = "Created.", body = Recipients),
+    ),
+)]
+pub(crate) async fn put_of_cluster(State(app): State<App>, write: Write, body: Bytes) -> ApiResult {
+    set(&app, None, write, Some(body)).await
+}
+
+/// Remove the recipients of the cluster.
+///
+/// Those in the configuration of the nodes stay.
+#[utoipa::path(
+    delete, path = "/v1/recipients", operation_id = "delete_cluster_recipients", tag = "namespaces",
+    params(("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`.")),
+    responses((status = 204, description = "The API has none.")),
+)]
+pub(crate) async fn delete_of_cluster(State(app): State<App>, write: Write) -> ApiResult {
+    set(&app, None, write, None).await
+}
+
+/// Set the recipients of a namespace.
+///
+/// They get the messages about its schedules that name no recipients. Recipients in the configuration
+/// of the nodes get them too.
+#[utoipa::path(
+    put, path = "/v1/recipients/{namespace}", operation_id = "put_recipients", tag = "namespaces",
+    params(("namespace" = String, Path), ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`.")),
+    request_body = Notify,
+    responses(
+        (status = 200, description = "Replaced or unchanged.", body = Recipients),
+        (status = 201, description = "Created.", body = Recipients),
+    ),
+)]
+pub(crate) async fn put(
+    State(app): State<App>,
+    Path(namespace): Path<String>,
+    write: Write,
+    body: Bytes,
+) -> ApiResult {
+    set(&app, Some(&namespace), write, Some(body)).await
+}
+
+/// Remove the recipients of a namespace.
+///
+/// Those in the configuration of the nodes stay.
+#[utoipa::path(
+    delete, path = "/v1/recipients/{namespace}", operation_id = "delete_recipients", tag = "namespaces",
+    params(("namespace" = String, Path), ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`.")),
+    responses((status = 204, description = "The API has none.")),
+)]
+pub(crate) async fn delete(State(app): State<App>, Path(namespace): Path<String>, write: Write) -> ApiResult {
+    set(&app, Some(&namespace), write, None).await
+}
+
+async fn set(
+    app: &App,
+    namespace: Option<&str>,
+    (caller, principal, _, headers): Write,
+    body: Option<Bytes>,
+) -> ApiResult {
+    namespace.map(|namespace| check_name("namespace", namespace)).transpose()?;
+    let settings = match body {
+        Some(body) => Some(read_json(app, body, read::<RecipientsRequest>).await?.0),
+        None => None,
+    };
+    let (is_put, user) = (settings.is_some(), principal.namespaces());
+    let written =
+        app.service.set_recipients(&caller, namespace, precondition(&headers)?, settings, &user).await?;
+    Ok(if is_put {
+        response::written(namespace.unwrap_or_default(), &written)
+    } else {
+        StatusCode::NO_CONTENT.into_response()
+    })
 }

@@ -19,13 +19,14 @@ use super::response::{self, ApiResult, json, ok, search_ledger, with_etag};
 use crate::auth::Principal;
 use crate::reports::as_of::AsOf;
 use crate::schedule_lookup::schedule_not_found;
-use crate::service::schedule_view::Detail;
+use crate::service::schedule_view::{Detail, add_recent};
 use crate::service::schedules::WrittenSchedule;
 use crate::service::write::Caller;
 use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::diff::ScheduleDryRun;
 use campanile_api::firing::Firing;
+use campanile_api::merge_patch::replacing_payload;
 use campanile_api::object_reader::read;
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
@@ -44,6 +45,7 @@ fn as_of(params: &mut QueryParams) -> Result<Option<AsOf>, Problem> {
     get, path = "/v1/schedules/{namespace}/{name}", operation_id = "get_schedule", tag = "schedules",
     params(
         ("namespace" = String, Path), ("name" = String, Path),
+        ("recent" = Option<bool>, Query, description = "`true` adds the last results, as `status.recent`."),
         ("as_of" = Option<String>, Query, description = "The schedule at this time or log index, by its name at that time."),
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
@@ -59,6 +61,7 @@ pub(crate) async fn get(
     mut params: QueryParams,
 ) -> ApiResult {
     let (consistency, as_of) = (params.consistency()?, as_of(&mut params)?);
+    let recent = params.flag("recent")?;
     params.reject_unknown()?;
     if let Some(as_of) = as_of {
         return search_ledger(&app, consistency, move |service, machine| {
@@ -69,8 +72,11 @@ pub(crate) async fn get(
     let machine = app.service.read(consistency).await?;
     let response = app.service.run_short_read(move |service| {
         let schedule = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;
-        let shown = json(StatusCode::OK, &service.view(&machine, schedule, Detail::Full));
-        Ok(with_etag(shown, schedule.updated_index))
+        let mut shown = service.view(&machine, schedule, Detail::Full);
+        if recent {
+            add_recent(&machine, &mut shown);
+        }
+        Ok(with_etag(json(StatusCode::OK, &shown), schedule.updated_index))
     });
     Ok(response.await?)
 }
@@ -139,6 +145,7 @@ pub(crate) enum PutAnswer {
     patch, path = "/v1/schedules/{namespace}/{name}", operation_id = "patch_schedule", tag = "schedules",
     params(
         ("namespace" = String, Path), ("name" = String, Path),
+        ("payload" = Option<String>, Query, description = "`merge` (default), or `replace` to replace the whole payload."),
         ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
     ),
     request_body(content((serde_json::Value = "application/merge-patch+json"), (serde_json::Value = "application/json"))),
@@ -149,11 +156,14 @@ pub(crate) async fn patch(
     Extension(principal): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     SchedulePath(name): SchedulePath,
-    _: NoParams,
+    mut params: QueryParams,
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
+    let replaces = params.enum_value("payload", &["merge", "replace"])? == Some("replace");
+    params.reject_unknown()?;
     let change = app.service.run_blocking_for_write(move |_| JsonBody::parse(&body)).await?;
+    let change = if replaces { replacing_payload(change) } else { change };
     let (condition, namespaces) = (precondition(&headers)?, principal.namespaces());
     let written = app.service.patch(&caller, name.clone(), condition, Arc::new(change), &namespaces).await?;
     written_response(&app, &name, written).await

@@ -1,4 +1,4 @@
-//! `/v1/secrets`: manages the secrets that sign webhook requests. Responses never contain their text.
+//! `/v1/secrets`: manages secrets. Responses never contain their text.
 
 use axum::Extension;
 use axum::body::Bytes;
@@ -11,6 +11,7 @@ use super::body::read_json;
 use super::preconditions::precondition;
 use super::query::{NoParams, QueryParams};
 use super::response::{self, ApiResult, json, read_state, with_etag};
+use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::secrets::no_such_secret;
 use crate::service::write::Caller;
@@ -29,10 +30,11 @@ use campanile_api::secret::{Secret, SecretRequest, check_secret_name};
     responses((status = 200, description = "A page of secrets.", body = Page<Secret>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
-    let (limit, page_token) = (params.limit()?, params.one("page_token")?);
+    let (limit, page_token, visible) =
+        (params.limit()?, params.one("page_token")?, params.visible_namespaces());
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
-        service.secrets(machine, limit, page_token.as_deref())
+        service.secrets(machine, &visible, limit, page_token.as_deref())
     })
     .await
 }
@@ -58,7 +60,7 @@ pub(crate) async fn get(
 
 /// Create a secret or replace its text.
 ///
-/// The previous text also signs requests for some time, so that receivers can switch to the new one.
+/// Attempts that start later get the new text. The previous one also signs requests for some time, so that receivers can switch to the new one.
 #[utoipa::path(
     put, path = "/v1/secrets/{name}", operation_id = "put_secret", tag = "secrets",
     params(
@@ -89,7 +91,7 @@ pub(crate) async fn put(
 
 /// Delete a secret.
 ///
-/// Fails if a schedule uses the secret. Succeeds if the secret does not exist.
+/// Fails if a schedule or a list of recipients uses the secret. Succeeds if the secret does not exist.
 #[utoipa::path(
     delete, path = "/v1/secrets/{name}", operation_id = "delete_secret", tag = "secrets",
     params(
@@ -102,9 +104,10 @@ pub(crate) async fn delete(
     State(app): State<App>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
+    Extension(principal): Extension<Principal>,
     _: NoParams,
     headers: HeaderMap,
 ) -> ApiResult {
-    app.service.delete_secret(&caller, &name, precondition(&headers)?).await?;
+    app.service.delete_secret(&caller, &name, precondition(&headers)?, principal.namespaces()).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -6,12 +6,12 @@
 //! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
 //! in memory. So a new leader can repeat a message, but none is lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{Operation, RemoveNotices};
-use campanile_core::definition::NoticeKind;
+use campanile_core::definition::{NoticeKind, NotifySettings};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
@@ -28,7 +28,7 @@ use crate::dispatch::response_verdict::not_before;
 use crate::history::HistoryStore;
 use crate::metrics::{Metrics, NotificationResult};
 use crate::notify::message::{UnsentNotice, compose};
-use crate::notify::{Notifier, Recipient, SendError};
+use crate::notify::{Notifier, Recipient, SendError, silence};
 
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 16;
@@ -36,6 +36,8 @@ const MAX_CONCURRENT: usize = 16;
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait that a recipient can ask for.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
+/// How often a message is repeated at least.
+const MIN_RETRIES: u32 = 5;
 /// Maximum number of notices that one log entry removes.
 const REMOVED_AT_ONCE: usize = 1_000;
 /// Number of notices that are grouped directly on an async worker. More take milliseconds.
@@ -90,7 +92,7 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
         self.report_dropped(&view);
         if !view.notices().is_empty() {
             let now = self.clock.now().max(view.clock());
-            let outbox = run_blocking_if(view.notices().len() > INLINE, || self.group(&view));
+            let outbox = run_blocking_if(view.notices().len() > INLINE, || self.group(&view, now));
             self.remove(outbox.done).await;
             let due = self.due(outbox.unsent, now);
             self.send(&view, due, now).await;
@@ -115,8 +117,8 @@ impl<O: LeaderHandle> NotificationTask<O> {
         }
     }
 
-    /// Groups the notices by recipient.
-    fn group(&mut self, view: &Machine) -> Outbox {
+    /// Groups the notices by recipient. Those that a silence mutes stay in the state.
+    fn group(&mut self, view: &Machine, now: Timestamp) -> Outbox {
         let notices = view.notices();
         self.recipients.retain(|_, state| state.is_needed());
         for recipient in self.recipients.values_mut() {
@@ -125,9 +127,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
             });
         }
         let mut outbox = Outbox::default();
-        for notice in notices.iter() {
+        for notice in notices.iter().filter(|notice| !silence::is_muted(view, notice, now)) {
             let mut is_done = true;
-            for recipient in self.recipients_of(notice) {
+            for recipient in self.recipients_of(view, notice) {
                 let accepted = self.recipients.get(&recipient).map_or(0, |state| state.accepted_of(notice));
                 if notice.count > accepted {
                     is_done = false;
@@ -142,11 +144,18 @@ impl<O: LeaderHandle> NotificationTask<O> {
         outbox
     }
 
-    fn recipients_of(&self, notice: &Notice) -> Vec<Recipient> {
-        let settings = self.notifier.settings(Some(notice.schedule.namespace()), notice.notify.as_deref());
+    fn recipients_of(&self, view: &Machine, notice: &Notice) -> BTreeSet<Recipient> {
         let settings =
-            settings.map(|(_, settings)| settings).filter(|settings| settings.includes(notice.kind));
-        settings.map(|settings| self.notifier.recipients(settings)).unwrap_or_default()
+            self.notifier.settings(view, Some(notice.schedule.namespace()), notice.notify.as_deref());
+        let settings =
+            settings.filter(|_| !silence::is_obsolete(view, notice)).into_iter().flat_map(|(_, all)| all);
+        let is_wanted = |settings: &&NotifySettings| {
+            let is_early = |least| (1..least).contains(&notice.in_a_row.0);
+            settings.includes(notice.kind) && !settings.after_failures.0.is_some_and(is_early)
+        };
+        let mut recipients = self.notifier.recipients(view, settings.filter(is_wanted));
+        recipients.retain(|recipient| self.notifier.can_reach(recipient));
+        recipients
     }
 
     /// Returns the messages to send now. The others wait for more events, or until the recipient's gap ends.
@@ -209,8 +218,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 (pace.gap, NotificationResult::Sent)
             }
             Err(SendError { why: error, is_permanent, retry_after }) => {
-                let is_over =
-                    is_permanent || oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
+                // After a long silence, a notice is old at its first try.
+                let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
+                let is_over = is_permanent || (is_old && state.failures >= MIN_RETRIES);
                 if is_over {
                     tracing::error!(%recipient, error, notices = unsent.len(), "giving up on a notification");
                 } else if state.failures == 0 {

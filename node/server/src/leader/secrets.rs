@@ -23,6 +23,8 @@ use crate::secret_cipher::SecretCipher;
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of secrets in one log entry. They take up to 50 KB, and an entry can have 100 KiB.
 const BATCH: usize = 100;
+/// No further secret joins a log entry whose texts have this many bytes.
+const BATCH_BYTES: usize = 48 * 1024;
 
 /// Returns true if all nodes have the key that encrypts.
 type CheckNodes = dyn Fn() -> BoxFuture<'static, bool> + Send + Sync;
@@ -46,7 +48,22 @@ impl SecretKeys {
     /// Returns the next secrets to encrypt again. Leaves out those that this node cannot decrypt.
     fn outdated(&self, machine: &Machine) -> Vec<ReencryptedSecret> {
         let outdated = machine.secrets_after(None).filter(|(_, secret)| !self.cipher.is_current(secret));
-        outdated.filter_map(|(name, secret)| self.reencrypt(name, secret)).take(BATCH).collect()
+        let mut bytes = 0;
+        let fits = |secret: &ReencryptedSecret| {
+            let had_room = bytes < BATCH_BYTES;
+            bytes += secret
+                .previous
+                .iter()
+                .chain([&secret.current])
+                .map(|text| text.expose().len())
+                .sum::<usize>();
+            had_room
+        };
+        outdated
+            .filter_map(|(name, secret)| self.reencrypt(name, secret))
+            .take(BATCH)
+            .take_while(fits)
+            .collect()
     }
 
     fn reencrypt(&self, name: &Arc<str>, secret: &Secret) -> Option<ReencryptedSecret> {

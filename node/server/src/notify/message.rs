@@ -92,9 +92,10 @@ const fn rank(kind: NoticeKind) -> u8 {
         NoticeKind::Waiting(_) => 2,
         NoticeKind::Missing => 3,
         NoticeKind::Skipped | NoticeKind::TooLate(_) => 4,
-        NoticeKind::Late => 5,
-        NoticeKind::Recovered => 6,
-        NoticeKind::Served(_) => 7,
+        NoticeKind::Slow(_) => 5,
+        NoticeKind::Late => 6,
+        NoticeKind::Recovered => 7,
+        NoticeKind::Served(_) => 8,
     }
 }
 
@@ -117,6 +118,10 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
             let failing: Vec<String> = failing.map(|(name, _)| name.to_string()).collect();
             (!failing.is_empty()).then(|| format!("it still fails on {}", workers(&failing)))
         }
+        NoticeKind::Slow(_) => {
+            let expected = definition.and_then(|definition| definition.policy.expect_duration.0);
+            expected.map(|expected| format!("a run has taken more than {expected}, and was not stopped"))
+        }
         NoticeKind::Late | NoticeKind::WorkerAway(_) | NoticeKind::Served(_) => None,
     };
     NotifyEvent {
@@ -124,6 +129,8 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
         kind: notice.kind.as_str().into(),
         workers: notice.workers.0.iter().map(ToString::to_string).collect(),
         count: unsent.count,
+        in_a_row: Some(notice.in_a_row.0)
+            .filter(|all| notice.kind == NoticeKind::Failed && u64::from(*all) > unsent.count),
         reason,
         first_at: Rfc3339(notice.first_at),
         last_at: Rfc3339(notice.last_at),
@@ -197,6 +204,7 @@ fn subject(unsent: &[UnsentNotice], events: &[NotifyEvent]) -> String {
             NoticeKind::Missing => "missing",
             NoticeKind::Skipped | NoticeKind::TooLate(_) => "skipped runs",
             NoticeKind::Late => "late",
+            NoticeKind::Slow(_) => "slow",
             NoticeKind::Recovered => "recovered",
             NoticeKind::Served(_) => "no longer waiting",
         };
@@ -220,6 +228,7 @@ pub(super) fn headline(event: &NotifyEvent) -> String {
         "failed" if state == "timed_out" => format!("timed out{times}{place}"),
         "failed" if state == "unknown" && *count == 1 => format!("has an unknown result{place}"),
         "failed" => format!("failed{times}{place}"),
+        "slow" => format!("is slow{place}"),
         "missing" => "is missing".to_owned(),
         "skipped" if *count == 1 => "skipped a run".to_owned(),
         "skipped" => format!("skipped {count} runs"),
@@ -278,6 +287,9 @@ fn text(message: &NotifyMessage) -> String {
         }
         if let Some(firing) = event.firing.as_ref().filter(|firing| firing.attempts.len() > 1) {
             let _ = writeln!(text, "  attempts        {}", firing.attempts.len());
+        }
+        if let Some(failures) = event.in_a_row {
+            let _ = writeln!(text, "  in a row        {failures} failures");
         }
         if let Some(lines) = last_lines(event) {
             let _ = writeln!(text, "  last lines of the output:\n    | {}", lines.replace('\n', "\n    | "));

@@ -101,7 +101,7 @@ fn requests(key: &str, message: &NotifyMessage, shared: &mut BTreeSet<String>) -
         shared.extend(
             others
                 .iter()
-                .filter(|event| !matches!(event.kind.as_str(), "late" | "skipped"))
+                .filter(|event| !matches!(event.kind.as_str(), "late" | "skipped" | "slow"))
                 .map(|event| dedup_key(cluster, event)),
         );
     }

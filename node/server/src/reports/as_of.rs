@@ -122,7 +122,7 @@ impl<'a> PastState<'a> {
             until: standing.until().map(Rfc3339),
             next,
             watermark: Rfc3339(watermark),
-            text: describe::describe(&definition.specs, &definition.exclude, &mut self.texts),
+            text: describe::describe_definition(definition, &mut self.texts),
         };
         Ok(ScheduleAsOf {
             namespace: name.namespace().to_owned(),

@@ -17,12 +17,14 @@ mod verdict;
 
 use campanile_core::definition::ScheduleName;
 use campanile_core::machine::Machine;
+use campanile_core::maintenance::{Maintenance, MaintenanceKind};
 use campanile_core::time::Timestamp;
 
 use super::Reports;
 use crate::history::occurrence::{ActiveDefinition, OccurrenceRecord, SkipRecord};
 use crate::history::pending::waiting_reason;
 use crate::history::schedule_state::ScheduleAt;
+use campanile_api::after::PeriodStatus;
 use campanile_api::explain::{
     self as wire, ExcludedBy, Explanation, LeaderGap, NearestOccurrences, StateAtTime,
 };
@@ -45,6 +47,10 @@ struct ExplainContext<'a> {
     watermark_now: Option<Timestamp>,
     /// What the first run waits for, if it has not ended.
     pending: Option<String>,
+    /// The freeze that covers the time, if it still exists.
+    freeze: Option<&'a Maintenance>,
+    /// With `after`: the period that contains the time, if another schedule has ended in it.
+    period: Option<PeriodStatus>,
     /// True if there is a leader.
     is_led: bool,
     verdict: Verdict,
@@ -84,7 +90,8 @@ impl Reports<'_> {
             .definition
             .as_ref()
             .map_or_else(String::new, |in_force| self.planners.english(&in_force.definition));
-        let watermark_now = machine.schedule(account.uid).map(|live| live.watermark);
+        let schedule = machine.schedule(account.uid);
+        let watermark_now = schedule.map(|live| live.watermark);
         let first = account.main_firing().and_then(|first| first.id.parse().ok());
         let live = first.and_then(|id| machine.firing(id));
         let mut case = ExplainContext {
@@ -96,6 +103,11 @@ impl Reports<'_> {
             english: &english,
             watermark_now,
             pending: live.map(|live| waiting_reason(machine, live, now, hosts, lacks_worker)),
+            freeze: schedule
+                .and_then(|live| machine.windows().of(MaintenanceKind::Freeze, live, at))
+                .map(|freeze| &**freeze),
+            period: schedule
+                .and_then(|live| Some(PeriodStatus::of(machine.joins().at(live.uid, at)?, &live.definition))),
             is_led,
             verdict: Verdict::Unknown,
         };
@@ -161,6 +173,7 @@ fn shown_skip(skip: &SkipRecord, at: Timestamp) -> wire::SkipDetail {
         decided: skip.decided.clone(),
         lateness_ms: skip.decided.at.0.since(at).as_millis(),
         firing: skip.firing.map(|firing| firing.to_string()),
+        freeze: skip.freeze.as_deref().map(str::to_owned),
     }
 }
 

@@ -103,6 +103,11 @@ impl MetricsSource {
         let fill = (timers.bytes as f64 / limits.cluster.max(1) as f64).max(timers.largest_namespace() as f64 / limits.namespace.max(1) as f64);
         to.register_with_unit("timers_size", "Size of the timers that wait", Unit::Bytes, ConstGauge::new(timers.bytes));
         to.register("timers_fill_ratio", "How close the cluster or its largest namespace is to its limit for timers; at 1, new ones are refused", ConstGauge::new(fill));
+        let written = view.backup_schedules().filter_map(|schedule| schedule.last_success_at()).max();
+        if let Some(at) = written.or_else(|| view.backup_schedules().map(|schedule| schedule.created_at).min()) {
+            let help = "Time since a schedule last wrote a backup, or since it was created; missing without such a schedule";
+            to.register_with_unit("backup_age", help, Unit::Seconds, ConstGauge::new(now.since(at).as_millis() as f64 / 1000.0));
+        }
         if let Some(free) = free_bytes(&ledger) {
             to.register_with_unit("disk_free", "Free space on the disk of this node", Unit::Bytes, ConstGauge::new(free));
         }

@@ -17,6 +17,7 @@ use super::ports::PeerPort;
 use super::services::{self, NodeDependencies, NodeServices};
 use super::{oidc, ports, systemd, test_segment_size};
 use crate::auth::{self, AuthOptions};
+use crate::backup::BackupService;
 use crate::clock::Clock;
 use crate::clock::skew::ClockSkewPolicy;
 use crate::config::{Config, Watchdog};
@@ -30,7 +31,6 @@ use crate::leader::Retention;
 use crate::notify::{Notifier, PostJson};
 use crate::output_store::{OutputLimits, OutputStore};
 use crate::secret_cipher::SecretCipher;
-use crate::service::backup::BackupService;
 use crate::service::restore::RestoreService;
 use crate::signals::Signals;
 use campanile_core::timer::TimerLimits;
@@ -214,6 +214,7 @@ fn setting(
             .preferred_leader
             .as_ref()
             .map(|node| *node == config.peer.advertise),
+        sign_in: oidc::sign_in(config, oidc.as_ref())?,
         gate: config.api.token.clone().map(|admin| {
             let consensus = consensus.clone();
             auth::authenticator(AuthOptions {
@@ -226,7 +227,12 @@ fn setting(
         }),
         api_certificate,
         keeping: Some(BackupServices {
-            backups: BackupService::new(consensus.clone(), config.cluster.name.clone(), clock),
+            backups: BackupService::new(
+                consensus.clone(),
+                config.cluster.name.clone(),
+                clock,
+                config.data_dir.clone(),
+            ),
             restores: RestoreService::new(config.data_dir.clone()),
         }),
         outputs: Some(OutputStore::new(

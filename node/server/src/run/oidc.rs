@@ -7,7 +7,7 @@ use campanile_core::token::Access;
 use futures_util::{FutureExt, TryStreamExt};
 
 use super::error::ServeError;
-use crate::auth::oidc::{Fetch, Oidc, OidcOptions, Role};
+use crate::auth::oidc::{Fetch, HttpRequest, HttpResponse, Oidc, OidcOptions, Post, Provider, Role, SignIn};
 use crate::config::{Config, OidcRole};
 use crate::dispatch::transport::read_certificates;
 
@@ -17,19 +17,31 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE: usize = 1 << 20;
 
 /// Returns the authentication for the issuer in the configuration, if there is one.
-pub(super) fn oidc(config: &Config) -> Result<Option<Oidc>, ServeError> {
+pub(super) fn oidc(config: &Config) -> Result<Option<Arc<Oidc>>, ServeError> {
     let (Some(issuer), Some(session_secret)) = (config.oidc.issuer.clone(), config.api.token.clone()) else {
         return Ok(None);
     };
     let roles = config.oidc.roles.iter().map(role).collect::<Result<_, _>>().map_err(ServeError::Usage)?;
     let options = OidcOptions {
         issuer,
-        audience: config.oidc.audience.clone().unwrap_or_default(),
+        audience: config.oidc.audience.clone().or_else(|| config.oidc.client_id.clone()).unwrap_or_default(),
         user_claim: config.oidc.user_claim.clone(),
         roles,
         session_secret,
     };
-    Ok(Some(Oidc::new(options, fetch(config)?)))
+    Ok(Some(Arc::new(Oidc::new(options, fetch(client(config)?)))))
+}
+
+/// Returns the sign-in at the issuer, if the configuration has a client.
+pub(super) fn sign_in(config: &Config, oidc: Option<&Arc<Oidc>>) -> Result<Option<Arc<SignIn>>, ServeError> {
+    let (Some(oidc), Some(client_id)) = (oidc, config.oidc.client_id.clone()) else { return Ok(None) };
+    let provider = Provider {
+        client_id,
+        client_secret: config.oidc.client_secret.clone(),
+        scopes: config.oidc.scopes.clone(),
+        post: post(client(config)?),
+    };
+    Ok(Some(Arc::new(SignIn::new(Arc::clone(oidc), provider))))
 }
 
 fn role(role: &OidcRole) -> Result<Role, String> {
@@ -39,9 +51,8 @@ fn role(role: &OidcRole) -> Result<Role, String> {
     Ok(Role { claim: role.claim.clone(), value: role.value.clone(), access })
 }
 
-/// Returns a function that reads a URL. The issuer is part of the configuration, so the rules for webhook targets do not
-/// apply to it.
-fn fetch(config: &Config) -> Result<Fetch, ServeError> {
+/// Returns the HTTP client. The issuer is part of the configuration, so the rules for webhook targets do not apply to it.
+fn client(config: &Config) -> Result<reqwest::Client, ServeError> {
     let usage = |why: String| ServeError::Usage(format!("cannot create a client for oidc.issuer: {why}"));
     let certificates = config.dispatch.ca_file.as_deref().map(read_certificates).transpose();
     let certificates = certificates.map_err(|error| usage(error.to_string()))?.unwrap_or_default();
@@ -54,24 +65,50 @@ fn fetch(config: &Config) -> Result<Fetch, ServeError> {
         builder = builder
             .proxy(reqwest::Proxy::custom(move |url| egress.uses_proxy(url).then(|| egress.proxy.clone())));
     }
-    let client = builder
+    builder
         .timeout(TIMEOUT)
         .redirect(reqwest::redirect::Policy::none())
         .tls_certs_merge(certificates)
         .build()
-        .map_err(|error| usage(error.to_string()))?;
-    Ok(Arc::new(move |url| {
-        let client = client.clone();
+        .map_err(|error| usage(error.to_string()))
+}
+
+fn fetch(client: reqwest::Client) -> Fetch {
+    Arc::new(move |url| {
+        let response = client.get(url).send();
         async move {
-            let response = client.get(url).send().await.and_then(reqwest::Response::error_for_status);
-            let response = response.map_err(|error| error.without_url().to_string())?;
-            let chunks = response.bytes_stream().map_err(|error| error.without_url().to_string());
-            let body = chunks.try_fold(Vec::new(), async |mut body, chunk| {
-                body.extend_from_slice(&chunk);
-                if body.len() > MAX_RESPONSE { Err("the response is too large".to_owned()) } else { Ok(body) }
-            });
-            body.await.map(Into::into)
+            let response = response.await.and_then(reqwest::Response::error_for_status);
+            body(response.map_err(describe)?).await.map(Into::into)
         }
         .boxed()
-    }))
+    })
+}
+
+fn post(client: reqwest::Client) -> Post {
+    Arc::new(move |request: HttpRequest| {
+        let (head, content) = request.into_parts();
+        let response = client.post(head.uri.to_string()).headers(head.headers).body(content).send();
+        async move {
+            let response = response.await.map_err(describe)?;
+            let (status, headers) = (response.status(), response.headers().clone());
+            let mut whole = HttpResponse::new(body(response).await?);
+            (*whole.status_mut(), *whole.headers_mut()) = (status, headers);
+            Ok(whole)
+        }
+        .boxed()
+    })
+}
+
+async fn body(response: reqwest::Response) -> Result<Vec<u8>, String> {
+    let chunks = response.bytes_stream().map_err(describe);
+    let body = chunks.try_fold(Vec::new(), async |mut body, chunk| {
+        body.extend_from_slice(&chunk);
+        if body.len() > MAX_RESPONSE { Err("the response is too large".to_owned()) } else { Ok(body) }
+    });
+    body.await
+}
+
+/// Returns the innermost cause, such as "connection refused".
+fn describe(error: reqwest::Error) -> String {
+    anyhow::Error::new(error.without_url()).root_cause().to_string()
 }

@@ -27,6 +27,7 @@ use super::metrics_snapshot::MetricsSource;
 use super::raft_cluster::RaftCluster;
 use super::readiness::{self, ShutdownFlag};
 use crate::auth::Authenticator;
+use crate::auth::oidc::SignIn;
 use crate::clock::Clock;
 use crate::clock::skew::ClockSkewPolicy;
 use crate::cluster_handle::ClusterHandle;
@@ -74,6 +75,8 @@ pub struct NodeDependencies {
     pub is_preferred_leader: Option<bool>,
     /// Authenticates requests. `None` if no token is configured.
     pub gate: Option<Authenticator>,
+    /// Signs users in at the OIDC issuer. `None` if no client is configured.
+    pub sign_in: Option<Arc<SignIn>>,
     /// The certificate of the API. `None` if it does not use TLS.
     pub api_certificate: Option<Arc<CertificateStore>>,
     /// Creates and restores backups. `None` if there is no disk.
@@ -132,6 +135,10 @@ impl NodeServices {
         );
         let sender = setting.sender.with_outputs(setting.outputs).with_secret_cipher(setting.secrets.clone());
         let tools = tools(sender, setting.limits, clock, &metrics, &service);
+        let tools = DispatchContext {
+            backups: setting.keeping.as_ref().map(|keeping| keeping.backups.clone()),
+            ..tools
+        };
         let gauges = Arc::new(MetricsSource {
             consensus: consensus.clone(),
             cluster: Arc::clone(&cluster),
@@ -142,6 +149,7 @@ impl NodeServices {
         let app = Arc::new(AppState {
             service,
             authenticator: setting.gate,
+            sign_in: setting.sign_in,
             metrics: Arc::new(move |format| Arc::clone(&gauges).text(format).boxed()),
             hosts: {
                 let (limiter, consensus) = (Arc::clone(&tools.limiter), consensus.clone());
@@ -291,5 +299,14 @@ fn tools(
 ) -> DispatchContext {
     let (limiter, attempts) = (Arc::new(DispatchLimiter::new(limits)), TaskTracker::new());
     let (quorum, lease_commands) = (Arc::clone(service.cluster_handle()), service.lease_commands().clone());
-    DispatchContext { sender, limiter, attempts, clock, metrics: Arc::clone(metrics), quorum, lease_commands }
+    DispatchContext {
+        sender,
+        backups: None,
+        limiter,
+        attempts,
+        clock,
+        metrics: Arc::clone(metrics),
+        quorum,
+        lease_commands,
+    }
 }

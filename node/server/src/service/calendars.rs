@@ -18,6 +18,7 @@ use super::lint::all_excluded;
 use super::named_resource::{WrittenResource, referencing_schedules, refused_named};
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
+use crate::history::NamespaceFilter;
 use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::calendar::{
     Calendar as Shown, CalendarDryRun, CalendarNotes, CalendarSummary, ScheduleTimeChange,
@@ -79,10 +80,12 @@ impl Service {
         caller: &Caller,
         name: &str,
         condition: Precondition,
+        visible: NamespaceFilter,
     ) -> Result<(), WriteError> {
         let command = DeleteCalendar { name: name.into(), condition, request: caller.request() };
         let names = names_calendar(name.to_owned());
-        self.delete_named(caller, ("calendar", name), Operation::DeleteCalendar(command), names).await
+        self.delete_named(caller, ("calendar", name), Operation::DeleteCalendar(command), visible, names)
+            .await
     }
 
     /// Returns what [`Service::put_calendar`] would do to the schedules that use the calendar.
@@ -95,13 +98,15 @@ impl Service {
         condition: Precondition,
         calendar: Calendar,
         notes: CalendarNotes,
+        visible: NamespaceFilter,
     ) -> Result<CalendarDryRun, WriteError> {
         let machine = self.read(Consistency::Linearizable).await?;
         condition
             .check(machine.calendar(&name).map(|named| named.updated_index))
             .map_err(|why| refused_named("calendar", &name, why))?;
-        let response =
-            self.run_blocking(move |service| Ok(service.dry_run_effects(&machine, &name, calendar, notes)));
+        let response = self.run_blocking(move |service| {
+            Ok(service.dry_run_effects(&machine, &name, calendar, notes, &visible))
+        });
         Ok(response.await?)
     }
 
@@ -111,6 +116,7 @@ impl Service {
         name: &str,
         calendar: Calendar,
         notes: CalendarNotes,
+        visible: &NamespaceFilter,
     ) -> CalendarDryRun {
         let now = self.now().max(machine.clock());
         let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
@@ -125,7 +131,9 @@ impl Service {
         let (mut moved, mut warnings, mut scanned) = (Vec::new(), notes.warnings, 0);
         // No schedule uses a new calendar yet, and an unchanged one moves nothing.
         let users = (change == Change::Changed).then(|| {
-            referencing_schedules(machine, names_calendar(name.to_owned())).take(MAX_CHECKED_SCHEDULES)
+            referencing_schedules(machine, names_calendar(name.to_owned()))
+                .filter(|user| visible.includes(&user.name))
+                .take(MAX_CHECKED_SCHEDULES)
         });
         for schedule in users.into_iter().flatten() {
             if work.is_over() {

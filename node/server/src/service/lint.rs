@@ -1,7 +1,7 @@
 //! Warnings for definitions that are valid, but probably not what the user wants.
 
 use campanile_core::cron::{CronWarning, timestamp_text};
-use campanile_core::definition::{Action, Definition, Jitter};
+use campanile_core::definition::{Definition, Jitter};
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::spec::{Exclusion, Spec};
@@ -73,17 +73,24 @@ pub(super) fn of_change(current: Option<&Schedule>, definition: &Definition) -> 
     }
 }
 
-/// Warns if a follow-up schedule does not exist. It may be created later, or its name may be misspelt.
+/// Warns if a follow-up or upstream schedule does not exist. It may be created later, or its name may be misspelt.
 pub(super) fn of_actions<'a>(
     state: &'a MachineState,
     definition: &'a Definition,
 ) -> impl Iterator<Item = Warning> + 'a {
-    let Definition { on_failure, on_success, .. } = definition;
-    [("/on_failure/schedule", on_failure), ("/on_success/schedule", on_success)].into_iter().filter_map(
-        |(pointer, action)| {
-            let name = action.as_deref().and_then(Action::schedule)?;
-            let message = format!("there is no schedule {name}: no follow-up runs until it exists");
-            state.named(name).is_none().then(|| warning("no_such_schedule", pointer, message))
+    let actions = definition.actions_with_pointers();
+    let triggered = actions.filter_map(|(pointer, action)| {
+        Some((format!("{pointer}/schedule"), action.schedule()?, "no follow-up runs"))
+    });
+    let upstream =
+        definition.upstream().iter().map(|name| ("/after".to_owned(), name, "this one does not run"));
+    triggered.chain(upstream).filter(|(_, name, _)| state.named(name).is_none()).map(
+        |(pointer, name, effect)| {
+            warning(
+                "no_such_schedule",
+                &pointer,
+                format!("there is no schedule {name}: {effect} until it exists"),
+            )
         },
     )
 }

@@ -14,6 +14,7 @@ use campanile_core::schedule::Schedule;
 use super::Service;
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
+use crate::history::NamespaceFilter;
 use campanile_api::problem::{Code, Problem};
 
 /// Maximum number of schedules that an `in_use` error names.
@@ -42,7 +43,8 @@ impl Service {
         let reply = self.propose_named(caller, (kind, name), body).await?;
         let (Reply::Calendar(change, written)
         | Reply::Queue(change, written)
-        | Reply::Secret(change, written)) = reply
+        | Reply::Secret(change, written)
+        | Reply::Setting(change, written, _)) = reply
         else {
             return Err(unexpected(&reply));
         };
@@ -56,16 +58,18 @@ impl Service {
         caller: &Caller,
         (kind, name): (&'static str, &str),
         body: Operation,
+        visible: NamespaceFilter,
         names: impl Fn(&Definition) -> bool + Send + 'static,
     ) -> Result<(), WriteError> {
         match self.propose_named(caller, (kind, name), body).await {
             Ok(Reply::Deleted(_)) => Ok(()),
             Ok(other) => Err(unexpected(&other)),
-            Err(failure) => Err(self.in_use(failure, names).await),
+            Err(failure) => Err(self.in_use(failure, visible, names).await),
         }
     }
 
-    async fn propose_named(
+    /// Proposes an operation that needs no plan.
+    pub(super) async fn propose_named(
         self: &Arc<Self>,
         caller: &Caller,
         (kind, name): (&'static str, &str),
@@ -79,6 +83,7 @@ impl Service {
     async fn in_use(
         self: &Arc<Self>,
         failure: WriteError,
+        visible: NamespaceFilter,
         names: impl Fn(&Definition) -> bool + Send + 'static,
     ) -> WriteError {
         let problem = match failure {
@@ -87,7 +92,9 @@ impl Service {
         };
         let machine = self.cluster_handle().state();
         let users = self.run_blocking_for_write(move |_| {
-            let users = referencing_schedules(&machine, names).take(MAX_NAMED);
+            let users = referencing_schedules(&machine, names)
+                .filter(|user| visible.includes(&user.name))
+                .take(MAX_NAMED);
             Ok(users.map(|schedule| schedule.name.to_string()).collect::<Vec<_>>())
         });
         match users.await {
@@ -122,9 +129,13 @@ pub(super) fn refused_named(kind: &str, name: &str, rejection: Rejection) -> Wri
             Code::VersionConflict,
             format!("{kind} {name} was changed: its ETag is now \"{index}\"; read it and repeat the change"),
         ),
-        Rejection::InUse(users) => {
-            (Code::InUse, format!("{users} schedules use {kind} {name}; change them first"))
-        }
+        Rejection::InUse(users) => (
+            Code::InUse,
+            format!(
+                "{users} schedules{} use {kind} {name}; change them first",
+                if kind == "secret" { " or recipients" } else { "" }
+            ),
+        ),
         other => return rejection_error(other),
     };
     Problem::new(code, detail).into()

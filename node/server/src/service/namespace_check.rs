@@ -1,19 +1,19 @@
 //! Rejects definitions that act in namespaces that the user cannot see.
 //!
-//! A schedule can act on others in four ways. It uses their queue, it triggers a follow-up schedule, `overlap` treats all
-//! schedules with the same concurrency key like one schedule, and a request with a valid signature can be sent again to
-//! another receiver with the same secret.
+//! A schedule can act on others in these ways. It uses their queue, calendar or secret, it triggers or follows their
+//! schedule, and `overlap` treats all schedules with the same concurrency key like one schedule.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use campanile_core::definition::{Action, Definition, ScheduleName, Target};
+use campanile_core::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
 use campanile_core::format::Since;
 use campanile_core::machine::Machine;
 use campanile_core::queue::MAX_QUEUES;
 use campanile_core::schedule::Schedule;
+use campanile_core::spec::Exclusion;
 use campanile_core::time::Timestamp;
 use campanile_core::token::{Scope, Token};
 
@@ -60,49 +60,35 @@ impl<'a> NamespaceCheck<'a> {
     ) -> Vec<FieldError> {
         let old = current.map(|current| &*current.definition);
         let mut errors = self.closed_queues(name.namespace(), old, definition);
+        let is_new_target = old.is_none_or(|old| old.target != definition.target);
+        if self.namespaces.lacks_admin && is_new_target && matches!(definition.target, Target::Backup(..)) {
+            let detail = "a backup has the data of all namespaces, so this target needs the scope admin";
+            errors.push(error("/target/backup", detail.into(), "ask an admin to create the schedule".into()));
+        }
         if self.namespaces.is_all() {
             return errors;
         }
-        let actions = [
-            ("/on_failure/schedule", &definition.on_failure, old.map(|old| &old.on_failure)),
-            ("/on_success/schedule", &definition.on_success, old.map(|old| &old.on_success)),
-        ];
-        let changed = actions.into_iter().filter(|(_, new, old)| Some(*new) != *old);
-        errors.extend(changed.filter_map(|(pointer, action, _)| {
-            let name = action.as_deref().and_then(Action::schedule)?;
-            (!self.namespaces.includes(name)).then(|| FieldError {
-                pointer: pointer.into(),
-                detail: format!("you cannot trigger {name}, because you have no access to its namespace"),
-                hint: format!("use a schedule in {}", self.namespaces.names().join(" or ")),
-                column: None,
-            })
-        }));
+        self.check_schedules(old, definition, &mut errors);
+        self.check_prefixes(old, definition, &mut errors);
         let old_key = old.and_then(|old| old.concurrency_key.as_deref());
         let key = definition.concurrency_key.as_deref().filter(|key| Some(*key) != old_key);
-        if key.is_some_and(|key| self.foreign_keys().contains(key)) {
-            errors.push(FieldError {
-                pointer: "/concurrency_key".into(),
-                detail:
-                    "schedules of another namespace use this key, so the overlap policy would apply to them"
-                        .into(),
-                hint: "use another key, such as one that starts with the name of your namespace".into(),
-                column: None,
-            });
+        let is_taken = |key| {
+            self.namespaces.foreign_owner(self.machine, key).is_some() || self.foreign_keys().contains(key)
+        };
+        if key.is_some_and(|key| !self.namespaces.owns(self.machine, key) && is_taken(key)) {
+            let detail =
+                "this key belongs to another namespace, so the overlap policy would apply to its schedules";
+            errors.push(error("/concurrency_key", detail.into(), self.use_own("key")));
         }
-        if old.is_none_or(|old| signed_parts(old) != signed_parts(definition)) {
-            let foreign = definition.secrets().filter(|secret| !self.is_own_secret(secret));
-            errors.extend(foreign.map(|secret| FieldError {
-                pointer: "/target".into(),
-                detail: format!(
-                    "you cannot sign requests with the secret {secret}, because it is for all namespaces"
-                ),
-                hint: format!(
-                    "use a secret whose name begins with \"{}.\"",
-                    self.namespaces.names().join(".\" or \"")
-                ),
-                column: None,
-            }));
-        }
+        // Whoever can change where a secret goes, or what runs with it, can read it.
+        let is_changed = old.is_none_or(|old| signed_parts(old) != signed_parts(definition));
+        let of_targets = definition.targets().flat_map(Target::secrets).filter(|_| is_changed);
+        errors.extend(of_targets.filter_map(|secret| self.foreign_secret("/target", secret)));
+        let old_notify = old.and_then(|old| old.policy.notify.as_deref());
+        let notify = definition.policy.notify.as_deref();
+        errors.extend(
+            notify.into_iter().flat_map(|notify| self.foreign_recipients("/notify", old_notify, notify)),
+        );
         errors
     }
 
@@ -113,17 +99,12 @@ impl<'a> NamespaceCheck<'a> {
         old: Option<&Definition>,
         definition: &Definition,
     ) -> Vec<FieldError> {
-        let targets = [
-            ("/target", Some(&definition.target)),
-            ("/on_failure", definition.on_failure.as_deref().and_then(Action::target)),
-            ("/on_success", definition.on_success.as_deref().and_then(Action::target)),
-        ];
-        let closed = targets.into_iter().filter_map(|(pointer, target)| {
-            let name = target?.queue()?;
+        let closed = definition.targets_with_pointers().filter_map(|(pointer, target)| {
+            let name = target.queue()?;
             let is_open = self.machine.queue(name)?.settings.namespaces.0.includes(namespace);
             let is_new = old.is_none_or(|old| old.queues().all(|used| used != name));
             (is_new && !is_open).then(|| FieldError {
-                pointer: pointer.into(),
+                pointer,
                 detail: format!("queue {name} is for other namespaces than {namespace}"),
                 hint: format!(
                     "use a queue of your own (`campanile queue ls`), or ask an admin to add {namespace} with \
@@ -135,10 +116,90 @@ impl<'a> NamespaceCheck<'a> {
         closed.collect()
     }
 
-    /// Returns true for a secret such as `shop.hook`, if the user has access to the namespace `shop`.
-    fn is_own_secret(&self, secret: &str) -> bool {
-        let mut own = self.namespaces.names().iter();
-        own.any(|namespace| secret.strip_prefix(&**namespace).is_some_and(|rest| rest.starts_with('.')))
+    /// Adds an error for each new follow-up or upstream schedule in another namespace.
+    fn check_schedules(
+        &self,
+        old: Option<&Definition>,
+        definition: &Definition,
+        errors: &mut Vec<FieldError>,
+    ) {
+        let hint = || format!("use a schedule in {}", self.namespaces.names().join(" or "));
+        let known: Vec<(String, &Action)> =
+            old.into_iter().flat_map(Definition::actions_with_pointers).collect();
+        for (pointer, action) in definition.actions_with_pointers().filter(|action| !known.contains(action)) {
+            if let Some(name) = action.schedule().filter(|name| !self.namespaces.includes(name)) {
+                let detail =
+                    format!("you cannot trigger {name}, because you have no access to its namespace");
+                errors.push(error(&format!("{pointer}/schedule"), detail, hint()));
+            }
+        }
+        let new =
+            definition.upstream().iter().filter(|name| old.is_none_or(|old| !old.upstream().contains(name)));
+        for name in new.filter(|name| !self.namespaces.includes(name)) {
+            errors.push(error(
+                "/after",
+                format!("you cannot follow {name}, because you have no access to its namespace"),
+                hint(),
+            ));
+        }
+    }
+
+    /// Adds an error for each new calendar or queue with the prefix of another namespace, unless the queue names this one.
+    fn check_prefixes(
+        &self,
+        old: Option<&Definition>,
+        definition: &Definition,
+        errors: &mut Vec<FieldError>,
+    ) {
+        let mut check = |pointer: &str, kind: &str, name: &str| {
+            if let Some(owner) = self.namespaces.foreign_owner(self.machine, name) {
+                errors.push(error(
+                    pointer,
+                    format!("the {kind} {name} belongs to the namespace {owner}"),
+                    self.use_own(kind),
+                ));
+            }
+        };
+        for name in definition.exclude.iter().filter_map(Exclusion::calendar) {
+            if old.is_none_or(|old| old.exclude.iter().all(|known| known.calendar() != Some(name))) {
+                check("/exclude", "calendar", name);
+            }
+        }
+        for name in
+            definition.queues().filter(|name| old.is_none_or(|old| old.queues().all(|used| used != *name)))
+        {
+            if !self.namespaces.owns_queue(self.machine, name) {
+                check("/target", "queue", name);
+            }
+        }
+    }
+
+    /// Returns an error for each new secret of recipients that the user does not own.
+    pub(super) fn foreign_recipients(
+        &self,
+        pointer: &str,
+        old: Option<&NotifySettings>,
+        new: &NotifySettings,
+    ) -> Vec<FieldError> {
+        let new = new
+            .secrets
+            .0
+            .iter()
+            .filter(|(channel, name)| old.is_none_or(|old| old.secrets.0.get(channel) != Some(name)));
+        new.filter_map(|(channel, name)| {
+            self.foreign_secret(&format!("{pointer}/{}", channel.as_str()), name)
+        })
+        .collect()
+    }
+
+    fn foreign_secret(&self, pointer: &str, secret: &str) -> Option<FieldError> {
+        let detail =
+            format!("you cannot use the secret {secret}, because it does not belong to your namespace");
+        (!self.namespaces.owns(self.machine, secret)).then(|| error(pointer, detail, self.use_own("secret")))
+    }
+
+    fn use_own(&self, kind: &str) -> String {
+        format!("use a {kind} whose name begins with \"{}.\"", self.namespaces.names().join(".\" or \""))
     }
 
     fn foreign_keys(&self) -> &BTreeSet<&'a str> {
@@ -170,9 +231,11 @@ pub(super) fn open_queues(machine: &Machine, now: Timestamp) -> Option<String> {
     let is_limited_writer = |token: &Token| {
         !token.access.covers_all() && token.access.allows(&Scope::Write) && !token.has_expired(now)
     };
-    let (token, _) = machine.tokens().iter().find(|(_, token)| is_limited_writer(token))?;
+    let (token, access) = machine.tokens().iter().find(|(_, token)| is_limited_writer(token))?;
     let mut queues: BTreeSet<Arc<str>> = machine.queue_names_after(None, MAX_QUEUES).into_iter().collect();
     queues.extend(machine.roster().workers().keys().map(|(queue, _)| queue.clone()));
+    let user = NamespaceFilter::from(&access.access);
+    queues.retain(|name| !user.owns(machine, name) && user.foreign_owner(machine, name).is_none());
     queues.retain(|name| machine.queue(name).is_none_or(|queue| queue.settings.namespaces.0.is_all()));
     let first = queues.first()?;
     let others = match queues.len() {
@@ -185,7 +248,11 @@ pub(super) fn open_queues(machine: &Machine, now: Timestamp) -> Option<String> {
     ))
 }
 
-/// Returns the parts of a definition that its signatures cover.
+fn error(pointer: &str, detail: String, hint: String) -> FieldError {
+    FieldError { pointer: pointer.into(), detail, hint, column: None }
+}
+
+/// Returns the parts of a definition that get its secrets, or that its signatures cover.
 fn signed_parts(definition: &Definition) -> (&Target, &str, Option<&Action>, Option<&Action>) {
     let Definition { target, payload, on_failure, on_success, .. } = definition;
     (target, payload, on_failure.as_deref(), on_success.as_deref())

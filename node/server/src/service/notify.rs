@@ -1,15 +1,26 @@
-//! Test messages to people, and warnings about messages that nothing can receive.
+//! Recipients, test messages to them, and warnings about messages that nothing can receive.
 
-use campanile_api::notify::{NotifyTestRequest, NotifyTestResponse};
+use std::sync::Arc;
+
+use campanile_api::notify::{NotifyTestRequest, NotifyTestResponse, Recipients};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::schedule::Warning;
-use campanile_core::definition::{Definition, NoticeKind};
+use campanile_core::command::{Operation, Precondition, SetRecipients};
+use campanile_core::definition::{Channel, Definition, NoticeKind, NotifySettings};
+use campanile_core::format::Needs;
+use campanile_core::machine::Machine;
+use campanile_core::namespace;
 use campanile_core::schedule::Schedule;
 use url::Url;
 
 use super::Service;
 use super::lint::warning;
+use super::named_resource::WrittenResource;
+use super::namespace_check::NamespaceCheck;
+use super::validate::unknown_secret;
+use super::write::{Caller, WriteError};
 use crate::egress::EgressDenied;
+use crate::history::NamespaceFilter;
 use crate::schedule_lookup::schedule_not_found;
 
 impl Service {
@@ -34,25 +45,89 @@ impl Service {
             (None, Some(namespace)) => (format!("namespace {namespace}"), Some(namespace.as_str()), None),
             (None, None) => ("the whole cluster".to_owned(), None, None),
         };
-        Ok(notifier.test(notifier.settings(namespace, own), &subject, self.now()).await)
+        let given = request.notify.as_ref().map(|given| ("request", vec![given]));
+        Ok(notifier
+            .test(
+                &machine,
+                given.or_else(|| notifier.settings(&machine, namespace, own)),
+                &subject,
+                self.now(),
+            )
+            .await)
     }
 
-    /// Checks new URLs for messages against the egress policy, as for webhook targets.
-    pub(super) fn validate_notify(
-        &self,
-        current: Option<&Schedule>,
-        definition: &Definition,
-    ) -> Vec<FieldError> {
-        let before = current.and_then(|current| current.definition.policy.notify.as_deref());
-        let notify = definition.policy.notify.as_deref().filter(|notify| Some(*notify) != before);
-        let (Some(egress), Some(notify)) = (&self.egress, notify) else { return Vec::new() };
-        let urls = [("/notify/slack", &notify.slack), ("/notify/webhook", &notify.webhook)];
-        let denied = urls.into_iter().filter_map(|(pointer, url)| {
-            let url = Url::parse(url.as_deref()?).ok()?;
-            let EgressDenied { detail, hint } = egress.check_url(&url).err()?;
-            Some(FieldError { pointer: pointer.into(), detail, hint, column: None })
+    /// Returns the recipients of the namespaces that a user can see, and those of the cluster if that is all.
+    pub(crate) fn recipients(&self, machine: &Machine, visible: &NamespaceFilter) -> Vec<Recipients> {
+        let mut all: Vec<Recipients> =
+            self.notifier.iter().flat_map(|notifier| notifier.configured()).collect();
+        all.extend(
+            machine.recipients().iter().map(|(namespace, stored)| shown(namespace.as_deref(), stored)),
+        );
+        all.retain(|recipients| {
+            recipients.namespace.as_deref().map_or(visible.is_all(), |name| visible.has(name))
         });
-        denied.collect()
+        all.sort_by(|one, other| one.namespace.cmp(&other.namespace));
+        all
+    }
+
+    /// Sets or removes the recipients of a namespace, or of the cluster.
+    pub(crate) async fn set_recipients(
+        self: &Arc<Self>,
+        caller: &Caller,
+        namespace: Option<&str>,
+        condition: Precondition,
+        settings: Option<NotifySettings>,
+        user: &NamespaceFilter,
+    ) -> Result<WrittenResource<Recipients>, WriteError> {
+        let (machine, key) = (self.cluster_handle().state(), namespace.map(Arc::from));
+        if let Some(settings) = &settings {
+            let old = machine.recipients().get(&key).map(|old| &*old.settings);
+            self.check_recipients("", old, settings, user)?;
+        }
+        let (settings, request) = (settings.map(Arc::new), caller.request());
+        let command = SetRecipients { namespace: key.clone(), settings, condition, request, needs: Needs };
+        let show = |machine: &Machine| {
+            machine.recipients().get(&key).map(|now| (shown(namespace, now), now.updated_index))
+        };
+        let subject = ("the list of recipients of", namespace.unwrap_or("the cluster"));
+        self.write_named(caller, subject, Operation::SetRecipients(command), show).await
+    }
+
+    /// Fails if a user cannot replace the recipients `old` by `new`, which are at the pointer `at` of a request.
+    pub(crate) fn check_recipients(
+        &self,
+        at: &str,
+        old: Option<&NotifySettings>,
+        new: &NotifySettings,
+        user: &NamespaceFilter,
+    ) -> Result<(), Problem> {
+        let machine = self.cluster_handle().state();
+        let mut errors = NamespaceCheck::new(&machine, user).foreign_recipients(at, old, new);
+        if errors.is_empty() {
+            errors = self.validate_recipients(&machine, at, new);
+        }
+        if errors.is_empty() { Ok(()) } else { Err(Problem::validation(Code::InvalidSchedule, errors)) }
+    }
+
+    /// Checks that the secrets of recipients exist, and their URLs against the egress policy.
+    pub(super) fn validate_recipients(
+        &self,
+        machine: &Machine,
+        at: &str,
+        notify: &NotifySettings,
+    ) -> Vec<FieldError> {
+        let pointer = |channel: Channel| format!("{at}/{}", channel.as_str());
+        let denied = [Channel::Slack, Channel::Webhook].into_iter().filter_map(|channel| {
+            let url = Url::parse(notify.address(channel)?).ok()?;
+            let EgressDenied { detail, hint } = self.egress.as_ref()?.check_url(&url).err()?;
+            Some(FieldError { pointer: pointer(channel), detail, hint, column: None })
+        });
+        let unknown = notify
+            .secrets
+            .0
+            .iter()
+            .filter_map(|(channel, name)| unknown_secret(machine, pointer(*channel), name));
+        denied.chain(unknown).collect()
     }
 
     /// Warns if e-mail cannot be sent, or if a missing success is not reported.
@@ -68,11 +143,22 @@ impl Service {
                 "no e-mail is sent, because the configuration of the nodes has no mail server ([smtp])";
             return Some(warning("no_mail_server", "/notify/email", message.into()));
         }
-        let settings = notifier.settings(Some(current?.name.namespace()), own);
-        let is_reported = settings.is_some_and(|(_, settings)| settings.includes(NoticeKind::Missing));
+        let machine = self.cluster_handle().state();
+        let settings = notifier.settings(&machine, Some(current?.name.namespace()), own);
+        let is_reported = settings
+            .is_some_and(|(_, all)| all.iter().any(|settings| settings.includes(NoticeKind::Missing)));
         (definition.policy.expect_success_within.is_some() && !is_reported).then(|| {
             let message = "no message is sent if successes are missing: set recipients in notify";
             warning("missing_not_reported", "/expect_success_within", message.into())
         })
+    }
+}
+
+fn shown(namespace: Option<&str>, stored: &namespace::Recipients) -> Recipients {
+    Recipients {
+        namespace: namespace.map(str::to_owned),
+        source: "api".into(),
+        notify: (&*stored.settings).into(),
+        updated_by: Some(stored.updated_by.to_string()),
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use campanile_core::attempt::MAX_OUTPUT;
 use campanile_core::firing::FiringId;
 use campanile_core::id::{AttemptNumber, NodeId};
+use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -23,6 +24,7 @@ use super::{Consistency, Service};
 use crate::output_store::OutputStore;
 use campanile_api::firing::Attempt;
 use campanile_api::lease_id::LeaseId;
+use campanile_api::mask::Mask;
 use campanile_api::output::{Output, OutputProgress, is_cut, last_lines};
 use campanile_api::problem::{Code, Problem};
 
@@ -96,10 +98,26 @@ impl Service {
             let detail = "the attempt has ended and was reported; its output is not accepted any more";
             return Err(Problem::new(Code::LeaseLost, detail));
         }
-        let next = store.write(lease, offset, bytes, skip).await.map_err(|error| {
+        let written = match self.mask_of(lease.firing) {
+            Some(mask) => store.write(lease, offset, mask.bytes(bytes.as_ref()), skip).await,
+            None => store.write(lease, offset, bytes, skip).await,
+        };
+        let next = written.map_err(|error| {
             Problem::new(Code::Internal, format!("this node cannot store the output: {error}"))
         })?;
         Ok(OutputProgress { next })
+    }
+
+    /// Returns the mask for the secrets of a firing, if it has any. `campanile worker` has applied it already; other holders
+    /// of a lease may not.
+    pub(super) fn mask_of(&self, id: FiringId) -> Option<Mask> {
+        let machine = self.cluster.state();
+        let of_schedule = || machine.schedule(id.uid).map(|schedule| &schedule.definition);
+        let definition = machine.firing(id).map(|firing| &firing.definition).or_else(of_schedule)?;
+        let names = definition.target.secret_refs().filter(|refs| !refs.is_empty())?.values();
+        let values: Vec<_> =
+            names.flat_map(|name| self.secret_cipher.values(&machine, name, self.now())).collect();
+        Some(Mask::new(values.iter().map(SecretText::expose)))
     }
 
     /// Returns the part of a reported output that is kept in the log. If that is not all of it, this node

@@ -28,13 +28,9 @@ impl Service {
     ) -> Result<Page<Queue>, Problem> {
         let after = decode_name_token(page_token)?;
         let now = self.now().max(machine.clock());
-        let names = match namespaces.is_all() {
-            true => machine.queue_names_after(after.as_deref(), limit + 1),
-            false => machine.queues().map(|(name, _)| name.clone()).collect(),
-        };
-        let is_listed = |name: &Arc<str>| {
-            after.as_deref().is_none_or(|after| **name > *after) && namespaces.owns_queue(machine, name)
-        };
+        let names = machine
+            .queue_names_after(after.as_deref(), if namespaces.is_all() { limit + 1 } else { usize::MAX });
+        let is_listed = |name: &Arc<str>| namespaces.owns_queue(machine, name);
         let queues = names.into_iter().filter(is_listed).map(|name| Queue::of(machine, &name, now));
         Ok(Page::by_name(limit, queues, |queue| &queue.name))
     }
@@ -93,7 +89,14 @@ impl Service {
         condition: Precondition,
     ) -> Result<(), WriteError> {
         let command = DeleteQueue { name: name.clone(), condition, request: caller.request() };
-        self.delete_named(caller, ("queue", name), Operation::DeleteQueue(command), |_| false).await
+        self.delete_named(
+            caller,
+            ("queue", name),
+            Operation::DeleteQueue(command),
+            NamespaceFilter::default(),
+            |_| false,
+        )
+        .await
     }
 
     async fn change_queue(

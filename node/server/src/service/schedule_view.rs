@@ -6,10 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::after::PeriodStatus;
+use campanile_api::maintenance::Maintenance;
 use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
+use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::spec::Spec;
@@ -79,6 +83,9 @@ impl Service {
         let waiting_since = pending::waiting_since(machine, schedule, now);
         let away = roster.away_for(schedule).filter(|_| schedule.needs_workers());
         let timers = machine.timers_of(schedule.uid);
+        let window = |kind| {
+            machine.windows().of(kind, schedule, now).map(|window| Box::new(Maintenance::of(window, now)))
+        };
         let status = ScheduleStatus {
             state: state_name(&schedule.state).into(),
             note: note.filter(|note| !note.is_empty()).map(|note| note.to_string()),
@@ -87,7 +94,9 @@ impl Service {
             watermark: ShownInstant(schedule.watermark),
             text,
             last: schedule.newest_outcomes().next().map(|outcome| LastFiring::of(schedule, outcome)),
+            recent: Vec::new(),
             last_success_at: schedule.last_success_at().map(ShownInstant),
+            missing_since: missing_since(machine, schedule).map(|at| ShownInstant(at.min(now))),
             fired: schedule.fired,
             running,
             queued: schedule.unfinished.saturating_sub(schedule.held).saturating_sub(running),
@@ -97,6 +106,13 @@ impl Service {
             next_timer_at: timers.and_then(|set| set.first()).map(|timer| ShownInstant(timer.at)),
             waiting_since: waiting_since.map(ShownInstant),
             waiting_reason: waiting_since.and_then(|_| pending::schedule_reason(machine, schedule, now)),
+            freeze: window(MaintenanceKind::Freeze),
+            silence: window(MaintenanceKind::Silence),
+            period: machine
+                .joins()
+                .of(schedule.uid)
+                .next_back()
+                .map(|join| PeriodStatus::of(join, &schedule.definition)),
             away_workers: away.take(WORKERS_SHOWN).map(ToString::to_string).collect(),
             failing_workers: roster
                 .failures_of(schedule.uid)
@@ -175,8 +191,28 @@ impl Service {
             found.extend(covered.then(|| lint::warning("all_excluded", "/exclude", message)));
         }
         found.extend(cut.then(|| lint::cut_short(next.len())));
-        Ok(Preview { text: describe::describe(specs, exclude, &mut texts), next, warnings: found })
+        Ok(Preview {
+            text: describe::describe(specs, exclude, &mut texts)
+                + describe::describe_moves(window.if_excluded.0),
+            next,
+            warnings: found,
+        })
     }
+}
+
+/// Adds the last results to the view of a schedule.
+pub(crate) fn add_recent(machine: &Machine, shown: &mut Shown) {
+    if let Some(schedule) = shown.uid.parse().ok().and_then(|uid| machine.schedule(ScheduleUid(uid))) {
+        shown.status.recent =
+            schedule.newest_outcomes().map(|outcome| LastFiring::of(schedule, outcome)).collect();
+    }
+}
+
+/// Returns when a success was due, if it is missing.
+pub(super) fn missing_since(machine: &Machine, schedule: &Schedule) -> Option<Timestamp> {
+    let within = schedule.definition.policy.expect_success_within?;
+    let from = schedule.last_success_at().map_or(schedule.updated_at, |at| at.max(schedule.updated_at));
+    (machine.is_missing(schedule.uid) && !schedule.is_paused()).then(|| from + within)
 }
 
 /// Returns the next scheduled times of an active schedule. The first one is what the cluster decided. The others are from

@@ -54,8 +54,7 @@ impl Service {
         let wanted = WriteTarget { name: name.clone(), condition, request: caller.request() };
         // The plan of a change can count the times since the last firing, and that of a follow-up visits other schedules.
         let is_short = definition.has_frequent_times()
-            && definition.on_failure.is_none()
-            && definition.on_success.is_none()
+            && definition.actions().next().is_none()
             && self.cluster_handle().state().named(&name).is_none();
         let (definition, namespaces) = (Arc::new(definition), namespaces.clone());
         // Validate and plan on one thread, with the same state.
@@ -242,7 +241,9 @@ fn default_resume(machine: &Machine, name: &ScheduleName) -> ResumeFrom {
 }
 
 fn merge(current: &Schedule, change: &JsonBody) -> JsonBody {
-    let shown = campanile_api::schedule::definition_of(&current.definition, &current.state);
+    let mut shown = campanile_api::schedule::definition_of(&current.definition, &current.state);
+    // The pause of a user does not become part of the definition.
+    shown.paused &= current.definition.paused;
     // A struct of strings, numbers and lists always serializes.
     let value = serde_json::to_value(&shown).unwrap_or_default();
     merge_patch::merge_definition(value, &Payload(current.definition.payload.clone()), change)

@@ -3,20 +3,23 @@
 use std::sync::Arc;
 
 use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret};
-use campanile_core::definition::Definition;
+use campanile_core::definition::{Definition, Target};
+use campanile_core::format::FormatVersion;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::secret::{Secret as StoredSecret, SecretText};
 use campanile_core::time::Span;
 
 use super::Service;
-use super::named_resource::WrittenResource;
+use super::named_resource::{WrittenResource, referencing_schedules};
 use super::write::{Caller, WriteError};
+use crate::history::NamespaceFilter;
 use crate::peer::node_report::{self, NodeReport};
 use crate::secret_cipher::SecretCipher;
 use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::Problem;
+use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::secret::Secret;
+use campanile_api::sign::SigningKey;
 
 impl Service {
     /// Returns true if all nodes have the key that encrypts secrets on this one.
@@ -34,11 +37,12 @@ impl Service {
     pub fn secrets(
         &self,
         machine: &Machine,
+        visible: &NamespaceFilter,
         limit: usize,
         page_token: Option<&str>,
     ) -> Result<Page<Secret>, Problem> {
         let after = decode_name_token(page_token)?;
-        let behind = machine.secrets_after(after.as_deref());
+        let behind = machine.secrets_after(after.as_deref()).filter(|(name, _)| visible.owns(machine, name));
         let secrets = behind.filter_map(|(name, _)| self.secret(machine, name)).map(|(secret, _)| secret);
         Ok(Page::by_name(limit, secrets, |secret| &secret.name))
     }
@@ -77,7 +81,7 @@ impl Service {
         let outdated = count(&|secret| !self.secret_cipher.is_current(secret));
         let unreadable = (unreadable > 0).then(|| {
             format!(
-                "this node does not have the key of {unreadable} secrets and cannot sign their webhooks: use the same \
+                "this node does not have the key of {unreadable} secrets and cannot use them: use the same \
                  secrets.key_file on all nodes, and restart this node"
             )
         });
@@ -88,6 +92,43 @@ impl Service {
             )
         });
         unreadable.into_iter().chain(outdated).collect()
+    }
+
+    /// Rejects a text that cannot sign, while an older node or a schedule expects that it does.
+    async fn check_text(self: &Arc<Self>, name: &str, text: &SecretText) -> Result<(), Problem> {
+        let machine = self.cluster_handle().state();
+        if SigningKey::parse(text.expose()).is_ok() {
+            return Ok(());
+        }
+        if machine.format_level() == FormatVersion::OLDEST {
+            let detail =
+                "a secret that does not begin with whsec_ needs format version 5: upgrade all nodes first";
+            return Err(Problem::new(Code::UpgradeRequired, detail));
+        }
+        let invalid = |detail: String, hint: &str| {
+            let error = FieldError { pointer: "/secret".into(), detail, hint: hint.into(), column: None };
+            Err(Problem::validation(Code::InvalidSchedule, vec![error]))
+        };
+        if !self.secret_cipher.can_store(text) {
+            return invalid(
+                "looks like an encrypted text".into(),
+                "set secrets.key_file on the nodes, or use another text",
+            );
+        }
+        let own = name.to_owned();
+        let signs = move |definition: &Definition| {
+            definition.targets().filter_map(Target::secret).any(|name| **name == *own)
+        };
+        let is_used = machine.secret_users(name) > 0;
+        if is_used
+            && self
+                .run_blocking_for_write(move |_| Ok(referencing_schedules(&machine, signs).next().is_some()))
+                .await?
+        {
+            let detail = format!("the secret {name} signs webhook requests, so it must begin with whsec_");
+            return invalid(detail, "make one with: echo \"whsec_$(openssl rand -base64 32)\"");
+        }
+        Ok(())
     }
 
     /// Creates or replaces a secret.
@@ -101,6 +142,7 @@ impl Service {
         condition: Precondition,
         (text, keep_previous): (SecretText, Span),
     ) -> Result<WrittenResource<Secret>, WriteError> {
+        self.check_text(name, &text).await?;
         let text = self.stored_text(name, &text);
         let command =
             PutSecret { name: name.into(), text, keep_previous, condition, request: caller.request() };
@@ -117,11 +159,12 @@ impl Service {
         caller: &Caller,
         name: &str,
         condition: Precondition,
+        visible: NamespaceFilter,
     ) -> Result<(), WriteError> {
         let command = DeleteSecret { name: name.into(), condition, request: caller.request() };
         let of = name.to_owned();
         let names = move |definition: &Definition| definition.secrets().any(|name| **name == *of);
-        self.delete_named(caller, ("secret", name), Operation::DeleteSecret(command), names).await
+        self.delete_named(caller, ("secret", name), Operation::DeleteSecret(command), visible, names).await
     }
 }
 

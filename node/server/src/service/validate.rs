@@ -4,7 +4,7 @@
 //! write. It uses the current state. The log checks again. It rejects writes that were overtaken, that need a calendar
 //! or secret which was removed since, or that make a cycle of follow-up schedules.
 
-use campanile_core::definition::{Action, Definition, Target};
+use campanile_core::definition::{Definition, Target};
 use campanile_core::machine::Machine;
 use campanile_core::occurrences::{Occurrences, SpecError, SpecList};
 use campanile_core::schedule::Schedule;
@@ -17,6 +17,7 @@ use super::Service;
 use crate::egress::EgressDenied;
 use campanile_api::parse_definition;
 use campanile_api::problem::{Code, FieldError, Problem};
+use campanile_api::sign::SigningKey;
 
 /// What happens to an `at` spec that can no longer fire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,13 +37,40 @@ impl Service {
         definition: &Definition,
         past: PastTimes,
     ) -> Vec<FieldError> {
-        let unknown = unknown_secrets(machine, definition);
+        let unknown = self.unusable_secrets(machine, definition);
         if !unknown.is_empty() {
             return unknown;
         }
         let mut errors = self.validate_targets(current, definition);
-        errors.extend(self.validate_notify(current, definition));
+        let before = current.and_then(|current| current.definition.policy.notify.as_deref());
+        if let Some(notify) = definition.policy.notify.as_deref().filter(|notify| Some(*notify) != before) {
+            errors.extend(self.validate_recipients(machine, "/notify", notify));
+        }
         errors.extend(self.validate_times(machine, now, current, definition, past));
+        errors
+    }
+
+    /// Returns an error for each secret of a target that does not exist, or that cannot sign.
+    fn unusable_secrets(&self, machine: &Machine, definition: &Definition) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        for (place, target) in definition.targets_with_pointers() {
+            if let Some(name) = target.secret() {
+                let pointer = format!("{place}/webhook/secret_ref");
+                let text = self.secret_cipher.value(machine, name);
+                if text.is_ok_and(|text| SigningKey::parse(text.expose()).is_err()) {
+                    let detail = format!(
+                        "the secret {name} cannot sign requests, because it does not begin with whsec_"
+                    );
+                    let hint = "for a token, write {\"secret\": NAME} as the value of a header".into();
+                    errors.push(FieldError { pointer: pointer.clone(), detail, hint, column: None });
+                }
+                errors.extend(unknown_secret(machine, pointer, name));
+            }
+            let field = if target.command().is_some() { "command/env" } else { "webhook/headers" };
+            for (key, name) in target.secret_refs().into_iter().flatten() {
+                errors.extend(unknown_secret(machine, format!("{place}/{field}/{key}"), name));
+            }
+        }
         errors
     }
 
@@ -50,9 +78,9 @@ impl Service {
     /// configuration does not block unrelated edits. Every request is checked again when it is sent.
     fn validate_targets(&self, current: Option<&Schedule>, definition: &Definition) -> Vec<FieldError> {
         let Some(egress) = &self.egress else { return Vec::new() };
-        let known = current.into_iter().flat_map(|current| targets(&current.definition));
-        let known: Vec<&Target> = known.map(|(_, target)| target).collect();
-        let new = targets(definition).filter(|(_, target)| !known.contains(target));
+        let known = current.into_iter().flat_map(|current| current.definition.targets());
+        let known: Vec<&Target> = known.collect();
+        let new = definition.targets_with_pointers().filter(|(_, target)| !known.contains(target));
         new.filter_map(|(pointer, target)| {
             let Target::Webhook(webhook) = target else { return None };
             let checked = Url::parse(&webhook.url).map(|url| egress.check_url(&url));
@@ -108,31 +136,14 @@ impl Service {
     }
 }
 
-/// Returns every target of a definition with its JSON pointer.
-fn targets(definition: &Definition) -> impl Iterator<Item = (&'static str, &Target)> {
-    let Definition { target, on_failure, on_success, .. } = definition;
-    [
-        ("/target", Some(target)),
-        ("/on_failure", on_failure.as_deref().and_then(Action::target)),
-        ("/on_success", on_success.as_deref().and_then(Action::target)),
-    ]
-    .into_iter()
-    .filter_map(|(place, target)| Some((place, target?)))
-}
-
-/// Returns an error for each target whose secret does not exist.
-fn unknown_secrets(state: &MachineState, definition: &Definition) -> Vec<FieldError> {
-    targets(definition)
-        .filter_map(|(place, target)| {
-            let name = target.secret()?;
-            state.secret(name).is_none().then(|| FieldError {
-                pointer: format!("{place}/webhook/secret_ref"),
-                detail: format!("there is no secret {name:?}"),
-                hint: format!("create the secret first: PUT /v1/secrets/{name}"),
-                column: None,
-            })
-        })
-        .collect()
+/// Returns an error if a secret does not exist.
+pub(super) fn unknown_secret(state: &MachineState, pointer: String, name: &str) -> Option<FieldError> {
+    state.secret(name).is_none().then(|| FieldError {
+        pointer,
+        detail: format!("there is no secret {name:?}"),
+        hint: format!("create the secret first: `campanile secret put {name}`, or PUT /v1/secrets/{name}"),
+        column: None,
+    })
 }
 
 /// Returns true if both definitions have the same specs, exclusions, `start_at` and `end_at`.

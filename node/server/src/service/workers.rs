@@ -92,8 +92,14 @@ impl Service {
     ) -> Result<(), WriteError> {
         let name = worker.1.clone();
         let command = ForgetWorker { worker, request: caller.request(), needs: Needs };
-        self.delete_named(caller, ("permanent worker", &name), Operation::ForgetWorker(command), |_| false)
-            .await
+        self.delete_named(
+            caller,
+            ("permanent worker", &name),
+            Operation::ForgetWorker(command),
+            NamespaceFilter::default(),
+            |_| false,
+        )
+        .await
     }
 
     /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away.

@@ -270,8 +270,8 @@ pub(super) fn rejection_error(rejection: Rejection) -> WriteError {
         Rejection::Cycle(path) => (
             Code::InvalidSchedule,
             format!(
-                "the follow-up schedules would form a cycle: {path}; remove one of the steps from on_failure \
-                 or on_success"
+                "the follow-up schedules would form a cycle: {path}; remove one of the steps from on_failure, \
+                 on_success or after"
             ),
         ),
         Rejection::InUse(users) => (

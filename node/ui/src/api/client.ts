@@ -1,5 +1,6 @@
 /** Requests to the API of the node that serves this page. The session cookie authenticates them. */
 
+import { signal } from "@preact/signals";
 import { parse } from "./json";
 import type { components } from "./schema";
 
@@ -30,6 +31,8 @@ interface Options {
   body?: unknown;
   headers?: Record<string, string>;
   signal?: AbortSignal;
+  /** Completes the request even if the page closes. */
+  keepalive?: boolean;
 }
 
 /** `onResult` is called after each response that the node accepted, and after each failure. The shell shows the state. */
@@ -84,9 +87,60 @@ function randomKey(): string {
   return [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** A request that also returns the response headers, for entity tags. */
+/** Why the user must sign in again. `undefined` if the user is signed in, or has not been. */
+export const renewalFailure = signal<ApiError | undefined>(undefined);
+
+/** Counts the renewals, so that a request can tell whether there has been one since it was sent. */
+let renewals = 0;
+let renewal: Promise<void> | undefined;
+let wasSignedIn = false;
+
+/** A request that also returns the response headers, for entity tags. Renews an expired session, and tries again. */
 export async function requestWithHeaders<T>(method: string, path: string, options: Options = {}): Promise<[T, Headers]> {
-  const { query, body, signal } = options;
+  const once = () => exchange<T>(method, path, options);
+  try {
+    const result = await (path.startsWith("/v1/session") ? withCookies(once) : withRenewal(once));
+    // A user who signs out needs no reason.
+    if (method === "DELETE" && path === "/v1/session") wasSignedIn = false;
+    listeners.onResult?.(null);
+    return result;
+  } catch (error) {
+    if (error instanceof ApiError) listeners.onResult?.(error);
+    throw error;
+  }
+}
+
+/** Changes the cookies in one tab at a time, because a refresh token works once. Only HTTPS and localhost have locks. */
+async function withCookies<T>(change: () => Promise<T>): Promise<T> {
+  return navigator.locks ? await navigator.locks.request("campanile.session", change) : change();
+}
+
+async function withRenewal<T>(once: () => Promise<T>): Promise<T> {
+  const before = renewals;
+  const result = await once().catch(async (rejected) => {
+    if (!(rejected instanceof ApiError) || rejected.status !== 401) throw rejected;
+    if (renewals === before) await (renewal ??= renew(rejected).finally(() => (renewal = undefined)));
+    return once();
+  });
+  wasSignedIn = true;
+  renewalFailure.value = undefined;
+  return result;
+}
+
+/** If the issuer does not respond, this fails with `rejected` too, so that the user can enter a token. */
+async function renew(rejected: ApiError): Promise<void> {
+  try {
+    await withCookies(() => exchange("POST", "/v1/session/refresh", { body: {}, keepalive: true }));
+    renewals++;
+  } catch (error) {
+    if (!(error instanceof ApiError) || error.code === "offline") throw error;
+    if (wasSignedIn || error.status !== 401) renewalFailure.value = error;
+    throw rejected;
+  }
+}
+
+async function exchange<T>(method: string, path: string, options: Options): Promise<[T, Headers]> {
+  const { query, body, signal, keepalive } = options;
   const headers: Record<string, string> = { Accept: "application/json", ...options.headers };
   if (body !== undefined) headers["Content-Type"] ??= method === "PATCH" ? "application/merge-patch+json" : "application/json";
   let response: Response;
@@ -97,23 +151,17 @@ export async function requestWithHeaders<T>(method: string, path: string, option
       body: body === undefined ? undefined : JSON.stringify(body),
       signal: signal ?? AbortSignal.timeout(60_000),
       credentials: "same-origin",
+      keepalive,
     });
   } catch (error) {
     if (signal?.aborted) throw error;
-    const offline = new ApiError(0, "offline", "This node does not respond.");
-    listeners.onResult?.(offline);
-    throw offline;
+    throw new ApiError(0, "offline", "This node does not respond.");
   }
   const text = await response.text();
   const json = text && response.headers.get("Content-Type")?.includes("json") ? parse(text) : text;
-  if (response.ok) {
-    listeners.onResult?.(null);
-    return [json as T, response.headers];
-  }
+  if (response.ok) return [json as T, response.headers];
   const { code = "internal", detail = response.statusText, errors, missing_nodes } = Object(json);
-  const error = new ApiError(response.status, code, detail, errors, missing_nodes);
-  listeners.onResult?.(error);
-  throw error;
+  throw new ApiError(response.status, code, detail, errors, missing_nodes);
 }
 
 async function request<T>(method: string, path: string, options: Options): Promise<T> {

@@ -1,7 +1,7 @@
 /** Receives the rows of the ledger as they are committed. One stream serves all pages. */
 
 import { signal } from "@preact/signals";
-import { type Api, urlOf } from "./client";
+import { type Api, get, urlOf } from "./client";
 import { parse } from "./json";
 
 export type LedgerRow = Api["LedgerEvent"] & { position: string; at: string; type: string };
@@ -45,6 +45,8 @@ function open() {
     // The browser reconnects by itself, except after an error response.
     if (source?.readyState === EventSource.CLOSED) {
       close();
+      // The session can have expired. A stream cannot renew it, but any request does.
+      get("/v1/whoami").catch(() => {});
       setTimeout(() => listeners.size > 0 && !source && open(), RECONNECT_MS);
     }
   };

@@ -6,9 +6,11 @@ import { clock, day, plural, zoneLabel } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, setParams } from "../router";
 import { now } from "../state";
-import { Button, Choices, CopyButton, Search } from "../ui/controls";
+import { Button, Choices, CopyButton } from "../ui/controls";
+import { Export, EXPORTED_PAGES } from "../ui/csv";
 import { Card, Empty, Facts, Page, Show } from "../ui/layout";
 import { Dialog } from "../ui/overlays";
+import { ScheduleFilter } from "../ui/schedule-filter";
 import { Table } from "../ui/table";
 import { Change, OPERATIONS, operationText } from "./audit/changes";
 import "../styles/operations.css";
@@ -21,26 +23,31 @@ const MAX_PAGES = 10;
 /** The changes that a row shows. The details have all. */
 const SHOWN = 3;
 
+const EXPORTED: Record<string, (entry: Entry) => string | number> = {
+  at: ({ at }) => at,
+  user: ({ user }) => user,
+  address: ({ address }) => address,
+  node: ({ node }) => node,
+  operation: ({ operation }) => operation,
+  schedules: ({ schedules }) => Object.values(schedules ?? {}).join(" "),
+  changes: ({ changes }) => JSON.stringify(changes),
+  more_changes: ({ more_changes: more }) => more,
+};
+
 export function AuditPage() {
-  const { user = "", namespace = "", operation = "", range = "" } = Object.fromEntries(params.value);
+  const { user = "", namespace = "", schedule = "", operation = "", range = "" } = Object.fromEntries(params.value);
   const [wanted, setWanted] = useState(PAGE);
   const [open, setOpen] = useState<Entry>();
-  const key = useDebounced(JSON.stringify([user, namespace, operation, range, wanted]));
-  const entries = useLoad(
-    key,
-    (signal) => {
-      const since = DAYS[range] && new Date(now.value - DAYS[range] * 86_400_000).toISOString();
-      // With a filter, a page of the API can be short.
-      return getPages<Entry>("/v1/audit", { user, namespace, operation, since, limit: PAGE }, signal, MAX_PAGES, (items) => items.length >= wanted);
-    },
-    10_000,
-  );
-  const isFiltered = Boolean(user || namespace || operation || range);
+  const key = useDebounced(JSON.stringify([user, namespace, schedule, operation, range, wanted]));
+  const query = () => ({ user, namespace, schedule, operation, since: DAYS[range] && new Date(now.value - DAYS[range] * 86_400_000).toISOString() });
+  // With a filter, a page of the API can be short.
+  const entries = useLoad(key, (signal) => getPages<Entry>("/v1/audit", { ...query(), limit: PAGE }, signal, MAX_PAGES, (items) => items.length >= wanted), 10_000);
+  const isFiltered = Boolean(user || namespace || schedule || operation || range);
   return (
-    <Page title="Audit">
+    <Page title="Audit" actions={<Export name="audit" load={(signal) => getPages<Entry>("/v1/audit", query(), signal, EXPORTED_PAGES)} columns={EXPORTED} />}>
       <div class="toolbar">
-        <Search value={user} placeholder="User" onInput={(user) => setParams({ user: user.trim() })} />
-        <input value={namespace} aria-label="Namespace" placeholder="Namespace" spellcheck={false} onInput={(event) => setParams({ namespace: event.currentTarget.value.trim() })} />
+        <ScheduleFilter />
+        <input value={user} aria-label="User" placeholder="User" spellcheck={false} onInput={(event) => setParams({ user: event.currentTarget.value.trim() })} />
         <select aria-label="Change" value={operation} onChange={(event) => setParams({ operation: event.currentTarget.value })}>
           <option value="">All changes</option>
           {Object.entries(OPERATIONS).map(([value, label]) => (
@@ -96,7 +103,7 @@ export function AuditPage() {
               >
                 <Empty title={isFiltered ? "No change matches" : "No changes"}>
                   {isFiltered ? (
-                    <Button onClick={() => setParams({ user: null, namespace: null, operation: null, range: null })}>Clear the filters</Button>
+                    <Button onClick={() => setParams({ user: null, namespace: null, schedule: null, operation: null, range: null })}>Clear the filters</Button>
                   ) : (
                     <p>Each change that a user makes appears here.</p>
                   )}

@@ -34,7 +34,7 @@ export function BackfillsPage() {
 
   const cancel = async (backfill: Backfill) => {
     const { fired } = await send<Backfill>("DELETE", `/v1/backfills/${backfill.id}`);
-    toast(`Backfill of ${backfill.schedule} cancelled after ${plural(fired, "run")}`);
+    toast(`Backfill of ${backfill.schedule} cancelled after ${plural(fired, "firing")}`);
     await list.reload();
   };
   return (
@@ -117,7 +117,7 @@ export function BackfillsPage() {
       {cancelled && (
         <Confirm title="Cancel the backfill?" confirm="Cancel backfill" danger action={() => cancel(cancelled)} onClose={() => setCancelled(undefined)}>
           <p>
-            It starts no more runs of <strong>{cancelled.schedule}</strong>. Runs that have started continue.
+            It starts no more firings of <strong>{cancelled.schedule}</strong>. Those that have started continue.
           </p>
         </Confirm>
       )}

@@ -11,6 +11,7 @@ import { Confirm, Menu } from "../ui/overlays";
 import { StatusIcon, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
+import { Backups } from "./cluster/backups";
 import { Leaders } from "./cluster/leaders";
 import { Outages } from "./cluster/outages";
 import "../styles/operations.css";
@@ -45,13 +46,13 @@ export function ClusterPage() {
     >
       <Card>
         <p class="cluster-summary">
-          <StatusIcon status={healthy} /> {sentence(state.summary)}
+          <StatusIcon status={healthy} /> {sentence(state.summary)} <span class="muted">Cluster {state.name}</span>
         </p>
         <Figures
           figures={[
             ["Leader", state.leader ? `Node ${state.leader}` : "None", `Term ${state.term}`],
             ["Schedules", count(state.schedules), "In all namespaces"],
-            ["Active runs", count(state.live_firings), "Waiting or running"],
+            ["Active firings", count(state.live_firings), "Waiting or running"],
             ["Ledger rows", count(state.ledger.rows), state.ledger.floor > 0 ? "Older ones are deleted" : "All are kept"],
             ["Version", state.version, `Data format ${state.format_version}`],
           ]}
@@ -77,6 +78,7 @@ export function ClusterPage() {
       <Card title="Nodes">
         <Nodes of={state} onAction={setAction} />
       </Card>
+      <Backups />
       <Leaders cluster={state} />
       <Outages epoch={state.epoch} />
       {action && <ActionDialog action={action} cluster={state} onClose={() => setAction(undefined)} />}
@@ -147,7 +149,7 @@ function ActionDialog({ action, cluster: { leader, wall_clock: clock, nodes }, o
     return (
       <Confirm title="Transfer the leadership?" confirm="Transfer" onClose={onClose} action={() => run(send("POST", "/v1/cluster/transfer", { body: action.to ? { to: action.to } : {} }), `${to} becomes the leader`)}>
         <p>
-          {to} becomes the leader instead of node {leader}. This usually takes less than a second. Runs that are due meanwhile start right after it, and active runs continue.
+          {to} becomes the leader instead of node {leader}. This usually takes less than a second. Firings that are due meanwhile start right after it, and active ones continue.
         </p>
       </Confirm>
     );

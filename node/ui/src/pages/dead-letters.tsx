@@ -1,15 +1,15 @@
-/** Runs that failed for good. They are kept until they run again or are discarded. */
+/** Firings that failed for good. They are kept until they run again or are discarded. */
 
 import { useState } from "preact/hooks";
-import { type Api, getPages, send } from "../api/client";
+import { type Api, get, getPages, send } from "../api/client";
 import { count, dateTime, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, params, setParams } from "../router";
 import { Button, Choices } from "../ui/controls";
-import { KINDS } from "../ui/firing-table";
+import { Export } from "../ui/csv";
+import { errorText, type Firing, KINDS, resultOf } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
 import { Card, Empty, Page, Show } from "../ui/layout";
-import { plain } from "../ui/output";
 import { Confirm } from "../ui/overlays";
 import { ScheduleFilter, scheduleQuery } from "../ui/schedule-filter";
 import { toast } from "../ui/toasts";
@@ -22,8 +22,24 @@ const STATES = { "": "All", failed: "Failed", timed_out: "Timed out", unknown: "
 /** The cluster keeps 10,000 dead letters. */
 const MAX_PAGES = 10;
 
+/** The groups that show the last line of their newest output. Each needs a request. */
+const EXPLAINED = 30;
+
+const EXPORTED: Record<string, (letter: DeadLetter) => string | number | null | undefined> = {
+  firing: ({ firing }) => firing,
+  schedule: ({ schedule }) => schedule,
+  scheduled_at: ({ scheduled_at: at }) => at,
+  ended_at: ({ ended_at: at }) => at,
+  kind: ({ kind }) => kind,
+  timer: ({ timer }) => timer,
+  state: ({ state }) => state,
+  attempts: ({ attempts }) => attempts,
+  status: ({ status }) => status,
+  error: ({ error }) => error,
+};
+
 const keyOf = ({ firing }: DeadLetter) => firing;
-const errorOf = ({ error, status, state }: DeadLetter) => (error ? plain(error).trim() : status ? `HTTP ${status}` : state === "unknown" ? "The result is unknown" : "No error was reported");
+const errorOf = ({ error, status, state }: DeadLetter) => errorText(status, error) || (state === "unknown" ? "The result is unknown" : "No error was reported");
 
 /** Returns filters that select exactly the chosen dead letters. Those that ended in the same millisecond as others need their own request. */
 function requestsFor(all: DeadLetter[], chosen: Set<DeadLetter>, state: string) {
@@ -62,9 +78,10 @@ export function DeadLettersPage() {
 
   const all = list.data?.items ?? [];
   const chosen = new Set(all.filter(({ firing }) => selected.has(firing)));
-  const groups = groupBy(all, (letter) => `${letter.schedule} ${errorOf(letter)}`).map((items) => ({
+  const groups = groupBy(all, (letter) => `${letter.schedule} ${errorOf(letter)}`).map((items, place) => ({
     schedule: items[0]!.schedule,
     title: errorOf(items[0]!),
+    label: place < EXPLAINED ? <Result of={items[0]!} /> : undefined,
     status: "failed" as const,
     items,
     count: items.length,
@@ -91,7 +108,7 @@ export function DeadLettersPage() {
     if (problems.length > 0) toast(`${plural(problems.length, "dead letter")} cannot run again: ${problems[0]}`, "error");
   };
   return (
-    <Page title="Dead letters">
+    <Page title="Dead letters" actions={<Export name="dead-letters" load={async () => list.data ?? { items: [] }} columns={EXPORTED} />}>
       <div class="toolbar">
         <ScheduleFilter />
         <Choices label="State" value={state} choices={Object.entries(STATES).map(([value, label]) => ({ value, label }))} onChange={(state) => setParams({ state })} />
@@ -106,7 +123,7 @@ export function DeadLettersPage() {
                 selected={selected}
                 onSelect={setSelected}
                 selectedCount={chosen.size}
-                unit="run"
+                unit="firing"
                 render={(letter) => <Letter letter={letter} />}
                 actions={
                   <>
@@ -121,7 +138,7 @@ export function DeadLettersPage() {
               />
             ) : (
               <Empty title="No dead letters">
-                <p>{params.value.size > 0 ? "No dead letter matches these filters." : "Runs that used all their attempts appear here."}</p>
+                <p>{params.value.size > 0 ? "No dead letter matches these filters." : "Firings that used all their attempts appear here."}</p>
               </Empty>
             )
           }
@@ -142,6 +159,12 @@ export function DeadLettersPage() {
       )}
     </Page>
   );
+}
+
+/** The error of a dead letter with the last line of its output, which only its firing has. */
+function Result({ of: letter }: { of: DeadLetter }) {
+  const { data } = useLoad(letter.firing, (signal) => get<Firing>(`/v1/firings/${letter.firing}`, {}, signal));
+  return <>{(data && resultOf(data)) || errorOf(letter)}</>;
 }
 
 function Letter({ letter: { firing, scheduled_at, attempts, state, kind, timer } }: { letter: DeadLetter }) {

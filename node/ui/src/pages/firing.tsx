@@ -1,12 +1,14 @@
-/** One firing: its steps, its request, its output, and the firings around it. */
+/** One firing: its result and the end of its output, then its request, its steps and the firings around it. */
 
 import { useEffect, useState } from "preact/hooks";
 import { type Api, get, type PageOf, send } from "../api/client";
+import { qualified } from "../api/names";
 import { subscribe } from "../api/live";
 import { curl } from "../copy-as";
-import { dateTime, duration, zoneLabel } from "../format";
+import { dateTime, duration, moment, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, go, href, scheduleHref } from "../router";
+import { now } from "../state";
 import { Button, Choices, copyText } from "../ui/controls";
 import { awaitsStart, type Firing, firingLabel, firingStatus, holderOf, isActive, isLate, KINDS, resultOf, RunTime, startDelay } from "../ui/firing-table";
 import { attemptStatus, FiringTimeline, outcomeOf } from "../ui/firing-timeline";
@@ -15,9 +17,11 @@ import { Ago, Card, Facts, Page, Show } from "../ui/layout";
 import { OutputView } from "../ui/output";
 import { Confirm, Menu } from "../ui/overlays";
 import { RequestCard } from "../ui/request-card";
-import { StatusIcon, StatusText } from "../ui/status";
+import { StatusText } from "../ui/status";
+import { actionsOf } from "../ui/targets";
 import { toast } from "../ui/toasts";
 import { waitingText } from "../ui/waiting";
+import { WithTimes } from "./schedule/explain";
 import "../styles/firings.css";
 
 /** Data about a firing from other requests. Each part is empty if it cannot be loaded. */
@@ -47,8 +51,7 @@ async function loadSurroundings(firing: Firing, signal: AbortSignal): Promise<Su
   const after = explanation?.nearest.after;
   const ended = firing.attempts.at(-1)?.settled_at;
   // Follow-ups start right after the end. Those that trigger no schedule are firings of the same one.
-  const actions = [definition?.on_success, definition?.on_failure, definition?.notify && {}].filter((action) => action !== null && action !== undefined);
-  const triggered = actions.map((action) => ("schedule" in action && action.schedule ? (action.schedule.includes("/") ? action.schedule : `${schedule.split("/")[0]}/${action.schedule}`) : schedule));
+  const triggered = [...actionsOf(definition?.on_success), ...actionsOf(definition?.on_failure)].map((action) => qualified(action.schedule ?? schedule, schedule.split("/")[0]));
   const [later, ...candidates] = await Promise.all([
     firings({ after: at, limit: 100, ...(after && { before: shift(after, 1) }) }),
     ...(ended ? [...new Set(triggered)].map((schedule) => firings({ schedule, after: shift(ended, -1_000), before: shift(ended, 60_000) })) : []),
@@ -78,7 +81,8 @@ export function FiringPage({ id }: { id: string }) {
   const { previous, next } = around.data ?? {};
   return (
     <Page
-      title={data?.schedule ?? (data ? "Deleted schedule" : "Firing")}
+      title={data ? `${data.schedule ?? "Deleted schedule"} at ${moment(data.scheduled_at, now.peek())}` : "Firing"}
+      heading={data && <Heading firing={data} />}
       back={href(["firings"])}
       actions={
         data && (
@@ -96,15 +100,15 @@ export function FiringPage({ id }: { id: string }) {
               </a>
             )}
             {data.schedule && data.kind !== "notification" && !isActive(data) && !(data.skipped && data.skipped.count > 1) && (
-              <Button icon="refresh" needs="operate" action={rerun}>
+              <Button kind="primary" icon="refresh" needs="operate" action={rerun}>
                 {data.skipped ? "Run this time" : "Run again"}
               </Button>
             )}
             <Menu
               label="More actions"
               items={[
-                { label: "Copy rerun as curl", icon: "copy", onSelect: () => copyText(curl("POST", `/v1/firings/${id}/rerun`, {})) },
-                { label: "Copy rerun as CLI", icon: "copy", onSelect: () => copyText(`campanile firing rerun ${id}`) },
+                { label: "Copy the re-run as curl", icon: "copy", onSelect: () => copyText(curl("POST", `/v1/firings/${id}/rerun`, {})) },
+                { label: "Copy the re-run as CLI", icon: "copy", onSelect: () => copyText(`campanile firing rerun ${id}`) },
                 { label: "Copy as JSON", icon: "copy", onSelect: () => copyText(JSON.stringify(data, null, 2)) },
                 { label: "Copy the id", icon: "copy", onSelect: () => copyText(id) },
               ]}
@@ -142,9 +146,45 @@ function Step({ to, icon, label }: { to: Firing | undefined; icon: "back" | "nex
   );
 }
 
-function Content({ firing, around }: { firing: Firing; around: Surroundings | undefined }) {
+function Heading({ firing: { schedule, scheduled_at: at } }: { firing: Firing }) {
+  return (
+    <>
+      {schedule ? <a href={scheduleHref(schedule)}>{schedule}</a> : "Deleted schedule"}{" "}
+      <span class="subtitle">
+        {dateTime(at)} {zoneLabel(at)}
+      </span>
+    </>
+  );
+}
+
+/** The result in one line, and its reason. */
+function Summary({ firing }: { firing: Firing }) {
   const status = firingStatus(firing);
-  const { attempts, schedule, skipped } = firing;
+  const { attempts, kind, timer } = firing;
+  const last = attempts.at(-1);
+  const delay = startDelay(firing);
+  const isOverdue = awaitsStart(firing) && isLate(firing);
+  const reason = isOverdue ? waitingText(delay, firing.reason) : ["failed", "missed", "cancelled", "waiting"].includes(status) && resultOf(firing);
+  return (
+    <section class={`card firing-summary ${status}`} aria-label="Summary">
+      <p>
+        <StatusText status={status}>{firingLabel(firing)}</StatusText>
+        {kind !== "scheduled" && <span class="tag">{timer ? `Timer ${timer}` : kind === "rerun" ? `Re-run ${firing.run}` : (KINDS[kind] ?? kind)}</span>}
+        {last && (
+          <span>
+            {firing.state === "running" ? "for" : "after"} <RunTime firing={firing} />
+            {attempts.length > 1 && ` and ${attempts.length} attempts`} on <strong>{holderOf(last)}</strong>
+          </span>
+        )}
+        {isLate(firing) && <span class="late">{last ? "Started late by" : "Not started for"} {duration(delay)}</span>}
+      </p>
+      {reason && <p class="why">{reason}</p>}
+    </section>
+  );
+}
+
+function Content({ firing, around }: { firing: Firing; around: Surroundings | undefined }) {
+  const { attempts, skipped } = firing;
   const last = attempts.at(-1);
   const [chosen, setChosen] = useState<number>();
   const shown = attempts.find(({ number }) => number === chosen) ?? last;
@@ -152,84 +192,39 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
   const isFirst = explanation?.firings[0]?.id === firing.id || skipped;
   const others = explanation?.firings.filter(({ id }) => id !== firing.id) ?? [];
   const definition = firing.kind === "notification" || skipped ? undefined : around?.definition;
-  const zone = zoneLabel(firing.scheduled_at);
-  const delay = startDelay(firing);
-  const isOverdue = awaitsStart(firing) && isLate(firing);
-  const reason = isOverdue ? waitingText(delay, firing.reason) : ["failed", "missed", "cancelled", "waiting"].includes(status) && resultOf(firing);
   return (
-    <>
-      <section class="card firing-summary" aria-label="Summary">
-        <dl>
-          <div>
-            <dt>Status</dt>
-            <dd>
-              <StatusText status={status}>{firingLabel(firing)}</StatusText>
-            </dd>
-          </div>
-          <div>
-            <dt>Scheduled ({zone})</dt>
-            <dd>{dateTime(firing.scheduled_at)}</dd>
-          </div>
-          <div>
-            <dt>{delay === 0 ? "Decided" : last ? "Started late by" : "Not started for"}</dt>
-            <dd class={isLate(firing) ? "late" : ""}>{delay > 0 ? duration(delay) : <Ago at={firing.decided.at} />}</dd>
-          </div>
-          {last && (
-            <>
-              <div>
-                <dt>{firing.state === "running" ? "Running for" : "Took"}</dt>
-                <dd>
-                  <RunTime firing={firing} />
-                </dd>
-              </div>
-              <div>
-                <dt>{attempts.length > 1 ? "Attempts" : firing.state === "running" ? "Runs on" : "Ran on"}</dt>
-                <dd class="truncate">{attempts.length > 1 ? `${attempts.length}, last on ${holderOf(last)}` : holderOf(last)}</dd>
-              </div>
-            </>
-          )}
-        </dl>
-        {firing.timer && (
-          <p class="reason">
-            <span class="muted">Timer</span> <strong>{firing.timer}</strong>
-          </p>
+    <div class="firing-columns">
+      <div>
+        <Summary firing={firing} />
+        {shown && (
+          <Card>
+            <OutputView key={shown.number} firing={firing.id} attempt={shown.number}>
+              <h2 class="wide-only">{shown.status ? "Response" : "Output"}</h2>
+              {attempts.length > 1 && <Choices label="Attempt" value={String(shown.number)} choices={attempts.slice(-8).map(({ number }, place) => ({ value: String(number), label: `${place === 0 ? "Attempt " : ""}${number}` }))} onChange={(value) => setChosen(Number(value))} />}
+              {shown !== last && <StatusText status={attemptStatus(shown)}>{`${outcomeOf(shown)} on ${holderOf(shown)}`}</StatusText>}
+            </OutputView>
+          </Card>
         )}
-        {reason && <p class={`reason ${status}`}>{reason}</p>}
-      </section>
-
-      <Card title="Timeline">
-        <FiringTimeline firing={firing} latency={isFirst ? (explanation?.latency ?? []) : []} />
-        {isFirst && explanation && <p class="explanation muted">{explanation.text}</p>}
-      </Card>
-
-      {shown && (
-        <Card
-          title={definition?.target.webhook ? "Response" : "Output"}
-          actions={
-            attempts.length > 1 ? (
-              <>
-                <span class="muted">Attempt</span>
-                <Choices label="Attempt" value={String(shown.number)} choices={attempts.slice(-8).map(({ number }) => ({ value: String(number), label: String(number) }))} onChange={(value) => setChosen(Number(value))} />
-              </>
-            ) : undefined
-          }
-        >
-          <p class="output-note">
-            <StatusIcon status={attemptStatus(shown)} /> {outcomeOf(shown)} <span class="muted">on {holderOf(shown)}</span>
-          </p>
-          <OutputView key={shown.number} firing={firing.id} attempt={shown.number} />
-        </Card>
-      )}
-
-      <div class="grid">
+        <details class="card folded" open={!shown}>
+          <summary>Timeline</summary>
+          <FiringTimeline firing={firing} latency={isFirst ? (explanation?.latency ?? []) : []} />
+          {skipped && explanation && (
+            <p class="explanation muted">
+              <WithTimes text={explanation.text} />
+            </p>
+          )}
+        </details>
+      </div>
+      <div>
         {definition && <RequestCard firing={firing} definition={definition} />}
         <Card title="Details">
           <div class="body">
             <Facts
               facts={[
-                ["Schedule", schedule && <a href={scheduleHref(schedule)}>{schedule}</a>],
+                ["Machine", last && holderOf(last)],
+                ["Decided", <Ago at={firing.decided.at} />],
+                ["Start delay", last && duration(startDelay(firing))],
                 ["Revision", firing.revision],
-                ["Kind", KINDS[firing.kind] ?? firing.kind],
                 ["Firing", <code>{firing.id}</code>],
                 ["Fencing token", last?.fencing_token],
                 ["Caused by", firing.cause && <a href={firingHref(firing.cause)}>another firing</a>],
@@ -243,7 +238,7 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
           </div>
         </Card>
       </div>
-    </>
+    </div>
   );
 }
 

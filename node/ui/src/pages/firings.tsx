@@ -1,21 +1,37 @@
 /** The newest firings of all schedules, live. */
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { get, type PageOf } from "../api/client";
+import { get, getPages, type PageOf } from "../api/client";
 import { subscribe } from "../api/live";
+import { Select } from "../form/fields";
 import { count } from "../format";
 import { useLoad } from "../load";
 import { params, setParams } from "../router";
-import { Button, Choices } from "../ui/controls";
-import { type Firing, FiringTable } from "../ui/firing-table";
+import { Button } from "../ui/controls";
+import { Export, EXPORTED_PAGES } from "../ui/csv";
+import { type Firing, FiringTable, holderOf, resultOf } from "../ui/firing-table";
 import { Card, Empty, Page, Show } from "../ui/layout";
 import { ScheduleFilter, scheduleQuery, TimeFilter, timeQuery } from "../ui/schedule-filter";
 import "../styles/firings.css";
 
-const STATES = { "": "All", running: "Running", queued: "Queued", waiting: "Waiting", succeeded: "Succeeded", failed: "Failed", timed_out: "Timed out", unknown: "Unknown", cancelled: "Cancelled", skipped: "Skipped" };
+const STATES = { "": "All states", running: "Running", queued: "Queued", waiting: "Waiting", succeeded: "Succeeded", failed: "Failed", timed_out: "Timed out", unknown: "Unknown", cancelled: "Cancelled", skipped: "Skipped" };
 const PAGE = 100;
 /** The page asks for new rows at most this often. */
 const UPDATE_MS = 1_000;
+
+const EXPORTED: Record<string, (firing: Firing) => string | number | null | undefined> = {
+  firing: ({ id }) => id,
+  schedule: ({ schedule }) => schedule,
+  scheduled_at: ({ scheduled_at: at }) => at,
+  kind: ({ kind }) => kind,
+  timer: ({ timer }) => timer,
+  state: ({ state }) => state,
+  started_at: ({ attempts }) => attempts[0]?.started_at,
+  ended_at: ({ attempts }) => attempts.at(-1)?.settled_at,
+  attempts: ({ attempts }) => attempts.length,
+  ran_on: ({ attempts }) => attempts.map(holderOf).at(-1),
+  result: resultOf,
+};
 
 type Shown = PageOf<Firing> & { key: string };
 
@@ -33,7 +49,7 @@ export function FiringsPage() {
   useEffect(() => {
     let timer: ReturnType<typeof setTimeout> | undefined;
     const stop = subscribe((rows) => {
-      for (const row of rows) if ("firing" in row) changed.current.add(row.firing);
+      for (const row of rows) if ("firing" in row && row.firing) changed.current.add(row.firing);
       const isRelevant = rows.some((row) => "firing" in row || row.type === "skipped");
       if (isRelevant && !document.hidden) timer ??= setTimeout(() => ((timer = undefined), void newest.reload()), UPDATE_MS);
     });
@@ -103,12 +119,13 @@ export function FiringsPage() {
           >
             {isPaused ? "Resume" : "Pause"}
           </Button>
+          <Export name="firings" load={(signal) => getPages<Firing>("/v1/firings", { ...query(), limit: 1_000 }, signal, EXPORTED_PAGES)} columns={EXPORTED} />
         </>
       }
     >
       <div class="toolbar">
         <ScheduleFilter />
-        <Choices label="State" value={state} choices={Object.entries(STATES).map(([value, label]) => ({ value, label }))} onChange={(state) => setParams({ state })} />
+        <Select aria-label="State" value={state} options={STATES} onChange={(state) => setParams({ state })} />
         <div class="end">
           <TimeFilter initial="all" />
         </div>

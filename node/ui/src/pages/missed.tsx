@@ -7,6 +7,7 @@ import { clock, count, dateTime, day, duration, plural, zoneLabel } from "../for
 import { useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
 import { Button, Choices } from "../ui/controls";
+import { Export } from "../ui/csv";
 import { type Firing, INTENDED_SKIPS, SKIP_REASONS } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
 import { Card, Empty, Page, Show } from "../ui/layout";
@@ -21,15 +22,23 @@ const ADVICE: Record<string, string> = {
   paused_gap: "Run them now if the work is still needed.",
   overlap: "To run each time, set the overlap policy to queue_all, or run the job less often.",
   too_late: "To run them automatically next time, increase the catch-up window.",
-  coalesced: "If each period needs its own run, set the catch-up mode to all.",
+  coalesced: "If each period needs its own firing, set the catch-up mode to all.",
   limit: "Run them now if the work is still needed.",
   superseded: "Run them now if the work is still needed.",
   backlog: "Check the host of the webhook.",
   no_worker: "Start a worker for this queue.",
+  frozen: "Run them now if the work is still needed.",
+  namespace_limit: "Raise the limit of the namespace in Settings, or find out why its firings wait.",
 };
 /** Reasons that an outage can have caused. */
 const BY_OUTAGE = ["too_late", "coalesced", "limit"];
 const MAX_PAGES = 10;
+/** What each view shows. */
+const VIEWS: Record<string, string> = {
+  "": "Scheduled times that did not run, although nobody asked for that.",
+  intended: "Scheduled times in a pause or a freeze, and those that a user has skipped.",
+  done: "Scheduled times that did not run at first. A backfill has run them since.",
+};
 
 interface Missed extends Firing {
   schedule: string;
@@ -41,6 +50,14 @@ interface Found {
   outages: Api["Outage"][];
   backfills: Api["Backfill"][];
 }
+
+const EXPORTED: Record<string, (item: Missed) => string | number | null | undefined> = {
+  schedule: ({ schedule }) => schedule,
+  first: ({ skipped }) => skipped.from,
+  last: ({ scheduled_at: at }) => at,
+  times: ({ skipped }) => skipped.count,
+  reason: ({ reason }) => reason,
+};
 
 const keyOf = ({ id }: Missed) => id;
 const total = (items: Missed[]) => items.reduce((sum, { skipped }) => sum + skipped.count, 0);
@@ -94,7 +111,7 @@ export function MissedPage() {
     const backfill = view === "done" && backfillOf(items[0]!, list.data!.backfills);
     const hint = backfill ? (
       <>
-        Run since by backfill <a href={href(["backfills"], { schedule })}>{backfill.id}</a>
+        Made up for by backfill <a href={href(["backfills"], { schedule })}>{backfill.id}</a>
       </>
     ) : (
       <>
@@ -109,16 +126,16 @@ export function MissedPage() {
     return { schedule, title: SKIP_REASONS[reason ?? ""] ?? reason ?? "Unknown reason", hint, status: backfill ? ("ok" as const) : ("missed" as const), items, count: total(items), latest: scheduled_at };
   });
   return (
-    <Page title="Missed">
+    <Page title="Missed" actions={<Export name="missed" load={async () => ({ items, next_page_token: list.data?.isComplete ? null : "more" })} columns={EXPORTED} />}>
       <div class="toolbar">
         <ScheduleFilter />
         <Choices
           label="Show"
           value={view}
           choices={[
-            { value: "", label: "Not intended", count: total(views[""]), status: "missed" },
-            { value: "intended", label: "Paused or skipped by a user", count: total(intended) + (pauses?.total ?? 0) },
-            { value: "done", label: "Run since", count: total(done) },
+            { value: "", label: "Missed", count: total(views[""]), status: "missed" },
+            { value: "intended", label: "Skipped on purpose", count: total(intended) + (pauses?.total ?? 0) },
+            { value: "done", label: "Made up for", count: total(done) },
           ]}
           onChange={(show) => setParams({ show })}
         />
@@ -126,6 +143,7 @@ export function MissedPage() {
           <TimeFilter initial="24h" />
         </div>
       </div>
+      <p class="muted">{VIEWS[view]}</p>
       {showsPauses && <OpenPausesCard {...pauses} />}
       <Card>
         <Show of={list}>
@@ -148,7 +166,7 @@ export function MissedPage() {
                 />
               ) : (
                 <Empty title={showsPauses ? "No others" : view ? "None" : "Nothing was missed"}>
-                  <p>{view ? `No ${showsPauses ? "other " : ""}scheduled time matches these filters.` : "Each scheduled time in this range has a firing, was paused, or was skipped by a user."}</p>
+                  <p>{view ? `No ${showsPauses ? "other " : ""}scheduled time matches these filters.` : "Each scheduled time in this range has a firing, or was skipped on purpose."}</p>
                 </Empty>
               )}
               {!isComplete && <p class="output-note muted">There are more. Select a schedule or a shorter time range to see them.</p>}
@@ -197,7 +215,7 @@ function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Mi
   const runs = counted.data?.reduce((sum, { would_fire }) => sum + would_fire, 0);
   const start = async () => {
     for (const order of orders) await send("POST", "/v1/backfills", { body: order });
-    toast(`Started ${plural(orders.length, "backfill")}: ${plural(runs ?? 0, "run")}`, "info", href(["backfills"]));
+    toast(`Started ${plural(orders.length, "backfill")}: ${plural(runs ?? 0, "firing")}`, "info", href(["backfills"]));
     await onDone();
   };
   return (

@@ -5,7 +5,7 @@ import { type Api, get, send } from "../api/client";
 import { count, plural } from "../format";
 import { useLoad } from "../load";
 import { firingHref } from "../router";
-import { user } from "../state";
+import { isBound, owns } from "../state";
 import { Button } from "../ui/controls";
 import { Ago, Card, Empty, Page, Show } from "../ui/layout";
 import { Confirm, Menu } from "../ui/overlays";
@@ -18,8 +18,6 @@ import "../styles/operations.css";
 type Queue = Api["Queue"];
 type Worker = Api["Worker"];
 
-/** Returns true if the token is for some namespaces only. It sees their queues and workers, and cannot change a queue. */
-const isBound = () => Boolean(user.value?.namespaces.length);
 const namespacesText = ({ namespaces }: Queue | Worker) => namespaces?.join(", ") || "All";
 const isAway = ({ state }: Worker) => state === "away";
 
@@ -28,11 +26,11 @@ export function QueuesPage() {
   const workers = useLoad("workers", (signal) => get<Api["Page_Worker"]>("/v1/workers", { limit: 1000 }, signal), 3_000);
   const running = useLoad("running", (signal) => get<Api["Page_Firing"]>("/v1/firings", { state: "running", limit: 200 }, signal), 3_000);
   return (
-    <Page title="Queues and workers">
-      <Queues list={queues} workers={workers.data?.items} />
+    <Page title="Workers and queues">
       <Card title="Workers">
         <Show of={workers}>{({ items }) => <Workers items={items} running={running.data?.items ?? []} reload={workers.reload} />}</Show>
       </Card>
+      <Queues list={queues} workers={workers.data?.items} />
       {!isBound() && <HostsCard />}
     </Page>
   );
@@ -101,10 +99,10 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
               { title: "Waiting", class: "number", cell: ({ depth }) => count(depth) },
               { title: "Oldest", cell: ({ oldest_waiting_since: at }) => <Ago at={at} /> },
               { title: "Running", class: "number", cell: ({ leased, max_in_flight: most }) => (most ? `${count(leased)} of ${count(most)}` : count(leased)) },
-              { title: "Per key", class: "number", cell: ({ max_in_flight_per_key: most }) => count(most) },
+              { title: "Per concurrency key", cell: ({ max_in_flight_per_key: most }) => `${count(most)} at a time` },
               { title: "Rate", cell: ({ rate }) => (rate ? `${count(rate.count)} per ${periodText(rate.per)}` : "No limit") },
               { title: "Workers", class: "number", cell: (queue) => workersOf(queue) ?? "–" },
-              { title: "", cell: (queue) => !isBound() && <Menu label={`Actions for ${queue.name}`} items={menu(queue)} /> },
+              { title: "", cell: (queue) => owns(queue.name) && <Menu label={`Actions for ${queue.name}`} items={menu(queue)} /> },
             ]}
           >
             <Empty title="No queues">
@@ -117,7 +115,7 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
       {action?.kind === "limits" && <LimitsDialog queue={action.queue} onDone={done} onClose={close} />}
       {action?.kind === "reset" && (
         <Confirm title={`Reset ${action.queue.name}?`} confirm="Reset" action={() => send("DELETE", `/v1/queues/${action.queue.name}`).then(() => done(`Queue ${action.queue.name} has the default limits`))} onClose={close}>
-          <p>The queue gets the default limits, all namespaces may use it, and a pause ends. Its waiting runs stay.</p>
+          <p>The queue gets the default limits, all namespaces may use it, and a pause ends. Its waiting firings stay.</p>
         </Confirm>
       )}
     </Card>
@@ -168,7 +166,7 @@ function Workers({ items, running, reload }: { items: Worker[]; running: Api["Fi
                       <Ago at={attempts.at(-1)?.started_at} />
                     </a>
                   ))}
-                  {more > 0 ? <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "run")}</span> : firings.length === 0 && <span class="muted">Nothing</span>}
+                  {more > 0 ? <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "firing")}</span> : firings.length === 0 && <span class="muted">Nothing</span>}
                 </span>
               );
             },
@@ -270,7 +268,7 @@ function Hosts({ node, items }: Api["WebhookHostList"]) {
           },
         },
         { title: "Active requests", class: "number", cell: ({ in_flight: active }) => count(active) },
-        { title: "Waiting runs", class: "number", cell: ({ waiting }) => count(waiting) },
+        { title: "Waiting firings", class: "number", cell: ({ waiting }) => count(waiting) },
         { title: "Next attempt", cell: ({ open_until: at }) => <Ago at={at} /> },
       ]}
     >

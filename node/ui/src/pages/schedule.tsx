@@ -1,26 +1,29 @@
-/** One schedule: its state, its runs over time, its next times, its definition and its history. */
+/** One schedule: what it runs and when, its state, its firings over time, its rules and its history. */
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, type PageOf } from "../api/client";
-import { count, dateTime, day, duration, ownZone, plural, relative, zoneLabel } from "../format";
+import { capitalize, count, dateTime, day, moment, ownZone, plural, relative, zoneLabel } from "../format";
 import { useLast, useLive, useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
 import { now } from "../state";
 import { Button } from "../ui/controls";
 import { type Firing, FiringTable } from "../ui/firing-table";
 import { Icon } from "../ui/icons";
-import { Ago, Card, Empty, Page, Show } from "../ui/layout";
+import { Ago, Card, Empty, Facts, Notice, Page, Show } from "../ui/layout";
+import { MaintenanceNotice } from "../ui/maintenance";
 import { NextTimes } from "../ui/next-times";
 import { Menu } from "../ui/overlays";
+import { failureOf, problemOf, Reason } from "../ui/problems";
+import { Recent } from "../ui/recent";
 import { isStopped, useScheduleActions } from "../ui/schedule-actions";
 import { lastLateness, LABELS, StatusText, statusOf } from "../ui/status";
-import { nextRunAt, timersText, whenText } from "../ui/timers";
-import { workerProblems } from "../ui/waiting";
+import { nextRunAt } from "../ui/timers";
 import { Calendar, chosenDay } from "./schedule/calendar";
-import { Rules, Target } from "./schedule/definition";
+import { Job, Rules, ScheduleLink } from "./schedule/definition";
 import { Explain, WithTimes } from "./schedule/explain";
 import { Revisions } from "./schedule/revisions";
 import { Runs } from "./schedule/runs";
+import { Timers } from "./schedule/timers";
 import "../styles/firings.css";
 import "../styles/schedule.css";
 
@@ -28,7 +31,7 @@ type Schedule = Api["Schedule"];
 
 export function SchedulePage({ name }: { name: string }) {
   // A wait for a worker begins without a row in the ledger.
-  const stored = useLoad(name, (signal) => get<Schedule>(`/v1/schedules/${name}`, {}, signal), 5_000);
+  const stored = useLoad(name, (signal) => get<Schedule>(`/v1/schedules/${name}`, { recent: true }, signal), 5_000);
   const schedule = stored.data;
   useLive(schedule?.uid, stored.reload);
   const actions = useScheduleActions(stored.reload);
@@ -36,6 +39,7 @@ export function SchedulePage({ name }: { name: string }) {
   return (
     <Page
       title={name}
+      aside={schedule?.display_name && <span class="muted">{schedule.display_name}</span>}
       back={href(["schedules"])}
       actions={
         schedule && (
@@ -46,7 +50,7 @@ export function SchedulePage({ name }: { name: string }) {
             <Button icon="edit" needs="write" class="wide-only" onClick={() => actions.edit(schedule)}>
               Edit
             </Button>
-            <Button icon="play" kind="primary" needs="operate" action={() => actions.run(schedule)}>
+            <Button icon="play" kind="primary" needs="operate" onClick={() => actions.run(schedule)}>
               Run now
             </Button>
             <Menu label="More actions" items={actions.items(schedule)} />
@@ -57,9 +61,11 @@ export function SchedulePage({ name }: { name: string }) {
       <Show of={stored}>
         {(schedule) => (
           <>
-            <Summary schedule={schedule} />
-            <WorkerProblems schedule={schedule} />
-            {isPaused && <Stopped schedule={schedule} />}
+            <Notices schedule={schedule} />
+            <div class="schedule-columns top">
+              <Job schedule={schedule} />
+              <Summary schedule={schedule} />
+            </div>
             <Runs schedule={schedule} />
             <div class="schedule-columns">
               <div>
@@ -68,11 +74,10 @@ export function SchedulePage({ name }: { name: string }) {
                 <Revisions schedule={schedule} onRestore={stored.reload} />
               </div>
               <div>
-                <Timers schedule={schedule} />
-                {(schedule.specs.length > 0 || !schedule.status.timers) && <Next schedule={schedule} />}
-                <Calendar name={name} />
-                <Target schedule={schedule} />
+                <Timers schedule={schedule} onChange={stored.reload} />
+                {schedule.specs.length > 0 && <Next schedule={schedule} />}
                 <Rules schedule={schedule} />
+                <Calendar name={name} />
               </div>
             </div>
           </>
@@ -83,12 +88,11 @@ export function SchedulePage({ name }: { name: string }) {
   );
 }
 
-/** The schedule in words, and the figures that matter most. */
+/** The last results, and what comes next. */
 function Summary({ schedule }: { schedule: Schedule }) {
-  const { description, status } = schedule;
+  const { status } = schedule;
   const { last, consecutive_failures: failures } = status;
   const next = nextRunAt(schedule);
-  const hasTimes = schedule.specs.length > 0;
   const own = ownZone(schedule);
   const lastStatus = last && statusOf(last.state, lastLateness(schedule));
   const active = [
@@ -97,47 +101,33 @@ function Summary({ schedule }: { schedule: Schedule }) {
     [status.waiting, "waiting"],
     [status.held, "of them held"],
   ].flatMap(([number, word]) => (number ? [`${count(Number(number))} ${word}`] : []));
+  const result = last && lastStatus && (
+    <>
+      <a class="plain" href={firingHref(last.firing)}>
+        <StatusText status={lastStatus}>{`${LABELS[lastStatus]}${failures > 1 ? ` ×${count(failures)}` : ""}`}</StatusText>
+      </a>{" "}
+      <span class="muted">
+        <Ago at={last.scheduled_at} />
+      </span>
+    </>
+  );
+  const upcoming = next && (
+    <>
+      <Ago at={next} own={own} /> <span class="muted">{moment(next, now.peek(), own)} {zoneLabel(next, own)}</span>
+    </>
+  );
   return (
-    <Card class="schedule-figures">
-      <div class="words">
-        <strong>{whenText(schedule)}</strong>
-        {description && <span class="muted">{description}</span>}
-      </div>
-      <div>
-        <span>Next run</span>
-        <strong>{next ? relative(Date.parse(next), Math.floor(now.value / 1_000) * 1_000).replace("in ", "") : status.state === "active" ? "None" : status.state === "finished" ? "Finished" : LABELS[statusOf(status.state)]}</strong>
-        <span class="muted">{next && `${dateTime(next, own)} ${zoneLabel(next, own)}`}</span>
-      </div>
-      <div>
-        <span>Last result</span>
-        {last && lastStatus ? (
-          <a class={lastStatus} href={firingHref(last.firing)}>
-            <StatusText status={lastStatus}>{`${LABELS[lastStatus]}${failures > 1 ? ` ×${failures}` : ""}`}</StatusText>
-          </a>
-        ) : (
-          <strong>None</strong>
-        )}
-        <span class="muted">
-          {last ? (
-            <>
-              <Ago at={last.scheduled_at} />
-              {lastLateness(schedule) > 0 && `, decided ${duration(lastLateness(schedule))} late`}
-            </>
-          ) : (
-            "It has not run yet"
-          )}
-        </span>
-      </div>
-      <div>
-        <span>Last success</span>
-        <strong>{status.last_success_at ? <Ago at={status.last_success_at} /> : "None"}</strong>
-        <span class="muted">{failures > 0 ? `${plural(failures, "failure")} since then` : ""}</span>
-      </div>
-      <div>
-        {/* `fired` counts only scheduled times. */}
-        <span>{hasTimes ? "Runs" : "Active runs"}</span>
-        <strong>{count(hasTimes ? status.fired : status.running + status.queued + status.waiting)}</strong>
-        <span class="muted">{active.join(", ") || (hasTimes && "none active")}</span>
+    <Card title="Status" actions={<Recent schedule={schedule} />}>
+      <div class="body">
+        <Facts
+          facts={[
+            ["Last result", result || "It has not run yet"],
+            ["Last success", last && (status.last_success_at ? <Ago at={status.last_success_at} /> : "Never")],
+            ["Next", upcoming || (status.state === "active" ? "No time is set" : capitalize(status.state))],
+            ["Active", active.join(", ")],
+            ["Fired", schedule.specs.length > 0 && plural(status.fired, "scheduled time")],
+          ]}
+        />
       </div>
       <Warnings warnings={warningsOf(schedule, false)} />
     </Card>
@@ -154,27 +144,37 @@ function Warnings({ warnings }: { warnings: Api["Warning"][] }) {
       {warnings.map(({ message }) => (
         <li key={message}>
           <Icon name="warning" />
-          <span>{message[0]!.toUpperCase() + message.slice(1)}</span>
+          <span>{capitalize(message)}</span>
         </li>
       ))}
     </ul>
   );
 }
 
-/** Why a firing has no worker, and which workers are away or fail. */
-function WorkerProblems({ schedule }: { schedule: Schedule }) {
-  const problems = workerProblems(schedule);
-  if (problems.length === 0) return null;
+/** Everything that keeps the schedule from running as usual, and who else changes it. */
+function Notices({ schedule }: { schedule: Schedule }) {
+  const { freeze, silence, period } = schedule.status;
+  const [problem, failure] = [problemOf(schedule), failureOf(schedule)];
+  const application = schedule.labels?.application;
   return (
-    <section class={`worker-problems ${schedule.status.failing_workers?.length ? "failed" : "late"}`} aria-label="Problems with workers">
-      <Icon name="warning" />
-      <div>
-        {problems.map((text, place) => (
-          <strong key={place}>{text}</strong>
-        ))}
-      </div>
-      <a href={href(["queues"])}>Queues and workers</a>
-    </section>
+    <>
+      {problem && problem !== "errored" && (
+        <Notice icon="warning" status={problem === "failing" ? "failed" : "late"} link={failure ? [firingHref(failure.firing), "Show the output"] : problem === "waiting" ? [href(["workers"]), "Workers"] : undefined}>
+          <strong>
+            <Reason schedule={schedule} />
+          </strong>
+        </Notice>
+      )}
+      {isStopped(schedule) && <Stopped schedule={schedule} />}
+      {freeze && <MaintenanceNotice kind="freeze" window={freeze} />}
+      {silence && <MaintenanceNotice kind="silence" window={silence} />}
+      {period && period.missing.length > 0 && (
+        <Notice icon="pause">
+          {period.state === "waiting" ? "Waits for" : "Did not run, because there was no success of"} {period.missing.map((name, place) => [place > 0 && ", ", <ScheduleLink name={name} />])} in the period from {moment(period.from, now.peek())} until {moment(period.until, now.peek())} {zoneLabel(period.until)}.
+        </Notice>
+      )}
+      {application && <Notice icon="edit">The application {application} declares this schedule. Its next start overwrites an edit.</Notice>}
+    </>
   );
 }
 
@@ -204,7 +204,7 @@ function Stopped({ schedule }: { schedule: Schedule }) {
 
 function Next({ schedule }: { schedule: Schedule }) {
   const { namespace, name, status, revision } = schedule;
-  const next = useLoad(`${namespace}/${name} ${revision} ${status.next[0]}`, (signal) => get<Api["UpcomingRuns"]>(`/v1/schedules/${namespace}/${name}/next`, { count: 10 }, signal));
+  const next = useLoad(`${namespace}/${name} ${revision} ${status.next[0]}`, (signal) => get<Api["UpcomingRuns"]>(`/v1/schedules/${namespace}/${name}/next`, { count: 5 }, signal));
   const last = useLast(next.data);
   return (
     <Card title="Next times">
@@ -212,7 +212,7 @@ function Next({ schedule }: { schedule: Schedule }) {
         {({ items }) => (
           <div class="body">
             {status.state === "paused" && items.length > 0 && <p class="muted">They do not run while the schedule is paused.</p>}
-            {items.length > 0 ? <NextTimes runs={items} zone={ownZone(schedule)} /> : <p class="muted">{schedule.specs.length === 0 ? "It runs only when a user, a timer or another schedule starts it." : "It has no more scheduled times."}</p>}
+            {items.length > 0 ? <NextTimes runs={items} zone={ownZone(schedule)} /> : <p class="muted">It has no more scheduled times.</p>}
             <Warnings warnings={warningsOf(schedule, true)} />
           </div>
         )}
@@ -221,43 +221,8 @@ function Next({ schedule }: { schedule: Schedule }) {
   );
 }
 
-/** The first timers that wait. */
-function Timers({ schedule }: { schedule: Schedule }) {
-  const { namespace, name, status } = schedule;
-  const first = useLoad(`${schedule.uid} ${status.timers} ${status.next_timer_at}`, async (signal) => (status.timers ? get<PageOf<Api["Timer"]>>(`/v1/schedules/${namespace}/${name}/timers`, { limit: 5 }, signal) : undefined));
-  const last = useLast(first.data);
-  if (!status.timers) return null;
-  return (
-    <Card title="Next timers" actions={<span class="muted">{timersText(schedule)}</span>}>
-      <Show of={{ ...first, data: last }}>
-        {({ items }) => (
-          <div class="body">
-            {status.state === "paused" && <p class="muted">Those that are due fire when the schedule resumes.</p>}
-            <table class="next-times timers" aria-label="Next timers">
-              <thead>
-                <tr>
-                  <th scope="col">Time ({zoneLabel()})</th>
-                  <th scope="col">Key</th>
-                </tr>
-              </thead>
-              <tbody>
-                {items.map(({ key, at }) => (
-                  <tr key={key}>
-                    <td>{dateTime(at)}</td>
-                    <td>{key}</td>
-                  </tr>
-                ))}
-              </tbody>
-            </table>
-          </div>
-        )}
-      </Show>
-    </Card>
-  );
-}
-
 /** The number of firings that the page shows, and loads to know how many are new. */
-const SHOWN = 25;
+const SHOWN = 15;
 const LOADED = 100;
 
 /** The latest firings, or those of the day that is selected in the calendar. New ones wait while the list is in use. */
@@ -298,7 +263,7 @@ function Firings({ schedule }: { schedule: Schedule }) {
               <FiringTable firings={items.slice(waiting, waiting + SHOWN)} showSchedule={false} />
             ) : (
               <Empty title="No firings">
-                <p>{chosen ? "The schedule had no runs on this day." : "The runs of this schedule appear here, with their results."}</p>
+                <p>{chosen ? "The schedule had no firings on this day." : "The firings of this schedule appear here, with their results."}</p>
               </Empty>
             )
           }

@@ -1,28 +1,46 @@
-/** All schedules: what runs next, what waits, what failed, and when many runs start together. */
+/** All schedules: first those that need a person, then the list with the last results or on a time axis. */
 
-import { computed, effect, signal } from "@preact/signals";
+import { batch, computed, effect, signal } from "@preact/signals";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { type Api, get } from "../api/client";
+import { type Api, get, getPages } from "../api/client";
+import { capitalize, choicesOf } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, parts, setParams } from "../router";
-import { problem, user } from "../state";
+import { isNarrow, problem, user } from "../state";
 import { Button, Choices, CopyButton, Search } from "../ui/controls";
+import { Export } from "../ui/csv";
 import { ScheduleEditor } from "../ui/editor";
 import { Empty, Failure, Page } from "../ui/layout";
+import { MaintenanceNotice } from "../ui/maintenance";
+import { RunCard } from "../ui/run-card";
+import { useScheduleActions } from "../ui/schedule-actions";
+import { kindOf, targetText } from "../ui/targets";
+import { Attention, conditionOf, loadProblems, type Problems } from "./schedules/attention";
 import { Figures } from "./schedules/figures";
 import { RANGES, type RangeName } from "./schedules/lanes";
-import { FIRST_PAGE, type Query, ScheduleList } from "./schedules/list";
+import { type Query, type Schedule, ScheduleList } from "./schedules/list";
 import { ScheduleTable } from "./schedules/table";
 import "../styles/schedules.css";
 
 const FILTERS = ["status", "label", "namespace", "q", "sort", "finished"] as const;
 type Filters = Record<(typeof FILTERS)[number], string | null>;
-/** The states that each value of the filter `finished` selects. A request can name only one. */
-const STATES = new Map<string | null, string[]>([
-  ["hide", ["errored", "active", "paused"]],
-  ["only", ["finished"]],
-]);
 const IMPORT = "crontab -l | campanile import crontab - --apply";
+
+const EXPORTED: Record<string, (schedule: Schedule) => string | number | null | undefined> = {
+  namespace: ({ namespace }) => namespace,
+  name: ({ name }) => name,
+  title: ({ display_name: title }) => title,
+  description: ({ description }) => description,
+  labels: ({ labels }) => JSON.stringify(labels),
+  when: ({ status }) => status.text,
+  kind: ({ target }) => kindOf(target),
+  target: ({ target }) => targetText(target),
+  state: ({ status }) => status.state,
+  next: ({ status }) => status.next[0],
+  last_result: ({ status }) => status.last?.state,
+  last_scheduled_at: ({ status }) => status.last?.scheduled_at,
+  failures_in_a_row: ({ status }) => status.consecutive_failures,
+};
 
 /** The filters in the address, as JSON, so that other parameters do not load the list again. */
 const filters = computed(() => JSON.stringify(Object.fromEntries(FILTERS.map((name) => [name, params.value.get(name)]))));
@@ -30,91 +48,108 @@ const filters = computed(() => JSON.stringify(Object.fromEntries(FILTERS.map((na
 const isOpen = computed(() => parts.value[0] === "schedules" && !parts.value[2] && (user.value === undefined ? problem.value === null : user.value !== null));
 /** The schedules that match the filters. The old rows stay until the first new ones are there. */
 const list = signal<ScheduleList | undefined>(undefined);
+const problems = signal<Problems | undefined>(undefined);
 const version = signal(0);
 const reload = () => void (version.value += 1);
+
+const queryOf = ({ status, label, namespace, q, finished }: Filters): Query => ({ ...conditionOf(status), label, namespace, q, ...(finished === "only" && { state: "finished" }) });
+/** A request cannot leave out one state. */
+const isWanted = ({ finished }: Filters, { status }: Schedule) => finished !== "hide" || status.state !== "finished";
+/** A search and a status select what the user wants to see. The rows then have the reasons of problems. */
+const isSelection = ({ status, q, finished }: Filters) => Boolean(status || q || finished === "only");
 
 // Runs when the script starts, so that the first rows do not wait for the user and the rest of the page.
 effect(() => {
   void version.value;
-  if (!isOpen.value) return void (list.value = undefined);
-  const { status, sort, finished, ...others } = JSON.parse(filters.value) as Filters;
-  const condition: Query = status === "errored" ? { state: status } : { status };
+  if (!isOpen.value) return void (list.value = problems.value = undefined);
+  const chosen = JSON.parse(filters.value) as Filters;
+  const { sort, label, namespace } = chosen;
+  const query = queryOf(chosen);
   // Lists by next time leave out schedules without one. They follow by name.
-  const queries: Query[] = sort === "next" ? [{ ...condition, sort }, condition] : [condition];
-  // Problems come first, unless the user has chosen another order.
-  if (!status && !sort) queries.unshift({ status: "waiting" }, { state: "errored" }, { status: "failing" }, { status: "late" });
-  const states = STATES.get(finished);
-  const selected = states ? queries.flatMap((query) => states.filter((state) => state === (query.state ?? state)).map((state) => ({ ...query, state }))) : queries;
-  const next = new ScheduleList(selected.map((query) => ({ ...query, ...others })));
-  let isWanted = true;
-  void next.load(30).then(() => isWanted && (list.value = next));
+  const next = new ScheduleList(sort === "next" ? [{ ...query, sort }, query] : [query], (schedule) => isWanted(chosen, schedule));
+  const abort = new AbortController();
+  // Both appear together, so that the rows do not move down under the pointer.
+  void Promise.all([isSelection(chosen) ? undefined : loadProblems({ label, namespace }, abort.signal).catch(() => undefined), next.load(30)]).then(([found]) => {
+    if (!abort.signal.aborted) batch(() => ((problems.value = found), (list.value = next)));
+  });
   return () => {
-    isWanted = false;
+    abort.abort();
     next.close();
   };
 });
 
 export function SchedulesPage() {
-  const { status, label, namespace, q, finished } = JSON.parse(filters.value) as Filters;
-  const range = params.value.get("range") ?? "6h";
-  const name = (range in RANGES ? range : "6h") as RangeName;
+  const chosen = JSON.parse(filters.value) as Filters;
+  const { status, label, namespace, q, finished, sort } = chosen;
+  const range = params.value.get("range");
+  const axis = range ? ((range in RANGES ? range : "6h") as RangeName) : undefined;
   const [isCreating, setCreating] = useState(false);
-  const overview = useLoad(`overview ${namespace}`, (signal) => get<Api["Overview"]>("/v1/overview", { namespace, consistency: "stale" }, signal), 3_000);
-  const counts = overview.data?.schedules;
-  const isSelected = ({ status }: Api["Schedule"]) => STATES.get(finished)?.includes(status.state) ?? true;
-  // A wait for a worker begins without a row in the ledger.
-  const hasWaiting = Boolean(counts?.waiting);
-  const waiting = useLoad(
-    `waiting ${filters.value} ${hasWaiting}`,
-    async (signal) => (hasWaiting ? (await get<Api["Page_Schedule"]>("/v1/schedules", { status: "waiting", label, namespace, q, limit: FIRST_PAGE }, signal)).items.filter(isSelected) : []),
-    3_000,
-  );
+  const actions = useScheduleActions();
   const schedules = list.value;
-  const [labels, namespaces] = useChoices(schedules);
+  // The first rows do not wait for these requests.
+  const isShown = schedules !== undefined;
+  const { data: overview } = useLoad(`${isShown} ${namespace}`, async (signal) => (isShown ? get<Api["Overview"]>("/v1/overview", { namespace, consistency: "stale" }, signal) : undefined), 3_000);
+  const counts = overview?.schedules;
+  useLoad(`${filters.value} ${overview?.at}`, async (signal) => {
+    if (!counts) return;
+    problems.value = await loadProblems({ label, namespace }, signal, counts);
+    schedules?.applyProblems(problems.value.schedules);
+  });
+  const { data: sizes } = useLoad(`${isShown} ${counts?.total}`, async (signal) => (counts ? (await get<Api["Page_Namespace"]>("/v1/namespaces", { limit: 1_000 }, signal)).items : undefined));
+  const { data: freezes } = useLoad(String(isShown), async (signal) => (isShown ? (await get<Api["Page_Maintenance"]>("/v1/freezes", {}, signal)).items : undefined), 10_000);
+  const labels = useLabels(schedules);
 
   const total = q || label || finished || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;
   const isFiltered = Boolean(status || label || namespace || q || finished);
   const clear = () => setParams({ status: null, label: null, namespace: null, q: null, finished: null });
-  const count = (status: "waiting" | "failing" | "late" | "running" | "paused" | "errored") => ({ value: status, label: status[0]!.toUpperCase() + status.slice(1), count: counts && (counts[status] ?? 0) });
+  const statuses = ([["failing", "failed"], ["waiting", "late"], ["missing", "missed"], ["errored", "failed"], ["late", "late"], ["running"], ["paused"]] as const)
+    .filter(([value]) => value === status || counts?.[value] || value === "failing" || value === "paused")
+    .map(([value, status]) => ({ value, status, label: value === "late" ? "Decided late" : capitalize(value), count: counts && (counts[value] ?? 0) }));
+  const loadAll = async (signal: AbortSignal) => ({ items: (await getPages<Schedule>("/v1/schedules", queryOf(chosen), signal, Infinity)).items.filter((schedule) => isWanted(chosen, schedule)) });
   return (
-    <Page title="Schedules">
-      <Figures overview={overview.data} namespace={namespace} />
-      <div class="toolbar schedule-tools">
-        <SearchField />
-        <Choices
-          label="Status"
-          value={status ?? ""}
-          choices={[
-            { value: "", label: "All", count: counts?.total },
-            { ...count("waiting"), status: "late" },
-            { ...count("failing"), status: "failed" },
-            { ...count("late"), label: "Decided late", status: "late" },
-            count("running"),
-            count("paused"),
-            ...(counts?.errored || status === "errored" ? [{ ...count("errored"), status: "failed" }] : []),
-          ]}
-          onChange={(value) => setParams({ status: value || null })}
-        />
-        <Select name="label" all="All labels" options={labels} />
-        <Select name="namespace" all="All namespaces" options={namespaces} />
-        {Boolean(finished || counts?.finished) && (
-          <select class={finished ? "active" : ""} aria-label="Finished schedules" value={finished ?? ""} onChange={(event) => setParams({ finished: event.currentTarget.value || null })}>
-            <option value="">With finished</option>
-            <option value="hide">Without finished</option>
-            <option value="only">Only finished</option>
-          </select>
-        )}
-        <div class="end">
-          <Choices label="Time range" value={name} choices={(Object.keys(RANGES) as RangeName[]).map((value) => ({ value, label: value }))} onChange={(value) => setParams({ range: value === "6h" ? null : value })} />
-          <Button kind="primary" needs="write" data-shortcut="n" title="New schedule (n)" onClick={() => setCreating(true)}>
+    <Page
+      title="Schedules"
+      aside={<Figures overview={overview} namespace={namespace} />}
+      actions={
+        <>
+          <Export name="schedules" load={loadAll} columns={EXPORTED} />
+          <Button kind="primary" icon="plus" needs="write" data-shortcut="n" title="New schedule (n)" onClick={() => setCreating(true)}>
             New schedule
           </Button>
+        </>
+      }
+    >
+      {schedules && (
+        <div class="toolbar schedule-tools">
+          <SearchField />
+          <Choices<string> label="Status" value={status ?? ""} choices={[{ value: "", label: "All", count: counts?.total }, ...statuses]} onChange={(value) => setParams({ status: value || null })} />
+          <Select name="namespace" all="All namespaces" options={sizes?.map(({ name }) => name) ?? []} />
+          <Select name="label" all="All labels" options={labels} />
+          {Boolean(finished || counts?.finished) && (
+            <select class={finished ? "active" : ""} aria-label="Finished schedules" value={finished ?? ""} onChange={(event) => setParams({ finished: event.currentTarget.value || null })}>
+              <option value="">With finished</option>
+              <option value="hide">Without finished</option>
+              <option value="only">Only finished</option>
+            </select>
+          )}
+          <div class="end">
+            {axis && (
+              <select class="active" aria-label="Time range" value={axis} onChange={(event) => setParams({ range: event.currentTarget.value })}>
+                {Object.keys(RANGES).map((name) => (
+                  <option key={name}>{name}</option>
+                ))}
+              </select>
+            )}
+            <Choices label="View" value={axis ? "axis" : "list"} choices={choicesOf({ list: "Results", axis: "Time axis" })} onChange={(view) => setParams({ range: view === "axis" ? "6h" : null })} />
+          </div>
         </div>
-      </div>
+      )}
+      {freezes?.map((window) => window.state === "active" && (!namespace || (window.namespace ?? namespace) === namespace) && <MaintenanceNotice key={window.name} kind="freeze" window={window} />)}
+      {problems.value && !isSelection(chosen) && Boolean(schedules?.rows.value.length) && <Attention {...problems.value} most={isNarrow.value ? 2 : 5} namespace={namespace} actions={actions} />}
       {schedules?.error.value && schedules.rows.value.length === 0 ? (
         <Failure error={schedules.error.value} retry={async () => reload()} />
       ) : schedules ? (
-        <ScheduleTable list={schedules} waiting={waiting.data} total={total} name={name} namespace={namespace} reload={reload}>
+        <ScheduleTable list={schedules} total={total} axis={axis} namespace={namespace} isGrouped={sort !== "next"} sizes={isSelection(chosen) || label || finished ? undefined : sizes} hasReasons={isSelection(chosen)} actions={actions} reload={reload}>
           {isFiltered ? (
             <Empty title="No schedule matches the filters">
               <Button onClick={clear}>Show all schedules</Button>
@@ -139,19 +174,16 @@ export function SchedulesPage() {
         </div>
       )}
       {isCreating && <ScheduleEditor onClose={() => setCreating(false)} />}
+      {actions.dialogs}
+      <RunCard />
     </Page>
   );
 }
 
-/** Returns the labels and namespaces of the loaded schedules. */
-function useChoices(list: ScheduleList | undefined): [string[], string[]] {
+/** Returns the labels of the loaded schedules. */
+function useLabels(list: ScheduleList | undefined): string[] {
   const rows = list?.rows.value;
-  return useMemo(() => {
-    const schedules = rows?.map((row) => row.schedule.peek()) ?? [];
-    const labels = schedules.flatMap((schedule) => Object.entries(schedule.labels ?? {}).map(([key, value]) => `${key}=${value}`));
-    const namespaces = [...(user.value?.namespaces ?? []), ...schedules.map(({ namespace }) => namespace)];
-    return [[...new Set(labels)].sort(), [...new Set(namespaces)].sort()];
-  }, [rows]);
+  return useMemo(() => [...new Set(rows?.flatMap((row) => Object.entries(row.schedule.peek().labels ?? {}).map((pair) => pair.join("="))))].sort(), [rows]);
 }
 
 function SearchField() {

@@ -1,17 +1,38 @@
-/** The settings of this browser, the signed-in user, and the tokens, secrets and calendars of the cluster. */
+/** The settings of this browser, the signed-in user, and the pages for what the cluster stores. */
 
 import type { ComponentChildren } from "preact";
 import { send } from "../api/client";
 import { clock, zoneLabel } from "../format";
-import { can, density, now, theme, user, zone } from "../state";
+import { density, now, theme, user, zone } from "../state";
 import { Button, Choices } from "../ui/controls";
 import { Ago, Card, Facts, Page } from "../ui/layout";
 import { Calendars } from "./settings/calendars";
+import { Maintenance } from "./settings/maintenance";
+import { Namespaces } from "./settings/namespaces";
+import { Recipients } from "./settings/recipients";
 import { Secrets } from "./settings/secrets";
 import { Tokens } from "./settings/tokens";
 import "../styles/operations.css";
 
-export function SettingsPage() {
+const TABS = new Map([
+  ["maintenance", Maintenance],
+  ["recipients", Recipients],
+  ["secrets", Secrets],
+  ["calendars", Calendars],
+  ["namespaces", Namespaces],
+  ["tokens", Tokens],
+]);
+
+export function SettingsPage({ tab = "" }: { tab?: string }) {
+  const Content = TABS.get(tab) ?? General;
+  return (
+    <Page title="Settings">
+      <Content />
+    </Page>
+  );
+}
+
+function General() {
   const { principal, scopes, namespaces, expires_at: expires } = user.value!;
   const signOut = async () => {
     await send("DELETE", "/v1/session");
@@ -19,65 +40,60 @@ export function SettingsPage() {
   };
   const isBound = namespaces.length > 0;
   return (
-    <Page title="Settings">
-      <div class="grid">
-        <Card title="Display">
-          <div class="body settings">
-            <Setting title="Times" hint={`Now it is ${clock(now.value, true)} ${zoneLabel(now.value)}`}>
-              <Choices
-                label="Times"
-                value={zone.value}
-                choices={[
-                  { value: "local", label: "Local" },
-                  { value: "utc", label: "UTC" },
-                  { value: "schedule", label: "Of each schedule" },
-                ]}
-                onChange={(value) => (zone.value = value)}
-              />
-            </Setting>
-            <Setting title="Theme">
-              <Choices
-                label="Theme"
-                value={theme.value}
-                choices={[
-                  { value: "system", label: "System" },
-                  { value: "light", label: "Light" },
-                  { value: "dark", label: "Dark" },
-                ]}
-                onChange={(value) => (theme.value = value)}
-              />
-            </Setting>
-            <Setting title="Rows">
-              <Choices
-                label="Rows"
-                value={density.value}
-                choices={[
-                  { value: "normal", label: "Normal" },
-                  { value: "compact", label: "Compact" },
-                ]}
-                onChange={(value) => (density.value = value)}
-              />
-            </Setting>
-          </div>
-        </Card>
-        <Card title="User" actions={principal !== "anonymous" && <Button action={signOut}>Sign out</Button>}>
-          <div class="body">
-            <Facts
-              facts={[
-                ["Name", principal],
-                ["Scopes", scopes.join(", ")],
-                ["Namespaces", isBound ? namespaces.join(", ") : "All"],
-                ["Expires", expires && <Ago at={expires} />],
-                ["Access", principal === "anonymous" && "This node has no token, so everyone on this machine can do everything."],
+    <div class="grid">
+      <Card title="Display">
+        <div class="body settings">
+          <Setting title="Times" hint={`Now it is ${clock(now.value, true)} ${zoneLabel(now.value)}`}>
+            <Choices
+              label="Times"
+              value={zone.value}
+              choices={[
+                { value: "local", label: "Local" },
+                { value: "utc", label: "UTC" },
+                { value: "schedule", label: "Of each schedule" },
               ]}
+              onChange={(value) => (zone.value = value)}
             />
-          </div>
-        </Card>
-      </div>
-      {can("admin") && <Tokens />}
-      {can("read") && !isBound && <Secrets />}
-      {can("read") && <Calendars />}
-    </Page>
+          </Setting>
+          <Setting title="Theme">
+            <Choices
+              label="Theme"
+              value={theme.value}
+              choices={[
+                { value: "system", label: "System" },
+                { value: "light", label: "Light" },
+                { value: "dark", label: "Dark" },
+              ]}
+              onChange={(value) => (theme.value = value)}
+            />
+          </Setting>
+          <Setting title="Rows">
+            <Choices
+              label="Rows"
+              value={density.value}
+              choices={[
+                { value: "normal", label: "Normal" },
+                { value: "compact", label: "Compact" },
+              ]}
+              onChange={(value) => (density.value = value)}
+            />
+          </Setting>
+        </div>
+      </Card>
+      <Card title="User" actions={principal !== "anonymous" && <Button action={signOut}>Sign out</Button>}>
+        <div class="body">
+          <Facts
+            facts={[
+              ["Name", principal],
+              ["Scopes", scopes.join(", ")],
+              ["Namespaces", isBound ? namespaces.join(", ") : "All"],
+              ["Expires", expires && <Ago at={expires} />],
+              ["Access", principal === "anonymous" && "This node has no token, so everyone on this machine can do everything."],
+            ]}
+          />
+        </div>
+      </Card>
+    </div>
   );
 }
 

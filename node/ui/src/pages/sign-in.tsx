@@ -1,25 +1,70 @@
-/** Asks for a token. The node keeps it in a cookie that scripts cannot read. */
+/** Signs in at the identity provider, or asks for a token. The node keeps the result in cookies that scripts cannot read. */
 
 import { useEffect, useState } from "preact/hooks";
-import { type Api, send } from "../api/client";
+import { type Api, get, renewalFailure, send } from "../api/client";
 import { Logo } from "../app";
-import { loadCluster, user } from "../state";
+import { loadCluster, loadUser, user } from "../state";
 import { Button, Field } from "../ui/controls";
 import "../styles/operations.css";
+
+/** The key under which a tab keeps its page while it is at the provider. */
+const PAGE = "campanile.page";
+/** The time between attempts to renew a session while the provider does not respond. */
+const RETRY_MS = 5_000;
+
+/** The parameters with which the provider has sent the browser back. They leave the address and the history at once. */
+let callback = takeCallback();
+
+function takeCallback(): Api["CallbackRequest"] | undefined {
+  const query = new URLSearchParams(location.search);
+  const state = query.get("state");
+  if (!state || !(query.has("code") || query.has("error"))) return undefined;
+  history.replaceState(null, "", location.pathname);
+  const page = sessionStorage.getItem(PAGE);
+  sessionStorage.removeItem(PAGE);
+  if (page?.startsWith("#")) location.replace(page);
+  return { state, code: query.get("code"), error: query.get("error"), error_description: query.get("error_description") };
+}
+
+async function goToProvider() {
+  const body = { redirect_uri: location.origin + location.pathname };
+  const { url } = await send<Api["Authorization"]>("POST", "/v1/session/authorize", { body });
+  sessionStorage.setItem(PAGE, location.hash);
+  location.assign(url);
+}
+
+async function createSession(path: string, body: unknown) {
+  user.value = await send<Api["Whoami"]>("POST", path, { body });
+  await loadCluster();
+}
 
 export function SignInPage() {
   const [token, setToken] = useState("");
   const [error, setError] = useState<string>();
-  useEffect(() => void (document.title = "Sign in · Campanile"), []);
+  // `undefined` until it is known whether there is one.
+  const [issuer, setIssuer] = useState<string | null>();
+  const [refusal, setRefusal] = useState<string>();
+  const refused = (error: Error) => setRefusal(`The sign-in failed: ${error.message}`);
 
-  const signIn = async () => {
-    try {
-      user.value = await send<Api["Whoami"]>("POST", "/v1/session", { body: { token: token.trim() } });
-      await loadCluster();
-    } catch (error) {
-      setError((error as Error).message);
-    }
-  };
+  useEffect(() => {
+    document.title = "Sign in · Campanile";
+    const back = callback;
+    callback = undefined;
+    const findIssuer = () => get<Api["SignInProvider"]>("/v1/session/provider").then(({ issuer }) => setIssuer(issuer ?? null), () => setIssuer(null));
+    if (back) createSession("/v1/session/callback", back).catch((error) => (refused(error), findIssuer()));
+    else void findIssuer();
+  }, []);
+
+  const failure = renewalFailure.value;
+  const isTemporary = failure !== undefined && failure.status !== 401;
+  useEffect(() => {
+    const timer = isTemporary ? setInterval(loadUser, RETRY_MS) : undefined;
+    return () => clearInterval(timer);
+  }, [isTemporary]);
+
+  if (issuer === undefined) return null;
+  const notice = refusal ?? (isTemporary ? `Your session cannot be renewed now: ${failure.message}` : failure && "Your session has ended. Sign in again.");
+  const signIn = () => createSession("/v1/session", { token: token.trim() }).catch((error) => setError(error.message));
   return (
     <main id="main" class="sign-in">
       <form class="card" onSubmit={(event) => event.preventDefault()}>
@@ -27,6 +72,19 @@ export function SignInPage() {
           <Logo />
           Sign in to Campanile
         </h1>
+        {notice && (
+          <p class="notice failed" role="alert">
+            {notice}
+          </p>
+        )}
+        {issuer && (
+          <>
+            <Button kind="primary" autofocus action={() => goToProvider().catch(refused)}>
+              Sign in with {new URL(issuer).hostname}
+            </Button>
+            <p class="muted">Or use a token of this cluster.</p>
+          </>
+        )}
         {/* Password managers store a token only beside a user name. */}
         <input type="text" name="username" autocomplete="username" value="campanile" readOnly hidden />
         <Field label="Token" error={error}>
@@ -37,7 +95,7 @@ export function SignInPage() {
               name="password"
               autocomplete="current-password"
               placeholder="cmp_…"
-              autofocus
+              autofocus={!issuer}
               required
               value={token}
               onInput={(event) => {
@@ -47,7 +105,7 @@ export function SignInPage() {
             />
           )}
         </Field>
-        <Button kind="primary" type="submit" disabled={token.trim() === ""} action={signIn}>
+        <Button kind={issuer ? "plain" : "primary"} type="submit" disabled={token.trim() === ""} action={signIn}>
           Sign in
         </Button>
         <p class="muted">

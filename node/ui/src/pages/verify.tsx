@@ -66,7 +66,7 @@ export function VerifyPage() {
       <Card>
         <div class="body verify">
           <p>
-            Computes every scheduled time from the definitions in the ledger, and compares it with what was decided. It finds runs that are missing, doubled or too early, and rows that somebody has changed.
+            Computes every scheduled time from the definitions in the ledger, and compares it with what was decided. It finds firings that are missing, doubled or too early, and rows that somebody has changed.
           </p>
           <div class="toolbar">
             <Choices

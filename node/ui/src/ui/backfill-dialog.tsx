@@ -41,7 +41,7 @@ export function BackfillDialog({ schedule: given, onClose, onCreated }: Backfill
   const runs = isCurrent && count.data ? count.data.would_fire : 0;
   const create = async () => {
     const { id } = await send<Api["Backfill"]>("POST", "/v1/backfills", { body });
-    toast(`Backfill ${id} of ${schedule} started: ${plural(runs, "run")}`, "info", given && href(["backfills"], { schedule }));
+    toast(`Backfill ${id} of ${schedule} started: ${plural(runs, "firing")}`, "info", given && href(["backfills"], { schedule }));
     onClose();
     await onCreated?.();
   };
@@ -64,7 +64,7 @@ export function BackfillDialog({ schedule: given, onClose, onCreated }: Backfill
           <Field label={`From (${zoneLabel(start ?? undefined)})`}>{(ids) => <input {...ids} type="datetime-local" value={from} onInput={(event) => setFrom(event.currentTarget.value)} />}</Field>
           <Field label={`Until (${zoneLabel(end ?? undefined)})`}>{(ids) => <input {...ids} type="datetime-local" value={until} onInput={(event) => setUntil(event.currentTarget.value)} />}</Field>
         </div>
-        <Field label="Runs at the same time" hint="At most this many runs of the backfill are active.">
+        <Field label="Firings at the same time" hint="At most this many firings of the backfill are active.">
           {(ids) => <input {...ids} type="number" min={1} max={10_000} value={limit} onInput={(event) => setLimit(event.currentTarget.value)} />}
         </Field>
         <label class="check">
@@ -88,5 +88,5 @@ export function BackfillDialog({ schedule: given, onClose, onCreated }: Backfill
 function summary({ instants, would_fire: runs, already_fired: done }: Api["BackfillDryRun"]): string {
   if (instants === 0) return "The schedule has no times in this range.";
   const left = done > 0 ? ` ${plural(done, "time has", "times have")} already run.` : "";
-  return `${plural(runs, "run")} for ${plural(instants, "scheduled time")}.${left}`;
+  return `${plural(runs, "firing")} for ${plural(instants, "scheduled time")}.${left}`;
 }

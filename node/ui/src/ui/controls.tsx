@@ -1,10 +1,13 @@
 /** Buttons, links that look like buttons, switches of a few choices, search and form fields. */
 
-import type { ButtonHTMLAttributes, ComponentChildren } from "preact";
-import { useId, useState } from "preact/hooks";
+import { type ButtonHTMLAttributes, type ComponentChildren, createContext } from "preact";
+import { useContext, useId, useState } from "preact/hooks";
 import { denied, type Scope } from "../state";
 import { Icon, type IconName } from "./icons";
 import { toast } from "./toasts";
+
+/** Shows the error of an action. The next action clears it with an empty text. A dialog has its own place for it. */
+export const ErrorSink = createContext<(text: string) => void>((text) => text && toast(text, "error"));
 
 interface ButtonProps extends Omit<ButtonHTMLAttributes<HTMLButtonElement>, "disabled" | "type"> {
   /** `primary` is the one main action of a view. `danger` deletes something. */
@@ -24,12 +27,14 @@ interface ButtonProps extends Omit<ButtonHTMLAttributes<HTMLButtonElement>, "dis
 export function Button({ kind = "plain", icon, label, action, disabled, needs, children, type = "button", ...rest }: ButtonProps) {
   const [isBusy, setBusy] = useState(false);
   const reason = needs && denied(needs);
+  const showError = useContext(ErrorSink);
   const run = async () => {
     setBusy(true);
+    showError("");
     try {
       await action?.();
     } catch (error) {
-      toast((error as Error).message, "error");
+      showError((error as Error).message);
     } finally {
       setBusy(false);
     }

@@ -6,26 +6,28 @@ import { clock, dateTime, day, duration, plural, zoneLabel } from "../format";
 import { firingHref, scheduleHref } from "../router";
 import { density, now } from "../state";
 import { useWidth } from "./lane";
-import { plain } from "./output";
 import { Rows } from "./rows";
 import { LABELS, LATE_MS, type Status, StatusText, statusOf } from "./status";
+import { plain } from "./terminal";
 
 export type Firing = Api["Firing"];
 
 /** The reasons why a scheduled time did not run, by their names in the API. */
 export const SKIP_REASONS: Record<string, string> = {
   paused_gap: "The schedule was paused",
-  overlap: "Another run was active",
+  overlap: "Another firing was active",
   too_late: "Missed for longer than the catch-up rule allows",
   coalesced: "Missed, and a newer missed time ran instead",
   limit: "More than 1,000 times were missed",
   superseded: "A user skipped ahead",
-  backlog: "Too many runs waited for a host that does not answer",
+  backlog: "Too many firings waited for a host that does not answer",
   no_worker: "No worker was connected",
+  frozen: "A freeze held the schedule",
+  namespace_limit: "The namespace had its most firings",
 };
 
 /** Reasons for which a user wanted a scheduled time not to run. */
-export const INTENDED_SKIPS = ["paused_gap", "superseded"];
+export const INTENDED_SKIPS = ["paused_gap", "superseded", "frozen"];
 
 /** The kinds of firings, by their names in the API. */
 export const KINDS: Record<string, string> = {
@@ -33,7 +35,7 @@ export const KINDS: Record<string, string> = {
   catch_up: "Catch-up",
   manual: "Started by a user",
   backfill: "Backfill",
-  rerun: "Run again",
+  rerun: "Re-run",
   timer: "Timer",
   follow_up: "Follow-up",
   notification: "Notification",
@@ -64,14 +66,31 @@ export function holderOf({ holder }: Api["Attempt"]): string {
   return "node" in holder ? `node ${holder.node}` : holder.worker;
 }
 
-/** The error, the reason, or the last line of the output. */
+/** The most characters of an error or a line of output in a result. */
+const RESULT_CHARS = 150;
+
+const lastLine = (text: string | null | undefined) => plain(text ?? "").trimEnd().split("\n").at(-1)!.trim();
+const shorten = (text: string) => (text.length > RESULT_CHARS ? `${text.slice(0, RESULT_CHARS)} …` : text);
+
+/** `HTTP 404: no such account`. A body is on one line, because its last line is often only a bracket. */
+export function errorText(status: number | null | undefined, error: string | null | undefined): string {
+  if (!status) return shorten(lastLine(error));
+  const body = shorten(plain(error ?? "").replace(/\s+/g, " ").trim());
+  return body.includes(`HTTP ${status}`) ? body : `HTTP ${status}${body && `: ${body}`}`;
+}
+
+/** The reason or the error, with the last line of the output. */
 export function resultOf(firing: Firing): string {
   if (firing.skipped) {
     const reason = SKIP_REASONS[firing.reason ?? ""] ?? firing.reason ?? "";
     return firing.skipped.count > 1 ? `${plural(firing.skipped.count, "time")} · ${reason}` : reason;
   }
   const last = firing.attempts.at(-1);
-  return plain(firing.reason ?? last?.error ?? last?.output ?? "").trimEnd().split("\n").at(-1)!;
+  const isOfAttempt = !firing.reason || firing.reason === last?.error;
+  if (!last || !isOfAttempt) return shorten(lastLine(firing.reason));
+  if (last.status) return errorText(last.status, last.error ?? last.output);
+  const [error, line] = [errorText(null, last.error), shorten(lastLine(last.output))];
+  return error && line && !line.includes(error) && !error.includes(line) ? `${line} (${error})` : error || line;
 }
 
 /** The time from the first lease to the end of the last attempt. Counts up while the firing runs. */
@@ -132,9 +151,6 @@ export function FiringTable({ firings, showSchedule = true, onEnd }: FiringTable
               <span role="columnheader" class="number">
                 Took
               </span>
-              <span role="columnheader" class="number">
-                Attempts
-              </span>
               <span role="columnheader">Ran on</span>
               <span role="columnheader">Result</span>
             </div>
@@ -185,13 +201,12 @@ function Row({ firing, showSchedule }: { firing: Firing; showSchedule: boolean }
       <span role="cell" class="took number">
         <RunTime firing={firing} />
       </span>
-      <span role="cell" class={`attempts number ${firing.attempts.length > 1 ? "" : "muted"}`}>
-        {firing.attempts.length || "–"}
-      </span>
       <span role="cell" class="holder truncate muted">
         {last ? holderOf(last) : "–"}
       </span>
-      <span role="cell" class={`result truncate ${status === "failed" ? "failed" : "muted"}`} title={result}>
+      <span role="cell" class={`result ${status === "failed" ? "failed" : "muted"}`} title={result}>
+        {firing.kind !== "scheduled" && <span class="tag">{KINDS[firing.kind] ?? firing.kind}</span>}
+        {firing.attempts.length > 1 && <span class="tag">{firing.attempts.length} attempts</span>}
         {result}
       </span>
     </div>

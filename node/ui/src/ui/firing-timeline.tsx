@@ -54,7 +54,7 @@ function stepsOf(firing: Firing, latency: Api["LatencyStep"][]): Step[] {
   for (const attempt of firing.attempts) {
     const { number, started_at, sent_at, settled_at, error } = attempt;
     steps.push({ title: `Attempt ${number} started`, detail: `on ${holderOf(attempt)}`, at: Date.parse(started_at), status: "waiting", cause: causeOf("attempt_started", number) });
-    if (sent_at) steps.push({ title: "Request sent", at: Date.parse(sent_at), status: "waiting", cause: causeOf("sent", number) });
+    if (sent_at && "node" in attempt.holder) steps.push({ title: "Request sent", at: Date.parse(sent_at), status: "waiting", cause: causeOf("sent", number) });
     if (settled_at) steps.push({ title: outcomeOf(attempt), detail: `after attempt ${number}`, at: Date.parse(settled_at), status: attemptStatus(attempt), cause: error ?? causeOf("attempt_ended", number) });
   }
   return steps;

@@ -12,6 +12,8 @@ import { type Status, StatusIcon } from "./status";
 interface Group<T> {
   schedule: string;
   title: string;
+  /** Replaces the title on the page. */
+  label?: ComponentChildren;
   /** The cause, or a possible action. */
   hint?: ComponentChildren;
   status: Status;
@@ -85,7 +87,7 @@ export function Groups<T>({ groups, keyOf, render, selected, onSelect, unit, sel
       </div>
       <ul class="groups">
         {groups.map((group) => {
-          const { schedule, title, hint, status, items, latest } = group;
+          const { schedule, title, label = title, hint, status, items, latest } = group;
           const key = `${schedule} ${title}`;
           const isOpen = open.has(key);
           const toggle = () => setOpen(new Set(isOpen ? [...open].filter((other) => other !== key) : [...open, key]));
@@ -98,7 +100,7 @@ export function Groups<T>({ groups, keyOf, render, selected, onSelect, unit, sel
                   <a href={scheduleHref(schedule)} data-row>
                     <ScheduleName name={schedule} />
                   </a>
-                  <div class={status}>{title}</div>
+                  <div class={status}>{label}</div>
                   {hint && <div class="muted">{hint}</div>}
                 </div>
                 <div class="group-count">
@@ -107,13 +109,13 @@ export function Groups<T>({ groups, keyOf, render, selected, onSelect, unit, sel
                     last <Ago at={latest} />
                   </div>
                 </div>
-                <Button kind="quiet" icon="down" class={isOpen ? "open" : ""} label={isOpen ? "Hide the runs" : "Show the runs"} aria-expanded={isOpen} onClick={toggle} />
+                <Button kind="quiet" icon="down" class={isOpen ? "open" : ""} label={isOpen ? "Hide the list" : "Show the list"} aria-expanded={isOpen} onClick={toggle} />
               </div>
               {isOpen && (
                 <ul class="group-items">
                   {items.slice(0, SHOWN).map((item) => (
                     <li key={keyOf(item)}>
-                      {check([item], "Select this run")}
+                      {check([item], `Select this ${unit}`)}
                       {render(item)}
                     </li>
                   ))}

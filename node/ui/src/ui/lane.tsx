@@ -210,7 +210,7 @@ export function useWidth(element: { current: HTMLElement | null }, isActive = tr
   return width;
 }
 
-const STEPS = [1, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440, 2_880, 10_080, 43_200].map((minutes) => minutes * 60_000);
+const STEPS = [1, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440, 2_880, 10_080, 20_160, 43_200].map((minutes) => minutes * 60_000);
 
 /** Returns round times in a range, at least 90 pixels apart. */
 function ticks({ from, to }: Range, width: number): { step: number; times: number[] } {
@@ -229,7 +229,7 @@ export function Axis({ range, now, width }: { range: Range; now: number; width: 
   return (
     <div class="axis" aria-hidden="true">
       {times.map((at) => (
-        <span key={at} class={(Math.abs(at - now) / length) * width < 42 ? "near-now" : ""} style={place(at)}>
+        <span key={at} class={(Math.abs(at - now) / length) * width < (clock(at) === "00:00" ? 72 : 42) ? "near-now" : ""} style={place(at)}>
           {clock(at) === "00:00" ? day(at) : clock(at)}
         </span>
       ))}

@@ -5,25 +5,61 @@ import { useEffect } from "preact/hooks";
 import type { ApiError } from "../api/client";
 import { dateTime, relative, zoneLabel } from "../format";
 import type { Loaded } from "../load";
+import { path } from "../router";
+import { currentSection, tabs } from "../sections";
 import { now } from "../state";
 import { Button } from "./controls";
-import { Icon } from "./icons";
+import { Icon, type IconName } from "./icons";
 
-export function Page({ title, back, actions, children }: { title: string; back?: string; actions?: ComponentChildren; children: ComponentChildren }) {
+interface PageProps {
+  title: string;
+  /** Replaces the title in the heading. */
+  heading?: ComponentChildren;
+  back?: string;
+  /** Stands beside the heading. */
+  aside?: ComponentChildren;
+  actions?: ComponentChildren;
+  children: ComponentChildren;
+}
+
+/** If the page has others beside it, their tabs stand in place of the heading. */
+export function Page({ title, heading = title, back, aside, actions, children }: PageProps) {
   useEffect(() => void (document.title = `${title} · Campanile`), [title]);
+  const hasTabs = tabs.value.length > 0;
   return (
     <main id="main" tabIndex={-1}>
-      <div class="page-head">
+      <div class={`page-head ${hasTabs ? "with-tabs" : ""}`}>
         {back && (
-          <a class="button quiet icon-only" href={back} aria-label="Back" title="Back">
+          <a class="button quiet icon-only back" href={back} aria-label="Back" title="Back">
             <Icon name="back" />
           </a>
         )}
-        <h1>{title}</h1>
-        <div class="actions">{actions}</div>
+        <h1 class={hasTabs ? "visually-hidden" : ""}>{heading}</h1>
+        {hasTabs && (
+          <nav class="tabs" aria-label={currentSection.value?.title}>
+            {tabs.value.map((tab) => (
+              <a key={tab.path} href={`#${tab.path}`} aria-current={tab.path === path.value ? "page" : undefined}>
+                {tab.title}
+              </a>
+            ))}
+          </nav>
+        )}
+        {aside}
+        {actions && <div class="actions">{actions}</div>}
       </div>
       {children}
     </main>
+  );
+}
+
+/** A line about the state of what the page shows, with a link to where it can be changed. */
+export function Notice({ icon, status = "", link, children }: { icon: IconName; status?: string; link?: [href: string, text: string]; children: ComponentChildren }) {
+  return (
+    <div class={`page-notice ${status}`}>
+      <Icon name={icon} />
+      <div>{children}</div>
+      {link && <a href={link[0]}>{link[1]}</a>}
+    </div>
   );
 }
 

@@ -1,25 +1,21 @@
-/** The output of an attempt: follows it while it runs, searches and downloads it. It is untrusted, so it is only text. */
+/** The output of an attempt, from its end: follows it while it runs, searches and downloads it. It is untrusted, so it is only text. */
 
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import type { ComponentChildren } from "preact";
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { ApiError, requestWithHeaders, urlOf } from "../api/client";
-import { plural } from "../format";
-import { CopyButton, Search } from "./controls";
+import { count, plural } from "../format";
+import { screenWidth, wrapping } from "../state";
+import { Button, CopyButton, Search } from "./controls";
 import { Icon } from "./icons";
+import { linesOf, type Span, textOf } from "./terminal";
+import "../styles/output.css";
 
-/** Terminal codes: colours, cursor moves, titles. */
-const CODES = /\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[ -/]*[0-~])/g;
 /** Longer outputs lose their start while the page follows them. The complete text is loaded at the end. */
 const FOLLOWED = 1 << 20;
-const MAX_MARKS = 2_000;
-
-/** Removes terminal codes, and what a progress bar has overwritten. */
-export function plain(text: string): string {
-  return text
-    .replace(CODES, "")
-    .replace(/\r+\n/g, "\n")
-    .replace(/^[^\n]*\r(?!$)/gm, "")
-    .replace(/[\0-\x08\x0b-\x1f\x7f]/g, "");
-}
+/** The lines that are on the page at once. The search covers all. */
+const SHOWN = 2_000;
+/** The matches that are marked before the current one, and after it. */
+const MARKED = 500;
 
 interface Output {
   text: string;
@@ -55,66 +51,119 @@ function useOutput(path: string, attempt: number): Output | ApiError | undefined
   return output;
 }
 
-export function OutputView({ firing, attempt }: { firing: string; attempt: number }) {
+type Match = [line: number, from: number, to: number];
+
+function search(texts: string[], wanted: string): Match[] {
+  if (!wanted) return [];
+  const pattern = new RegExp(wanted.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"), "gi");
+  return texts.flatMap((text, line) => Array.from(text.matchAll(pattern), ({ index, 0: found }): Match => [line, index, index + found.length]));
+}
+
+/** Returns the spans of a line, with marks. A match can cover several spans. */
+function marked(spans: Span[], matches: Match[], current: Match | undefined): ComponentChildren {
+  let end = 0;
+  return spans.map(({ text, style }) => {
+    const start = end;
+    end += text.length;
+    const parts: ComponentChildren[] = [];
+    let done = 0;
+    for (const match of matches.filter(([, from, to]) => from < end && to > start)) {
+      const from = Math.max(0, match[1] - start);
+      parts.push(text.slice(done, from), <mark class={match === current ? "current" : ""}>{text.slice(from, match[2] - start)}</mark>);
+      done = match[2] - start;
+    }
+    parts.push(text.slice(done));
+    return style ? <span class={style}>{parts}</span> : parts;
+  });
+}
+
+/** `children` begin the bar above the output. */
+export function OutputView({ firing, attempt, children }: { firing: string; attempt: number; children: ComponentChildren }) {
   const path = `/v1/firings/${firing}/output`;
   const output = useOutput(path, attempt);
   const [wanted, setWanted] = useState("");
-  const [current, setCurrent] = useState(0);
-  const box = useRef<HTMLPreElement>(null);
+  /** Counts from the last match, where a search starts. */
+  const [steps, setSteps] = useState(0);
+  /** The line in the middle of the shown ones, if the user has asked for others than the last. */
+  const [middle, setMiddle] = useState<number>();
+  const box = useRef<HTMLDivElement>(null);
   const isAtEnd = useRef(true);
 
   const raw = output instanceof ApiError ? "" : (output?.text ?? "");
-  const text = useMemo(() => plain(raw), [raw]);
-  // The odd parts are the matches.
-  const parts = useMemo(() => {
-    const pattern = wanted.replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
-    return wanted ? text.split(new RegExp(`(${pattern})`, "gi")).slice(0, 2 * MAX_MARKS + 1) : [text];
-  }, [text, wanted]);
-  const matches = (parts.length - 1) / 2;
+  const lines = useMemo(() => linesOf(raw), [raw]);
+  const texts = useMemo(() => lines.map(textOf), [lines]);
+  const matches = useMemo(() => search(texts, wanted), [texts, wanted]);
+  const place = (((steps - 1) % matches.length) + matches.length) % matches.length;
+  const current = matches[place];
+  const first = Math.max(0, Math.min(lines.length - SHOWN, (middle ?? current?.[0] ?? Infinity) - SHOWN / 2));
+  const later = lines.length - first - SHOWN;
   const isFollowed = output !== undefined && !(output instanceof ApiError) && !output.isComplete;
 
-  useEffect(() => {
-    if (isFollowed && isAtEnd.current) box.current?.scrollTo(0, box.current.scrollHeight);
-  }, [text]);
-  useEffect(() => box.current?.querySelector(".current")?.scrollIntoView({ block: "nearest" }), [current, wanted]);
+  useLayoutEffect(() => {
+    box.current?.style.setProperty("--above", `${Math.round(box.current.getBoundingClientRect().top + scrollY)}px`);
+    if (isAtEnd.current) box.current?.scrollTo(0, box.current.scrollHeight);
+  }, [lines, wrapping.value, screenWidth.value]);
+  useLayoutEffect(() => {
+    const found = box.current?.querySelector(middle === undefined ? ".current" : `[data-line="${middle + 1}"]`);
+    found?.scrollIntoView({ block: "nearest", inline: "nearest" });
+  }, [steps, wanted, middle]);
+  const step = (by: number) => {
+    setSteps(steps + by);
+    setMiddle(undefined);
+  };
 
-  if (output === undefined) return <div class="loading">Loading …</div>;
-  if (output instanceof ApiError) return <p class="output-note muted">{output.message}</p>;
+  if (output === undefined || output instanceof ApiError || lines.length === 0) {
+    const note = output instanceof ApiError ? output.message : output ? (output.note ?? (isFollowed ? "No output yet" : "There was no output")) : "Loading …";
+    return (
+      <>
+        <div class="output-bar">{children}</div>
+        <p class="output-note muted">{note}</p>
+      </>
+    );
+  }
+  const marks = new Map<number, Match[]>();
+  for (const match of matches.slice(Math.max(0, place - MARKED), place + MARKED)) marks.set(match[0], [...(marks.get(match[0]) ?? []), match]);
   return (
     <>
-      <form
-        class="toolbar output-bar"
-        onSubmit={(event) => {
-          event.preventDefault();
-          setCurrent((current + 1) % Math.max(1, matches));
-        }}
-      >
-        <Search
-          value={wanted}
-          placeholder="Search the output"
-          onInput={(value) => {
-            setWanted(value);
-            setCurrent(0);
-          }}
-        />
-        <span class="muted" role="status">
-          {wanted ? (matches ? `${current + 1} of ${matches}` : "No match") : isFollowed ? "Running, new lines appear here" : plural(text.split("\n").length - (text.endsWith("\n") ? 1 : 0), "line")}
+      <div class="output-bar" onKeyDown={(event) => event.key === "Enter" && event.target instanceof HTMLInputElement && step(event.shiftKey ? -1 : 1)}>
+        {children}
+        <Search value={wanted} placeholder="Search the output" onInput={(value) => (setWanted(value), setSteps(0), setMiddle(undefined))} />
+        {wanted && (
+          <>
+            <Button kind="quiet" icon="up" label="Previous match" disabled={!current} onClick={() => step(-1)} />
+            <Button kind="quiet" icon="down" label="Next match" disabled={!current} onClick={() => step(1)} />
+          </>
+        )}
+        <span class={wanted || isFollowed ? "muted" : "muted wide-only"} role="status">
+          {wanted ? (current ? `${count(place + 1)} of ${count(matches.length)}` : "No match") : isFollowed ? "Running, new lines appear here" : plural(lines.length, "line")}
         </span>
         <div class="end">
-          <CopyButton text={text} label="Copy the output" />
+          <Button kind="quiet" icon="wrap" label="Wrap long lines" aria-pressed={wrapping.value === "on"} onClick={() => (wrapping.value = wrapping.value === "on" ? "off" : "on")} />
+          <CopyButton text={() => texts.join("\n")} label="Copy the output" />
           <a class="button quiet icon-only" href={urlOf(`${path}?attempt=${attempt}`)} download={`${firing}-${attempt}.txt`} aria-label="Download the output" title="Download the output">
             <Icon name="download" />
           </a>
         </div>
-      </form>
+      </div>
       {output.note && <p class="output-note muted">{output.note}</p>}
-      {text ? (
-        <pre ref={box} class="output" tabIndex={0} role="log" aria-live="off" aria-label="Output" onScroll={({ currentTarget: { scrollTop, scrollHeight, clientHeight } }) => (isAtEnd.current = scrollHeight - scrollTop - clientHeight < 8)}>
-          {wanted ? parts.map((part, place) => (place % 2 ? <mark class={(place - 1) / 2 === current ? "current" : ""}>{part}</mark> : part)) : text}
-        </pre>
-      ) : (
-        <p class="output-note muted">{isFollowed ? "No output yet" : "There was no output"}</p>
-      )}
+      <div
+        ref={box}
+        class={`output ${wrapping.value === "on" ? "wrapped" : ""}`}
+        style={{ "--digits": String(lines.length).length }}
+        tabIndex={0}
+        role="log"
+        aria-live="off"
+        aria-label="Output"
+        onScroll={({ currentTarget: { scrollTop, scrollHeight, clientHeight } }) => (isAtEnd.current = scrollHeight - scrollTop - clientHeight < 8)}
+      >
+        {first > 0 && <Button onClick={() => setMiddle(first)}>Show earlier lines ({count(first)})</Button>}
+        {lines.slice(first, first + SHOWN).map((spans, offset) => (
+          <div key={first + offset} data-line={first + offset + 1}>
+            {marked(spans, marks.get(first + offset) ?? [], current)}
+          </div>
+        ))}
+        {later > 0 && <Button onClick={() => setMiddle(first + SHOWN)}>Show later lines ({count(later)})</Button>}
+      </div>
     </>
   );
 }

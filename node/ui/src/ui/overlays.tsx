@@ -3,29 +3,38 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import type { Scope } from "../state";
-import { Button } from "./controls";
+import { Button, ErrorSink } from "./controls";
 import type { IconName } from "./icons";
 
 interface DialogProps {
   title: string;
   onClose: () => void;
-  /** `side` opens at the right edge with the full height, for forms. */
-  kind?: "center" | "side";
+  /** `side` opens at the right edge with the full height, for forms. `top` stays in place while its height changes. */
+  kind?: "center" | "side" | "top";
   children: ComponentChildren;
 }
 
 export function Dialog({ title, onClose, kind = "center", children }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
-  useEffect(() => dialog.current?.showModal(), []);
+  const [error, setError] = useState("");
+  useEffect(() => {
+    dialog.current?.showModal();
+    dialog.current?.querySelector<HTMLElement>("input:not([type=radio], [type=checkbox]), textarea")?.focus();
+  }, []);
   return (
     <dialog ref={dialog} class={`dialog ${kind}`} aria-labelledby={id} onClose={onClose} onClick={(event) => event.target === dialog.current && dialog.current?.close()}>
       <div class="dialog-content">
         <header>
           <h2 id={id}>{title}</h2>
           <Button kind="quiet" icon="close" label="Close" onClick={() => dialog.current?.close()} />
+          {error && (
+            <p class="notice failed" role="alert">
+              {error}
+            </p>
+          )}
         </header>
-        {children}
+        <ErrorSink.Provider value={setError}>{children}</ErrorSink.Provider>
       </div>
     </dialog>
   );

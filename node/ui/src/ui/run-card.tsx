@@ -56,20 +56,20 @@ export function RunCard() {
     mark.state === "planned"
       ? [isExact ? ["Scheduled", `${clock(from, hasSeconds)} ${zone}, ${relative(from, now.value)}`] : ["Between", bucket]]
       : [
-          [mark.count > 1 ? "Latest" : "Scheduled", firing ? `${clock(firing.scheduled_at, true)} ${zone}` : bucket],
+          [mark.count > 1 ? "Latest" : "Scheduled", firing || to === from ? `${clock(firing?.scheduled_at ?? from, true)} ${zone}` : bucket],
           ["Started", started && `+${duration(Date.parse(started.started_at) - Date.parse(firing.scheduled_at))} on ${holderOf(started)}`],
           ["Took", started ? <RunTime firing={firing} /> : mark.duration_ms > 0 ? duration(mark.duration_ms) : null],
           ["Attempts", started && count(firing.attempts.length)],
         ];
   return (
     <>
-      <i class="mark-ring" style={{ left: `${at.x - 12.5}px`, top: `${at.y + at.height / 2 - 14}px` }} />
+      <i class="mark-ring" style={{ left: `${at.x + at.width / 2 - 14}px`, top: `${at.y + at.height / 2 - 14}px` }} />
       <div class="popover run-card" style={style} aria-hidden="true">
         <div class="body">
           <div class={`title ${status}`}>
             <StatusIcon status={status} />
             <strong>{firing ? firingLabel(firing) : LABELS[status]}</strong>
-            {mark.count > 1 && <span class="muted">{count(mark.count)} runs</span>}
+            {mark.count > 1 && <span class="muted">{count(mark.count)} firings</span>}
           </div>
           <div class="muted truncate">
             {schedule} · {day(firing?.scheduled_at ?? from)}

@@ -3,7 +3,10 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { type Api, send } from "../api/client";
+import { nameOf } from "../api/names";
 import { curl, definitionOf, scheduleYaml } from "../copy-as";
+import { FormDialog } from "../form/form";
+import { Payload } from "../form/payload";
 import { fromInput, plural, toInput, zoneLabel } from "../format";
 import { firingHref, go, path, scheduleHref } from "../router";
 import { now } from "../state";
@@ -20,13 +23,12 @@ interface ActionProps {
   onClose: () => void;
 }
 
-const nameOf = ({ namespace, name }: Schedule) => `${namespace}/${name}`;
 const pathOf = (schedule: Schedule) => `/v1/schedules/${nameOf(schedule)}`;
 
 export interface ScheduleActions {
   /** All actions, for a menu. */
   items: (schedule: Schedule) => MenuItem[];
-  run: (schedule: Schedule) => Promise<void>;
+  run: (schedule: Schedule) => void;
   /** Pauses the schedule, or resumes it if it is paused. */
   pause: (schedule: Schedule) => void;
   edit: (schedule: Schedule) => void;
@@ -34,7 +36,7 @@ export interface ScheduleActions {
   dialogs: JSX.Element | null;
 }
 
-/** Calls `onChange` when a dialog has closed, and after each run. */
+/** Calls `onChange` when a dialog has closed. */
 export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
   const [open, setOpen] = useState<[(props: ActionProps) => JSX.Element, Schedule]>();
   const show = (dialog: (props: ActionProps) => JSX.Element) => (schedule: Schedule) => setOpen([dialog, schedule]);
@@ -44,11 +46,7 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
     onChange?.();
   };
 
-  const run = async (schedule: Schedule) => {
-    const { id } = await send<Api["Firing"]>("POST", `${pathOf(schedule)}/trigger`, { body: {} });
-    toast(`Started ${nameOf(schedule)}`, "info", firingHref(id));
-    onChange?.();
-  };
+  const run = show(Run);
   const pause = (schedule: Schedule) => show(isStopped(schedule) ? Resume : Pause)(schedule);
   const edit = show(({ schedule, onClose }) => <ScheduleEditor name={nameOf(schedule)} onClose={onClose} />);
 
@@ -56,7 +54,9 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
     { label: "Run now", icon: "play", needs: "operate", onSelect: () => run(schedule) },
     { label: isStopped(schedule) ? "Resume" : "Pause", icon: isStopped(schedule) ? "play" : "pause", needs: "operate", onSelect: () => pause(schedule) },
     { label: "Edit", icon: "edit", needs: "write", onSelect: () => edit(schedule) },
+    { label: "Duplicate", icon: "plus", needs: "write", onSelect: () => show(Duplicate)(schedule) },
     { label: "Backfill", icon: "refresh", needs: "operate", onSelect: () => show(({ schedule, onClose }) => <BackfillDialog schedule={nameOf(schedule)} onClose={onClose} />)(schedule) },
+    { label: "Audit", icon: "search", onSelect: () => go(["audit"], { schedule: nameOf(schedule) }) },
     { label: "Copy as YAML", icon: "copy", onSelect: () => copyText(scheduleYaml(schedule)) },
     { label: "Copy as curl", icon: "copy", onSelect: () => copyText(curl("PUT", pathOf(schedule), definitionOf(schedule))) },
     { label: "Copy as CLI", icon: "copy", onSelect: () => copyText(`campanile schedule put -f - <<'END'\n${scheduleYaml(schedule)}\nEND`) },
@@ -67,6 +67,25 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
 
 /** Returns true if the schedule is paused, or cannot be evaluated. */
 export const isStopped = ({ status }: Schedule) => status.state === "paused" || status.state === "errored";
+
+function Run({ schedule, onClose }: ActionProps) {
+  const run = async ({ payload }: { payload?: unknown }) => {
+    const body = JSON.stringify(payload) === JSON.stringify(schedule.payload) ? {} : { payload };
+    const { id } = await send<Api["Firing"]>("POST", `${pathOf(schedule)}/trigger`, { body });
+    toast(`Started ${nameOf(schedule)}`, "info", firingHref(id));
+  };
+  return (
+    <FormDialog title={`Run ${nameOf(schedule)} now`} initial={{ payload: schedule.payload }} confirm="Run now" action={run} onClose={onClose}>
+      <Payload at="/payload" label="Payload" hint="Only for this firing. If it is empty, the firing has the payload of the schedule." />
+    </FormDialog>
+  );
+}
+
+function Duplicate({ schedule, onClose }: ActionProps) {
+  // An application deletes the schedules with its label that it does not declare.
+  const { application: _, ...labels } = schedule.labels ?? {};
+  return <ScheduleEditor template={{ ...definitionOf(schedule), labels, name: `${nameOf(schedule)}-copy` }} onClose={onClose} />;
+}
 
 const HOUR = 3_600_000;
 const PAUSES = [
@@ -125,7 +144,7 @@ function Pause({ schedule, onClose }: ActionProps) {
   };
   return (
     <Confirm title={`Pause ${nameOf(schedule)}`} confirm="Pause" action={pause} onClose={onClose}>
-      <p class="muted">Scheduled times in the pause do not run. Active runs continue.</p>
+      <p class="muted">Scheduled times in the pause do not run. Active firings continue.</p>
       <PauseFields waiting={waitingFirings(schedule)} onChange={setChoice} />
     </Confirm>
   );
@@ -159,7 +178,7 @@ function Delete({ schedule, onClose }: ActionProps) {
   };
   return (
     <Confirm title={`Delete ${nameOf(schedule)}`} confirm="Delete" danger typed={nameOf(schedule)} action={remove} onClose={onClose}>
-      <p>Runs that have not started are cancelled. The history stays in the ledger.</p>
+      <p>Firings that have not started are cancelled. The history stays in the ledger.</p>
       {schedule.status.timers ? <p class="failed">This also cancels {plural(schedule.status.timers, "timer")}.</p> : null}
     </Confirm>
   );

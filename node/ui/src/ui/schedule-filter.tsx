@@ -2,6 +2,9 @@
 
 import { useId, useState } from "preact/hooks";
 import { type Api, get } from "../api/client";
+import { nameOf } from "../api/names";
+import { Row, Time } from "../form/fields";
+import { FormDialog, invalid } from "../form/form";
 import { moment, zoneLabel } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, setParams } from "../router";
@@ -14,48 +17,77 @@ export function scheduleQuery() {
   return { schedule: params.value.get("schedule"), namespace: params.value.get("namespace") };
 }
 
-/** A field for a schedule or a namespace, which suggests the names that exist. */
+/** The most schedules that are offered for a part of a name. */
+const OFFERED = 8;
+
+async function namesWith(q: string, signal?: AbortSignal): Promise<string[]> {
+  return q ? (await get<Api["Page_Schedule"]>("/v1/schedules", { q, limit: 50 }, signal)).items.map(nameOf) : [];
+}
+
+/** A field for a schedule or a namespace. A part of a name selects the schedule that has it, or offers those that do. */
 export function ScheduleFilter() {
   const { schedule, namespace } = scheduleQuery();
   const chosen = schedule ?? (namespace ? `${namespace}/` : "");
   const [text, setText] = useState<string>();
+  const [offered, setOffered] = useState<string[]>();
   const wanted = useDebounced(text ?? "");
   const list = useId();
-  const found = useLoad(wanted, (signal) => (wanted ? get<Api["ListAnswer"]>("/v1/schedules", { q: wanted.replace(/^.*\//, "") || null, limit: 50 }, signal) : Promise.resolve({ items: [] })));
-  const names = (found.data?.items ?? []).map(({ namespace, name }) => `${namespace}/${name}`);
+  const names = useLoad(wanted, (signal) => namesWith(wanted.trim(), signal)).data ?? [];
   const options = [...new Set(names.map((name) => `${name.split("/")[0]}/`)), ...names];
 
   const choose = (value: string) => {
-    const [first, second] = value.trim().split("/");
+    const [first, second] = value.split("/");
     setText(undefined);
-    setParams({ schedule: second ? value.trim() : null, namespace: second ? null : (first ?? null) });
+    setOffered(undefined);
+    setParams({ schedule: second ? value : null, namespace: second ? null : (first ?? null) });
+  };
+  const find = async (part: string) => {
+    const found = await namesWith(part).catch((): string[] => []);
+    if (found.some((name) => name.startsWith(`${part}/`))) choose(`${part}/`);
+    // A deleted schedule is not found, and still has its history.
+    else if (!part || part.endsWith("/") || found.includes(part) || (found.length === 0 && part.includes("/"))) choose(part);
+    else if (found.length === 1) choose(found[0]!);
+    else setOffered(found.slice(0, OFFERED));
   };
   return (
-    <form
-      class="search"
-      onSubmit={(event) => {
-        event.preventDefault();
-        choose(text ?? chosen);
-      }}
-    >
-      <Icon name="search" />
-      <input
-        type="search"
-        data-shortcut="/"
-        list={list}
-        value={text ?? chosen}
-        placeholder="All schedules"
-        aria-label="Schedule or namespace"
-        onInput={({ currentTarget: { value } }) => (!value || options.includes(value) ? choose(value) : setText(value))}
-        onBlur={() => text !== undefined && choose(text)}
-      />
-      <kbd aria-hidden="true">/</kbd>
-      <datalist id={list}>
-        {options.map((option) => (
-          <option key={option} value={option} />
-        ))}
-      </datalist>
-    </form>
+    <>
+      <form
+        class="search"
+        onSubmit={(event) => {
+          event.preventDefault();
+          void find((text ?? chosen).trim());
+        }}
+      >
+        <Icon name="search" />
+        <input
+          type="search"
+          data-shortcut="/"
+          list={list}
+          value={text ?? chosen}
+          placeholder="All schedules"
+          aria-label="Schedule or namespace"
+          // Only a choice from the list has no `inputType`, or that of a replacement. A typed name can go on.
+          onInput={({ currentTarget: { value }, inputType }) => (!value || (inputType !== "insertText" && options.includes(value)) ? choose(value) : setText(value))}
+          onBlur={() => text !== undefined && !offered && void find(text.trim())}
+        />
+        <kbd aria-hidden="true">/</kbd>
+        <datalist id={list}>
+          {options.map((option) => (
+            <option key={option} value={option} />
+          ))}
+        </datalist>
+      </form>
+      {offered && (
+        <div class="offered" role="status">
+          {offered.length > 0 ? "Which schedule?" : "No schedule has this in its name."}
+          {offered.map((name) => (
+            <Button key={name} onClick={() => choose(name)}>
+              {name}
+            </Button>
+          ))}
+        </div>
+      )}
+    </>
   );
 }
 
@@ -72,20 +104,40 @@ export function timeQuery(initial: Span) {
 
 export function TimeFilter({ initial }: { initial: Span }) {
   const [after, before] = [params.value.get("after"), params.value.get("before")];
-  if (after || before) {
-    const text = [after, before].map((at) => (at ? moment(at, now.peek()) : "")).join(" – ");
-    return (
-      <Button icon="close" title="Remove this filter" onClick={() => setParams({ after: null, before: null })}>
-        {text} {zoneLabel()}
-      </Button>
-    );
-  }
+  const [isOpen, setOpen] = useState(false);
+  const text = [after, before].map((at) => (at ? moment(at, now.peek()) : "")).join(" – ");
+  const apply = async ({ after = null, before = null }: { after?: string | null; before?: string | null }) => {
+    if (after && before && Date.parse(before) <= Date.parse(after)) throw invalid("/before", "it is not after the start");
+    setParams({ after, before, range: null });
+  };
   return (
-    <Choices
-      label="Time range"
-      value={(params.value.get("range") ?? initial) as Span}
-      choices={(Object.keys(RANGES) as Span[]).map((value) => ({ value, label: value === "all" ? "All" : value }))}
-      onChange={(value) => setParams({ range: value === initial ? null : value })}
-    />
+    <>
+      {after || before ? (
+        <>
+          <Button title="Change the dates" onClick={() => setOpen(true)}>
+            {text} {zoneLabel()}
+          </Button>
+          <Button icon="close" label="Remove the dates" onClick={() => setParams({ after: null, before: null })} />
+        </>
+      ) : (
+        <>
+          <Choices
+            label="Time range"
+            value={(params.value.get("range") ?? initial) as Span}
+            choices={(Object.keys(RANGES) as Span[]).map((value) => ({ value, label: value === "all" ? "All" : value }))}
+            onChange={(value) => setParams({ range: value === initial ? null : value })}
+          />
+          <Button onClick={() => setOpen(true)}>Dates …</Button>
+        </>
+      )}
+      {isOpen && (
+        <FormDialog title="Scheduled times" initial={{ after, before }} confirm="Show" action={apply} onClose={() => setOpen(false)}>
+          <Row>
+            <Time at="/after" label="After" />
+            <Time at="/before" label="Before" />
+          </Row>
+        </FormDialog>
+      )}
+    </>
   );
 }

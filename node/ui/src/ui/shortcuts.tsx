@@ -4,9 +4,10 @@ import { useEffect, useState } from "preact/hooks";
 import { go } from "../router";
 import { Dialog } from "./overlays";
 
-const PAGES: Record<string, string> = { s: "schedules", f: "firings", m: "missed", d: "dead-letters", q: "queues", c: "cluster", a: "audit" };
+const PAGES: Record<string, string> = { s: "schedules", f: "firings", m: "missed", d: "dead-letters", w: "workers", q: "workers", c: "cluster", a: "audit" };
 
 const HELP: [string, string][] = [
+  ["Ctrl K", "Go to a schedule or page"],
   ["/", "Search"],
   ["j  k", "Next and previous row"],
   ["Enter", "Open the row"],
@@ -14,9 +15,9 @@ const HELP: [string, string][] = [
   ["n", "New schedule"],
   ["g then s", "Schedules"],
   ["g then f", "Firings"],
-  ["g then m", "Missed runs"],
+  ["g then m", "Missed"],
   ["g then d", "Dead letters"],
-  ["g then q", "Queues and workers"],
+  ["g then w", "Workers"],
   ["g then c", "Cluster"],
   ["g then a", "Audit"],
   ["Esc", "Close"],

@@ -16,11 +16,11 @@ export const LABELS: Record<Status, string> = {
   running: "Running",
   waiting: "Waiting",
   paused: "Paused",
-  ok: "OK",
+  ok: "Succeeded",
   planned: "Planned",
 };
 
-/** A run that starts later than this counts as late. */
+/** A firing that starts later than this counts as late. */
 export const LATE_MS = 5_000;
 
 /** Returns the status of a firing: its `state` in the API, and how late it was. */
@@ -50,12 +50,13 @@ export function lastLateness({ created_at, status: { last } }: Api["Schedule"]):
   return last && last.scheduled_at > created_at ? last.lateness_ms : 0;
 }
 
-/** Returns the status of a schedule: its state, or that of its last run. */
+/** Returns the status of a schedule: its state, or that of its last firing. */
 export function scheduleStatus(schedule: Api["Schedule"]): Status {
   const { state, running, last, consecutive_failures: failures } = schedule.status;
   if (state === "errored" || failures > 0 || schedule.status.failing_workers?.length) return "failed";
   if (lacksWorker(schedule)) return "late";
-  if (state === "paused") return "paused";
+  if (schedule.status.missing_since) return "missed";
+  if (state === "paused" || schedule.status.freeze) return "paused";
   if (lastLateness(schedule) > LATE_MS) return "late";
   if (running > 0) return "running";
   return last ? "ok" : "waiting";

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 
-interface Column<T> {
+export interface Column<T> {
   title: string;
   cell: (item: T) => ComponentChildren;
   /** `number` aligns to the right. */

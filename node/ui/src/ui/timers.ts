@@ -22,3 +22,6 @@ export function nextRunAt({ status }: Schedule): string | undefined {
   const [time, timer] = [status.state === "active" ? status.next[0] : undefined, status.next_timer_at ?? undefined];
   return time && (!timer || Date.parse(time) <= Date.parse(timer)) ? time : timer;
 }
+
+/** The same without the rules for clock changes, which the page of the schedule has. */
+export const shortWhenText = (schedule: Schedule) => whenText(schedule).replace(/ \([^()]*\bclocks\b[^()]*\)/g, "");

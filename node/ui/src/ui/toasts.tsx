@@ -1,4 +1,4 @@
-/** Short messages about the result of an action. Errors stay until they are closed. */
+/** Short messages about the result of an action. Errors stay until they are closed, or another page opens. */
 
 import { signal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
@@ -17,6 +17,8 @@ const SHOWN_MS = 4_000;
 let given = 0;
 
 const remove = (id: number) => (toasts.value = toasts.value.filter((toast) => toast.id !== id));
+
+addEventListener("hashchange", () => (toasts.value = toasts.value.filter(({ kind }) => kind === "info")));
 
 export function toast(text: string, kind: Toast["kind"] = "info", link?: string): void {
   const id = ++given;

@@ -129,6 +129,7 @@ pub(crate) fn commands() -> Vec<Command> {
             chains: vec![FireFollowUp {
                 id: FollowUpId { index: LogIndex(9), place: 1 },
                 scheduled_at: Some(at(70)),
+                period: Since::default(),
             }],
             timers: Since::default(),
         }),

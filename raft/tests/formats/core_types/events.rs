@@ -53,6 +53,7 @@ pub(crate) fn rows() -> Vec<EventRow> {
             from: at(1),
             to: at(9),
             count: 3,
+            freeze: Since::default(),
         },
         Event::AttemptStarted { firing: firing(), lease: lease() },
         Event::AttemptStarted {

@@ -111,7 +111,8 @@ pub(super) fn definition() -> Arc<Definition> {
             description: "b".into(),
             labels: [("team".into(), "x".into())].into_iter().collect(),
         }),
-        window: Window { start_at: Some(at(0)), end_at: Some(at(1_000)) }.into(),
+        window: Window { start_at: Some(at(0)), end_at: Some(at(1_000)), if_excluded: Since::default() }
+            .into(),
         max_firings: Some(9),
         concurrency_key: Some("db".into()),
         policy: Arc::new(Policy {
@@ -137,8 +138,12 @@ pub(super) fn definition() -> Arc<Definition> {
                 slack: Some("https://slack.example/hook".into()),
                 pagerduty: Some("key".into()),
                 webhook: Some("https://people.example".into()),
+                after_failures: Since::default(),
+                secrets: Since::default(),
             })),
             expect_success_within: Some(Span::from_secs(7_200)),
+            after: Since::default(),
+            expect_duration: Since::default(),
         }),
         on_failure: Some(Box::new(Action::Notify(Target::Queue(Arc::new(QueueTarget {
             queue: "told".into(),

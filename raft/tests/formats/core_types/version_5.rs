@@ -100,7 +100,11 @@ pub(super) fn commands() -> Vec<Command> {
             needs: Needs,
         }),
     ];
-    bodies.map(|body| Command { at: at(1), epoch: Epoch(2), body }).into()
+    bodies
+        .into_iter()
+        .chain(super::teams::operations())
+        .map(|body| Command { at: at(1), epoch: Epoch(2), body })
+        .collect()
 }
 
 fn definition() -> Arc<Definition> {
@@ -138,5 +142,9 @@ pub(super) fn rows() -> Vec<EventRow> {
     let correction = Since(Some(Correction { from: FiringResult::Unknown, to: FiringResult::Succeeded }));
     let late =
         Event::ReportedLate { firing: firing(), attempt: AttemptNumber(1), report: report(), correction };
-    [fired, changed, late].map(|event| EventRow { at: at(1), event }).into()
+    [fired, changed, late]
+        .into_iter()
+        .chain(super::teams::events())
+        .map(|event| EventRow { at: at(1), event })
+        .collect()
 }

@@ -217,8 +217,15 @@ fn an_overlap_skip_without_an_overlap_is_found() {
         let Event::Fired { firing, revision, .. } = entry.rows[place].event else { unreachable!() };
         let (from, to) = (firing.scheduled_at, firing.scheduled_at);
         assert_eq!(firing.run, RerunNumber(0));
-        entry.rows[place].event =
-            Event::Skipped { uid: firing.uid, revision, reason: SkipReason::Overlap, from, to, count: 1 };
+        entry.rows[place].event = Event::Skipped {
+            uid: firing.uid,
+            revision,
+            reason: SkipReason::Overlap,
+            from,
+            to,
+            count: 1,
+            freeze: Default::default(),
+        };
         builder.assert_found("overlap rule", words);
     }
 }
@@ -230,8 +237,15 @@ fn a_backlog_skip_below_the_limit_is_found() {
     let (entry, place) = builder.find(is_fired);
     let Event::Fired { firing, revision, .. } = entry.rows[place].event else { unreachable!() };
     let (from, to) = (firing.scheduled_at, firing.scheduled_at);
-    entry.rows[place].event =
-        Event::Skipped { uid: firing.uid, revision, reason: SkipReason::Backlog, from, to, count: 1 };
+    entry.rows[place].event = Event::Skipped {
+        uid: firing.uid,
+        revision,
+        reason: SkipReason::Backlog,
+        from,
+        to,
+        count: 1,
+        freeze: Default::default(),
+    };
     builder.assert_found("overlap rule", "1 of it waited to be sent, 100 may");
 }
 

@@ -88,6 +88,7 @@ fn a_scheduled_time_without_a_firing_is_missing() {
         from: due(5),
         to: due(5),
         count: 1,
+        freeze: Since::default(),
     };
     let skips = EventRow { at: due(5), event: skipped };
     assert_eq!(found((1..=5).map(due).map(on_time).chain([skips])), [MISSING]);

@@ -15,8 +15,6 @@ const EVENTS: [&str; 3] = ["failed", "recovered", "missing"];
 /// The effect of an empty `MAILTO`.
 const NO_MAIL: &str =
     "MAILTO is empty: nobody gets the output, and the recipients of the cluster hear of failures";
-/// Parts of the names of variables that often contain secrets.
-const SECRETS: [&str; 4] = ["PASS", "SECRET", "TOKEN", "API_KEY"];
 
 impl Reader<'_> {
     /// Applies a line `NAME=value`, or reports that it is not carried over.
@@ -100,11 +98,6 @@ impl Reader<'_> {
                 "use letters, digits and '_', without CAMPANILE_ at the start"
             }
             CommandTarget::Queue(_) => {
-                if SECRETS.iter().any(|word| name.contains(word)) {
-                    let detail =
-                        format!("{name} can be a secret, and everyone who can read a schedule sees it");
-                    self.report(Severity::Info, None, detail, "let the command read it from a file");
-                }
                 self.env.insert(name.to_owned(), value.to_owned());
                 return;
             }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod sign_in;
+
 use std::sync::Mutex as SyncMutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -69,7 +71,10 @@ impl Issuer {
             json!({"keys": *self.keys.lock().unwrap()})
         } else {
             assert_eq!(url, format!("{ISSUER}/.well-known/openid-configuration"));
-            json!({"issuer": ISSUER, "jwks_uri": keys_url})
+            json!({
+                "issuer": ISSUER, "jwks_uri": keys_url, "authorization_endpoint": format!("{ISSUER}/authorize"),
+                "token_endpoint": format!("{ISSUER}/token"), "device_authorization_endpoint": "http://login.example.com",
+            })
         };
         Ok(body.to_string().into())
     }

@@ -2,6 +2,7 @@
 
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::Webhook;
+use campanile_core::secret::SecretText;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
@@ -52,6 +53,17 @@ pub(super) fn of(
         headers.insert(HeaderName::from_static(name), value_of(&value)?);
     }
     Ok(headers)
+}
+
+/// Adds the headers whose values are secrets. Errors never contain a value.
+pub(super) fn add_secrets(headers: &mut HeaderMap, secrets: &[(&str, SecretText)]) -> Result<(), String> {
+    for (name, secret) in secrets {
+        let invalid = || format!("the secret of the header {name} is not one line of printable text");
+        let mut value = HeaderValue::from_str(secret.expose().trim()).map_err(|_| invalid())?;
+        value.set_sensitive(true);
+        headers.insert(HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid())?, value);
+    }
+    Ok(())
 }
 
 fn ours(

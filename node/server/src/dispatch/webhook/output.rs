@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_api::lease_id::LeaseId;
+use campanile_api::mask::Mask;
 use campanile_api::output::OutputBuffer;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -17,13 +18,20 @@ const READ_LIMIT: u64 = 1 << 20;
 /// Maximum time for storing a body. The result must be reported before the lease ends.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the response body, and the error if it could not be read completely.
-pub(super) async fn read(body: &mut BoxStream<'static, Result<Bytes, String>>) -> (OutputBuffer, String) {
+/// Returns the response body without the secrets of the request, and the error if it could not be read completely.
+pub(super) async fn read(
+    body: &mut BoxStream<'static, Result<Bytes, String>>,
+    mut mask: Mask,
+) -> (OutputBuffer, String) {
     let mut kept = OutputBuffer::default();
     let error = loop {
         match body.next().await {
             Some(Ok(chunk)) => {
-                kept.push(&chunk);
+                if mask.is_empty() {
+                    kept.push(&chunk)
+                } else {
+                    kept.push(&mask.push(&chunk))
+                }
                 if kept.total() > READ_LIMIT {
                     break format!("the response is longer than {READ_LIMIT} bytes; the rest was not read");
                 }
@@ -32,6 +40,7 @@ pub(super) async fn read(body: &mut BoxStream<'static, Result<Bytes, String>>) -
             Some(Err(why)) => break format!("the response is incomplete: {why}"),
         }
     };
+    kept.push(&mask.finish());
     (kept, error)
 }
 

@@ -65,7 +65,9 @@ impl HistoryReader<'_> {
 
     fn skip_of(&mut self, entry: &Entry) -> Result<Option<SkipRecord>, Problem> {
         let Some(row) = self.records.row_of(entry)? else { return Ok(None) };
-        let Event::Skipped { uid, revision, reason, from, to, count } = row.event else { return Ok(None) };
+        let Event::Skipped { uid, revision, reason, from, to, count, freeze } = row.event else {
+            return Ok(None);
+        };
         let position = entry.key.position;
         let leader = self.leader_at(position.index)?;
         let mut skip = SkipRecord {
@@ -82,6 +84,7 @@ impl HistoryReader<'_> {
             },
             firing: None,
             skipped_ahead: None,
+            freeze: freeze.0,
         };
         match reason {
             SkipReason::Overlap | SkipReason::Backlog => {

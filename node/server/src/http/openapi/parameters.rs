@@ -24,7 +24,7 @@ const POSITION: &str = r"[0-9]{1,19}(\.[0-9]{1,9})?";
 pub(super) fn add_to_writes(paths: &mut Paths) {
     for (path, item) in &mut paths.paths {
         let writes = [&mut item.put, &mut item.post, &mut item.patch, &mut item.delete].into_iter().flatten();
-        let is_local = ["/v1/preview", "/v1/session"].contains(&path.as_str());
+        let is_local = path == "/v1/preview" || path.starts_with("/v1/session");
         for write in writes.filter(|write| !is_local && !is_of_cluster(write) && !has_key(write)) {
             write.parameters.get_or_insert_default().extend([
                 parameter(

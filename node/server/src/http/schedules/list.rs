@@ -7,6 +7,7 @@ use crate::http::App;
 use crate::http::query::QueryParams;
 use crate::http::response::{ApiResult, read_state, search_ledger};
 use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder, TextSearch};
+use crate::service::schedule_view::add_recent;
 use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::overview::CONDITIONS;
 use campanile_api::page::Page;
@@ -20,9 +21,10 @@ use campanile_api::schedule::{STATES, Schedule};
         ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
         ("label" = Option<Vec<String>>, Query, description = "Only with this label: `key=value` or `key`. Can be repeated."),
         ("state" = Option<String>, Query, description = "`active`, `paused`, `errored` or `finished`."),
-        ("status" = Option<String>, Query, description = "`failing`, `late`, `running`, `paused` or `waiting`. Cannot be combined \
+        ("status" = Option<String>, Query, description = "`failing`, `late`, `running`, `paused`, `waiting` or `missing`. Cannot be combined \
             with `as_of`."),
         ("q" = Option<String>, Query, description = "Part of a name, description, label or time zone, in any case. At most 256 characters."),
+        ("recent" = Option<bool>, Query, description = "`true` adds the last results, as `status.recent`."),
         ("sort" = Option<String>, Query, description = "`name` (default), or `next` for those with a next scheduled time."),
         ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
         ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
@@ -52,9 +54,15 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         page_token: params.one("page_token")?,
     };
     let (consistency, as_of) = (params.consistency()?, as_of(&mut params)?);
+    let recent = params.flag("recent")?;
     params.reject_unknown()?;
     let Some(as_of) = as_of else {
-        return read_state(&app, consistency, move |service, machine| service.list(machine, &filter)).await;
+        return read_state(&app, consistency, move |service, machine| {
+            let mut page = service.list(machine, &filter)?;
+            page.items.iter_mut().filter(|_| recent).for_each(|shown| add_recent(machine, shown));
+            Ok(page)
+        })
+        .await;
     };
     if sorted {
         return Err(Problem::bad_request("a list with as_of is ordered by creation: leave sort out").into());

@@ -20,6 +20,8 @@ fn unsent(schedule: &str, kind: NoticeKind, count: u64) -> UnsentNotice {
         count,
         firing: None,
         workers: Since::default(),
+        in_a_row: Since::default(),
+        is_silenced: Since::default(),
     };
     UnsentNotice { notice: Arc::new(notice), count }
 }

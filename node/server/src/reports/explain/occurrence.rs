@@ -28,6 +28,10 @@ pub(super) struct OccurrenceCheck {
     pub(super) same_minute: Option<Timestamp>,
     /// The exclusion that removes it: its index, and its description in English.
     pub(super) excluded: Option<(usize, String)>,
+    /// Where it has moved, if it is excluded.
+    pub(super) moved_to: Option<Timestamp>,
+    /// The excluded times that have moved to it.
+    pub(super) moved_from: Vec<Timestamp>,
     /// The limit of the window, if the time is outside.
     pub(super) outside: Option<OutsideWindow>,
     /// The effect of daylight saving, if it is not a scheduled time.
@@ -83,6 +87,8 @@ impl OccurrenceCheck {
             note: own.map(|found| found.note),
             before: series.prev(at),
             after: series.next(at),
+            moved_to: series.moved_to(at),
+            moved_from: series.moved_from(at).into_iter().collect(),
             local,
             zone,
             ..Self::default()

@@ -4,11 +4,12 @@ mod fired;
 mod skipped;
 mod specs;
 
-use campanile_core::definition::Definition;
+use campanile_core::definition::{CatchUp, Definition};
 
 use super::format::{by_user, format_time, since};
 use super::verdict::Verdict;
 use super::{ExplainContext, occurrence::Dst};
+use crate::history::pending;
 use campanile_api::explain::LatencyStep;
 
 /// Writes the whole explanation.
@@ -38,7 +39,30 @@ pub(super) fn render(case: &ExplainContext<'_>, hops: &[LatencyStep]) -> String 
         Verdict::MissingRecord => unaccounted(case, &mut sentences),
         Verdict::Unknown => sentences.push(unknown(case)),
     }
+    sentences.extend(specs::moves(case));
+    sentences.extend(period(case));
     sentences.join(" ")
+}
+
+/// Describes the period of a schedule that runs after others.
+fn period(case: &ExplainContext<'_>) -> Option<String> {
+    case.definition()?.upstream().first()?;
+    let Some(period) = &case.period else {
+        return Some(
+            "No schedule that it runs after has a recorded result for the period of that time.".into(),
+        );
+    };
+    let (from, until, missing) =
+        (format_time(period.from.0), format_time(period.until.0), period.missing.join(" and "));
+    Some(match period.state.as_str() {
+        "started" => format!(
+            "For the period from {from} to {until}, all schedules that it runs after have succeeded, and it was started."
+        ),
+        "waiting" => format!("For the period from {from} to {until}, it waits for {missing}."),
+        _ => format!(
+            "For the period from {from} to {until}, {missing} did not succeed; a successful re-run still starts it."
+        ),
+    })
 }
 
 impl ExplainContext<'_> {
@@ -132,7 +156,12 @@ fn finished(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
 }
 
 fn planned(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    sentences.push(format!("{} will run at {}, if nothing changes.", case.name, format_time(case.at)));
+    let waits = case.definition().is_some_and(|definition| definition.policy.catch_up == CatchUp::UNLIMITED);
+    sentences.push(match case.freeze.map(pending::window) {
+        Some(freeze) if waits => format!("{}: it waits for the end of {freeze}.", did_not_run(case)),
+        Some(freeze) => format!("{}: it is inside {freeze}.", did_not_run(case)),
+        None => format!("{} will run at {}, if nothing changes.", case.name, format_time(case.at)),
+    });
     if let Some(until) = case.account.standing.until() {
         sentences.push(format!("It is paused now, and the pause ends at {}.", format_time(until)));
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{ExtendLease, SettleAttempt};
-use campanile_core::definition::Target;
 use campanile_core::event::AfterAttempt;
 use campanile_core::firing::{Firing, FiringResult};
 use campanile_core::reply::{LeaseError, SettleResult};
@@ -100,8 +99,11 @@ impl Service {
         }
         let started_at = firing.as_ref().and_then(|firing| firing.lease()).map(|lease| lease.started_at);
         let sent_at = started_at.unwrap_or(log_time);
-        let error = tail(&order.error).into();
-        let output = self.store_reported_output(lease, order.output).await.into();
+        let (error, output) = match self.mask_of(lease.firing) {
+            Some(mask) => (mask.text(&order.error), mask.text(&order.output)),
+            None => (order.error, order.output),
+        };
+        let (error, output) = (tail(&error).into(), self.store_reported_output(lease, output).await.into());
         let report = AttemptReport { result: verdict, sent_at, status: None, error, output };
         Ok((verdict, Some(SettleAttempt { firing: lease.firing, attempt: lease.attempt, report })))
     }
@@ -136,8 +138,8 @@ impl Service {
             firing = self.read(Consistency::Linearizable).await?.firing(lease.firing).cloned();
         }
         match firing.as_ref().map(|firing| &firing.definition.target) {
-            // Nodes hold the leases of webhooks. A worker cannot settle them.
-            Some(Target::Webhook(_)) => Err(lease_lost(LeaseError::OtherAttempt)),
+            // Nodes hold the leases of all other targets. A worker cannot settle them.
+            Some(target) if target.queue().is_none() => Err(lease_lost(LeaseError::OtherAttempt)),
             _ => Ok(firing),
         }
     }

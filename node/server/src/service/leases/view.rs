@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use campanile_core::attempt::{AttemptReport, AttemptResult};
+use campanile_core::command::SettleAttempt;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::queue::Namespaces;
@@ -44,7 +46,35 @@ impl Service {
                 .filter(has_time)
                 .for_each(|one| metrics.record_start(one.lease.started_at.since(one.firing.scheduled_at)));
         }
-        Ok(leased.iter().filter_map(|one| show(&machine, one, served)).collect())
+        let mut views = Vec::with_capacity(leased.len());
+        for one in leased {
+            let Some(mut view) = show(&machine, one, served) else { continue };
+            match self.add_secrets(&machine, &mut view) {
+                Ok(()) => views.push(view),
+                Err(why) => self.withdraw(one, why).await,
+            }
+        }
+        Ok(views)
+    }
+
+    /// Adds the values of secrets to the variables of a command.
+    fn add_secrets(&self, machine: &Machine, view: &mut Shown) -> Result<(), String> {
+        let Some(command) = &mut view.command else { return Ok(()) };
+        for (variable, secret) in &command.secret_env {
+            command
+                .env
+                .insert(variable.clone(), self.secret_cipher.value(machine, secret)?.expose().to_owned());
+        }
+        Ok(())
+    }
+
+    /// Ends an attempt that its worker does not get. Another node may be able to read the secret in the next one.
+    async fn withdraw(&self, leased: &LeasedFiring, why: String) {
+        let (result, sent_at) = (AttemptResult::NotSent, leased.lease.started_at);
+        let report = AttemptReport { result, sent_at, status: None, error: why.into(), output: "".into() };
+        let item = SettleAttempt { firing: leased.firing, attempt: leased.lease.attempt, report };
+        // Without the report, the lease expires.
+        let _ = self.lease_commands.settle(item, Instant::now() + self.options.write_timeout).await;
     }
 
     async fn view_at(&self, index: LogIndex) -> Result<Arc<Machine>, Problem> {

@@ -8,6 +8,7 @@ use campanile_core::time::Timestamp;
 
 use crate::history::{NamespaceFilter, pending};
 use crate::service::Service;
+use crate::service::schedule_view::missing_since;
 use campanile_api::overview::{Condition, NextFiring, Overview, ScheduleCounts};
 use campanile_api::time::Rfc3339;
 
@@ -34,6 +35,7 @@ impl Service {
             counts.late += has(Condition::Late);
             counts.running += has(Condition::Running);
             counts.waiting += has(Condition::Waiting);
+            counts.missing += has(Condition::Missing);
             let own = schedule.next_at.filter(|at| schedule.is_active() && *at != Timestamp::NEVER);
             if let Some(at) = own.filter(|at| next.is_none_or(|(first, _)| *at < first)) {
                 next = Some((at, &schedule.name));
@@ -61,6 +63,7 @@ pub(super) fn has_condition(
                     .live_firings_of(schedule.uid)
                     .any(|firing| matches!(firing.phase, Phase::Running(_)))
         }
+        Condition::Missing => missing_since(machine, schedule).is_some(),
         Condition::Paused => schedule.is_paused(),
         Condition::Waiting => {
             pending::waiting_since(machine, schedule, now).is_some()

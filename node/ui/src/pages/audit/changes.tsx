@@ -3,7 +3,8 @@
 import type { ComponentChildren } from "preact";
 import type { Api } from "../../api/client";
 import { dateTime, plural } from "../../format";
-import { firingHref, href, scheduleHref } from "../../router";
+import { firingHref, scheduleHref } from "../../router";
+import { selectionOf } from "../../ui/maintenance";
 
 type Row = Api["LedgerRow"];
 type Sentence = [verb: string, object?: ComponentChildren, detail?: ComponentChildren];
@@ -16,7 +17,7 @@ function schedule(uid: string, names: Names): ComponentChildren {
 }
 const firing = (id: string, text: string) => <a href={firingHref(id)}>{text}</a>;
 const until = (at: string | null | undefined) => at && `until ${dateTime(at)}`;
-const page = (name: string, text: string) => <a href={href([name])}>{text}</a>;
+const page = (name: string, text: string) => <a href={`#/${name}`}>{text}</a>;
 
 const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, names: Names) => Sentence } = {
   defined: ({ uid, revision, schedule: name }, names) => [revision === 1 ? "Created" : "Changed", schedule(uid, { [uid]: name, ...names }), revision > 1 && `revision ${revision}`],
@@ -26,23 +27,27 @@ const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, n
   finished: ({ uid }, names) => ["Finished", schedule(uid, names)],
   watermark_set: ({ uid, to }, names) => ["Skipped times of", schedule(uid, names), until(to)],
   next_changed: ({ uid, to }, names) => ["Moved", schedule(uid, names), to && `next ${dateTime(to)}`],
-  fired: ({ uid, firing: id, kind, scheduled_at: at }, names) => [kind === "rerun" ? "Ran again" : "Started", schedule(uid, names), firing(id, `run of ${dateTime(at)}`)],
+  fired: ({ uid, firing: id, kind, scheduled_at: at }, names) => [kind === "rerun" ? "Ran again" : "Started", schedule(uid, names), firing(id, `firing of ${dateTime(at)}`)],
   skipped: ({ uid, count }, names) => ["Skipped", schedule(uid, names), plural(count, "time")],
-  cancelled: ({ uid, firing: id, scheduled_at: at }, names) => ["Cancelled a run of", schedule(uid, names), firing(id, dateTime(at))],
+  cancelled: ({ uid, firing: id, scheduled_at: at }, names) => ["Cancelled a firing of", schedule(uid, names), firing(id, dateTime(at))],
   dead_letter_discarded: ({ uid, firing: id, scheduled_at: at }, names) => ["Discarded a dead letter of", schedule(uid, names), firing(id, dateTime(at))],
   backfill_created: ({ uid, instants }, names) => ["Started a backfill of", schedule(uid, names), plural(instants, "scheduled time")],
-  backfill_ended: ({ backfill, state, fired }) => [state === "cancelled" ? "Cancelled" : "Ended", page("backfills", `backfill ${backfill}`), `after ${plural(fired, "run")}`],
-  calendar_put: ({ name, dates, spans }) => ["Saved calendar", page("settings", name), `${plural(dates, "date")}${spans ? `, ${plural(spans, "time span")}` : ""}`],
+  backfill_ended: ({ backfill, state, fired }) => [state === "cancelled" ? "Cancelled" : "Ended", page("backfills", `backfill ${backfill}`), `after ${plural(fired, "firing")}`],
+  calendar_put: ({ name, dates, spans }) => ["Saved calendar", page("settings/calendars", name), `${plural(dates, "date")}${spans ? `, ${plural(spans, "time span")}` : ""}`],
   calendar_deleted: ({ name }) => ["Deleted calendar", name],
-  queue_put: ({ name, max_in_flight: most }) => ["Changed the limits of queue", page("queues", name), most && `${plural(most, "run")} at the same time`],
-  queue_deleted: ({ name }) => ["Reset queue", page("queues", name)],
-  queue_paused: ({ name, note }) => ["Paused queue", page("queues", name), note],
-  queue_resumed: ({ name }) => ["Resumed queue", page("queues", name)],
-  secret_put: ({ name, previous_until: end }) => ["Saved secret", page("settings", name), end && `the previous text works ${until(end)}`],
+  queue_put: ({ name, max_in_flight: most }) => ["Changed the limits of queue", page("workers", name), most && `${plural(most, "firing")} at the same time`],
+  queue_deleted: ({ name }) => ["Reset queue", page("workers", name)],
+  queue_paused: ({ name, note }) => ["Paused queue", page("workers", name), note],
+  queue_resumed: ({ name }) => ["Resumed queue", page("workers", name)],
+  secret_put: ({ name, previous_until: end }) => ["Saved secret", page("settings/secrets", name), end && `the previous value works ${until(end)}`],
   secret_deleted: ({ name }) => ["Deleted secret", name],
-  token_created: ({ name, scopes, namespaces }) => ["Created token", page("settings", name), [scopes.join(", "), namespaces.length > 0 && `only ${namespaces.join(", ")}`].filter(Boolean).join("; ")],
-  token_rotated: ({ name }) => ["Replaced the text of token", page("settings", name)],
+  token_created: ({ name, scopes, namespaces }) => ["Created token", page("settings/tokens", name), [scopes.join(", "), namespaces.length > 0 && `only ${namespaces.join(", ")}`].filter(Boolean).join("; ")],
+  token_rotated: ({ name }) => ["Rotated token", page("settings/tokens", name)],
   token_deleted: ({ name }) => ["Deleted token", name],
+  maintenance_put: ({ kind, name, window }) => [`Saved ${kind}`, page("settings/maintenance", name), [`${selectionOf(window)} ${until(window.until)}`, window.note].filter(Boolean).join(": ")],
+  maintenance_deleted: ({ kind, name }) => [`Deleted ${kind}`, name],
+  limits_set: ({ namespace, limits }) => ["Set the limits of", page("settings/namespaces", namespace), Object.entries(limits).flatMap(([what, most]) => (most === null ? [] : `${most} ${what}`)).join(", ") || "no limits"],
+  recipients_set: ({ namespace, removed }) => [removed ? "Removed the recipients of" : "Set the recipients of", page("settings/recipients", namespace ?? "the cluster")],
   node_joined: ({ node, peer_address: address }) => ["Added", page("cluster", `node ${node}`), address],
   action_recorded: ({ action, target }) => [operationText(action), target],
 };
@@ -57,7 +62,7 @@ export const OPERATIONS: Record<string, string> = {
   set_watermark: "Skip or repeat times",
   trigger: "Run now",
   rerun: "Run again",
-  cancel_firing: "Cancel a run",
+  cancel_firing: "Cancel a firing",
   discard_dead_letters: "Discard dead letters",
   create_backfill: "Start a backfill",
   cancel_backfill: "Cancel a backfill",
@@ -70,6 +75,10 @@ export const OPERATIONS: Record<string, string> = {
   forget_worker: "Forget a worker",
   put_secret: "Save a secret",
   delete_secret: "Delete a secret",
+  put_maintenance: "Save a freeze or silence",
+  delete_maintenance: "Delete a freeze or silence",
+  set_recipients: "Set recipients",
+  set_limits: "Set the limits of a namespace",
   create_token: "Create a token",
   rotate_token: "Rotate a token",
   delete_token: "Delete a token",

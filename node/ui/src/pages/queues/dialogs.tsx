@@ -20,7 +20,7 @@ export function PauseDialog({ queue: { name }, onDone, onClose }: QueueDialogPro
   };
   return (
     <Confirm title={`Pause ${name}?`} confirm="Pause" action={pause} onClose={onClose}>
-      <p>Workers get no more runs from this queue. Runs that have started continue.</p>
+      <p>Workers get no more firings from this queue. Those that have started continue.</p>
       <Field label="Reason" hint="Others see it beside the queue.">
         {(ids) => <input {...ids} value={note} onInput={(event) => setNote(event.currentTarget.value)} />}
       </Field>
@@ -57,10 +57,10 @@ export function LimitsDialog({ queue, onDone, onClose }: QueueDialogProps) {
       <Field label="Namespaces" hint="Only their schedules may use this queue. Separate them with commas.">
         {(ids) => <input {...ids} value={namespaces} placeholder="All namespaces" spellcheck={false} onInput={(event) => setNamespaces(event.currentTarget.value)} />}
       </Field>
-      <Field label="Runs at the same time" hint="Empty for no limit.">
+      <Field label="Firings at the same time" hint="Empty for no limit.">
         {(ids) => <input {...ids} type="number" min={1} value={most} placeholder="No limit" onInput={(event) => setMost(event.currentTarget.value)} />}
       </Field>
-      <Field label="Runs at the same time with the same concurrency key">{(ids) => <input {...ids} type="number" min={1} value={perKey} onInput={(event) => setPerKey(event.currentTarget.value)} />}</Field>
+      <Field label="Firings at the same time with the same concurrency key">{(ids) => <input {...ids} type="number" min={1} value={perKey} onInput={(event) => setPerKey(event.currentTarget.value)} />}</Field>
       <div class="field-row">
         <Field label="Starts" hint="Empty for no limit.">
           {(ids) => <input {...ids} type="number" min={1} max={1_000_000} value={leases} placeholder="No limit" onInput={(event) => setLeases(event.currentTarget.value)} />}

@@ -25,11 +25,11 @@ function dayStarts(at: number): number[] {
 }
 
 function countsOf(bucket: Api["Bucket"]): Counts {
-  const { paused_gap: paused = 0, superseded = 0, ...missed } = bucket.skipped;
+  const { paused_gap: paused = 0, superseded = 0, frozen = 0, ...missed } = bucket.skipped;
   return {
     failed: bucket.failed + bucket.timed_out + bucket.unknown,
     missed: Object.values(missed).reduce((sum, number) => sum + number, 0),
-    paused: paused + superseded,
+    paused: paused + superseded + frozen,
     cancelled: bucket.cancelled,
     running: bucket.running,
     waiting: bucket.queued + bucket.waiting,
@@ -118,8 +118,8 @@ function Cells({ days }: { days: [number, Counts][] }) {
               style={{ gridRow: weekday(start) + 2, gridColumn: column }}
               tabIndex={chosen === String(start) || (isLast && !chosen) ? 0 : -1}
               aria-pressed={chosen === String(start)}
-              aria-label={`${date}: ${text || "no runs"}`}
-              title={`${date}: ${text || "no runs"}`}
+              aria-label={`${date}: ${text || "no firings"}`}
+              title={`${date}: ${text || "no firings"}`}
               onClick={() => setParams({ day: chosen === String(start) ? null : String(start) })}
             >
               {status && <StatusIcon status={status} />}

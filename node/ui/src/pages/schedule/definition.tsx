@@ -1,27 +1,29 @@
 /** The definition of a schedule in words: what it runs, and what happens if something goes wrong. */
 
 import type { ComponentChildren } from "preact";
-import type { Api } from "../../api/client";
-import { count, dateTime, plural, zoneLabel } from "../../format";
+import { useState } from "preact/hooks";
+import { type Api, send, urlOf } from "../../api/client";
+import { nameOf, pathOf, qualified } from "../../api/names";
+import { count, dateTime, plural, spoken, zoneLabel } from "../../format";
 import { href, scheduleHref } from "../../router";
-import { CopyButton } from "../../ui/controls";
-import { Card, Facts } from "../../ui/layout";
+import { Button, CopyButton } from "../../ui/controls";
+import { Ago, Card, Facts } from "../../ui/layout";
+import { occasionsOf, recipientsOf } from "../../ui/recipients";
+import { TargetFacts } from "../../ui/target-facts";
+import { actionsOf, kindOf, TARGETS, targetText } from "../../ui/targets";
+import { whenText } from "../../ui/timers";
+import { WithTimes } from "./explain";
 
 type Schedule = Api["Schedule"];
 
-/** Writes a duration of the API, such as `1h30m`, as `1 h 30 min`. */
-const spoken = (text: string) => text.replace(/(\d+)(ms|[dhms])/g, (_, number, unit) => `${number} ${unit === "m" ? "min" : unit} `).trim();
-
 const OVERLAPS: Record<string, string> = {
-  allow: "The next run starts, too",
-  skip: "The next run is skipped",
-  queue_one: "One run waits, further ones are skipped",
-  queue_all: "All runs wait, and start in order",
-  replace: "It is asked to stop, then the next run starts",
-  terminate: "It is cancelled, and the next run starts",
+  allow: "The next firing starts, too",
+  skip: "The next firing is skipped",
+  queue_one: "One firing waits, further ones are skipped",
+  queue_all: "All firings wait, and start in order",
+  replace: "It is asked to stop, then the next firing starts",
+  terminate: "It is cancelled, and the next firing starts",
 };
-
-const EVENTS: Record<string, string> = { failed: "it fails", recovered: "it recovers", missing: "it is missing", late: "it is late", skipped: "a run is skipped" };
 
 function catchUp({ catch_up: rule }: Schedule): string {
   if (!rule || rule.mode === "none") return "They do not run";
@@ -36,63 +38,87 @@ function retries({ retry, retry_on: codes, target }: Schedule): string {
 }
 
 function limits({ target, deadline }: Schedule): string | null {
-  const timeout = (target.command ?? target.webhook)?.timeout;
-  return [timeout && `${spoken(timeout)} for each attempt`, deadline && deadline !== "unlimited" && `${spoken(deadline)} for the whole run`].filter(Boolean).join(", ") || null;
+  const timeout = (target.command ?? target.webhook ?? target.backup)?.timeout;
+  return [timeout && `${spoken(timeout)} for each attempt`, deadline && deadline !== "unlimited" && `${spoken(deadline)} for the whole firing`].filter(Boolean).join(", ") || null;
 }
 
-function followUp(action: Api["Action"] | null | undefined, namespace: string): ComponentChildren {
-  if (!action) return null;
-  if (action.schedule) {
-    const name = action.schedule.includes("/") ? action.schedule : `${namespace}/${action.schedule}`;
-    return (
-      <>
-        Runs <a href={scheduleHref(name)}>{name}</a>
-      </>
-    );
-  }
-  return action.webhook ? `Sends a notification to ${action.webhook.url}` : `Puts a notification into the queue ${action.queue?.name}`;
+export const ScheduleLink = ({ name }: { name: string }) => <a href={scheduleHref(name)}>{name}</a>;
+
+function followUps(action: Api["Action"] | null | undefined, namespace: string): ComponentChildren {
+  return action && actionsOf(action).map((one) => <div>{one.schedule ? <ScheduleLink name={qualified(one.schedule, namespace)} /> : <code>{targetText(one)}</code>}</div>);
 }
 
-function messages({ notify }: Schedule): string | null {
-  if (!notify) return "As configured for the cluster";
-  const recipients = [...(notify.email ?? []), notify.slack && "Slack", notify.pagerduty && "PagerDuty", notify.webhook].filter(Boolean);
-  if (recipients.length === 0) return "None";
-  return `To ${recipients.join(", ")} if ${(notify.on ?? ["failed", "recovered", "missing"]).map((event) => EVENTS[event] ?? event).join(", or ")}`;
+function messages({ notify }: Schedule): string {
+  if (!notify) return "As for the namespace";
+  const recipients = recipientsOf(notify);
+  return recipients.length > 0 ? `To ${recipients.join(", ")} ${occasionsOf(notify)}` : "None";
 }
 
 const excluded = (exclusion: Api["Exclusion"]) => ("calendar" in exclusion ? `calendar ${exclusion.calendar}` : "dates" in exclusion ? exclusion.dates.join(", ") : exclusion.cron);
 const time = (at: string | null | undefined) => at && `${dateTime(at)} ${zoneLabel(at)}`;
 
-export function Target({ schedule }: { schedule: Schedule }) {
-  const { target, payload } = schedule;
-  const { command, webhook, queue } = target;
-  const labels = (command ?? queue)?.worker_labels ?? {};
-  const pairs = (all: Record<string, string> | null | undefined) => Object.entries(all ?? {}).map(([key, value]) => `${key}=${value}`).join(", ");
-  const code = command?.run ?? (webhook ? `${webhook.method ?? "POST"} ${webhook.url}` : undefined);
+/** A rule for times as a user writes it. */
+function patternOf(spec: Api["Spec"]): string {
+  if ("every" in spec) return `every ${spec.every}`;
+  if ("at" in spec) return `at ${spec.at}`;
+  return `${"cron" in spec ? spec.cron : spec.rrule}  ${spec.time_zone ?? "UTC"}`;
+}
+
+function ownerOf({ labels, namespace }: Schedule): string {
+  const named = [labels?.owner, labels?.team && `team ${labels.team}`, labels?.application && `application ${labels.application}`];
+  return named.filter(Boolean).join(", ") || `namespace ${namespace}`;
+}
+
+/** What the schedule runs, when, and whose it is. */
+export function Job({ schedule }: { schedule: Schedule }) {
+  const { target, payload, description, specs, after, period, namespace } = schedule;
+  const kind = kindOf(target);
+  const when = (
+    <div class="patterns">
+      <span>
+        <WithTimes text={whenText(schedule)} />
+      </span>
+      {(period ? [period] : specs).map((spec) => <code>{patternOf(spec)}</code>)}
+      {after?.map((name) => <ScheduleLink name={qualified(name, namespace)} />)}
+    </div>
+  );
   return (
-    <Card title={command ? "Command" : webhook ? "Webhook" : "Queue"} actions={code && <CopyButton text={command?.run ?? webhook!.url} />}>
+    <Card title={TARGETS[kind]} class="job" actions={(target.command || target.webhook) && <CopyButton text={target.command?.run ?? target.webhook!.url} />}>
       <div class="body">
-        {code && <pre class="target-code">{code}</pre>}
-        <Facts
-          facts={[
-            ["Queue", (command || queue) && <a href={href(["queues"])}>{command?.queue ?? queue?.name ?? "default"}</a>],
-            ["Handler", queue?.handler],
-            ["Workers", (command ?? queue)?.deliver === "every_worker" ? "Every worker runs it" : null],
-            ["Worker labels", pairs(labels)],
-            ["User", command?.user],
-            ["Memory limit", command?.max_memory],
-            ["Processor time limit", command?.max_cpu_time && spoken(command.max_cpu_time)],
-            ["Directory", command?.working_dir],
-            ["Environment", pairs(command?.env)],
-            ["Headers", pairs(webhook?.headers)],
-            ["Content type", webhook?.content_type],
-            ["Signed with", webhook?.secret_ref],
-            ["Priority", (command ?? queue)?.priority || null],
-            ["Payload", payload != null && <pre>{JSON.stringify(payload, null, 2)}</pre>],
+        {description && <p class="description">{description}</p>}
+        <TargetFacts
+          target={target}
+          payload={payload}
+          first={[
+            ["When", when],
+            ["Owner", <>{ownerOf(schedule)} <span class="muted">· changed by {schedule.updated_by} <Ago at={schedule.updated_at} /></span></>],
+            ["Ping URL", target.ping && <PingUrl name={nameOf(schedule)} />],
           ]}
         />
       </div>
     </Card>
+  );
+}
+
+/** The URL is a secret, so it appears only on request. */
+function PingUrl({ name }: { name: string }) {
+  const [url, setUrl] = useState<string>();
+  const show = async () => {
+    const { url, path } = await send<Api["PingUrl"]>("POST", `${pathOf(name)}/ping_url`);
+    setUrl(url ?? urlOf(path));
+  };
+  if (!url) return <Button needs="operate" action={show}>Show the ping URL</Button>;
+  const command = `curl -fsS -m 10 --retry 3 ${url}/$?`;
+  return (
+    <>
+      <div class="one-time">
+        <code>{url}</code>
+        <CopyButton text={url} label="Copy the URL" />
+      </div>
+      <p class="muted">
+        Everyone who has it can report results. Put this after the job: <code>; {command}</code>
+      </p>
+    </>
   );
 }
 
@@ -103,20 +129,22 @@ export function Rules({ schedule }: { schedule: Schedule }) {
       <div class="body">
         <Facts
           facts={[
-            ["If a run is active", `${OVERLAPS[schedule.overlap ?? "allow"]}${schedule.concurrency_key ? `. Shared with all schedules with the key ${schedule.concurrency_key}` : ""}`],
+            ["If one is active", `${OVERLAPS[schedule.overlap ?? "allow"]}${schedule.concurrency_key ? `. Shared with all schedules with the key ${schedule.concurrency_key}` : ""}`],
             ["Missed times", schedule.specs.length > 0 && `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`],
             ["Retries", retries(schedule)],
             ["Time limit", limits(schedule)],
-            ["Delivery", schedule.delivery === "at_most_once" ? "At most once: without an answer, the result is unknown" : "At least once: a receiver can get a run twice"],
-            ["After success", followUp(schedule.on_success, namespace)],
-            ["After failure", followUp(schedule.on_failure, namespace)],
+            ["Delivery", schedule.delivery === "at_most_once" ? "At most once: without an answer, the result is unknown" : "At least once: a receiver can get a firing twice"],
+            ["After success", followUps(schedule.on_success, namespace)],
+            ["After failure", followUps(schedule.on_failure, namespace)],
             ["Pauses", schedule.pause_after_failures ? `After ${plural(schedule.pause_after_failures, "failure")} in a row` : null],
             ["Messages", messages(schedule)],
             ["Must succeed", schedule.expect_success_within && `Every ${spoken(schedule.expect_success_within)}`],
+            ["Slow after", schedule.expect_duration && spoken(schedule.expect_duration)],
             ["Not at", (schedule.exclude ?? []).map(excluded).join("; ")],
+            ["If excluded", schedule.if_excluded && `Moves to the ${schedule.if_excluded === "next_day" ? "next" : "previous"} allowed day`],
             ["Random delay", jitter && jitter !== "0s" ? `Up to ${jitter === "auto" ? "a tenth of the interval" : spoken(jitter)}` : null],
             ["Starts", time(schedule.start_at)],
-            ["Ends", time(schedule.end_at) || (schedule.max_firings ? `After ${count(schedule.max_firings)} runs` : null)],
+            ["Ends", time(schedule.end_at) || (schedule.max_firings ? `After ${count(schedule.max_firings)} firings` : null)],
             ["When finished", schedule.after_completion === "delete" ? "It is deleted" : null],
             [
               "Labels",

@@ -39,7 +39,7 @@ export function Explain({ name }: { name: string }) {
             <div class="actions">
               {answer.firings.map(({ id, run }) => (
                 <a key={id} class="button" href={firingHref(id)}>
-                  {run > 0 ? `Show run ${run + 1}` : "Show the run"}
+                  {run > 0 ? `Show re-run ${run}` : "Show the firing"}
                 </a>
               ))}
               {[before, after].map(

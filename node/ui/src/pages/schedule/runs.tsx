@@ -95,7 +95,7 @@ export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
   const chosen = (Object.keys(LENGTHS) as Length[]).find((key) => LENGTHS[key] === length);
   return (
     <Card
-      title="Runs"
+      title="History"
       class="runs"
       actions={
         <>
@@ -123,17 +123,17 @@ export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
         <Axis range={range} now={current} width={width} />
         <div class="tracks">
           {current < to && <i class="future" style={{ left: current < range.from ? 0 : left }} />}
-          <Lane lane={lane} after={after} bucketMs={bucketMs} range={range} height={56} onPoint={point} onSelect={({ firing }) => firing && (location.hash = firingHref(firing))} label={`Runs of ${name}. ${summary(visible)}`} />
-          <Chart title="Decided late by" marks={visible} value={({ state, lateness_ms }) => (state === "planned" || state === "skipped" ? undefined : lateness_ms)} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
+          <Lane lane={lane} after={after} bucketMs={bucketMs} range={range} height={56} onPoint={point} onSelect={({ firing }) => firing && (location.hash = firingHref(firing))} label={`Firings of ${name}. ${summary(visible)}`} />
           <Chart title="Took" marks={visible} value={({ duration_ms }) => duration_ms || undefined} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
+          <Chart title="Decided late by" marks={visible} value={({ state, lateness_ms }) => (state === "planned" || state === "skipped" ? undefined : lateness_ms)} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
         </div>
       </div>
       <div class="totals">
         {totals(visible).map(([status, number]) => (
           <StatusText key={status} status={status}>{`${count(number)} ${LABELS[status].toLowerCase()}`}</StatusText>
         ))}
-        {shown && visible.length === 0 && <span class="muted">No runs in this time</span>}
-        {shown && !shown.complete && <span class="muted">Not all runs are counted. Select a shorter time.</span>}
+        {shown && visible.length === 0 && <span class="muted">No firings in this time</span>}
+        {shown && !shown.complete && <span class="muted">Not all firings are counted. Select a shorter time.</span>}
       </div>
       <RunCard />
     </Card>
@@ -146,6 +146,9 @@ function totals(marks: Mark[]) {
 
 const summary = (marks: Mark[]) => totals(marks).map(([status, number]) => `${number} ${LABELS[status].toLowerCase()}`).join(", ");
 
+/** The tops of a scale, in milliseconds. Each has a round half. */
+const SCALES = [10, 20, 50, 100, 200, 500, ...[1, 2, 4, 10, 20, 60, 120, 240, 600, 1_200, 3_600, 7_200, 14_400, 43_200, 86_400].map((seconds) => seconds * 1_000)];
+
 interface ChartProps {
   title: string;
   marks: Mark[];
@@ -154,7 +157,7 @@ interface ChartProps {
   place: (mark: Mark) => number;
 }
 
-/** One dot for each mark. The highest value is at the top. */
+/** One dot for each mark. The scale goes from zero to a round duration. */
 function Chart({ title, marks, value, place }: ChartProps) {
   const points = marks.flatMap((mark) => {
     const found = value(mark);
@@ -163,16 +166,23 @@ function Chart({ title, marks, value, place }: ChartProps) {
   const values = points.map((point) => point.value).sort((one, other) => one - other);
   const max = values.at(-1);
   if (max === undefined) return null;
+  const top = SCALES.find((scale) => scale >= max) ?? max;
   const text = `${title}: median ${duration(values[values.length >> 1]!)}, maximum ${duration(max)}`;
   return (
     <figure>
       <figcaption>
         {title} <strong>{duration(values[values.length >> 1]!)}</strong> median, <strong>{duration(max)}</strong> maximum
       </figcaption>
+      <div class="scale" aria-hidden="true">
+        {[top, top / 2, 0].map((value) => (
+          <span key={value}>{value && duration(value)}</span>
+        ))}
+      </div>
       <svg viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label={text}>
+        <path class="grid-lines" d="M0 0H1000M0 50H1000M0 100H1000" />
         {STATUSES.map((status) => {
           const dots = points.filter(({ mark }) => markStatus(mark) === status);
-          const path = dots.map((dot) => `M${(place(dot.mark) * 1_000).toFixed(1)} ${(94 - (88 * dot.value) / (max || 1)).toFixed(1)}h.01`).join("");
+          const path = dots.map((dot) => `M${(place(dot.mark) * 1_000).toFixed(1)} ${(100 - (100 * dot.value) / top).toFixed(1)}h.01`).join("");
           return path && <path key={status} class={status} d={path} />;
         })}
       </svg>

@@ -2,20 +2,20 @@
 
 import { useState } from "preact/hooks";
 import { send } from "../../api/client";
+import { pathOf } from "../../api/names";
 import { plural } from "../../format";
 import { Button } from "../../ui/controls";
 import { Confirm } from "../../ui/overlays";
 import { NO_CHOICE, PauseFields } from "../../ui/schedule-actions";
 import { toast } from "../../ui/toasts";
-import { pathOf } from "./list";
 
 type Action = "Run now" | "Pause" | "Resume" | "Delete";
 const DONE: Record<Action, string> = { "Run now": "Started", Pause: "Paused", Resume: "Resumed", Delete: "Deleted" };
 const TEXTS: Record<Action, string> = {
   "Run now": "Each schedule runs once, in addition to its scheduled times.",
-  Pause: "Scheduled times in the pause do not run. Active runs continue.",
+  Pause: "Scheduled times in the pause do not run. Active firings continue.",
   Resume: "Each schedule continues with its next scheduled time.",
-  Delete: "Timers and runs that have not started are cancelled. The history stays in the ledger.",
+  Delete: "Timers and firings that have not started are cancelled. The history stays in the ledger.",
 };
 
 /** The number of requests at the same time. */

@@ -137,7 +137,7 @@ interface Change {
 /** Returns the mark that an event adds, `null` if it adds none, and `undefined` if the lane must be loaded again. */
 function changeOf(event: LedgerRow): Change | null | undefined {
   const mark = (state: string, rest: Partial<Mark> = {}): Change | null =>
-    "firing" in event ? { at: event.scheduled_at, mark: { state, count: 1, lateness_ms: 0, duration_ms: 0, firing: event.firing, ...rest } } : null;
+    "firing" in event && "scheduled_at" in event ? { at: event.scheduled_at, mark: { state, count: 1, lateness_ms: 0, duration_ms: 0, firing: event.firing, ...rest } } : null;
   switch (event.type) {
     case "fired":
       return mark("queued");

@@ -3,6 +3,7 @@
 import { type Signal, signal } from "@preact/signals";
 import { type Api, ApiError, get } from "../../api/client";
 import type { LedgerRow } from "../../api/live";
+import { nameOf, pathOf } from "../../api/names";
 import { lacksWorker } from "../../ui/waiting";
 
 export type Schedule = Api["Schedule"];
@@ -14,11 +15,8 @@ export interface Row {
   schedule: Signal<Schedule>;
 }
 
-export const nameOf = ({ namespace, name }: Schedule) => `${namespace}/${name}`;
-export const pathOf = (name: string) => `/v1/schedules/${name.split("/").map(encodeURIComponent).join("/")}`;
-
-export const FIRST_PAGE = 100;
-const PAGE = 500;
+const FIRST_PAGE = 40;
+const PAGE = 200;
 /** Maximum number of schedules that are loaded again per second. */
 const REFRESHED = 8;
 
@@ -31,19 +29,18 @@ export class ScheduleList {
   readonly #abort = new AbortController();
   /** The rest of each query, in order. */
   readonly #queries: { query: Query; first?: Promise<Api["Page_Schedule"]>; token?: string }[];
-  /** The uids of the schedules that were waiting when the list was loaded. Only for lists that start with them. */
-  readonly #waiting: Set<string> | undefined;
+  readonly #isWanted: (schedule: Schedule) => boolean;
   #loading: Promise<void> | undefined;
   #wanted = 0;
 
   /** Lists the results of several queries, each schedule once. Their first pages are requested at the same time. */
-  constructor(queries: Query[]) {
+  constructor(queries: Query[], isWanted: (schedule: Schedule) => boolean) {
     this.#queries = queries.map((query) => ({ query, first: this.#page(query, FIRST_PAGE) }));
-    if (queries[0]?.status === "waiting") this.#waiting = new Set();
+    this.#isWanted = isWanted;
   }
 
   #page(query: Query, limit: number, token?: string) {
-    const page = get<Api["Page_Schedule"]>("/v1/schedules", { ...query, limit, page_token: token }, this.#abort.signal);
+    const page = get<Api["Page_Schedule"]>("/v1/schedules", { ...query, recent: true, limit, page_token: token }, this.#abort.signal);
     page.catch(() => {}); // `load` reports it.
     return page;
   }
@@ -64,8 +61,7 @@ export class ScheduleList {
         const { items, next_page_token: token } = await page;
         if (token) current.token = token;
         else this.#queries.shift();
-        if (current.query.status === "waiting") for (const { uid } of items) this.#waiting?.add(uid);
-        const fresh = items.filter(({ uid }) => !this.#byUid.has(uid)).map((schedule) => ({ name: nameOf(schedule), schedule: signal(schedule) }));
+        const fresh = items.filter((schedule) => !this.#byUid.has(schedule.uid) && this.#isWanted(schedule)).map((schedule) => ({ name: nameOf(schedule), schedule: signal(schedule) }));
         for (const row of fresh) this.#byUid.set(row.schedule.value.uid, row);
         this.rows.value = [...this.rows.value, ...fresh];
       }
@@ -87,18 +83,18 @@ export class ScheduleList {
   apply(event: LedgerRow): Row | undefined {
     const row = "uid" in event ? this.#byUid.get(event.uid) : undefined;
     if (row) this.#changed.add(row);
+    if (event.type.startsWith("maintenance_")) for (const one of this.#byUid.values()) this.#changed.add(one);
     return row;
   }
 
-  /** Updates the rows with the schedules that wait now. Returns how many of them belong at the top, and are not there. */
-  applyWaiting(schedules: Schedule[]): number {
+  /** Updates the rows with the schedules that have a problem now. A wait begins and ends without a row in the ledger. */
+  applyProblems(schedules: Schedule[]) {
     const current = new Map(schedules.map((schedule) => [schedule.uid, schedule]));
     for (const [uid, row] of this.#byUid) {
       const schedule = current.get(uid);
       if (schedule) row.schedule.value = schedule;
       else if (lacksWorker(row.schedule.peek())) this.#changed.add(row);
     }
-    return schedules.filter(({ uid }) => this.#waiting?.has(uid) === false).length;
   }
 
   /** Loads changed schedules again. Their place does not change. */
@@ -108,7 +104,7 @@ export class ScheduleList {
       rows.map(async (row) => {
         this.#changed.delete(row);
         try {
-          const schedule = await get<Schedule>(pathOf(row.name), { consistency: "stale" }, this.#abort.signal);
+          const schedule = await get<Schedule>(pathOf(row.name), { consistency: "stale", recent: true }, this.#abort.signal);
           // Another schedule with the same name has another uid.
           if (schedule.uid === row.schedule.value.uid) row.schedule.value = schedule;
         } catch (error) {

@@ -68,20 +68,18 @@ export function LoadRow({ name, range, width, namespace, includes }: LoadRowProp
   return (
     <div class="schedule-row load" role="row">
       <div role="cell" class="name muted">
-        {bar ? `${moment(start(at), now.peek())} – ${clock(start(at + 1))}` : `Runs per ${duration(length)}`}
+        {bar ? `${moment(start(at), now.peek())} – ${clock(start(at + 1))}` : `Firings per ${duration(length)}`}
       </div>
       <div role="cell" class="muted peak">
-        {bar ? plural(bar.fired + bar.planned, "run") : `peak ${count(peak)}`}
-      </div>
-      <div role="cell" class="last failed">
-        {bar && bar.failed > 0 && `${count(bar.failed)} failed`}
+        {bar ? plural(bar.fired + bar.planned, "firing") : `peak ${count(peak)}`}
+        {bar && bar.failed > 0 && <span class="failed">{count(bar.failed)} failed</span>}
       </div>
       <div role="cell" class="lane-cell">
         <div class="lane-track">
           <Canvas
             width={width}
             height={HEIGHT}
-            label={`Runs of all schedules. The most in ${duration(length)}: ${count(peak)}`}
+            label={`Firings of all schedules. The most in ${duration(length)}: ${count(peak)}`}
             inputs={[bars.value, at, range.from, range.to]}
             draw={(context, width, colours) => {
               drawGrid(context, range, width, HEIGHT, colours.line);

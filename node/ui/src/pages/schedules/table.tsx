@@ -1,69 +1,114 @@
-/** The list of schedules with their lanes on one time axis. */
+/** The list of schedules, in groups by namespace: with their last results, or with their lanes on one time axis. */
 
 import { batch, computed, effect, useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef } from "preact/hooks";
+import type { Api } from "../../api/client";
 import { type LedgerRow, subscribe } from "../../api/live";
 import { plural, zoneLabel } from "../../format";
 import { params, setParams } from "../../router";
-import { density, now, user, zone } from "../../state";
+import { density, isNarrow, now, screenWidth, user, zone } from "../../state";
 import { Button } from "../../ui/controls";
 import { Axis, type Range, useWidth } from "../../ui/lane";
+import { problemOf } from "../../ui/problems";
 import { Rows } from "../../ui/rows";
-import { RunCard } from "../../ui/run-card";
-import { useScheduleActions } from "../../ui/schedule-actions";
+import type { ScheduleActions } from "../../ui/schedule-actions";
+import { shortWhenText } from "../../ui/timers";
 import { waitingFirings } from "../../ui/waiting";
 import { Bulk } from "./bulk";
 import { Lanes, PAST, RANGES, type RangeName, windowAt } from "./lanes";
-import type { Row, Schedule, ScheduleList } from "./list";
+import type { Row, ScheduleList } from "./list";
 import { LoadRow } from "./load-row";
 import { ScheduleRow } from "./row";
 
 interface TableProps {
   list: ScheduleList;
-  /** The schedules that wait for a worker now. */
-  waiting: Schedule[] | undefined;
   /** The number of schedules when all are loaded, if it is known. */
   total: number;
-  name: RangeName;
+  /** The range of the time axis. Without it, the rows have their last results. */
+  axis: RangeName | undefined;
   namespace: string | null;
+  isGrouped: boolean;
+  /** The numbers of schedules in the groups, if they are known. */
+  sizes: Api["Namespace"][] | undefined;
+  /** Adds a line with the reason to the schedules that have a problem. */
+  hasReasons: boolean;
+  actions: ScheduleActions;
   reload: () => void;
   /** Stands here if there are no rows. */
   children: ComponentChildren;
 }
 
-export function ScheduleTable({ list, waiting, total, name, namespace, reload, children }: TableProps) {
-  const table = useRef<HTMLDivElement>(null);
-  const axis = useRef<HTMLDivElement>(null);
-  const column = useWidth(axis);
-  const isNarrow = (useWidth(table) || innerWidth) < 760;
-  const rowHeight = isNarrow ? 92 : density.value === "compact" ? 36 : 48;
+/** A schedule, or the heading of the group that begins with it. */
+interface Line {
+  row: Row;
+  isHeading: boolean;
+  hasReason: boolean;
+  height: number;
+}
 
+const HEADING = 30;
+/** The height of a line of text. */
+const TEXT = 18;
+
+/** Returns the characters that fit into a line of the columns Schedule and When, in a wide font. The numbers follow the styles. */
+function charsIn(width: number): [name: number, when: number] {
+  const [name, others] = width > 1_200 ? [330, 600] : [260, 450];
+  return [(name - 52) / 9.5, Math.max(10, (Math.min(width, 1_680) - name - others - 12) / 7.8)];
+}
+
+export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, hasReasons, actions, reload, children }: TableProps) {
+  const table = useRef<HTMLDivElement>(null);
+  const axisCell = useRef<HTMLDivElement>(null);
+  const column = useWidth(axisCell, axis !== undefined);
+  const isPhone = isNarrow.value;
+  const rowHeight = isPhone ? (axis ? 68 : 52) : density.value === "compact" ? 36 : 44;
+  const [nameChars, whenChars] = charsIn(screenWidth.value);
+  const rows = list.rows.value;
+  const lines = useMemo(
+    () =>
+      rows.flatMap((row, place): Line[] => {
+        const schedule = row.schedule.peek();
+        const hasReason = hasReasons && !axis && problemOf(schedule) !== undefined;
+        const nameLines = Math.ceil((isGrouped ? schedule.name : row.name).length / nameChars) + Math.ceil((schedule.display_name ?? "").length / nameChars);
+        const texts = isPhone ? 2 : Math.max(2, nameLines, axis ? 0 : Math.ceil(shortWhenText(schedule).length / whenChars));
+        const reason = hasReason ? (isPhone ? 3 : 1) : 0;
+        const line = { row, isHeading: false, hasReason, height: rowHeight + (texts - 2 + reason) * TEXT };
+        const isFirst = isGrouped && rows[place - 1]?.schedule.peek().namespace !== schedule.namespace;
+        return isFirst ? [{ ...line, isHeading: true, height: HEADING }, line] : [line];
+      }),
+    [rows, rowHeight, isGrouped, hasReasons, axis, whenChars],
+  );
+
+  const name = axis ?? "6h";
   const start = useMemo(() => computed(() => windowAt(name, now.value).from), [name]);
   const range = useMemo(() => windowAt(name, now.peek()), [start.value]);
   const { length } = RANGES[name];
   const width = Math.round((column * (range.to - range.from)) / length);
-  useEffect(
-    () =>
-      // Moves all lanes in whole pixels, so that they stay sharp.
-      effect(() => {
-        const hidden = ((now.value - PAST * length - range.from) / length) * column;
-        table.current?.style.setProperty("--shift", `${-Math.round(hidden)}px`);
-      }),
-    [range, column],
-  );
+  useEffect(() => {
+    if (!axis) return;
+    // Moves all lanes in whole pixels, so that they stay sharp.
+    return effect(() => {
+      const hidden = ((now.value - PAST * length - range.from) / length) * column;
+      table.current?.style.setProperty("--shift", `${-Math.round(hidden)}px`);
+    });
+  }, [axis, range, column]);
 
   const cache = useRef<Partial<Record<RangeName, Lanes>>>({});
-  const lanes = (cache.current[name] ??= new Lanes(name));
+  const lanes = axis && (cache.current[axis] ??= new Lanes(axis));
   const visible = useRef<string[]>([]);
   const show = (first: number, end: number) => {
-    visible.current = list.rows.peek().slice(first, end).map((row) => row.name);
-    lanes.show(visible.current);
-    void list.load(end);
+    visible.current = lines.slice(first, end).map(({ row }) => row.name);
+    lanes?.show(visible.current);
+    void list.load(end - (lines.length - rows.length));
   };
   useEffect(() => {
-    lanes.show(visible.current);
-    return () => lanes.close();
+    lanes?.show(visible.current);
+    return () => {
+      // A lane that is not visible is loaded again when it is.
+      lanes?.show([]);
+      lanes?.close();
+    };
   }, [lanes, range]);
 
   const created = useSignal(0);
@@ -84,30 +129,17 @@ export function ScheduleTable({ list, waiting, total, name, namespace, reload, c
     );
     const timer = setInterval(() => {
       if (document.hidden) return;
-      void list.refresh(lanes.visible);
+      void list.refresh(new Set(visible.current));
       void list.load(0);
     }, 1_000);
     return () => {
       stop();
       clearInterval(timer);
     };
-  }, [list, lanes]);
+  }, [list]);
 
-  const misplaced = useSignal(0);
-  useEffect(() => void (misplaced.value = 0), [list]);
-  useEffect(() => {
-    if (!waiting) return;
-    const number = list.applyWaiting(waiting);
-    // Rows do not move while the user has scrolled down, points at the list, or has the focus in it.
-    const isInUse = scrollY > 120 || table.current?.matches(":hover, :focus-within");
-    misplaced.value = isInUse ? number : 0;
-    if (number > 0 && !isInUse) reload();
-  }, [waiting]);
-
-  const actions = useScheduleActions();
   const selected = useSignal<ReadonlySet<string>>(new Set());
   const last = useRef<Row>(undefined);
-  const rows = list.rows.value;
   const select = (row: Row, toHere: boolean) => {
     const [from, to] = [last.current, row].map((one) => rows.indexOf(one!)).sort((one, other) => one - other) as [number, number];
     const changed = new Set(selected.value);
@@ -123,48 +155,45 @@ export function ScheduleTable({ list, waiting, total, name, namespace, reload, c
   const isKnown = (event: LedgerRow) => !namespace || list.has(event);
 
   const isEmpty = rows.length === 0 && list.isComplete.value;
+  const missing = list.isComplete.value ? 0 : Math.max(total - rows.length, 10);
   return (
-    <div ref={table} class={`card schedules ${isNarrow ? "narrow" : ""} ${selected.value.size > 0 ? "selecting" : ""}`}>
-      <div role="table" aria-label="Schedules" aria-rowcount={total || rows.length} hidden={isEmpty}>
+    <div ref={table} class={`card schedules ${axis ? "with-axis" : ""} ${selected.value.size > 0 ? "selecting" : ""}`}>
+      <div role="table" aria-label="Schedules" aria-rowcount={lines.length + missing + 1} hidden={isEmpty}>
         <div class="table-head" role="rowgroup">
           <div class="schedule-row titles" role="row">
             <div role="columnheader" class="name">
               <input type="checkbox" aria-label="Select all schedules" checked={selected.value.size > 0} indeterminate={selected.value.size > 0 && selected.value.size < rows.length} onClick={(event) => void selectAll(event.currentTarget.checked)} />
-              <Sort by="name">Schedule</Sort>
+              <Sort by={null}>Schedule</Sort>
             </div>
+            {!axis && ["Target", "When", "Last 20 results", "Last result"].map((title) => <div key={title} role="columnheader">{title}</div>)}
             <div role="columnheader">
               <Sort by="next">Next ({zone.value === "schedule" ? "own" : zoneLabel()})</Sort>
             </div>
-            <div role="columnheader" class="last">
-              Last result
-            </div>
-            <div role="columnheader" class="lane-cell" ref={axis}>
-              <span class="visually-hidden">Runs</span>
-              <div class="lane-track" style={{ width: `${width}px` }}>
-                <MovingAxis range={range} width={width} />
+            {axis && (
+              <div role="columnheader" class="lane-cell" ref={axisCell}>
+                <span class="visually-hidden">Firings</span>
+                <div class="lane-track" style={{ width: `${width}px` }}>
+                  <MovingAxis range={range} width={width} />
+                </div>
               </div>
-            </div>
+            )}
           </div>
-          <LoadRow name={name} range={range} width={width} namespace={namespace} includes={isKnown} />
+          {axis && <LoadRow name={axis} range={range} width={width} namespace={namespace} includes={isKnown} />}
         </div>
         <Rows
-          items={rows}
-          total={list.isComplete.value ? rows.length : Math.max(total, rows.length + 10)}
+          items={lines}
+          total={lines.length + missing}
           height={rowHeight}
-          keyOf={(row) => row.name}
+          heightOf={({ height }) => height}
+          keyOf={({ row, isHeading }) => `${row.name} ${isHeading}`}
           onVisible={show}
-          render={(row) => (
-            <ScheduleRow
-              row={row}
-              lanes={lanes}
-              range={range}
-              width={width}
-              height={isNarrow ? 34 : rowHeight}
-              isSelected={selected.value.has(row.name)}
-              onSelect={select}
-              actions={actions}
-            />
-          )}
+          render={({ row, isHeading, hasReason }) =>
+            isHeading ? (
+              <Heading namespace={row.schedule.peek().namespace} sizes={sizes} />
+            ) : (
+              <ScheduleRow row={row} axis={lanes && { lanes, range, width, height: isPhone ? 34 : rowHeight }} isGrouped={isGrouped} hasReason={hasReason} isSelected={selected.value.has(row.name)} onSelect={select} actions={actions} />
+            )
+          }
         />
       </div>
       {isEmpty && children}
@@ -174,10 +203,6 @@ export function ScheduleTable({ list, waiting, total, name, namespace, reload, c
           waiting={rows.reduce((sum, row) => sum + (selected.value.has(row.name) ? waitingFirings(row.schedule.value) : 0), 0)}
           onDone={() => (selected.value = new Set())}
         />
-      ) : misplaced.value > 0 ? (
-        <Button class="floating" icon="warning" onClick={() => (reload(), scrollTo(0, 0))}>
-          Show {plural(misplaced.value, "waiting schedule")}
-        </Button>
       ) : (
         created.value > 0 && (
           <Button class="floating" icon="refresh" onClick={reload}>
@@ -185,8 +210,17 @@ export function ScheduleTable({ list, waiting, total, name, namespace, reload, c
           </Button>
         )
       )}
-      {actions.dialogs}
-      <RunCard />
+    </div>
+  );
+}
+
+function Heading({ namespace, sizes }: { namespace: string; sizes: Api["Namespace"][] | undefined }) {
+  const size = sizes?.find(({ name }) => name === namespace)?.schedules;
+  return (
+    <div class="group-heading" role="row">
+      <div role="rowheader">
+        <strong>{namespace}</strong> {size !== undefined && <span class="muted">{plural(size, "schedule")}</span>}
+      </div>
     </div>
   );
 }
@@ -198,11 +232,11 @@ function MovingAxis({ range, width }: { range: Range; width: number }) {
   return <Axis range={range} now={at.value} width={width} />;
 }
 
-/** The title of a column that sorts. A second click returns to the normal order, with problems first. */
-function Sort({ by, children }: { by: string; children: ComponentChildren }) {
-  const isActive = params.value.get("sort") === by;
+/** The title of a column that sorts. `null` is the order by name. */
+function Sort({ by, children }: { by: "next" | null; children: ComponentChildren }) {
+  const isActive = (params.value.get("sort") === "next") === (by === "next");
   return (
-    <button type="button" class="sort" aria-pressed={isActive} title={isActive ? "Show problems first" : "Sort by this column"} onClick={() => setParams({ sort: isActive ? null : by })}>
+    <button type="button" class="sort" aria-pressed={isActive} title="Sort by this column" onClick={() => setParams({ sort: by })}>
       {children}
       {isActive && " ↓"}
     </button>

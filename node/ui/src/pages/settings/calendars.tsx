@@ -1,66 +1,115 @@
 /** Calendars: dates on which schedules do not run. */
 
 import { useState } from "preact/hooks";
-import { type Api, get } from "../../api/client";
+import { type Api, get, requestWithHeaders, send } from "../../api/client";
+import { List, Row, Text, Time, Words } from "../../form/fields";
+import { FormDialog, ONLY_NEW, segment, useError, useForm } from "../../form/form";
+import { ZonePicker } from "../../form/pickers";
 import { count, dateTime, plural } from "../../format";
 import { useLoad } from "../../load";
-import { Button } from "../../ui/controls";
-import { Ago, Card, Empty, Facts, Show } from "../../ui/layout";
+import { ownPrefix, owns } from "../../state";
+import { Button, Field } from "../../ui/controls";
+import { Ago, Facts, Show } from "../../ui/layout";
 import { Dialog } from "../../ui/overlays";
-import { Table } from "../../ui/table";
+import { toast } from "../../ui/toasts";
+import { type EditProps, Resources } from "./resources";
+
+type Summary = Api["CalendarSummary"];
 
 export function Calendars() {
-  const list = useLoad("calendars", (signal) => get<Api["Page_CalendarSummary"]>("/v1/calendars", { limit: 1000 }, signal));
   const [open, setOpen] = useState<string>();
   return (
-    <Card title="Calendars">
-      <Show of={list}>
-        {({ items }) => (
-          <Table
-            label="Calendars"
-            items={items}
-            keyOf={({ name }) => name}
-            columns={[
-              {
-                title: "Calendar",
-                cell: ({ name, description }) => (
-                  <>
-                    <strong>{name}</strong>
-                    <small>{description}</small>
-                  </>
-                ),
-              },
-              { title: "Schedules", class: "number", cell: ({ users }) => count(users) },
-              { title: "Time zone", cell: ({ time_zone: zone }) => zone ?? "Of each schedule" },
-              {
-                title: "Changed",
-                cell: ({ updated_at: at, updated_by: by }) => (
-                  <>
-                    <Ago at={at} />
-                    <small>by {by}</small>
-                  </>
-                ),
-              },
-              {
-                title: "",
-                cell: ({ name, date_count: dates, span_count: spans }) => (
-                  <Button kind="quiet" onClick={() => setOpen(name)}>
-                    {plural(dates + spans, "date")}
-                  </Button>
-                ),
-              },
-            ]}
-          >
-            <Empty title="No calendars">
-              <p>
-                A calendar has dates on which schedules do not run, such as public holidays: <code>campanile calendar put NAME FILE.ics</code>
-              </p>
-            </Empty>
-          </Table>
-        )}
-      </Show>
+    <>
+      <Resources<Summary>
+        title="Calendars"
+        about="Dates and time spans that schedules can exclude, such as public holidays. Type them, or import an iCalendar file."
+        unit="calendar"
+        path="/v1/calendars"
+        needs="write"
+        nameOf={({ name }) => name}
+        Dialog={CalendarDialog}
+        canChange={({ name }) => owns(name)}
+        removal={({ name, users }) => (users > 0 ? undefined : { path: `/v1/calendars/${name}`, effect: "No schedule uses this calendar." })}
+        columns={[
+          {
+            title: "Calendar",
+            cell: ({ name, description }) => (
+              <>
+                <strong>{name}</strong>
+                <small>{description}</small>
+              </>
+            ),
+          },
+          { title: "Dates", cell: ({ name, date_count: dates, span_count: spans }) => <Button onClick={() => setOpen(name)}>{plural(dates + spans, "date")}</Button> },
+          { title: "Schedules", class: "number", cell: ({ users }) => count(users) },
+          { title: "Time zone", cell: ({ time_zone: zone }) => zone ?? "Of each schedule" },
+          {
+            title: "Changed",
+            cell: ({ updated_at: at, updated_by: by }) => (
+              <>
+                <Ago at={at} />
+                <small>by {by}</small>
+              </>
+            ),
+          },
+        ]}
+      />
       {open && <Dates of={open} onClose={() => setOpen(undefined)} />}
-    </Card>
+    </>
+  );
+}
+
+type Draft = Partial<Api["CalendarRequest"]> & { name: string };
+
+function CalendarDialog({ item, onSaved, onClose }: EditProps<Summary>) {
+  const stored = useLoad<[Draft, Record<string, string>]>("", async (signal) => {
+    if (!item) return [{ name: ownPrefix() }, ONLY_NEW];
+    const [{ name, description, time_zone, dates, spans }, headers] = await requestWithHeaders<Api["Calendar"]>("GET", `/v1/calendars/${item.name}`, { signal });
+    return [{ name, description, time_zone, dates, spans }, { "If-Match": headers.get("ETag") ?? "*" }];
+  });
+  const title = item ? `Edit ${item.name}` : "New calendar";
+  if (!stored.data) return stored.error && <Dialog title={title} onClose={onClose}><p role="alert">{stored.error.message}</p></Dialog>;
+  const [initial, headers] = stored.data;
+  const save = async ({ name, dates, spans, ...rest }: Draft) => {
+    const saved = await send<Api["Calendar"]>("PUT", `/v1/calendars/${segment(name)}`, { body: rest.ical ? rest : { ...rest, dates, spans }, headers });
+    toast(`Saved calendar ${saved.name} with ${plural(saved.dates.length + saved.spans.length, "date")}`);
+    const warnings = [...(saved.import_warnings ?? []), ...(saved.warnings ?? [])];
+    if (warnings[0]) toast(`${plural(warnings.length, "warning")}: ${warnings[0].message}`, "error");
+    await onSaved();
+  };
+  return (
+    <FormDialog title={title} initial={initial} confirm="Save" action={save} onClose={onClose}>
+      {!item && <Text at="/name" label="Name" />}
+      <Row>
+        <Text at="/description" label="Description" />
+        <ZonePicker at="/time_zone" placeholder="that of each schedule" />
+      </Row>
+      <Content />
+    </FormDialog>
+  );
+}
+
+function Content() {
+  const form = useForm();
+  return (
+    <>
+      <Field label="iCalendar file" hint="It replaces all dates and time spans." error={useError("/ical")}>
+        {(ids) => <input {...ids} type="file" accept=".ics,text/calendar" data-pointer="/ical" onChange={async (event) => form.set("/ical", await event.currentTarget.files?.[0]?.text())} />}
+      </Field>
+      {form.get("/ical") === undefined && (
+        <>
+          <Words at="/dates" label="Dates" rows={4} mono placeholder="2027-12-25, 2027-12-26" />
+          <List at="/spans" unit="time span" create={() => ({})}>
+            {(at) => (
+              <Row>
+                <Time at={`${at}/from`} label="From" />
+                <Time at={`${at}/to`} label="Until" />
+              </Row>
+            )}
+          </List>
+        </>
+      )}
+    </>
   );
 }
 

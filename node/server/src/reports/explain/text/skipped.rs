@@ -6,6 +6,7 @@ use campanile_core::time::Span;
 
 use super::{ExplainContext, did_not_run, note, state_at};
 use crate::history::occurrence::SkipRecord;
+use crate::history::pending;
 use crate::reports::explain::format::{by_user, format_duration, format_time, plural};
 
 /// Minimum delay between a scheduled time and its decision that the text mentions.
@@ -45,6 +46,20 @@ fn why(case: &ExplainContext<'_>, skip: &SkipRecord) -> String {
         ),
         SkipReason::Backlog => backlog(case, skip),
         SkipReason::NoWorker => no_worker(case),
+        SkipReason::Frozen(_) => {
+            match case.freeze.filter(|freeze| Some(&freeze.name) == skip.freeze.as_ref()) {
+                Some(freeze) => {
+                    format!("It was inside {}, which {} set.", pending::window(freeze), freeze.updated_by)
+                }
+                None => format!("It was inside the freeze {}.", skip.freeze.as_deref().unwrap_or_default()),
+            }
+        }
+        SkipReason::NamespaceLimit(_) => {
+            format!(
+                "The namespace {} had as many unfinished firings as its limit allows.",
+                case.name.namespace()
+            )
+        }
         SkipReason::Superseded => match &skip.skipped_ahead {
             Some((who, to)) => {
                 format!("The watermark was moved forward to {}{}.", format_time(*to), by_user(Some(who)))

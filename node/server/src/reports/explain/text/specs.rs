@@ -36,6 +36,16 @@ fn why_not(case: &ExplainContext<'_>) -> String {
     }
 }
 
+/// Describes where an excluded time has moved, or which ones have moved to this time.
+pub(super) fn moves(case: &ExplainContext<'_>) -> Option<String> {
+    let from: Vec<String> = case.scheduled_at.moved_from.iter().map(|at| format_time(*at)).collect();
+    match case.scheduled_at.moved_to {
+        Some(to) => Some(format!("It moves to {} (if_excluded).", format_time(to))),
+        None => (!from.is_empty())
+            .then(|| format!("It also stands for the excluded {} (if_excluded).", from.join(" and "))),
+    }
+}
+
 fn nearest(case: &ExplainContext<'_>) -> String {
     let before = case.scheduled_at.before.map(|found| format_time(found.at));
     let after = case.scheduled_at.after.map(|found| format_time(found.at));

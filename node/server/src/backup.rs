@@ -1,6 +1,7 @@
 //! Takes backups of this node while it runs, one at a time.
 
 use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,14 +28,20 @@ pub struct BackupService {
     consensus: Consensus,
     cluster: String,
     clock: Clock,
+    data_dir: PathBuf,
     permit: Arc<Semaphore>,
 }
 
 impl BackupService {
     /// Creates the service for this node.
     #[must_use]
-    pub fn new(consensus: Consensus, cluster: String, clock: Clock) -> Self {
-        Self { consensus, cluster, clock, permit: Arc::new(Semaphore::new(1)) }
+    pub fn new(consensus: Consensus, cluster: String, clock: Clock, data_dir: PathBuf) -> Self {
+        Self { consensus, cluster, clock, data_dir, permit: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// Returns the directory in which a backup waits for its upload.
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.data_dir
     }
 
     /// Starts a backup: a file with everything that this node had applied at the start, in chunks. A chunk that is an

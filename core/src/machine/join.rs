@@ -1,0 +1,123 @@
+//! Decides whether a schedule that runs after others starts, waits, or reports that one did not succeed.
+
+use std::sync::Arc;
+
+use super::context::ApplyContext;
+use super::finish;
+use crate::cron::timestamp_text;
+use crate::definition::ScheduleName;
+use crate::event::Event;
+use crate::firing::{FiringId, FiringResult, UpstreamResult};
+use crate::follow_up::{FollowUp, FollowUpAction};
+use crate::format::Needs;
+use crate::id::ScheduleUid;
+use crate::join::{Join, JoinState, Period};
+use crate::schedule::Schedule;
+use crate::time::{Span, Timestamp};
+
+/// The longest time between two checks of a period that is over, while an upstream firing is on its way.
+const CHECK_EVERY: Span = Span::from_secs(60);
+/// The most checks that one tick begins.
+const CHECKS_PER_TICK: usize = 500;
+
+/// Returns a period after a follow-up. `None` if that changes nothing.
+pub(super) fn advance(
+    cx: &ApplyContext<'_>,
+    schedule: &Schedule,
+    follow_up: &FollowUp,
+    period: Period,
+) -> Option<Join> {
+    let (cause, now) = (&follow_up.cause, cx.commit.at);
+    let is_check = matches!(follow_up.next, FollowUpAction::Join { is_check: true, .. });
+    let known = cx.state.joins.at(schedule.uid, cause.logical_time());
+    let mut join = match known {
+        Some(known) => Join::clone(known),
+        None => Join { period, succeeded: Vec::new(), state: waiting(period, cause, now) },
+    };
+    let is_news = cause.state == FiringResult::Succeeded && !join.succeeded.contains(&cause.schedule);
+    if is_news {
+        join.succeeded.push(cause.schedule.clone());
+    }
+    let missing = join.missing(&schedule.definition);
+    let has_failed = |name: &ScheduleName| {
+        (is_check || *name == cause.schedule) && !can_still_succeed(cx, name, join.period, follow_up)
+    };
+    join.state = match join.state {
+        JoinState::Started => return None,
+        _ if missing.is_empty() => JoinState::Started,
+        JoinState::Reported if is_news => JoinState::Reported,
+        JoinState::Reported => return None,
+        JoinState::Waiting { .. } if missing.iter().any(has_failed) => JoinState::Reported,
+        JoinState::Waiting { .. } if known.is_some() && !is_news => return None,
+        JoinState::Waiting { .. } => waiting(join.period, cause, now),
+    };
+    Some(join)
+}
+
+fn waiting(period: Period, cause: &Arc<UpstreamResult>, now: Timestamp) -> JoinState {
+    let check_at = if now < period.until {
+        period.until
+    } else {
+        now + period.until.since(period.from).min(CHECK_EVERY)
+    };
+    JoinState::Waiting { check_at, cause: cause.clone() }
+}
+
+/// Returns true if an upstream schedule has a scheduled time, a firing or a result for the period that is still open.
+fn can_still_succeed(cx: &ApplyContext<'_>, name: &ScheduleName, period: Period, current: &FollowUp) -> bool {
+    let Some(upstream) = cx.state.named(name) else { return false };
+    let is_on_its_way = |other: &Arc<FollowUp>| {
+        other.id != current.id
+            && period.covers(other.cause.logical_time())
+            && match &other.next {
+                FollowUpAction::Trigger(next) => next == name,
+                FollowUpAction::Join { uid, is_check, .. } => {
+                    !is_check && (*uid == upstream.uid || other.cause.schedule == *name)
+                }
+                FollowUpAction::Notify { .. } => false,
+            }
+    };
+    let mut firings = cx.state.live_firings_of(upstream.uid).filter(|firing| !firing.is_notification());
+    let own_period = cx.state.joins.at(upstream.uid, current.cause.logical_time());
+    upstream.next_at.is_some_and(|at| at < period.until)
+        || firings.any(|firing| period.covers(firing.logical_time()))
+        || own_period.is_some_and(|join| {
+            matches!(join.state, JoinState::Waiting { .. }) && join.period.until <= period.until
+        })
+        || cx.state.follow_ups().any(is_on_its_way)
+}
+
+/// Stores a period, and records it with the firing that it has caused.
+pub(super) fn record(
+    cx: &mut ApplyContext<'_>,
+    schedule: &Schedule,
+    join: Join,
+    cause: FiringId,
+    firing: Option<FiringId>,
+) {
+    let (uid, period, missing) = (schedule.uid, join.period, join.missing(&schedule.definition));
+    cx.emit(Event::Joined { uid, period, cause, missing, firing, needs: Needs });
+    cx.state.joins.insert(uid, join);
+}
+
+/// Returns the error of the firing that reports the missing schedules.
+pub(super) fn error(schedule: &Schedule, join: &Join) -> String {
+    let missing: Vec<String> = join.missing(&schedule.definition).iter().map(ToString::to_string).collect();
+    let (from, until) = (timestamp_text(join.period.from), timestamp_text(join.period.until));
+    format!("{} did not succeed for the period from {from} to {until}", missing.join(" and "))
+}
+
+/// Creates a follow-up for each period whose time is over.
+pub(super) fn begin_checks(cx: &mut ApplyContext<'_>) {
+    let now = cx.commit.at;
+    let due = |cx: &ApplyContext<'_>| -> Option<(ScheduleUid, Join)> {
+        let (_, uid, join) = cx.state.joins.next_check().filter(|(at, ..)| *at <= now)?;
+        Some((uid, Join::clone(join)))
+    };
+    for _ in 0..CHECKS_PER_TICK {
+        let Some((uid, join)) = due(cx) else { return };
+        let JoinState::Waiting { cause, .. } = join.state.clone() else { return };
+        cx.state.joins.insert(uid, Join { state: waiting(join.period, &cause, now), ..join });
+        finish::add_follow_up(cx, uid, &cause, FollowUpAction::Join { uid, is_check: true, needs: Needs });
+    }
+}

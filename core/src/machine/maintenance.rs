@@ -1,0 +1,152 @@
+//! Creates and deletes freezes and silences, and makes firings wait for the end of a freeze.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::context::ApplyContext;
+use crate::definition::CatchUp;
+use crate::event::Event;
+use crate::firing::{Firing, FiringId, Phase};
+use crate::format::Needs;
+use crate::idempotency::{Precondition, RequestMeta};
+use crate::maintenance::{
+    MAX_LENGTH, MAX_WINDOWS, MAX_WINDOWS_PER_NAMESPACE, Maintenance, MaintenanceKind, Selector,
+};
+use crate::reply::{Change, Rejection, Reply};
+use crate::schedule::Schedule;
+use crate::time::Timestamp;
+use crate::timer::MAX_UNFINISHED;
+
+/// Creates or replaces a freeze or a silence.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutMaintenance {
+    /// What it does.
+    pub kind: MaintenanceKind,
+    /// Its name.
+    pub name: Arc<str>,
+    /// The schedules that it applies to.
+    pub selector: Selector,
+    /// The reason, for people.
+    pub note: Box<str>,
+    /// Its start. Without one, or with a past one, it starts now or continues.
+    pub from: Option<Timestamp>,
+    /// Its end.
+    pub until: Timestamp,
+    /// The precondition.
+    pub condition: Precondition,
+    /// The request.
+    pub request: RequestMeta,
+    /// The format version that has this command.
+    pub needs: Needs<5>,
+}
+
+/// Deletes a freeze or a silence, which also ends it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteMaintenance {
+    /// What it does.
+    pub kind: MaintenanceKind,
+    /// Its name.
+    pub name: Arc<str>,
+    /// The precondition.
+    pub condition: Precondition,
+    /// The request.
+    pub request: RequestMeta,
+    /// The format version that has this command.
+    pub needs: Needs<5>,
+}
+
+pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutMaintenance) -> Result<Reply, Rejection> {
+    let (now, old) = (cx.commit.at, cx.state.windows.get(command.kind, &command.name).cloned());
+    command.condition.check(old.as_ref().map(|old| old.updated_index))?;
+    let began = old.as_ref().filter(|old| old.covers(now) || old.until == command.until);
+    let began = began.map_or(now, |old| old.from.min(now));
+    let window = Maintenance {
+        kind: command.kind,
+        name: command.name.clone(),
+        selector: command.selector.clone(),
+        note: command.note.clone(),
+        from: command.from.filter(|from| *from > now).unwrap_or(began),
+        until: command.until,
+        updated_index: cx.commit.index,
+        updated_by: command.request.by.clone(),
+    };
+    let content =
+        |window: &Maintenance| (window.selector.clone(), window.note.clone(), window.from, window.until);
+    if let Some(old) = old.as_ref().filter(|old| content(old) == content(&window)) {
+        return Ok(Reply::Setting(Change::Unchanged, old.updated_index, Needs));
+    }
+    check(cx, &window)?;
+    cx.emit(Event::MaintenancePut { window: Arc::new(window.clone()), needs: Needs });
+    cx.state.windows.insert(window, now);
+    old.iter().for_each(|old| release(cx, old));
+    Ok(Reply::Setting(if old.is_some() { Change::Changed } else { Change::Created }, cx.commit.index, Needs))
+}
+
+fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
+    if new.until <= new.from.max(cx.commit.at) || new.until.since(new.from) > MAX_LENGTH {
+        let why = "the end must be in the future, after the start, and at most 366 days after it";
+        return Err(Rejection::Invalid(why.into()));
+    }
+    let is_other = |window: &&Arc<Maintenance>| (window.kind, &window.name) != (new.kind, &new.name);
+    let open = || cx.state.windows.iter().filter(is_other).filter(|window| window.until > cx.commit.at);
+    let namespace = new.selector.namespace.as_ref();
+    let of_namespace =
+        open().filter(|other| namespace.is_some() && other.selector.namespace.as_ref() == namespace);
+    let (most, place) = if of_namespace.count() >= MAX_WINDOWS_PER_NAMESPACE {
+        (MAX_WINDOWS_PER_NAMESPACE, "namespace")
+    } else if open().count() >= MAX_WINDOWS {
+        (MAX_WINDOWS, "cluster")
+    } else {
+        return Ok(());
+    };
+    Err(Rejection::Limit(format!("the {place} has {most} freezes and silences; delete one").into()))
+}
+
+pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteMaintenance) -> Result<Reply, Rejection> {
+    let window = cx.state.windows.get(command.kind, &command.name).cloned();
+    command.condition.check(window.as_ref().map(|window| window.updated_index))?;
+    let Some(window) = window else { return Ok(Reply::Deleted(false)) };
+    cx.state.windows.remove(&window);
+    release(cx, &window);
+    cx.emit(Event::MaintenanceDeleted { window, by: command.request.by.clone(), needs: Needs });
+    Ok(Reply::Deleted(true))
+}
+
+/// Ends the wait of the firings that a freeze held, unless a freeze still does.
+fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
+    if old.kind == MaintenanceKind::Freeze && old.covers(cx.commit.at) {
+        let held =
+            cx.state.live_firings().filter(|firing| firing.phase == Phase::Waiting { until: old.until });
+        for firing in held.cloned().collect::<Vec<_>>() {
+            wait_until(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at));
+        }
+    }
+}
+
+/// Returns the freeze for which a scheduled time is skipped. As in a pause, an unlimited catch-up skips nothing.
+pub(super) fn skips(cx: &ApplyContext<'_>, schedule: &Schedule, at: Timestamp) -> Option<Arc<str>> {
+    let freeze = cx.state.windows.of(MaintenanceKind::Freeze, schedule, at)?;
+    let definition = &schedule.definition;
+    let waits = definition.policy.catch_up == CatchUp::UNLIMITED
+        && definition.target.ping().is_none()
+        && schedule.unfinished < MAX_UNFINISHED;
+    (!waits).then(|| freeze.name.clone())
+}
+
+/// Makes a firing that could start wait for the end of a freeze. Returns true if there is one.
+pub(super) fn hold(cx: &mut ApplyContext<'_>, firing: &Firing) -> bool {
+    held_until(cx, firing).inspect(|until| wait_until(cx, firing.id, *until)).is_some()
+}
+
+/// Returns the end of the freeze that holds a firing now.
+pub(super) fn held_until(cx: &ApplyContext<'_>, firing: &Firing) -> Option<Timestamp> {
+    cx.state.freeze_of(firing, cx.commit.at).map(|freeze| freeze.until)
+}
+
+fn wait_until(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp) {
+    cx.state.change_firing(id, |firing| {
+        firing.phase = Phase::Waiting { until };
+        firing.begin_by = firing.begin_by_from(until);
+    });
+}

@@ -1,0 +1,95 @@
+//! Sets the limits and the recipients of namespaces.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::context::ApplyContext;
+use crate::definition::NotifySettings;
+use crate::event::Event;
+use crate::format::Needs;
+use crate::idempotency::{Precondition, RequestMeta};
+use crate::namespace::{Limits, MAX_NAMESPACES, Recipients};
+use crate::reply::{Change, Rejection, Reply};
+
+/// Sets the limits of a namespace. What it already has above them stays.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetLimits {
+    /// The namespace.
+    pub namespace: Arc<str>,
+    /// The new limits.
+    pub limits: Limits,
+    /// The request.
+    pub request: RequestMeta,
+    /// The format version that has this command.
+    pub needs: Needs<5>,
+}
+
+/// Sets or removes the recipients of a namespace or the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetRecipients {
+    /// The namespace. `None` is the cluster.
+    pub namespace: Option<Arc<str>>,
+    /// The new recipients. `None` removes them.
+    pub settings: Option<Arc<NotifySettings>>,
+    /// The precondition.
+    pub condition: Precondition,
+    /// The request.
+    pub request: RequestMeta,
+    /// The format version that has this command.
+    pub needs: Needs<5>,
+}
+
+pub(super) fn set_limits(cx: &mut ApplyContext<'_>, command: &SetLimits) -> Result<Reply, Rejection> {
+    let SetLimits { namespace, limits, request, .. } = command;
+    let old = cx.state.quotas.get(namespace).map(|quota| quota.limits);
+    if old.unwrap_or_default() == *limits {
+        return Ok(Reply::Setting(Change::Unchanged, cx.commit.index, Needs));
+    }
+    if old.is_none() && cx.state.quotas.len() >= MAX_NAMESPACES {
+        return Err(Rejection::Limit(format!("more than {MAX_NAMESPACES} namespaces with limits").into()));
+    }
+    cx.state.set_limits(namespace, *limits);
+    cx.emit(Event::LimitsSet {
+        namespace: namespace.clone(),
+        limits: *limits,
+        by: request.by.clone(),
+        needs: Needs,
+    });
+    Ok(Reply::Setting(Change::Changed, cx.commit.index, Needs))
+}
+
+pub(super) fn set_recipients(cx: &mut ApplyContext<'_>, command: &SetRecipients) -> Result<Reply, Rejection> {
+    let SetRecipients { namespace, settings, request: RequestMeta { by, .. }, .. } = command;
+    let old = cx.state.recipients.get(namespace);
+    let old_index = old.map(|old| old.updated_index);
+    command.condition.check(old_index)?;
+    if old.map(|old| &old.settings) == settings.as_ref() {
+        return Ok(Reply::Setting(Change::Unchanged, old_index.unwrap_or_default(), Needs));
+    }
+    let mut secrets = settings.iter().flat_map(|settings| settings.secrets.0.values());
+    if let Some(unknown) = secrets.find(|name| cx.state.secret(name).is_none()) {
+        return Err(Rejection::NoSecret((**unknown).into()));
+    }
+    if old.is_none() && cx.state.recipients.len() >= MAX_NAMESPACES {
+        return Err(Rejection::Limit(
+            format!("more than {MAX_NAMESPACES} namespaces with recipients").into(),
+        ));
+    }
+    let updated_index = cx.commit.index;
+    let new = settings.clone().map(|settings| Recipients { settings, updated_index, updated_by: by.clone() });
+    cx.state.set_recipients(namespace.clone(), new);
+    let (namespace, is_removed) = (namespace.clone(), settings.is_none());
+    cx.emit(Event::RecipientsSet { namespace, is_removed, by: by.clone(), needs: Needs });
+    Ok(Reply::Setting(
+        if old_index.is_some() { Change::Changed } else { Change::Created },
+        updated_index,
+        Needs,
+    ))
+}
+
+/// Returns the rejection for a limit that a namespace has reached.
+pub(super) fn limit_reached(namespace: &str, what: &str) -> Rejection {
+    let remedy = format!("an admin can raise it with `campanile namespace limit {namespace}`");
+    Rejection::Limit(format!("the namespace {namespace} has reached its limit of {what}; {remedy}").into())
+}

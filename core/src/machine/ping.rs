@@ -1,0 +1,74 @@
+//! Pings: a job that runs elsewhere reports its start and its end. Both become an attempt of a firing.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::context::ApplyContext;
+use super::start::NewFiring;
+use super::{grant, settle, trigger};
+use crate::attempt::{AttemptReport, Holder};
+use crate::firing::{Firing, FiringId, FiringKind, Phase};
+use crate::format::Needs;
+use crate::id::{RerunNumber, ScheduleUid};
+use crate::idempotency::RequestMeta;
+use crate::maintenance::MaintenanceKind;
+use crate::reply::{LeasedFiring, Rejection, Reply};
+
+/// Records the start or the end of a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordPing {
+    /// The schedule.
+    pub uid: ScheduleUid,
+    /// The result. `None` is the start.
+    pub report: Option<AttemptReport>,
+    /// The request.
+    pub request: RequestMeta,
+    /// The format version that has this command.
+    pub needs: Needs<5>,
+}
+
+/// Replies with the attempt, or with none if the ping is ignored.
+pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordPing) -> Result<Reply, Rejection> {
+    let firing = match cx.state.firing_for_ping(command.uid, command.report.is_some()) {
+        Some(firing) => Some(firing.clone()),
+        None => unexpected(cx, command.uid)?,
+    };
+    let Some((firing, ping)) =
+        firing.and_then(|firing| Some(firing.clone()).zip(firing.definition.target.ping()))
+    else {
+        return Ok(Reply::Leased(Vec::new()));
+    };
+    let lease = match &firing.phase {
+        Phase::Running(lease) => lease.clone(),
+        _ => grant::grant(cx, &firing, Holder::Node(cx.state.current_leader.node), ping.grace),
+    };
+    if let Some(report) = &command.report {
+        settle::end_attempt(
+            cx,
+            firing.id,
+            Some(&AttemptReport { sent_at: lease.started_at, ..report.clone() }),
+        );
+    }
+    Ok(Reply::Leased(vec![LeasedFiring { firing: firing.id, lease }]))
+}
+
+/// Creates a firing for a ping that none waits for: the job is very late, or someone has run it by hand.
+fn unexpected(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> Result<Option<Arc<Firing>>, Rejection> {
+    let now = cx.commit.at;
+    let schedule = cx.state.schedule(uid).filter(|schedule| schedule.definition.target.ping().is_some());
+    let schedule = schedule.ok_or(Rejection::NotFound)?;
+    if !schedule.is_active() || cx.state.windows.of(MaintenanceKind::Freeze, schedule, now).is_some() {
+        return Ok(None);
+    }
+    let id = FiringId { uid, scheduled_at: now, run: RerunNumber(0) };
+    if schedule.next_at.is_some_and(|next_at| next_at <= now)
+        || now <= schedule.manual_time_after(now)
+        || cx.state.firing(id).is_some()
+    {
+        return Err(Rejection::StalePlan);
+    }
+    trigger::fire_by_request(cx, NewFiring::of(id, FiringKind::Manual), None)?;
+    cx.state.update_unindexed(uid, |schedule| schedule.last_manual_time = now);
+    Ok(cx.state.firing(id).cloned())
+}

@@ -1,0 +1,84 @@
+//! The limits and recipients of namespaces. Only namespaces with limits have counters.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use super::MachineState;
+use crate::id::ScheduleUid;
+use crate::namespace::{Limits, Quota, Recipients, Usage};
+use crate::schedule::Schedule;
+
+impl MachineState {
+    /// Returns the namespaces that have limits.
+    #[must_use]
+    pub const fn quotas(&self) -> &OrdMap<Arc<str>, Quota> {
+        &self.quotas
+    }
+
+    /// Returns the recipients that were set through the API, by namespace. `None` is the cluster.
+    #[must_use]
+    pub const fn recipients(&self) -> &OrdMap<Option<Arc<str>>, Recipients> {
+        &self.recipients
+    }
+
+    /// Returns the schedules of a namespace, in the order of their names.
+    pub fn in_namespace<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Arc<Schedule>> {
+        let following =
+            self.names.iter_from_text(&format!("{namespace}/")).filter_map(|uid| self.schedule(uid));
+        following.take_while(move |schedule| schedule.name.namespace() == namespace)
+    }
+
+    /// Returns the names of the namespaces that have schedules.
+    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+        // '0' follows '/'.
+        let next = |last: &&Arc<Schedule>| {
+            self.schedule(self.names.iter_from_text(&format!("{}0", last.name.namespace())).next()?)
+        };
+        std::iter::successors(self.by_name(Bound::Unbounded).next(), next).map(|first| first.name.namespace())
+    }
+
+    /// Counts what a namespace has. Reads all its schedules.
+    #[must_use]
+    pub fn count_usage(&self, namespace: &str) -> Usage {
+        self.in_namespace(namespace).fold(Usage::default(), |sum, schedule| Usage {
+            schedules: sum.schedules + 1,
+            timers: sum.timers + self.timers_of(schedule.uid).map_or(0, |set| set.len() as u64),
+            firings: sum.firings + u64::from(schedule.unfinished),
+        })
+    }
+
+    pub(crate) fn set_limits(&mut self, namespace: &Arc<str>, limits: Limits) {
+        let known = self.quotas.remove(namespace).map(|quota| quota.usage);
+        if limits != Limits::default() {
+            let usage = known.unwrap_or_else(|| self.count_usage(namespace));
+            self.quotas.insert(namespace.clone(), Quota { limits, usage });
+        }
+    }
+
+    /// Returns the quota of the namespace of a schedule.
+    pub(crate) fn quota_of(&self, uid: ScheduleUid) -> Option<&Quota> {
+        if self.quotas.is_empty() { None } else { self.quotas.get(self.schedule(uid)?.name.namespace()) }
+    }
+
+    /// Changes the usage of the namespace of a schedule.
+    pub(super) fn count_in_quota(&mut self, uid: ScheduleUid, change: impl FnOnce(&mut Usage)) {
+        if self.quota_of(uid).is_some()
+            && let Some(schedule) = self.schedules.get(&uid)
+            && let Some(quota) = self.quotas.get_mut(schedule.name.namespace())
+        {
+            change(&mut quota.usage);
+        }
+    }
+
+    /// Replaces or removes recipients, and counts the secrets that they use.
+    pub(crate) fn set_recipients(&mut self, namespace: Option<Arc<str>>, new: Option<Recipients>) {
+        let old = self.recipients.remove(&namespace);
+        for (recipients, by) in [(&new, 1), (&old, -1)] {
+            let secrets = recipients.iter().flat_map(|recipients| recipients.settings.secrets.0.values());
+            self.secret_users.count(secrets.map(|name| &**name), by);
+        }
+        self.recipients.extend(new.map(|new| (namespace, new)));
+    }
+}

@@ -1,0 +1,99 @@
+//! Script commands for freezes, silences, the settings of namespaces, pings and `after`.
+
+use campanile_core::attempt::{AttemptReport, AttemptResult};
+use campanile_core::command::{
+    DeleteMaintenance, Operation, PutMaintenance, RecordPing, SetLimits, SetRecipients,
+};
+use campanile_core::definition::{After, ScheduleName};
+use campanile_core::format::Needs;
+use campanile_core::join::JoinState;
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::{MaintenanceKind, Selector};
+use campanile_core::namespace::Limits;
+use campanile_core::spec::Spec;
+use campanile_core::time::Timestamp;
+
+use super::verbs::{condition, label, request, span};
+use super::{Runner, Words, instant, notices, shown};
+
+/// Plans the operation of a line. Returns nothing if the verb is not one of this file.
+pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
+    let (condition, request, needs) = (condition(words), request(words), Needs);
+    let kind =
+        if words.verb().ends_with("freeze") { MaintenanceKind::Freeze } else { MaintenanceKind::Silence };
+    Some(match words.verb() {
+        // `freeze NAME [namespace=N] [label=L] [from=…] until=…`
+        "freeze" | "silence" => Operation::PutMaintenance(PutMaintenance {
+            kind,
+            name: words.word(1).into(),
+            selector: Selector {
+                namespace: words.value("namespace").map(Into::into),
+                labels: words.value("label").map(label).into_iter().collect(),
+            },
+            note: "".into(),
+            from: words.value("from").map(instant),
+            until: instant(words.value("until").expect("until=")),
+            condition,
+            request,
+            needs,
+        }),
+        "delete-freeze" | "delete-silence" => Operation::DeleteMaintenance(DeleteMaintenance {
+            kind,
+            name: words.word(1).into(),
+            condition,
+            request,
+            needs,
+        }),
+        "limit" => {
+            let [schedules, timers, firings] =
+                ["schedules", "timers", "firings"].map(|key| words.number(key));
+            let limits = Limits { schedules, timers, firings };
+            Operation::SetLimits(SetLimits { namespace: words.word(1).into(), limits, request, needs })
+        }
+        "recipients" => {
+            let (namespace, settings) = (Some(words.word(1).into()), notices::settings(words));
+            Operation::SetRecipients(SetRecipients { namespace, settings, condition, request, needs })
+        }
+        // `ping NAME start|ok|fail`
+        "ping" => {
+            let result = if words.flag("ok") { AttemptResult::Succeeded } else { AttemptResult::Refused };
+            let report = AttemptReport {
+                result,
+                sent_at: runner.now(),
+                status: None,
+                error: "".into(),
+                output: "".into(),
+            };
+            let uid = runner.machine.named(&words.name(1)).expect("a schedule of that name").uid;
+            Operation::RecordPing(RecordPing {
+                uid,
+                report: (!words.flag("start")).then_some(report),
+                request,
+                needs,
+            })
+        }
+        _ => return None,
+    })
+}
+
+/// `after=A,B [period=1h]`.
+pub fn after(words: &Words) -> Option<After> {
+    let schedules =
+        words.value("after")?.split(',').map(|name| ScheduleName::parse(name).expect("a name")).collect();
+    let period =
+        words.value("period").map(|every| Spec::Every { every: span(every), anchor: Timestamp::EPOCH });
+    Some(After { schedules, period })
+}
+
+/// `periods NAME`: how far each period of a schedule is.
+pub fn periods(machine: &Machine, words: &Words) -> Vec<String> {
+    let uid = machine.named(&words.name(1)).expect("a schedule of that name").uid;
+    let lines = machine.joins().of(uid).map(|join| {
+        let state = match &join.state {
+            JoinState::Waiting { check_at, .. } => format!("waiting, checked at {}", shown(*check_at)),
+            other => format!("{other:?}"),
+        };
+        format!("period {}..{} {state}", shown(join.period.from), shown(join.period.until))
+    });
+    lines.collect()
+}

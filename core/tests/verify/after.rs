@@ -1,0 +1,58 @@
+//! Violations of `after`, planted in a valid ledger.
+
+use std::sync::Arc;
+
+use campanile_core::definition::{After, ScheduleName};
+use campanile_core::event::Event;
+use campanile_core::format::{FormatVersion, Since};
+use campanile_core::machine::Machine;
+use campanile_core::plan::WriteTarget;
+use campanile_core::verify::ViolationKind;
+
+use crate::ledger::{Ledger, verify};
+use crate::sample_ledger::{Story, every, of_specs, s, write_target};
+
+/// `a` succeeds at 10 s and `b` at 15 s. Then `report` starts. Returns the ledger, and the places of the two joins.
+fn story() -> (Ledger, [usize; 2]) {
+    let mut story = Story::begin_with(Machine::at_version(FormatVersion::NEWEST), every(10));
+    let name = |name| ScheduleName::parse(name).unwrap();
+    let mut report = Arc::unwrap_or_clone(of_specs(Vec::new()));
+    Arc::make_mut(&mut report.policy).after =
+        Since(Some(After { schedules: [name("a"), name("b")].into(), period: None }));
+    for (own, definition) in [("b", every(15)), ("report", Arc::new(report))] {
+        let put = story.planner.put(
+            &story.machine,
+            s(2),
+            WriteTarget { name: name(own), ..write_target() },
+            definition,
+        );
+        story.commit(s(2), put.unwrap());
+    }
+    [10, 11, 15, 16, 20, 21].into_iter().for_each(|at| story.tick_and_work(s(at)));
+    let joins: Vec<usize> = (0..story.rows.len())
+        .filter(|place| matches!(story.rows[*place].1.event, Event::Joined { .. }))
+        .collect();
+    (story.rows, joins.try_into().unwrap())
+}
+
+fn kinds(ledger: &Ledger) -> Vec<ViolationKind> {
+    verify(ledger).violations.iter().map(|violation| violation.kind).collect()
+}
+
+#[test]
+fn a_second_start_an_early_one_and_a_missing_one_are_found() {
+    let (valid, [first, last]) = story();
+    assert_eq!(kinds(&valid), []);
+    let mut twice = valid.clone();
+    twice.insert(last, valid[last].clone());
+    assert_eq!(kinds(&twice), [ViolationKind::Doubled]);
+    let mut never = valid.clone();
+    let Event::Joined { firing, .. } = &mut never[last].1.event else { unreachable!() };
+    *firing = None;
+    assert_eq!(kinds(&never), [ViolationKind::Missing]);
+    let mut early = valid;
+    let Event::Joined { missing, period, .. } = &mut early[first].1.event else { unreachable!() };
+    missing.clear();
+    period.from = s(5);
+    assert_eq!(kinds(&early), [ViolationKind::Phantom]);
+}

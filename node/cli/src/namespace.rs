@@ -1,0 +1,84 @@
+//! `campanile namespace`: shows what each namespace has, and sets its limits.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::Io;
+use super::args::{self, RemoteArgs};
+use super::connection::{connect, print_list, print_one};
+use super::error::CliError;
+use super::format::{self, field};
+use super::manifest::read_object;
+use super::table::{Column, TableSpec};
+use campanile_client::ApiRequest;
+
+/// Subcommands of `campanile namespace`.
+#[derive(Debug, Subcommand)]
+pub(super) enum NamespaceCommand {
+    /// List namespaces with what they have, and their limits
+    #[command(visible_alias = "list")]
+    Ls,
+    /// Replace all limits of a namespace
+    Limit(LimitArgs),
+}
+
+/// Arguments of `campanile namespace limit`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("limits").multiple(true).args(["schedules", "timers", "firings"]))]
+#[command(group = ArgGroup::new("given").required(true).multiple(true).args(["schedules", "timers", "firings", "none", "file"]))]
+pub(super) struct LimitArgs {
+    /// The namespace
+    #[arg(value_name = "NAMESPACE", value_parser = args::segment)]
+    name: String,
+    /// Maximum number of schedules [default: no limit]
+    #[arg(long, value_name = "N")]
+    schedules: Option<u64>,
+    /// Maximum number of timers that wait [default: no limit]
+    #[arg(long, value_name = "N")]
+    timers: Option<u64>,
+    /// Maximum number of firings that wait or run [default: no limit]
+    #[arg(long, value_name = "N")]
+    firings: Option<u64>,
+    /// Remove all limits
+    #[arg(long, conflicts_with_all = ["limits", "file"])]
+    none: bool,
+    /// YAML or JSON file with schedules, timers and firings; `-` reads standard input
+    #[arg(short, long, value_name = "FILE", conflicts_with = "limits")]
+    file: Option<PathBuf>,
+}
+
+static NAMESPACES: TableSpec = TableSpec {
+    plural: "namespaces",
+    columns: &[
+        Column { title: "NAME", format: |namespace| field(namespace, "/name") },
+        Column { title: "SCHEDULES", format: |namespace| used(namespace, "schedules") },
+        Column { title: "TIMERS", format: |namespace| used(namespace, "timers") },
+        Column { title: "FIRINGS", format: |namespace| used(namespace, "firings") },
+    ],
+    name: |namespace| field(namespace, "/name"),
+};
+
+pub(super) async fn run(args: RemoteArgs<NamespaceCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
+    let (client, format) = (connect(&args.connect)?, args.output.format);
+    let NamespaceCommand::Limit(LimitArgs { name, schedules, timers, firings, file, .. }) = args.command
+    else {
+        return print_list(&client, ApiRequest::get("/v1/namespaces"), None, &NAMESPACES, format, io).await;
+    };
+    let body = match file {
+        Some(file) => read_object(io, &file)?,
+        None => json!({ "schedules": schedules, "timers": timers, "firings": firings }),
+    };
+    let response = client.send(&ApiRequest::put(format!("/v1/namespaces/{name}/limits"), body)).await?;
+    print_one(io, format, &response.body, &name, |io, limits| match format::fields(limits, &[]).as_str() {
+        "" => Ok(writeln!(io.out, "{name} has no limits")?),
+        limits => Ok(writeln!(io.out, "limits of {name}: {limits}")?),
+    })
+}
+
+/// Returns `12`, or `12 of 100` with a limit.
+fn used(namespace: &Value, what: &str) -> String {
+    let limit = namespace["limits"][what].as_u64().map(|most| format!(" of {most}"));
+    format::text(&namespace[what]) + &limit.unwrap_or_default()
+}

@@ -1,0 +1,60 @@
+//! `/v1/namespaces`: what each namespace has, and its limits.
+
+use axum::Extension;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+
+use super::App;
+use super::body::read_json;
+use super::query::{NoParams, QueryParams};
+use super::response::{ApiResult, ok, search_ledger};
+use crate::service::quotas::namespaces;
+use crate::service::write::Caller;
+use campanile_api::namespace::{Namespace, NamespaceLimits};
+use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::queue::check_name;
+
+/// List namespaces with their limits.
+///
+/// A namespace exists while it has a schedule or a limit.
+#[utoipa::path(
+    get, path = "/v1/namespaces", operation_id = "list_namespaces", tag = "namespaces",
+    params(
+        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
+        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses((status = 200, description = "A page of namespaces.", body = Page<Namespace>)),
+)]
+pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+    let (limit, page_token, visible) =
+        (params.limit()?, params.one("page_token")?, params.visible_namespaces());
+    let consistency = params.finish_read()?;
+    search_ledger(&app, consistency, move |_, machine| {
+        namespaces(machine, &visible, limit, page_token.as_deref())
+    })
+    .await
+}
+
+/// Set the limits of a namespace.
+///
+/// What the namespace already has above a limit stays. An empty object removes all limits.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{name}/limits", operation_id = "put_namespace_limits", tag = "namespaces",
+    params(("name" = String, Path)),
+    request_body = NamespaceLimits,
+    responses((status = 200, description = "The limits.", body = NamespaceLimits)),
+)]
+pub(crate) async fn put(
+    State(app): State<App>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    _: NoParams,
+    body: Bytes,
+) -> ApiResult {
+    check_name("namespace", &name)?;
+    let limits = read_json(&app, body, read).await?;
+    app.service.set_limits(&caller, &name, limits).await?;
+    ok(&NamespaceLimits::from(&limits))
+}

@@ -1,0 +1,69 @@
+//! Lists, creates and deletes freezes and silences.
+
+use std::sync::Arc;
+
+use campanile_core::command::{DeleteMaintenance, Operation, Precondition, PutMaintenance};
+use campanile_core::format::Needs;
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
+
+use super::Service;
+use super::named_resource::WrittenResource;
+use super::write::{Caller, WriteError};
+use crate::history::NamespaceFilter;
+use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
+
+impl Service {
+    /// Returns the windows of a kind that can select a schedule of these namespaces.
+    pub(crate) fn windows(
+        &self,
+        machine: &Machine,
+        kind: MaintenanceKind,
+        namespaces: &NamespaceFilter,
+    ) -> Vec<Maintenance> {
+        let windows = machine.windows().iter().filter(|window| window.kind == kind);
+        let visible = windows
+            .filter(|window| window.selector.namespace.as_deref().is_none_or(|own| namespaces.has(own)));
+        visible.map(|window| Maintenance::of(window, self.now().max(machine.clock()))).collect()
+    }
+
+    /// Creates or replaces a window.
+    pub(crate) async fn put_window(
+        self: &Arc<Self>,
+        caller: &Caller,
+        (kind, name): (MaintenanceKind, &str),
+        condition: Precondition,
+        request: &MaintenanceRequest,
+    ) -> Result<WrittenResource<Maintenance>, WriteError> {
+        let command = PutMaintenance {
+            kind,
+            name: name.into(),
+            selector: request.selector(),
+            note: request.note.as_str().into(),
+            from: request.from.map(|from| from.0),
+            until: request.until.0,
+            condition,
+            request: caller.request(),
+            needs: Needs,
+        };
+        let show = |machine: &Machine| {
+            let window = machine.windows().get(kind, name)?;
+            Some((Maintenance::of(window, self.now().max(machine.clock())), window.updated_index))
+        };
+        self.write_named(caller, (kind.as_str(), name), Operation::PutMaintenance(command), show).await
+    }
+
+    /// Deletes a window.
+    pub(crate) async fn delete_window(
+        self: &Arc<Self>,
+        caller: &Caller,
+        (kind, name): (MaintenanceKind, &str),
+        condition: Precondition,
+    ) -> Result<(), WriteError> {
+        let command =
+            DeleteMaintenance { kind, name: name.into(), condition, request: caller.request(), needs: Needs };
+        self.propose_named(caller, (kind.as_str(), name), Operation::DeleteMaintenance(command))
+            .await
+            .map(drop)
+    }
+}

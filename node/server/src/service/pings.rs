@@ -1,0 +1,182 @@
+//! Records pings, and derives and checks their secret URLs.
+//!
+//! The UUID of a schedule is its uid and a MAC of it, 64 bits each. The key is a secret of its namespace. So no URL is
+//! stored, and the secret is encrypted, rotated and erased like any other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use campanile_core::attempt::{AttemptReport, AttemptResult};
+use campanile_core::command::{Operation, Precondition, RecordPing};
+use campanile_core::definition::ScheduleName;
+use campanile_core::format::Needs;
+use campanile_core::id::ScheduleUid;
+use campanile_core::machine::Machine;
+use campanile_core::reply::Reply;
+use campanile_core::schedule::Schedule;
+use campanile_core::secret::SecretText;
+use campanile_core::time::Span;
+use campanile_raft::runtime;
+use ring::hmac;
+use subtle::ConstantTimeEq;
+use tokio::time::{Instant, timeout_at};
+
+use super::write::{Caller, WriteError};
+use super::{Consistency, Service};
+use crate::schedule_lookup::schedule_not_found;
+use campanile_api::lease_id::LeaseId;
+use campanile_api::ledger::hex;
+use campanile_api::output::last_lines;
+use campanile_api::ping::PingUrl;
+use campanile_api::problem::{Code, Problem};
+
+/// A ping this long before a scheduled time waits for its firing: the clock of the job can be ahead.
+const EARLY: Span = Span::from_secs(3);
+/// The longest wait for that firing.
+const LONGEST_WAIT: Duration = Duration::from_secs(4);
+
+/// What a job reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Signal {
+    Start,
+    /// Its end, with the exit code. A failure can have none.
+    End(Option<u8>),
+    /// A message without a result. It is accepted, and not stored.
+    Log,
+}
+
+impl Signal {
+    pub(crate) fn parse(text: &str) -> Result<Self, Problem> {
+        match (text, text.parse()) {
+            ("start", _) => Ok(Self::Start),
+            ("fail", _) => Ok(Self::End(None)),
+            ("log", _) => Ok(Self::Log),
+            (_, Ok(code)) if !text.starts_with('+') => Ok(Self::End(Some(code))),
+            _ => Err(Problem::bad_request(
+                "a ping ends with start, fail, log, an exit code up to 255, or nothing",
+            )),
+        }
+    }
+}
+
+impl Service {
+    /// Returns the URL of a schedule. Creates the key of its namespace if there is none.
+    pub(crate) async fn ping_url(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &ScheduleName,
+    ) -> Result<PingUrl, WriteError> {
+        let machine = self.read(Consistency::Linearizable).await?;
+        let (uid, key_name) = (with_ping(&machine, name)?.uid, key_name(name));
+        if machine.secret(&key_name).is_none() {
+            let mut bytes = [0; 32];
+            runtime::fill(&mut bytes);
+            let text = (SecretText::new(&hex(&bytes)), Span::ZERO);
+            match self.put_secret(caller, &key_name, Precondition::Absent, text).await {
+                Err(WriteError::Problem(problem)) if problem.code == Code::AlreadyExists => {}
+                written => drop(written?),
+            }
+        }
+        let key = self.secret_cipher.value(&self.cluster.state(), &key_name);
+        let digits = format!("{:032x}", uuid(uid, &key.map_err(|why| Problem::new(Code::NotReady, why))?));
+        let uuid = [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-");
+        let (path, base) =
+            (format!("/ping/{uuid}"), self.notifier.as_ref().and_then(|it| it.cluster.url.as_deref()));
+        Ok(PingUrl { url: base.map(|base| format!("{}{path}", base.trim_end_matches('/'))), path, uuid })
+    }
+
+    /// Returns the schedule that has this UUID.
+    pub(crate) async fn pinged_schedule(&self, text: &str) -> Result<ScheduleName, Problem> {
+        if let Some(given) =
+            u128::from_str_radix(&text.replace('-', ""), 16).ok().filter(|_| text.len() == 36)
+        {
+            // This node may be behind.
+            for consistency in [Consistency::Stale, Consistency::Linearizable] {
+                if let Some(name) = self.find_pinged(&*self.read(consistency).await?, given) {
+                    return Ok(name);
+                }
+            }
+        }
+        Err(Problem::not_found(
+            "no schedule has this ping URL: get it with `campanile schedule ping-url NAME`",
+        ))
+    }
+
+    fn find_pinged(&self, machine: &Machine, given: u128) -> Option<ScheduleName> {
+        let Schedule { uid, name, .. } = &**machine.schedule(ScheduleUid((given >> 64) as u64))?;
+        let mut keys = self.secret_cipher.values(machine, &key_name(name), self.now()).into_iter();
+        keys.any(|key| uuid(*uid, &key).to_be_bytes().ct_eq(&given.to_be_bytes()).into())
+            .then(|| name.clone())
+    }
+
+    /// Records a ping with the output of its job.
+    pub(crate) async fn record_ping(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &ScheduleName,
+        signal: Signal,
+        output: &[u8],
+    ) -> Result<(), WriteError> {
+        let uid = with_ping(&self.cluster.state(), name)?.uid;
+        let report = match signal {
+            Signal::Log => return Ok(()),
+            Signal::Start => None,
+            Signal::End(code) => Some(AttemptReport {
+                result: if code == Some(0) { AttemptResult::Succeeded } else { AttemptResult::Refused },
+                sent_at: self.now(),
+                status: None,
+                error: match code {
+                    Some(0) => "".into(),
+                    Some(code) => format!("exit code {code}").into(),
+                    None => "the job reported a failure".into(),
+                },
+                output: last_lines(output, output.len() as u64).into(),
+            }),
+        };
+        let has_output = report.is_some();
+        self.wait_for_next_firing(uid, has_output).await;
+        let command = RecordPing { uid, report, request: caller.request(), needs: Needs };
+        let reply =
+            self.propose_named(caller, ("schedule", name.as_str()), Operation::RecordPing(command)).await?;
+        if let Reply::Leased(attempts) = reply
+            && let Some(attempt) = attempts.first().filter(|_| has_output)
+        {
+            let lease = LeaseId { firing: attempt.firing, attempt: attempt.lease.attempt };
+            self.store_reported_output(lease, String::from_utf8_lossy(output).into_owned()).await;
+        }
+        Ok(())
+    }
+
+    /// Waits for a scheduled time that is about to be decided, unless the ping belongs to an earlier one.
+    async fn wait_for_next_firing(&self, uid: ScheduleUid, is_end: bool) {
+        let (deadline, mut machine) = (Instant::now() + LONGEST_WAIT, self.cluster.state());
+        let next_at = |machine: &Machine| machine.schedule(uid).and_then(|schedule| schedule.next_at);
+        let Some(at) = next_at(&machine).filter(|at| *at <= self.now() + EARLY) else { return };
+        // A firing that has waited for longer was missed. The ping is nearer to the next one.
+        let is_current = machine.firing_for_ping(uid, is_end).is_some_and(|open| {
+            open.lease().is_some() || self.now().since(open.id.scheduled_at) < at.since(self.now())
+        });
+        while !is_current
+            && next_at(&machine) == Some(at)
+            && timeout_at(deadline, self.cluster.wait_applied(machine.applied())).await.is_ok()
+        {
+            machine = self.cluster.state();
+        }
+    }
+}
+
+fn with_ping<'a>(machine: &'a Machine, name: &ScheduleName) -> Result<&'a Arc<Schedule>, Problem> {
+    let schedule = machine.named(name).ok_or_else(|| schedule_not_found(name))?;
+    let conflict =
+        || Problem::new(Code::Conflict, format!("{name} expects no pings: give it the target `ping`"));
+    schedule.definition.target.ping().map(|_| schedule).ok_or_else(conflict)
+}
+
+fn key_name(schedule: &ScheduleName) -> String {
+    format!("{}.ping-key", schedule.namespace())
+}
+
+fn uuid(uid: ScheduleUid, key: &SecretText) -> u128 {
+    let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.expose().as_bytes()), &uid.0.to_be_bytes());
+    mac.as_ref()[..8].iter().fold(u128::from(uid.0), |uuid, byte| uuid << 8 | u128::from(*byte))
+}

@@ -1,0 +1,120 @@
+/** The form of the editor: every field of a definition, the common ones first. */
+
+import type { ComponentChildren } from "preact";
+import { useRef, useState } from "preact/hooks";
+import type { Api } from "../api/client";
+import { qualified } from "../api/names";
+import { Row, Text } from "../form/fields";
+import { useForm } from "../form/form";
+import { Pairs } from "../form/pairs";
+import { Payload } from "../form/payload";
+import { RecipientFields, TestMessage } from "../form/recipients";
+import { choicesOf } from "../format";
+import { can } from "../state";
+import { Choices } from "../ui/controls";
+import { recipientsOf } from "../ui/recipients";
+import { kindOf, TARGETS, type TargetKind } from "../ui/targets";
+import { keyPointer, Policies } from "./policies";
+import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
+import { Times } from "./times";
+
+/** Outlasts a deployment of the receiver: five minutes on average. The default of the API ends within 15 seconds. */
+const LASTING_RETRY = { max_attempts: 10, initial: "5s", max: "2m" };
+
+const AUDIENCES = { inherited: "As for the namespace", own: "These recipients", none: "Nobody" };
+
+function Section({ title, children }: { title: string; children: ComponentChildren }) {
+  return (
+    <fieldset class="section">
+      <legend>{title}</legend>
+      {children}
+    </fieldset>
+  );
+}
+
+export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: Api["Preview"] | undefined }) {
+  return (
+    <>
+      <Row>
+        {isNew && <Text at="/name" label="Name" placeholder="namespace/name" required />}
+        <Text at="/display_name" label="Title" placeholder="optional, shown in lists" />
+      </Row>
+      <Section title="What">
+        <Target isNew={isNew} />
+      </Section>
+      <Section title="When">
+        <Times preview={preview} />
+      </Section>
+      <Section title="Retries and overlaps">
+        <Policies />
+      </Section>
+      <Section title="Messages">
+        <Messages />
+      </Section>
+      <Section title="For people">
+        <Text at="/description" label="Description" rows={2} />
+        <Pairs at="/labels" label="Labels" unit="label" hint="The labels owner and team name the owner." />
+      </Section>
+    </>
+  );
+}
+
+function Target({ isNew }: { isNew: boolean }) {
+  const { get, set } = useForm();
+  const kind = kindOf(get("/target"));
+  /** What the user has written for the other kinds. */
+  const before = useRef<Partial<Record<TargetKind, unknown>>>({});
+  const change = (to: TargetKind) => {
+    const key = get(keyPointer(kind));
+    before.current[kind] = get("/target");
+    set(keyPointer(kind), undefined);
+    set("/target", before.current[to] ?? { [to]: EMPTY_TARGETS[to] });
+    set(keyPointer(to), key);
+    if (to !== "command") set("/retry_on", undefined);
+    // Only a new schedule gets the rule, and only while the user has not set one.
+    if (isNew && (get("/retry") ?? LASTING_RETRY) === LASTING_RETRY)
+      set("/retry", to === "webhook" ? LASTING_RETRY : undefined);
+  };
+  // Without a content type, a text is sent with the quotes of JSON.
+  const changeFormat = (format: string) => {
+    const at = "/target/webhook/content_type";
+    if (kind === "webhook" && (get(at) ?? "text/plain") === "text/plain")
+      set(at, format === "text" ? "text/plain" : undefined);
+  };
+  const Fields = TARGET_FIELDS[kind];
+  const choices = choicesOf(TARGETS).filter(({ value }) => value !== "backup" || value === kind || can("admin"));
+  return (
+    <>
+      <Choices label="What" value={kind} choices={choices} onChange={change} />
+      <Fields at={`/target/${kind}`}>
+        <Payload at="/payload" label={kind === "webhook" ? "Body" : "Payload"} onFormat={changeFormat} />
+      </Fields>
+    </>
+  );
+}
+
+function Messages() {
+  const { get, set } = useForm();
+  const notify = get<Api["Notify"]>("/notify");
+  const [audience, setAudience] = useState<keyof typeof AUDIENCES>(
+    notify ? (recipientsOf(notify).length > 0 ? "own" : "none") : "inherited",
+  );
+  const own = useRef<Api["Notify"]>(undefined);
+  const change = (to: typeof audience) => {
+    if (audience === "own") own.current = notify;
+    setAudience(to);
+    set("/notify", { inherited: undefined, own: own.current ?? {}, none: {} }[to]);
+  };
+  const [namespace] = qualified(get<string>("/name")?.trim() ?? "").split("/");
+  return (
+    <>
+      <Choices label="Recipients" value={audience} choices={choicesOf(AUDIENCES)} onChange={change} />
+      {audience === "own" && <RecipientFields at="/notify" />}
+      {audience !== "none" && <TestMessage request={{ namespace, notify }} />}
+      <Row>
+        <Text at="/expect_success_within" label="Report if nothing succeeds for" placeholder="such as 26h" />
+        <Text at="/expect_duration" label="Report an attempt longer than" placeholder="such as 20m" />
+      </Row>
+    </>
+  );
+}

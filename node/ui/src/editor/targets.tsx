@@ -1,0 +1,129 @@
+/** The fields of each kind of target. `at` is its place: in the target of the schedule, or in a follow-up. */
+
+import type { ComponentChildren } from "preact";
+import { Check, Choice, Integer, More, Row, Text } from "../form/fields";
+import { Pairs } from "../form/pairs";
+import { QueuePicker } from "../form/pickers";
+import { SecretPicker } from "../form/secret";
+
+interface TargetProps {
+  at: string;
+  /** The field for the payload, which belongs to the schedule. */
+  children?: ComponentChildren;
+}
+
+const METHODS = { POST: "POST", PUT: "PUT", PATCH: "PATCH", GET: "GET", DELETE: "DELETE" };
+
+/** A target of each kind as the user starts with it. */
+export const EMPTY_TARGETS = {
+  command: { run: "" },
+  webhook: { url: "" },
+  queue: { name: "" },
+  ping: {},
+  backup: { to: "" },
+};
+
+function Workers({ at }: TargetProps) {
+  return (
+    <>
+      <Row>
+        <Choice
+          at={`${at}/deliver`}
+          label="Runs on"
+          options={{ one_worker: "One worker", every_worker: "Every worker" }}
+        />
+        <Integer at={`${at}/priority`} label="Priority" placeholder="0" hint="From -100 to 100. Higher starts first." />
+      </Row>
+      <Pairs at={`${at}/worker_labels`} label="Labels that the worker must have" unit="worker label" />
+    </>
+  );
+}
+
+function Command({ at, children }: TargetProps) {
+  return (
+    <>
+      <Text at={`${at}/run`} label="Command line" rows={2} mono required />
+      <Row>
+        <QueuePicker at={`${at}/queue`} label="Queue of the workers" placeholder="default" />
+        <Text at={`${at}/timeout`} label="Time limit of an attempt" placeholder="none, or such as 30m" />
+      </Row>
+      <Pairs at={`${at}/env`} secretsAt={`${at}/secret_env`} label="Environment" unit="variable" />
+      <More title="User, directory, input, limits and workers">
+        <Row>
+          <Text at={`${at}/user`} label="User" placeholder="that of the worker" />
+          <Text at={`${at}/working_dir`} label="Directory" />
+        </Row>
+        <Check at={`${at}/shell`} label="Run it with /bin/sh" initial />
+        {children}
+        <Text at={`${at}/stdin`} label="Standard input" rows={2} mono placeholder="the payload" />
+        <Row>
+          <Text at={`${at}/max_memory`} label="Memory limit" placeholder="none, or such as 512MiB" />
+          <Text at={`${at}/max_cpu_time`} label="Processor time limit" placeholder="none, or such as 5m" />
+        </Row>
+        <Workers at={at} />
+      </More>
+    </>
+  );
+}
+
+function Webhook({ at, children }: TargetProps) {
+  return (
+    <>
+      <div class="field-row short-first">
+        <Choice at={`${at}/method`} label="Method" options={METHODS} />
+        <Text at={`${at}/url`} label="URL" placeholder="https://" required />
+      </div>
+      <Pairs at={`${at}/headers`} secretsAt={`${at}/secret_headers`} label="Headers" unit="header" />
+      {children}
+      <More title="Content type, signature and time limit">
+        <Row>
+          <Text at={`${at}/content_type`} label="Content type" placeholder="application/json" />
+          <SecretPicker at={`${at}/secret_ref`} label="Sign with" />
+          <Text at={`${at}/timeout`} label="Time limit of an attempt" placeholder="30s" />
+        </Row>
+        <Check at={`${at}/cloud_events`} label="Add the headers of CloudEvents" />
+      </More>
+    </>
+  );
+}
+
+function Queue({ at, children }: TargetProps) {
+  return (
+    <>
+      <Row>
+        <QueuePicker at={`${at}/name`} label="Queue" required hint="Your own workers take the firings from it." />
+        <Text at={`${at}/handler`} label="Handler" hint="Without one, the name of the schedule selects the function." />
+      </Row>
+      {children}
+      <More title="Workers">
+        <Workers at={at} />
+      </More>
+    </>
+  );
+}
+
+function Ping({ at }: TargetProps) {
+  const hint = "The job runs elsewhere, and requests a secret URL. The page of the schedule shows it after the save.";
+  return <Text at={`${at}/grace`} label="Grace period" placeholder="1h" hint={hint} />;
+}
+
+function Backup({ at }: TargetProps) {
+  const hint = "Writes a backup of the whole cluster. The directory must exist on each node.";
+  return (
+    <>
+      <Text
+        at={`${at}/to`}
+        label="Directory or bucket"
+        placeholder="/mnt/backups or s3://bucket/prefix"
+        required
+        hint={hint}
+      />
+      <Row>
+        <Integer at={`${at}/keep`} label="Backups to keep" placeholder="7" />
+        <Text at={`${at}/timeout`} label="Time limit of an attempt" placeholder="15m" />
+      </Row>
+    </>
+  );
+}
+
+export const TARGET_FIELDS = { command: Command, webhook: Webhook, queue: Queue, ping: Ping, backup: Backup };

@@ -1,0 +1,233 @@
+/** The fields that say when a schedule runs, with a preview of its next times. */
+
+import { useRef } from "preact/hooks";
+import type { Api } from "../api/client";
+import { Check, Choice, Integer, List, More, Row, Select, Text, Time, Words } from "../form/fields";
+import { useForm } from "../form/form";
+import { CalendarPicker, SchedulePicker, ZonePicker } from "../form/pickers";
+import { choicesOf, localZone, ownZone } from "../format";
+import { Button, Choices, Field } from "../ui/controls";
+import { Icon } from "../ui/icons";
+import { NextTimes } from "../ui/next-times";
+
+const MODES = { specs: "At set times", after: "After other schedules", none: "On request" };
+type Mode = keyof typeof MODES;
+
+const PRESETS = {
+  "Every 5 minutes": "*/5 * * * *",
+  Hourly: "0 * * * *",
+  Nightly: "30 2 * * *",
+  Weekdays: "0 9 * * mon-fri",
+  Weekly: "0 9 * * mon",
+  Monthly: "0 9 1 * *",
+};
+const DAY_MATCHES = { any: "One must match", all: "Both must match" };
+const HOUR = 3_600_000;
+
+export const firstSpec = () => ({ cron: "0 9 * * *", time_zone: localZone() });
+const soon = () => new Date(Math.ceil(Date.now() / HOUR + 1) * HOUR).toISOString();
+
+/** The label of each kind, and its first value. The kind is the name of a field of that value. */
+type Kinds = Record<string, [label: string, create: () => object]>;
+
+const SPECS: Kinds = {
+  cron: ["Cron", firstSpec],
+  every: ["Interval", () => ({ every: "1h" })],
+  at: ["Once", () => ({ at: soon() })],
+  rrule: [
+    "Recurrence",
+    () => ({ rrule: "FREQ=MONTHLY;BYDAY=-1FR", start: soon().slice(0, 19), time_zone: localZone() }),
+  ],
+};
+const EXCLUSIONS: Kinds = {
+  calendar: ["Calendar", () => ({ calendar: "" })],
+  dates: ["Dates", () => ({ dates: [] })],
+  cron: ["Cron", () => ({ cron: "* * * * sat,sun", time_zone: localZone() })],
+};
+
+/** Returns the kind of the object at a place, and the field that changes it. */
+function useKind(at: string, kinds: Kinds, label: string) {
+  const { get, set } = useForm();
+  const names = Object.keys(kinds);
+  // An emptied field is removed, and the object then shows no kind.
+  const last = useRef(names[0] ?? "");
+  const kind = names.find((name) => get(`${at}/${name}`) !== undefined) ?? last.current;
+  last.current = kind;
+  const options = Object.fromEntries(Object.entries(kinds).map(([name, [text]]) => [name, text]));
+  const field = (
+    <Field label={label}>
+      {(ids) => <Select {...ids} value={kind} options={options} onChange={(to) => set(at, kinds[to]?.[1]())} />}
+    </Field>
+  );
+  return [kind, field] as const;
+}
+
+function Spec({ at }: { at: string }) {
+  const { set } = useForm();
+  const [kind, kindField] = useKind(at, SPECS, "Rule");
+  const hasZone = kind === "cron" || kind === "rrule";
+  return (
+    <>
+      <div class="field-row short-first">
+        {kindField}
+        {kind === "cron" && (
+          <Text at={`${at}/cron`} label="Pattern" mono required hint="Minute, hour, day, month, weekday" />
+        )}
+        {kind === "every" && <Text at={`${at}/every`} label="Interval" required hint="Such as 30s, 15m or 1h30m" />}
+        {kind === "every" && <Time at={`${at}/anchor`} label="Counted from" />}
+        {kind === "at" && <Time at={`${at}/at`} label="Time" />}
+        {kind === "rrule" && <Text at={`${at}/rrule`} label="Recurrence rule" mono required hint="As in RFC 5545" />}
+        {hasZone && <ZonePicker at={`${at}/time_zone`} placeholder="UTC" />}
+      </div>
+      {kind === "rrule" && (
+        <Text at={`${at}/start`} label="Counted from" hint="A local time, such as 2027-01-29T09:00:00" />
+      )}
+      {kind === "cron" && (
+        <div class="presets">
+          {Object.entries(PRESETS).map(([label, cron]) => (
+            <Button key={label} onClick={() => set(`${at}/cron`, cron)}>
+              {label}
+            </Button>
+          ))}
+        </div>
+      )}
+      {hasZone && (
+        <More title="Clock changes and days">
+          <Row>
+            <Choice
+              at={`${at}/dst_gap`}
+              label="If the clock skips the time"
+              options={{ run_after: "Run after the change", skip: "Do not run" }}
+            />
+            <Choice
+              at={`${at}/dst_overlap`}
+              label="If the clock repeats it"
+              options={{ first: "Run the first time", second: "Run the second time", both: "Run both times" }}
+            />
+            {kind === "cron" && (
+              <Choice at={`${at}/day_match`} label="With a day and a weekday" options={DAY_MATCHES} />
+            )}
+          </Row>
+        </More>
+      )}
+    </>
+  );
+}
+
+function Exclusion({ at }: { at: string }) {
+  const [kind, kindField] = useKind(at, EXCLUSIONS, "Not at");
+  return (
+    <div class="field-row short-first">
+      {kindField}
+      {kind === "calendar" && <CalendarPicker at={`${at}/calendar`} label="Calendar" />}
+      {kind === "dates" && <Words at={`${at}/dates`} label="Dates" placeholder="2027-12-25, …" required />}
+      {kind === "cron" && <Text at={`${at}/cron`} label="Excluded pattern" mono required />}
+      <ZonePicker at={`${at}/time_zone`} placeholder={kind === "cron" ? "UTC" : "that of the rule"} />
+      {kind === "cron" && <Choice at={`${at}/day_match`} label="Day and weekday" options={DAY_MATCHES} />}
+    </div>
+  );
+}
+
+function Preview({ of: { text, next, warnings } }: { of: Api["Preview"] }) {
+  const specs = useForm().get<Api["Spec"][]>("/specs") ?? [];
+  return (
+    <div class="preview" role="status">
+      <strong>{text}</strong>
+      {next.length > 0 && <NextTimes runs={next} zone={ownZone({ specs })} />}
+      {warnings.map(({ message }) => (
+        <p key={message} class="late">
+          <Icon name="warning" /> {message}
+        </p>
+      ))}
+    </div>
+  );
+}
+
+function SetTimes({ preview }: { preview: Api["Preview"] | undefined }) {
+  return (
+    <>
+      <List at="/specs" unit="rule" least={1} create={firstSpec}>
+        {(at) => <Spec at={at} />}
+      </List>
+      {preview && <Preview of={preview} />}
+      <More title="Holidays and other exclusions">
+        <List at="/exclude" unit="exclusion" create={() => ({ calendar: "" })}>
+          {(at) => <Exclusion at={at} />}
+        </List>
+        <Choice
+          at="/if_excluded"
+          label="An excluded time"
+          options={{
+            drop: "Does not run",
+            next_day: "Moves to the next allowed day",
+            previous_day: "Moves to the previous allowed day",
+          }}
+        />
+      </More>
+    </>
+  );
+}
+
+function After() {
+  const { get, set } = useForm();
+  const hasPeriod = get("/period") !== undefined;
+  return (
+    <>
+      <p class="muted">It runs once in each period, when all of these have succeeded.</p>
+      <List at="/after" unit="schedule" least={1} create={() => ""}>
+        {(at) => <SchedulePicker at={at} label="Runs after" required />}
+      </List>
+      <Choices
+        label="Period"
+        value={hasPeriod ? "own" : "day"}
+        choices={choicesOf({ day: "A period is a day", own: "A period begins at …" })}
+        onChange={(to) => set("/period", to === "own" ? { ...firstSpec(), cron: "0 0 * * mon" } : undefined)}
+      />
+      {hasPeriod && <Spec at="/period" />}
+    </>
+  );
+}
+
+/** The fields that belong to each mode, with their first values. */
+const fieldsOf = (mode: Mode): Record<string, unknown> => ({
+  specs: mode === "specs" ? [firstSpec()] : [],
+  after: mode === "after" ? [""] : undefined,
+  exclude: undefined,
+  if_excluded: undefined,
+  period: undefined,
+});
+
+export function Times({ preview }: { preview: Api["Preview"] | undefined }) {
+  const { get, set } = useForm();
+  const mode: Mode = get("/specs/0") ? "specs" : get("/after/0") === undefined ? "none" : "after";
+  /** What the user has written in the other modes. */
+  const before = useRef<Partial<Record<Mode, Record<string, unknown>>>>({});
+  const changeMode = (to: Mode) => {
+    before.current[mode] = Object.fromEntries(Object.keys(fieldsOf(mode)).map((name) => [name, get(`/${name}`)]));
+    for (const [name, value] of Object.entries(before.current[to] ?? fieldsOf(to))) set(`/${name}`, value);
+  };
+  return (
+    <>
+      <Choices label="When" value={mode} choices={choicesOf(MODES)} onChange={changeMode} />
+      {mode === "specs" && <SetTimes preview={preview} />}
+      {mode === "after" && <After />}
+      {mode === "none" && <p class="muted">It runs when a user, a timer or a follow-up starts it.</p>}
+      <More title="Start, end and random delay">
+        <Row>
+          <Time at="/start_at" label="Not before" />
+          <Time at="/end_at" label="Not after" />
+        </Row>
+        <Row>
+          <Integer at="/max_firings" label="Finish after this many firings" placeholder="never" />
+          <Choice
+            at="/after_completion"
+            label="When it has finished"
+            options={{ keep: "Keep it", delete: "Delete it" }}
+          />
+          <Text at="/jitter" label="Random delay" placeholder="0s" hint="Up to this duration, or auto" />
+        </Row>
+        <Check at="/paused" label="Paused" />
+      </More>
+    </>
+  );
+}

@@ -1,0 +1,295 @@
+/** The fields of a form. `at` is the JSON pointer of the value. An empty field is left out, so it has its default. */
+
+import type { ComponentChildren } from "preact";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { fromInput, toInput, words, zoneLabel } from "../format";
+import { Button, Field } from "../ui/controls";
+import { useError, useForm } from "./form";
+
+export interface FieldProps {
+  at: string;
+  label: string;
+  hint?: ComponentChildren;
+}
+
+export interface TextProps extends FieldProps {
+  placeholder?: string;
+  /** Makes it a field with several lines. */
+  rows?: number;
+  mono?: boolean;
+  /** Keeps an empty text instead of removing the field. */
+  required?: boolean;
+  /** Returns the value for a text that is not empty. */
+  parse?: (text: string) => unknown;
+  /** Texts that the browser offers. */
+  suggestions?: string[];
+  onFocus?: () => void;
+}
+
+const textOf = (value: unknown) => (Array.isArray(value) ? value.join(", ") : String(value ?? ""));
+
+export function Text({ at, label, hint, rows, mono, required, parse, suggestions, ...rest }: TextProps) {
+  const { get, set } = useForm();
+  const list = useId();
+  const [typed, setTyped] = useState<string>();
+  const read = (text: string) => (text === "" && !required ? undefined : parse ? parse(text) : text);
+  const stored = textOf(get(at));
+  const props = {
+    ...rest,
+    "data-pointer": at,
+    class: mono ? "mono" : undefined,
+    // What the user has typed stays, also if the value is written in another way.
+    value: typed !== undefined && textOf(read(typed)) === stored ? typed : stored,
+    autocomplete: "off",
+    spellcheck: false,
+    onInput: ({ currentTarget: { value } }: { currentTarget: { value: string } }) => {
+      setTyped(value);
+      set(at, read(value));
+    },
+  };
+  return (
+    <Field label={label} hint={hint} error={useError(at)}>
+      {(ids) => (
+        <>
+          {rows ? (
+            <textarea {...ids} {...props} rows={rows} />
+          ) : (
+            <input {...ids} {...props} list={suggestions && list} />
+          )}
+          {suggestions && (
+            <datalist id={list}>
+              {suggestions.map((text) => (
+                <option key={text} value={text} />
+              ))}
+            </datalist>
+          )}
+        </>
+      )}
+    </Field>
+  );
+}
+
+/** Any other text stays a text, so that the API rejects it with its own message. */
+export const toInteger = (text: string): number | string => (/^\s*-?\d+\s*$/.test(text) ? Number(text) : text);
+
+export const Integer = (props: TextProps) => <Text {...props} parse={toInteger} />;
+
+/** A list of texts without spaces, separated by commas. */
+export const Words = (props: TextProps) => <Text {...props} parse={words} />;
+
+interface SelectProps {
+  id?: string;
+  "aria-label"?: string;
+  "data-pointer"?: string;
+  value: string;
+  /** The labels by their values. */
+  options: Record<string, string>;
+  onChange: (value: string) => void;
+}
+
+/** A list of choices that is not bound to a form. It also offers a value that is not one of them. */
+export function Select({ options, onChange, ...rest }: SelectProps) {
+  const all = Object.hasOwn(options, rest.value) ? options : { ...options, [rest.value]: rest.value };
+  return (
+    <select {...rest} onChange={(event) => onChange(event.currentTarget.value)}>
+      {Object.entries(all).map(([value, label]) => (
+        <option key={value} value={value}>
+          {label}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+/** The first option is the default. */
+export function Choice({ at, label, hint, options }: FieldProps & Pick<SelectProps, "options">) {
+  const { get, set } = useForm();
+  const value = get<string>(at) ?? Object.keys(options)[0] ?? "";
+  return (
+    <Field label={label} hint={hint} error={useError(at)}>
+      {(ids) => (
+        <Select
+          {...ids}
+          data-pointer={at}
+          value={value}
+          options={options}
+          onChange={(to) => set(at, to || undefined)}
+        />
+      )}
+    </Field>
+  );
+}
+
+export function Check({ at, label, initial = false }: FieldProps & { initial?: boolean }) {
+  const { get, set } = useForm();
+  const error = useError(at);
+  return (
+    <label class="check">
+      <input
+        type="checkbox"
+        data-pointer={at}
+        aria-invalid={Boolean(error)}
+        checked={get<boolean>(at) ?? initial}
+        onChange={({ currentTarget: { checked } }) => set(at, checked === initial ? undefined : checked)}
+      />
+      <span>
+        {label} {error && <span class="failed">{error}</span>}
+      </span>
+    </label>
+  );
+}
+
+/** A list with some of the options. `initial` is the default of the API. */
+export function Checks({ at, label, options, initial = [] }: FieldProps & ChecksProps) {
+  const { get, set } = useForm();
+  const chosen = get<string[]>(at) ?? initial;
+  const toggle = (value: string) =>
+    set(at, chosen.includes(value) ? chosen.filter((one) => one !== value) : [...chosen, value]);
+  return (
+    <Group at={at} label={label}>
+      <div class="checks">
+        {Object.entries(options).map(([value, text]) => (
+          <label key={value} class="check">
+            <input type="checkbox" checked={chosen.includes(value)} onChange={() => toggle(value)} />
+            <span>{text}</span>
+          </label>
+        ))}
+      </div>
+    </Group>
+  );
+}
+
+interface ChecksProps {
+  options: Record<string, ComponentChildren>;
+  initial?: string[];
+}
+
+/** A moment, in the zone of the page. */
+export function Time({ at, label, hint }: FieldProps) {
+  const { get, set } = useForm();
+  const time = Date.parse(get<string>(at) ?? "") || undefined;
+  // A year is wrong while it is typed, and must not be written in another way meanwhile.
+  const [typed, setTyped] = useState("");
+  const change = (text: string) => {
+    setTyped(text);
+    const to = fromInput(text);
+    set(at, to === null ? undefined : new Date(to).toISOString());
+  };
+  return (
+    <Field label={`${label} (${zoneLabel(time)})`} hint={hint} error={useError(at)}>
+      {(ids) => (
+        <input
+          {...ids}
+          type="datetime-local"
+          data-pointer={at}
+          value={time ? (fromInput(typed) === time ? typed : toInput(time)) : ""}
+          onInput={(event) => change(event.currentTarget.value)}
+        />
+      )}
+    </Field>
+  );
+}
+
+interface GroupProps extends FieldProps {
+  /** A second place that the group edits. */
+  alsoAt?: string;
+  /** What is wrong with the input. It prevents the request. */
+  problem?: string;
+  children: ComponentChildren;
+}
+
+/** Several controls for one value, with their label and their errors. */
+export function Group({ at, alsoAt = at, label, hint, problem, children }: GroupProps) {
+  const rejection = useError(at, alsoAt);
+  const error = problem ?? rejection;
+  return (
+    <fieldset
+      class={`field ${error ? "invalid" : ""}`}
+      data-pointer={`${at} ${alsoAt}`}
+      data-unparsed={problem}
+      aria-invalid={error ? true : undefined}
+      tabIndex={-1}
+    >
+      <legend>{label}</legend>
+      {children}
+      <div class="hint" role={error ? "alert" : undefined}>
+        {error ?? hint}
+      </div>
+    </fieldset>
+  );
+}
+
+interface ItemsProps<T> {
+  items: T[];
+  /** The word for one item, such as `rule`. */
+  unit: string;
+  create: () => T;
+  onChange: (items: T[]) => void;
+  /** The fewest items. */
+  least?: number;
+  children: (place: number) => ComponentChildren;
+}
+
+/** A list whose items can be added and removed. */
+export function Items<T>({ items, unit, create, onChange, least = 0, children }: ItemsProps<T>) {
+  // The fields of an item keep what was typed. After a removal, they must not keep it for another item.
+  const [removals, setRemovals] = useState(0);
+  const id = useId();
+  const isAdded = useRef(false);
+  useLayoutEffect(() => {
+    const last = isAdded.current ? document.getElementById(id)?.previousElementSibling : undefined;
+    last?.querySelector<HTMLElement>("input, select")?.focus();
+    isAdded.current = false;
+  });
+  const add = () => {
+    isAdded.current = true;
+    onChange([...items, create()]);
+  };
+  const remove = (place: number) => {
+    document.getElementById(id)?.focus();
+    setRemovals(removals + 1);
+    onChange(items.toSpliced(place, 1));
+  };
+  return (
+    <>
+      {[...items.keys()].map((place) => (
+        <div key={`${removals} ${place}`} class="item">
+          <div>{children(place)}</div>
+          {items.length > least && (
+            <Button kind="quiet" icon="close" label={`Remove ${unit} ${place + 1}`} onClick={() => remove(place)} />
+          )}
+        </div>
+      ))}
+      <Button kind="quiet" class="add" icon="plus" id={id} onClick={add}>
+        Add {unit}
+      </Button>
+    </>
+  );
+}
+
+/** The items of the list at a place. `children` gets the pointer of each. */
+export function List<T>({ at, children, ...rest }: ListProps<T>) {
+  const { get, set } = useForm();
+  return (
+    <Items {...rest} items={get<T[]>(at) ?? []} onChange={(items) => set(at, items.length > 0 ? items : undefined)}>
+      {(place) => children(`${at}/${place}`)}
+    </Items>
+  );
+}
+
+interface ListProps<T> extends Pick<ItemsProps<T>, "unit" | "create" | "least"> {
+  at: string;
+  children: (at: string) => ComponentChildren;
+}
+
+export const Row = ({ children }: { children: ComponentChildren }) => <div class="field-row">{children}</div>;
+
+/** Fields that are folded, because most users need none of them. */
+export function More({ title, children }: { title: string; children: ComponentChildren }) {
+  return (
+    <details class="more-fields">
+      <summary>{title}</summary>
+      <div>{children}</div>
+    </details>
+  );
+}

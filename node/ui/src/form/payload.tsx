@@ -1,0 +1,59 @@
+/** The field for a payload, as JSON or as plain text. Numbers keep their digits. */
+
+import { useState } from "preact/hooks";
+import { isRounded, parse } from "../api/json";
+import { Choices } from "../ui/controls";
+import { type FieldProps, Group } from "./fields";
+import { useForm } from "./form";
+
+type Format = "json" | "text";
+
+const FORMATS: { value: Format; label: string }[] = [
+  { value: "json", label: "JSON" },
+  { value: "text", label: "Text" },
+];
+
+/** Returns the payload that a text means, or what is wrong with it. */
+function read(text: string, format: Format): { payload?: unknown; problem?: string } {
+  if (format === "text") return { payload: text || undefined };
+  if (!text.trim()) return {};
+  try {
+    // The message of this call has the right position.
+    JSON.parse(text);
+  } catch (error) {
+    return { problem: `${(error as Error).message}. Correct it, or select Text.` };
+  }
+  const { payload } = parse(`{"payload":${text}}`);
+  return isRounded(payload) ? { problem: "This browser would round a number. Use a newer one." } : { payload };
+}
+
+export function Payload({ onFormat, ...group }: FieldProps & { onFormat?: (format: Format) => void }) {
+  const { get, set } = useForm();
+  const [{ text, format, problem }, setInput] = useState<{ text: string; format: Format; problem?: string }>(() => {
+    const payload = get(group.at);
+    if (typeof payload === "string") return { text: payload, format: "text" };
+    return { text: JSON.stringify(payload, null, 2) ?? "", format: "json" };
+  });
+  const change = (text: string, format: Format) => {
+    const { payload, problem } = read(text, format);
+    setInput({ text, format, problem });
+    if (!problem) set(group.at, payload);
+  };
+  const changeFormat = (to: Format) => {
+    change(text, to);
+    onFormat?.(to);
+  };
+  return (
+    <Group {...group} problem={problem}>
+      <textarea
+        class="mono"
+        aria-label={group.label}
+        rows={Math.min(12, Math.max(3, text.split("\n").length))}
+        value={text}
+        spellcheck={false}
+        onInput={(event) => change(event.currentTarget.value, format)}
+      />
+      <Choices label="Format" value={format} choices={FORMATS} onChange={changeFormat} />
+    </Group>
+  );
+}

@@ -1,0 +1,47 @@
+/** Fields for the name of something that exists. They offer the names, and accept any other. */
+
+import { useState } from "preact/hooks";
+import { type Api, get, type PageOf } from "../api/client";
+import { nameOf } from "../api/names";
+import { useDebounced, useLast, useLoad } from "../load";
+import { Choice, type FieldProps, Text, type TextProps } from "./fields";
+import { useForm } from "./form";
+
+type Names = (text: string, signal: AbortSignal) => Promise<string[]>;
+
+/** Loads the names when the field gets the focus, because a form has many such fields. */
+function Picker({ names, ...props }: TextProps & { names: Names }) {
+  const [isUsed, setUsed] = useState(false);
+  const text = useDebounced(useForm().get<string>(props.at) ?? "", 150);
+  const found = useLoad(`${isUsed} ${text}`, async (signal) => (isUsed ? names(text, signal) : []));
+  return <Text {...props} suggestions={useLast(found.data) ?? []} onFocus={() => setUsed(true)} />;
+}
+
+export async function namesIn(path: string, signal?: AbortSignal): Promise<string[]> {
+  return (await get<PageOf<{ name: string }>>(path, { limit: 1_000 }, signal)).items.map(({ name }) => name);
+}
+
+const schedules: Names = async (q, signal) =>
+  (await get<Api["Page_Schedule"]>("/v1/schedules", { q, limit: 50 }, signal)).items.map(nameOf);
+
+export const SchedulePicker = (props: TextProps) => (
+  <Picker placeholder="namespace/name" {...props} names={schedules} />
+);
+
+export const QueuePicker = (props: TextProps) => (
+  <Picker {...props} names={(_, signal) => namesIn("/v1/queues", signal)} />
+);
+
+export const NamespacePicker = (props: TextProps) => (
+  <Picker {...props} names={(_, signal) => namesIn("/v1/namespaces", signal)} />
+);
+
+export const ZonePicker = (props: Omit<TextProps, "label">) => (
+  <Picker label="Time zone" {...props} names={async () => ["UTC", ...Intl.supportedValuesOf("timeZone")]} />
+);
+
+export function CalendarPicker(props: FieldProps) {
+  const { data: names } = useLoad("calendars", (signal) => namesIn("/v1/calendars", signal));
+  const options = { "": "Select a calendar", ...Object.fromEntries(names?.map((name) => [name, name]) ?? []) };
+  return <Choice {...props} options={options} hint={names?.length === 0 && "Create one in Settings."} />;
+}

@@ -1,0 +1,55 @@
+/** The fields for the recipients of messages, and the button that sends them a test message. */
+
+import { useState } from "preact/hooks";
+import { type Api, send } from "../api/client";
+import { Button } from "../ui/controls";
+import { CHANNELS, DEFAULT_EVENTS, EVENTS } from "../ui/recipients";
+import { StatusText } from "../ui/status";
+import { Checks, Integer, Words } from "./fields";
+import { TextOrSecret } from "./secret";
+
+const LABELS = { slack: "Slack webhook URL", pagerduty: "PagerDuty routing key", webhook: "URL for messages as JSON" };
+
+/** `at` is the place of an object `notify`. */
+export function RecipientFields({ at }: { at: string }) {
+  return (
+    <>
+      <Words at={`${at}/email`} label="E-mail addresses" placeholder="ops@example.com, …" />
+      {(Object.keys(CHANNELS) as (keyof typeof CHANNELS)[]).map((channel) => (
+        <TextOrSecret
+          key={channel}
+          at={`${at}/${channel}`}
+          secretAt={`${at}/secrets/${channel}`}
+          label={LABELS[channel]}
+        />
+      ))}
+      <Checks at={`${at}/on`} label="Send a message if" options={EVENTS} initial={DEFAULT_EVENTS} />
+      <Integer at={`${at}/after_failures`} label="Failures in a row before a message" placeholder="1" />
+    </>
+  );
+}
+
+/** `request` selects the recipients. The result for each one appears beside the button. */
+export function TestMessage({ request }: { request: Partial<Api["NotifyTestRequest"]> }) {
+  const [results, setResults] = useState<Api["NotifyTestResult"][]>();
+  const test = async () => {
+    setResults(undefined);
+    setResults((await send<Api["NotifyTestResponse"]>("POST", "/v1/notify/test", { body: request })).items);
+  };
+  return (
+    <div class="test-message">
+      <Button icon="bell" needs="operate" action={test}>
+        Send a test message
+      </Button>
+      <div role="status">
+        {results?.length === 0 && "There are no recipients."}
+        {results?.map(({ channel, recipient, error }) => (
+          <p key={`${channel} ${recipient}`}>
+            <StatusText status={error ? "failed" : "ok"}>{error ? "Not sent" : "Sent"}</StatusText> to {recipient}
+            {error && `: ${error}`}
+          </p>
+        ))}
+      </div>
+    </div>
+  );
+}

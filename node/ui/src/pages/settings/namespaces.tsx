@@ -1,0 +1,85 @@
+/** The namespaces, with what they use of their limits. */
+
+import { useState } from "preact/hooks";
+import { type Api, getPages, send } from "../../api/client";
+import { Integer } from "../../form/fields";
+import { FormDialog } from "../../form/form";
+import { count } from "../../format";
+import { useLoad } from "../../load";
+import { href } from "../../router";
+import { Button } from "../../ui/controls";
+import { Card, Empty, Show } from "../../ui/layout";
+import { type Column, Table } from "../../ui/table";
+import { toast } from "../../ui/toasts";
+
+type Namespace = Api["Namespace"];
+
+const LIMITS = [
+  ["schedules", "Schedules", "Further ones are refused."],
+  ["timers", "Timers that wait", "Further ones are refused."],
+  ["firings", "Firings that wait or run", "Further scheduled times are skipped, and triggers are refused."],
+] as const;
+
+const USAGE: Column<Namespace>[] = LIMITS.map(([field, title]) => ({
+  title,
+  class: "number",
+  cell: ({ [field]: used, limits: { [field]: most } }) =>
+    most == null ? count(used) : <span class={used >= most ? "failed" : ""}>{`${count(used)} of ${count(most)}`}</span>,
+}));
+
+export function Namespaces() {
+  const list = useLoad("namespaces", (signal) => getPages<Namespace>("/v1/namespaces", {}, signal, 10), 10_000);
+  const [edited, setEdited] = useState<Namespace>();
+  const save = async (body: Namespace["limits"]) => {
+    await send("PUT", `/v1/namespaces/${edited?.name}/limits`, { body });
+    toast(`Saved the limits of ${edited?.name}`);
+    await list.reload();
+  };
+  const link = ({ name }: Namespace) => (
+    <a href={href(["schedules"], { namespace: name })}>
+      <strong>{name}</strong>
+    </a>
+  );
+  const edit = (namespace: Namespace) => (
+    <Button
+      kind="quiet"
+      icon="edit"
+      label={`Limits of ${namespace.name}`}
+      needs="admin"
+      onClick={() => setEdited(namespace)}
+    />
+  );
+  return (
+    <Card title="Namespaces">
+      <p class="about">
+        A namespace owns the secrets, calendars, queues, freezes and silences whose names begin with its own, such as
+        shop.db.
+      </p>
+      <Show of={list}>
+        {({ items }) => (
+          <Table
+            label="Namespaces"
+            items={items}
+            keyOf={({ name }) => name}
+            columns={[{ title: "Namespace", cell: link }, ...USAGE, { title: "", cell: edit }]}
+          >
+            <Empty title="No namespaces">A namespace appears with its first schedule.</Empty>
+          </Table>
+        )}
+      </Show>
+      {edited && (
+        <FormDialog
+          title={`Limits of ${edited.name}`}
+          initial={edited.limits}
+          confirm="Save"
+          action={save}
+          onClose={() => setEdited(undefined)}
+        >
+          {LIMITS.map(([field, label, hint]) => (
+            <Integer key={field} at={`/${field}`} label={label} hint={hint} placeholder="No limit" />
+          ))}
+        </FormDialog>
+      )}
+    </Card>
+  );
+}

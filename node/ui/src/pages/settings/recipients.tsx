@@ -1,0 +1,90 @@
+/** The recipients of namespaces and the cluster. */
+
+import { type Api, ApiError, send } from "../../api/client";
+import { FormDialog, invalid, ONLY_NEW, useForm } from "../../form/form";
+import { NamespacePicker } from "../../form/pickers";
+import { RecipientFields, TestMessage } from "../../form/recipients";
+import { capitalize } from "../../format";
+import { isBound, user } from "../../state";
+import { occasionsOf, recipientsOf } from "../../ui/recipients";
+import { toast } from "../../ui/toasts";
+import { type EditProps, Resources } from "./resources";
+
+type Item = Api["Recipients"];
+
+const pathOf = (namespace: string | null | undefined) =>
+  namespace ? `/v1/recipients/${encodeURIComponent(namespace)}` : "/v1/recipients";
+const isConfigured = ({ source }: Item) => source === "configuration";
+const nameOf = (item: Item) => `${item.namespace ?? "the cluster"}${isConfigured(item) ? " (configuration)" : ""}`;
+
+export function Recipients() {
+  return (
+    <Resources<Item>
+      title="Recipients"
+      about="They get the messages about schedules that name no recipients. Those of a namespace replace those of the cluster."
+      unit="recipients"
+      path="/v1/recipients"
+      isPaged={false}
+      needs="write"
+      nameOf={nameOf}
+      Dialog={Dialog}
+      canChange={(item) => !isConfigured(item) && (Boolean(item.namespace) || !isBound())}
+      removal={({ namespace }) => ({
+        path: pathOf(namespace),
+        effect: "Recipients in the configuration of the nodes stay.",
+      })}
+      columns={[
+        {
+          title: "For",
+          cell: (item) => (
+            <>
+              <strong>{item.namespace ?? "The cluster"}</strong>
+              <small>{isConfigured(item) ? "In the configuration" : `Set by ${item.updated_by}`}</small>
+            </>
+          ),
+        },
+        {
+          title: "Recipients",
+          class: "widest",
+          cell: (item) => (
+            <>
+              {recipientsOf(item).join(", ") || "Nobody"}
+              <small>{capitalize(occasionsOf(item))}</small>
+            </>
+          ),
+        },
+        { title: "Test", class: "wide", cell: ({ namespace }) => <TestMessage request={{ namespace }} /> },
+      ]}
+    />
+  );
+}
+
+function Dialog({ item, onSaved, onClose }: EditProps<Item>) {
+  const save = async ({ namespace, ...body }: Partial<Item>) => {
+    await send("PUT", pathOf(namespace?.trim()), { body, headers: item ? {} : ONLY_NEW }).catch((error) => {
+      const isTaken = error instanceof ApiError && error.code === "already_exists";
+      throw isTaken ? invalid("/namespace", "it has recipients", "edit those") : error;
+    });
+    toast(`Saved the recipients of ${namespace ?? "the cluster"}`);
+    await onSaved();
+  };
+  return (
+    <FormDialog<Partial<Item>>
+      title={item ? `Recipients of ${nameOf(item)}` : "New recipients"}
+      initial={item ?? { namespace: user.peek()?.namespaces[0] }}
+      confirm="Save"
+      action={save}
+      onClose={onClose}
+    >
+      {!item && <NamespacePicker at="/namespace" label="Namespace" placeholder="The whole cluster" />}
+      <RecipientFields at="" />
+      <Test />
+    </FormDialog>
+  );
+}
+
+function Test() {
+  const { namespace, source: _source, updated_by: _by, ...notify } = useForm().value as Item;
+  // The API tests unsaved recipients only for a namespace.
+  return <TestMessage request={{ namespace: namespace ?? "default", notify }} />;
+}

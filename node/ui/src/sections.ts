@@ -1,0 +1,51 @@
+/** The pages, by the task that they belong to. The navigation, the tabs of a page and the palette show them. */
+
+import { computed } from "@preact/signals";
+import { parts, path } from "./router";
+import { can, isBound } from "./state";
+
+export interface Place {
+  /** The address without `#`. */
+  path: string;
+  title: string;
+}
+
+interface Section {
+  title: string;
+  pages: Place[];
+}
+
+/** Leaves out what the user cannot open. */
+export const sections = computed<Section[]>(() => {
+  const all: Record<string, Record<string, string | false>> = {
+    Schedules: { "/schedules": "Schedules" },
+    Firings: { "/firings": "Firings", "/missed": "Missed", "/dead-letters": "Dead letters", "/backfills": "Backfills" },
+    Workers: { "/workers": "Workers" },
+    Cluster: { "/cluster": !isBound() && "Nodes", "/audit": "Audit", "/verify": "Verify" },
+    Settings: {
+      "/settings": "General",
+      "/settings/maintenance": "Maintenance",
+      "/settings/recipients": "Recipients",
+      "/settings/secrets": "Secrets",
+      "/settings/calendars": "Calendars",
+      "/settings/namespaces": "Namespaces",
+      "/settings/tokens": can("admin") && "Tokens",
+    },
+  };
+  return Object.entries(all).map(([title, pages]) => ({
+    title,
+    pages: Object.entries(pages).flatMap(([path, title]) => (title ? { path, title } : [])),
+  }));
+});
+
+export const currentSection = computed(() => {
+  // `/queues` is another address of the page Workers.
+  const first = parts.value[0] === "queues" ? "/workers" : `/${parts.value[0]}`;
+  return sections.value.find(({ pages }) => pages.some((page) => page.path === first));
+});
+
+/** The pages beside the current one. Empty if it is alone in its section, or shows one schedule or firing. */
+export const tabs = computed(() => {
+  const pages = currentSection.value?.pages ?? [];
+  return pages.length > 1 && pages.some((page) => page.path === path.value) ? pages : [];
+});

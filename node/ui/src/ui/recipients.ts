@@ -1,0 +1,33 @@
+/** Texts about the recipients of messages. */
+
+import type { Api } from "../api/client";
+
+export const CHANNELS = { slack: "Slack", pagerduty: "PagerDuty", webhook: "a webhook" };
+
+/** The occasions for a message, by their names in the API. */
+export const EVENTS: Record<string, string> = {
+  failed: "it fails",
+  recovered: "it recovers",
+  missing: "a success is missing",
+  slow: "it is slow",
+  late: "it is late",
+  skipped: "a time is skipped",
+};
+export const DEFAULT_EVENTS = ["failed", "recovered", "missing"];
+
+/** Returns the addresses and the channels, without their URLs and keys. */
+export function recipientsOf(notify: Api["Notify"]): string[] {
+  const channels = (Object.keys(CHANNELS) as (keyof typeof CHANNELS)[]).flatMap((channel) => {
+    const secret = notify.secrets?.[channel];
+    if (secret) return `${CHANNELS[channel]} (secret ${secret})`;
+    return notify[channel] ? CHANNELS[channel] : [];
+  });
+  return [...(notify.email ?? []), ...channels];
+}
+
+/** `if it fails 3 times in a row, or it recovers`. */
+export function occasionsOf({ on, after_failures: failures }: Api["Notify"]): string {
+  const text = (event: string) =>
+    event === "failed" && failures && failures > 1 ? `it fails ${failures} times in a row` : (EVENTS[event] ?? event);
+  return `if ${(on ?? DEFAULT_EVENTS).map(text).join(", or ")}`;
+}

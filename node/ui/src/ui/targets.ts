@@ -1,0 +1,21 @@
+/** The kinds of targets. Each has an icon with its name. */
+
+import type { Api } from "../api/client";
+
+export const TARGETS = { command: "Command", webhook: "Webhook", queue: "Queue", ping: "Ping", backup: "Backup" };
+export type TargetKind = keyof typeof TARGETS;
+
+export const kindOf = (target: Api["Target"] | undefined): TargetKind =>
+  (Object.keys(TARGETS) as TargetKind[]).find((kind) => target?.[kind]) ?? "command";
+
+/** Returns what a target does, in one line. */
+export function targetText({ command, webhook, queue, backup }: Api["Target"]): string {
+  if (command) return command.run;
+  if (webhook) return `${webhook.method ?? "POST"} ${webhook.url}`;
+  if (queue) return queue.handler ? `Handler ${queue.handler} in the queue ${queue.name}` : `Queue ${queue.name}`;
+  return backup ? `Backup of the cluster to ${backup.to}` : "A job that runs elsewhere, and reports with a ping";
+}
+
+/** Returns the follow-ups of a result as a list. */
+export const actionsOf = (action: Api["Action"] | null | undefined): Api["Action"][] =>
+  action ? (action.all ?? [action]) : [];

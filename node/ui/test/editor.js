@@ -1,0 +1,188 @@
+/** The editor: schedules are created without JSON, and an edit changes nothing else. */
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { waitFor } from "./cluster.js";
+import { violations } from "./inspect.js";
+import { cluster, confirm, dialog, find, press, receiver, withPage } from "./session.js";
+
+const LIMIT = { timeout: 120_000 };
+
+const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
+const callOf = (what, isWanted) => waitFor(what, () => receiver.calls.find(isWanted));
+
+/** Returns a function that tells how often the user has clicked. A choice from a list needs no click in a test. */
+async function countClicks(page) {
+  await page.evaluate(() => {
+    globalThis.clicks = 0;
+    addEventListener("mousedown", () => globalThis.clicks++, true);
+  });
+  return () => page.evaluate(() => globalThis.clicks);
+}
+
+test("a command with a secret, retries and a Slack recipient is created in the form", LIMIT, () =>
+  withPage({ path: "", allowed: /422|400/ }, async (page) => {
+    const clicks = await countClicks(page);
+    await press(page, "New schedule");
+    await field(page, "Name").fill("forms/dump");
+    await field(page, "Command line").fill("printf %s $PGPASSWORD | wc -c");
+    await press(page, "Add variable");
+    await field(page, "Variable 1: name").fill("PGPASSWORD");
+    await field(page, "Variable 1: source").selectOption("New secret …");
+    const secret = page.getByRole("dialog", { name: "New secret" });
+    await secret.getByLabel("Name").fill("forms.db");
+    await secret.getByLabel("Value", { exact: true }).fill("correct-horse");
+    await press(secret, "Save");
+    await secret.waitFor({ state: "detached" });
+    await field(page, "Attempts").fill("3");
+    await field(page, "These recipients").check();
+    await field(page, "Slack webhook URL").fill(`${receiver.url}/slack`);
+    await press(page, "Send a test message");
+    await dialog(page).getByText("Sent", { exact: true }).waitFor();
+    await callOf("the test message", ({ path }) => path === "/slack");
+    await confirm(page, "Create");
+    assert.equal(await clicks(), 6);
+
+    const { target, retry, notify } = await cluster.get("/v1/schedules/forms/dump");
+    assert.deepEqual([target.command.secret_env, retry.max_attempts], [{ PGPASSWORD: "forms.db" }, 3]);
+    assert.equal(notify.slack, `${receiver.url}/slack`);
+    const { id } = await cluster.api("POST", "/v1/schedules/forms/dump/trigger", {});
+    const output = await waitFor("the output", async () => (await cluster.get(`/v1/firings/${id}`)).attempts[0].output);
+    assert.equal(output.trim(), String("correct-horse".length));
+  }),
+);
+
+test("a webhook with headers and a body is created in the form, and errors are at their fields", LIMIT, () =>
+  withPage({ path: "", allowed: /422|400/ }, async (page) => {
+    const clicks = await countClicks(page);
+    await press(page, "New schedule");
+    await field(page, "Name").fill("forms/db/hook");
+    await field(page, "Webhook").check();
+    await field(page, "URL").fill(`${receiver.url}/form`);
+    await press(page, "Add header");
+    await field(page, "Header 1: name").fill("X-Tenant");
+    await field(page, "Header 1: value").fill("a, b=c");
+    await field(page, "Body").fill("report=daily&format=pdf");
+    await field(page, "Text").check();
+    await press(page, "Create");
+    await dialog(page).locator(":focus[aria-invalid=true][data-pointer='/name']").waitFor();
+    await field(page, "Name").fill("forms/hook");
+    assert.equal(await dialog(page).getByRole("alert").count(), 0);
+    await confirm(page, "Create");
+    // One of them was rejected.
+    assert.equal(await clicks(), 6);
+
+    await cluster.api("POST", "/v1/schedules/forms/hook/trigger", {});
+    const { headers, body } = await callOf("the request", ({ path }) => path === "/form");
+    assert.deepEqual(
+      [headers["x-tenant"], headers["content-type"], body],
+      ["a, b=c", "text/plain", "report=daily&format=pdf"],
+    );
+
+    await press(page, "More actions");
+    await find(page, "menuitem", "Duplicate").click();
+    await dialog(page).getByText("Waits between attempts").click();
+    await field(page, "Longest wait").fill("soon");
+    await dialog(page).getByText("Waits between attempts").click();
+    await press(page, "Create");
+    await dialog(page).locator(":focus[aria-invalid=true][data-pointer='/retry/max']").waitFor();
+    await field(page, "Longest wait").fill("5m");
+    await confirm(page, "Create");
+    const [copy, original] = await Promise.all(
+      ["hook-copy", "hook"].map((name) => cluster.get(`/v1/schedules/forms/${name}`)),
+    );
+    assert.deepEqual([copy.target, copy.payload, copy.retry.max], [original.target, original.payload, "5m"]);
+  }),
+);
+
+test("an edit of the description leaves every other byte of the definition", LIMIT, async () => {
+  const path = "/v1/schedules/forms/bytes";
+  const fields = {
+    description: "Before",
+    labels: { note: "a, $(x) = b" },
+    specs: [
+      { cron: "0 3 1 1 *", time_zone: "Asia/Tokyo", dst_gap: "skip" },
+      { every: "400d", anchor: "2026-01-01T00:00:07.250Z" },
+    ],
+    exclude: [{ calendar: "holidays-de" }],
+    if_excluded: "next_day",
+    target: { command: { run: "echo a\r\necho b ", env: { TEXT: "1\n2", TOKEN: { secret: "billing-hook" } } } },
+    on_failure: [{ schedule: "billing/send-receipts" }, { webhook: { url: `${receiver.url}/ok` } }],
+    notify: {},
+  };
+  const payload = '{"id":1234567890123456789,"price":10.0,"b":null,"2":{},"1":1e2}';
+  await cluster.api("PUT", path, JSON.stringify(fields).replace("{", `{"payload":${payload},`));
+  await cluster.api("POST", `${path}/pause`, { note: "Not a part of the definition" });
+  await withPage({ path: "schedules/forms/bytes" }, async (page, context) => {
+    const stored = async () => {
+      const text = await (await context.request.get(`${path}/revisions?limit=1`)).text();
+      return text.slice(text.indexOf('"definition":'), text.lastIndexOf("}]"));
+    };
+    const edit = async (label, text) => {
+      await press(page, "Edit");
+      if (label === "Payload") await dialog(page).getByText("User, directory").first().click();
+      await field(page, label).fill(text);
+      const [request] = await Promise.all([
+        page.waitForRequest((one) => one.method() === "PATCH"),
+        confirm(page, "Save"),
+      ]);
+      return request.postData();
+    };
+    const before = await stored();
+    assert.ok(before.includes(payload), before);
+    assert.equal(await edit("Description", "After"), '{"description":"After"}');
+    assert.equal(await stored(), before.replace("Before", "After"));
+
+    const other = '{"id":1234567890123456780}';
+    assert.equal(await edit("Payload", other), `{"payload":${other}}`);
+    assert.equal(await stored(), before.replace("Before", "After").replace(payload, other));
+  });
+});
+
+test("the form has every field of the API, and is accessible with all of them", LIMIT, () =>
+  withPage({ allowed: /422|400/ }, async (page) => {
+    const { schemas } = JSON.parse(
+      readFileSync(join(import.meta.dirname, "../../tests/openapi.json"), "utf8"),
+    ).components;
+    const under = (at, ...types) =>
+      types.flatMap((type) => Object.keys(schemas[type].properties).map((name) => `${at}/${name}`));
+    const wanted = [
+      ...under("", "ScheduleDefinition"),
+      ...under("/specs/0", "CronFields", "EveryFields", "AtFields", "RuleFields"),
+      ...under("/exclude/0", "ExcludedCron", "ExcludedDates", "ExcludedCalendar"),
+      ...under("/target", "Target"),
+      ...["Command", "Webhook", "Ping", "Backup"].flatMap((type) => under(`/target/${type.toLowerCase()}`, type)),
+      ...under("/target/queue", "QueueTarget"),
+      ...under("/catch_up", "CatchUpFields"),
+      ...under("/retry", "RetryFields"),
+      ...under("/notify", "Notify"),
+      ...under("/on_failure", "Action"),
+    ];
+    const seen = [];
+    const look = async () => {
+      const pointers = await page.locator("[data-pointer]").evaluateAll((all) => all.map((one) => one.dataset.pointer));
+      seen.push(...pointers.join(" ").split(" "));
+    };
+    const choose = async (label, ...options) => {
+      for (const option of options) await field(page, label).selectOption(option).then(look);
+    };
+    await press(page, "New schedule");
+    await field(page, "These recipients").check();
+    await page.locator("details").evaluateAll((all) => all.map((one) => one.toggleAttribute("open", true)));
+    for (const name of ["exclusion", "variable", "follow-up of a success", "follow-up of a failure"])
+      await press(page, `Add ${name}`);
+    assert.deepEqual(await violations(page), []);
+    await choose("Rule", "Interval", "Once", "Recurrence", "Cron");
+    await choose("Not at", "Dates", "Cron", "Calendar");
+    await choose("After a failure", "Call a webhook", "Run a command", "Fill a queue", "Run a schedule");
+    await press(page, "Add follow-up of a failure");
+    for (const name of ["Webhook", "Queue", "Ping", "Backup", "After other schedules", "A period begins at …"])
+      await find(page, "radio", name, { exact: true }).check().then(look);
+    assert.deepEqual(
+      wanted.filter((pointer) => !seen.some((one) => `${one}/`.startsWith(`${pointer}/`))),
+      [],
+    );
+  }),
+);
