@@ -12,6 +12,7 @@
 #   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
 #   make test-deploy  test the packages, image and manifests, and against real servers; says what it skips; parts need root
 #   make test-keycloak  sign in at a real Keycloak, in a browser and on the command line; KEYCLOAK=directory; needs Java
+#   make screenshots  write pictures of the dashboard with 60 schedules to target/screens
 #   make bench        benchmark three processes of the release build; also writes target/bench.json
 #   make bench-peers  run the same loads against Campanile and NATS; NATS=path names nats-server 2.14 or newer; needs Go
 #   make sim          simulate 200 clusters with random faults; SEED=7 runs one of them, TRACE=1 prints its events
@@ -19,7 +20,7 @@
 #   make soak         simulate 60 days of three nodes and 1,000 schedules without faults
 #   make model        compare replicas of the state machine that apply one log in different batches, for RUNS seeds
 #   make mutants      enable known bugs one at a time; each must violate its expected invariant within 200 seeds
-#   make newcomer     do the eight first tasks of a new user with documented commands; also needs curl and Python 3
+#   make newcomer     do the first tasks of a new user with documented commands; also needs curl and Python 3
 #   make operate      grow, restart, renew, lose and restore a cluster with TLS while 100 schedules run; also needs Python 3
 #   make fuzz-api     send random requests to the API for five minutes; installs schemathesis from PyPI
 #   make crash-tests  kill nodes KILLS times, cut the power of the log CUTS times; the latter needs root and loop devices
@@ -29,7 +30,7 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy test-keycloak bench bench-peers sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy test-keycloak screenshots bench bench-peers sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -135,6 +136,10 @@ test-keycloak: test-setup ui
 	@[ -x "$(KEYCLOAK)/bin/kc.sh" ] || { echo "error: name an unpacked Keycloak: make test-keycloak KEYCLOAK=/path" >&2; exit 2; }
 	@$(CARGO) build --workspace --locked --bin campanile
 	KEYCLOAK="$(abspath $(KEYCLOAK))" node --test --test-reporter=spec node/ui/test/sign-in.test.js
+
+screenshots: test-setup ui
+	@$(CARGO) build --workspace --locked --bin campanile
+	node node/ui/test/screenshots/take.js
 
 # Built only if it is older than its sources, because a build of one package can recompile what `make test` has built.
 target/debug/campanile: $(shell find core storage raft node -path '*/src/*.rs')

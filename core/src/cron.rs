@@ -116,6 +116,11 @@ impl Cron {
         search::prev(self.parsed.as_ref(), before)
     }
 
+    /// Returns the skipped local time for which `second` is scheduled, if any.
+    pub(crate) fn skipped_wall(&self, second: i64) -> Option<wall::LocalTime> {
+        search::LocalPattern::skipped_wall(self.parsed.as_ref(), second)
+    }
+
     /// Returns the number of scheduled times in (`after`, `until`]. The work grows with the number of months, not of times.
     #[must_use]
     pub fn count(&self, after: Timestamp, until: Timestamp) -> u64 {

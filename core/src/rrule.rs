@@ -27,6 +27,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cron::search::LocalPattern;
+use crate::cron::wall::LocalTime;
 use crate::cron::{CronError, CronWarning, DstGap, DstOverlap, Occurrence, SecondSet};
 use crate::time::Timestamp;
 
@@ -93,6 +95,11 @@ impl Rule {
     #[must_use]
     pub fn prev(&self, before: Timestamp) -> Option<Occurrence> {
         self.walls.prev(before)
+    }
+
+    /// Returns the skipped local time for which `second` is scheduled, if any.
+    pub(crate) fn skipped_wall(&self, second: i64) -> Option<LocalTime> {
+        self.walls.skipped_wall(second)
     }
 
     /// Returns the number of scheduled times in (`after`, `until`]. The work grows with the number of years, not of times.

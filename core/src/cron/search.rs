@@ -61,6 +61,15 @@ pub(crate) trait LocalPattern {
         self.first_within(gap.clone())?;
         Some(if self.contains(gap.end) { DstEffect::Normal } else { DstEffect::MovedFromGap })
     }
+
+    /// Returns the skipped local time for which `second` is scheduled, if it is the first second after a gap.
+    fn skipped_wall(&self, second: i64) -> Option<LocalTime> {
+        let segment = self.zone().segment_at(second);
+        if second != segment.start() || self.gap_effect(&segment)? != DstEffect::MovedFromGap {
+            return None;
+        }
+        self.first_within(segment.opened?.gap()?)
+    }
 }
 
 /// Two days, in seconds. This is more than any zone offset, so an earlier offset period cannot contain a match this far away.

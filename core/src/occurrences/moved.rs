@@ -62,7 +62,8 @@ impl Mover {
         if !self.part.covers(at) || !(FIRST + margin..LAST - margin).contains(&second) {
             return None;
         }
-        let local = second + self.zone.offset_at(second);
+        let skipped = self.part.source.skipped_wall(second);
+        let local = skipped.map_or_else(|| second + self.zone.offset_at(second), |wall| wall.0);
         let on_day = |day| self.zone.first_second(LocalTime(local + day * self.step * DAY));
         let mut times = (1..=MAX_DAYS).map(|day| Timestamp::from_millis(on_day(day) * 1000 + millis));
         times.find(|at| !self.part.covers(*at))

@@ -1,5 +1,6 @@
 //! One spec as a source of scheduled times.
 
+use crate::cron::wall::LocalTime;
 use crate::cron::{Cron, CronError, DstEffect, Occurrence, SecondSet};
 use crate::rrule::Rule;
 use crate::spec::Spec;
@@ -46,6 +47,15 @@ impl CompiledSpec {
                 on_grid(*every, *anchor, steps_until(*every, *anchor, last)).map(normal)
             }
             Self::At(at) => (*at < before).then_some(normal(*at)),
+        }
+    }
+
+    /// Returns the skipped local time for which `second` is scheduled, if any.
+    pub(super) fn skipped_wall(&self, second: i64) -> Option<LocalTime> {
+        match self {
+            Self::Cron(cron) => cron.skipped_wall(second),
+            Self::Rule(rule) => rule.skipped_wall(second),
+            Self::Every { .. } | Self::At(_) => None,
         }
     }
 

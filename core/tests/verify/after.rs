@@ -51,8 +51,11 @@ fn a_second_start_an_early_one_and_a_missing_one_are_found() {
     *firing = None;
     assert_eq!(kinds(&never), [ViolationKind::Missing]);
     let mut early = valid;
-    let Event::Joined { missing, period, .. } = &mut early[first].1.event else { unreachable!() };
-    missing.clear();
-    period.from = s(5);
-    assert_eq!(kinds(&early), [ViolationKind::Phantom]);
+    for place in [first, last] {
+        let Event::Joined { missing, period, .. } = &mut early[place].1.event else { unreachable!() };
+        missing.clear();
+        // The ledger must hold the whole period.
+        period.from = s(5);
+    }
+    assert_eq!(kinds(&early), [ViolationKind::Phantom, ViolationKind::Doubled]);
 }

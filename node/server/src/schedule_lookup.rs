@@ -1,7 +1,7 @@
 //! Selects schedules for a request, in the current state or an earlier one: the filter of a list, and the problem for an
 //! unknown name.
 
-use campanile_core::definition::{Definition, ScheduleName};
+use campanile_core::definition::{Definition, ScheduleName, Target};
 use campanile_core::schedule::ScheduleState;
 use campanile_core::spec::Spec;
 use regex::{Regex, RegexBuilder};
@@ -14,6 +14,19 @@ use campanile_api::schedule::state_name;
 /// Maximum length of a search text, in characters.
 const MAX_SEARCH: usize = 256;
 
+/// The kinds of targets, by their API names.
+pub const TARGETS: [&str; 5] = ["webhook", "queue", "command", "ping", "backup"];
+
+const fn target_name(target: &Target) -> &'static str {
+    match target {
+        Target::Webhook(_) => "webhook",
+        Target::Queue(_) => "queue",
+        Target::Command(_) => "command",
+        Target::Ping(..) => "ping",
+        Target::Backup(..) => "backup",
+    }
+}
+
 /// Filter, order and page of a list of schedules.
 #[derive(Debug, Clone)]
 pub struct ScheduleFilter {
@@ -25,6 +38,8 @@ pub struct ScheduleFilter {
     pub state: Option<String>,
     /// Only schedules with this condition. Ignored for an earlier time.
     pub status: Option<Condition>,
+    /// Only schedules with this kind of target, one of [`TARGETS`].
+    pub target: Option<&'static str>,
     /// Only schedules with this text in the name, display name, description, labels or time zone.
     pub q: Option<TextSearch>,
     /// The order.
@@ -94,6 +109,7 @@ impl ScheduleFilter {
                 .is_some_and(|found| value.as_deref().is_none_or(|wanted| **found == *wanted))
         };
         self.state.as_deref().is_none_or(|wanted| state_name(state) == wanted)
+            && self.target.is_none_or(|wanted| target_name(&definition.target) == wanted)
             && self.labels.iter().all(has)
             && self.q.as_ref().is_none_or(|wanted| {
                 let labels = about.labels.iter().flat_map(|(key, value)| [&**key, &**value]);

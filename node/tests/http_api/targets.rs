@@ -130,7 +130,10 @@ async fn a_secret_that_is_named_must_exist() {
         let errors = response.body["errors"].as_array().unwrap();
         let pointers: Vec<&Value> = errors.iter().map(|error| &error["pointer"]).collect();
         assert_eq!(pointers, ["/target/webhook/secret_ref", "/on_failure/webhook/secret_ref"], "{path}");
-        assert_eq!(errors[0]["hint"], "create the secret first: PUT /v1/secrets/hook");
+        assert_eq!(
+            errors[0]["hint"],
+            "create the secret first: `campanile secret put hook`, or PUT /v1/secrets/hook"
+        );
     }
     assert_eq!(api.log.committed(), 0);
     let put = PutSecret {

@@ -1,7 +1,9 @@
 //! What a namespace owns, its limits, maintenance, `after` and moved days over HTTP, and bad input for each.
 
+use axum::Extension;
 use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
+use campanile_server::http::ClientAddress;
 use serde_json::{Value, json};
 
 use crate::access::authenticator;
@@ -11,6 +13,12 @@ async fn send(api: &Api, user: &str, request: &str, body: &Value) -> Response {
     let (method, path) = request.split_once(' ').unwrap();
     let body = if body.is_null() { String::new() } else { body.to_string() };
     api.send(method, path, &[("authorization", &format!("Bearer {user}"))], &body).await
+}
+
+/// Gives requests an address, so that they enter the audit log.
+fn audited(mut api: Api) -> Api {
+    api.router = api.router.layer(Extension(ClientAddress([192, 0, 2, 7].into())));
+    api
 }
 
 /// Returns a schedule of every minute with these fields.
@@ -26,7 +34,7 @@ fn names(response: &Response) -> Vec<&str> {
 
 #[tokio::test]
 async fn a_team_uses_what_has_its_prefix_and_nothing_of_others() {
-    let api = Api::with_authenticator(authenticator());
+    let api = audited(Api::with_authenticator(authenticator()));
     for team in ["a", "z"] {
         for (request, body) in [
             (format!("PUT /v1/schedules/{team}/first"), minutely()),
@@ -173,6 +181,10 @@ async fn a_schedule_with_every_new_field_can_be_sent_back_unchanged() {
     ] {
         let stored = api.put("/v1/schedules/a/b", &with(&fields)).await;
         assert!(stored.status.is_success(), "{}", stored.text);
+        for kind in ["webhook", "command", "ping", "backup"] {
+            let listed = api.get(&format!("/v1/schedules?target={kind}")).await;
+            assert_eq!(names(&listed).len(), usize::from(fields["target"][kind].is_object()), "{kind}");
+        }
         assert_eq!(
             api.put("/v1/schedules/a/b", &stored.body).await.body["revision"],
             stored.body["revision"]
@@ -182,7 +194,7 @@ async fn a_schedule_with_every_new_field_can_be_sent_back_unchanged() {
 
 #[tokio::test]
 async fn bad_input_names_its_field_and_changes_nothing() {
-    let api = Api::leader();
+    let api = audited(Api::leader());
     let until = "2026-12-02T00:00:00Z";
     let schedules = [
         (
@@ -198,7 +210,6 @@ async fn bad_input_names_its_field_and_changes_nothing() {
         (json!({"expect_duration": "0s"}), "/expect_duration"),
         (json!({"after": ["x"]}), "/specs"),
         (json!({"specs": [], "after": ["x", "x"]}), "/after"),
-        (json!({"specs": [], "after": ["b"]}), "/after"),
         (json!({"specs": [], "after": ["x"], "period": {"cron": "61 * * * *"}}), "/period"),
         (json!({"period": {"every": "1h"}}), "/period"),
         (json!({"on_success": vec![json!({"schedule": "x"}); 17]}), "/on_success"),
@@ -230,12 +241,14 @@ async fn bad_input_names_its_field_and_changes_nothing() {
             error["pointer"].as_str().is_some_and(|found| found.starts_with(pointer)) && error["hint"] != "";
         assert!(response.status == 422 && is_named, "{body}: {}", response.text);
     }
+    let cycle = api.put("/v1/schedules/a/b", &with(&json!({"specs": [], "after": ["b"]}))).await;
+    assert!(cycle.status == 422 && cycle.text.contains("a/b -> a/b; remove one"), "{}", cycle.text);
     assert_eq!(api.get("/v1/audit").await.body["items"], json!([]));
 }
 
 #[tokio::test]
 async fn a_patch_changes_only_its_fields_and_the_status_has_recent_and_missing_results() {
-    let api = Api::leader();
+    let api = audited(Api::leader());
     api.put("/v1/schedules/a/b", &with(&json!({"payload": {"old": 1}, "expect_success_within": "90s"})))
         .await;
     api.put("/v1/schedules/a/other", &with(&json!({"specs": []}))).await;

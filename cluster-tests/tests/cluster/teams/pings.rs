@@ -17,7 +17,7 @@ async fn pings_become_firings_and_a_missing_one_fails() {
     let api = cluster.api(leader % 3 + 1);
     for (name, grace) in [("reports", "1m"), ("silent", "1s")] {
         let specs =
-            json!([{"at": timestamp_text(now() + Span::from_secs(1))}, {"at": "2099-01-01T00:00:00Z"}]);
+            json!([{"at": timestamp_text(now() + Span::from_secs(3))}, {"at": "2099-01-01T00:00:00Z"}]);
         put(
             &api,
             &format!("/v1/schedules/shop/{name}"),

@@ -6,7 +6,7 @@ use super::as_of;
 use crate::http::App;
 use crate::http::query::QueryParams;
 use crate::http::response::{ApiResult, read_state, search_ledger};
-use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder, TextSearch};
+use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder, TARGETS, TextSearch};
 use crate::service::schedule_view::add_recent;
 use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::overview::CONDITIONS;
@@ -23,6 +23,7 @@ use campanile_api::schedule::{STATES, Schedule};
         ("state" = Option<String>, Query, description = "`active`, `paused`, `errored` or `finished`."),
         ("status" = Option<String>, Query, description = "`failing`, `late`, `running`, `paused`, `waiting` or `missing`. Cannot be combined \
             with `as_of`."),
+        ("target" = Option<String>, Query, description = "`webhook`, `queue`, `command`, `ping` or `backup`."),
         ("q" = Option<String>, Query, description = "Part of a name, description, label or time zone, in any case. At most 256 characters."),
         ("recent" = Option<bool>, Query, description = "`true` adds the last results, as `status.recent`."),
         ("sort" = Option<String>, Query, description = "`name` (default), or `next` for those with a next scheduled time."),
@@ -48,6 +49,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         labels: params.all("label").into_iter().map(label).collect(),
         state: params.enum_value("state", &STATES)?.map(str::to_owned),
         status,
+        target: params.enum_value("target", &TARGETS)?,
         q: params.one("q")?.map(|text| TextSearch::of(&text)).transpose()?,
         sort: if sort == Some("next") { ScheduleOrder::Next } else { ScheduleOrder::Name },
         limit: params.limit()?,

@@ -1,7 +1,7 @@
 /** The schedules that write backups of the cluster, with the age of their last one. */
 
 import { useState } from "preact/hooks";
-import { type Api, get } from "../../api/client";
+import { type Api, getPages } from "../../api/client";
 import { nameOf } from "../../api/names";
 import { useLoad } from "../../load";
 import { scheduleHref } from "../../router";
@@ -37,13 +37,7 @@ const COLUMNS: Column<Api["Schedule"]>[] = [
   { title: "Keeps", class: "number", cell: ({ target }) => target.backup?.keep },
 ];
 
-/** The API has no filter for targets. Of more than 1,000 schedules, only those that say "backup" are searched. */
-async function load(signal: AbortSignal) {
-  const page = (q?: string) => get<Api["Page_Schedule"]>("/v1/schedules", { q, limit: 1_000 }, signal);
-  const first = await page();
-  const { items } = first.next_page_token ? await page("backup") : first;
-  return { items: items.filter(({ target }) => target.backup), isComplete: !first.next_page_token };
-}
+const load = (signal: AbortSignal) => getPages<Api["Schedule"]>("/v1/schedules", { target: "backup" }, signal, 100);
 
 export function Backups() {
   const list = useLoad("backups", load, 60_000);
@@ -55,9 +49,6 @@ export function Backups() {
   );
   return (
     <Card title="Backups" actions={create}>
-      {list.data?.isComplete === false && (
-        <p class="about">Only schedules with "backup" in a name, description or label.</p>
-      )}
       <Show of={list}>
         {({ items }) => (
           <Table label="Backups" items={items} keyOf={nameOf} columns={COLUMNS}>
