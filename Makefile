@@ -20,7 +20,7 @@
 #   make soak         simulate 60 days of three nodes and 1,000 schedules without faults
 #   make model        compare replicas of the state machine that apply one log in different batches, for RUNS seeds
 #   make mutants      enable known bugs one at a time; each must violate its expected invariant within 200 seeds
-#   make newcomer     do the first tasks of a new user with documented commands; also needs curl and Python 3
+#   make newcomer     do the first tasks of a new user with documented commands; also needs curl, Python 3 and Node.js
 #   make operate      grow, restart, renew, lose and restore a cluster with TLS while 100 schedules run; also needs Python 3
 #   make fuzz-api     send random requests to the API for five minutes; installs schemathesis from PyPI
 #   make crash-tests  kill nodes KILLS times, cut the power of the log CUTS times; the latter needs root and loop devices

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Does what a new user does in the first days, on this machine: eleven tasks, with documented commands only.
+# Does what a new user does in the first days, on this machine: twelve tasks, with documented commands only.
 #
 #     run.sh PATH_OF_CAMPANILE
 #
@@ -27,6 +27,7 @@ mkdir tools
 for tool in $TOOLS; do ln -s "$(command -v "$tool")" tools/; done
 usual_path=$PATH PATH=$work/tools
 unset "${!CAMPANILE_@}"
+export XDG_CONFIG_HOME=$work/config
 
 # Runs a command of the program, and counts it.
 campanile() {
@@ -92,6 +93,15 @@ task() { # TITLE
     fi
     : > commands
     title=$1 begun=$SECONDS number=$((number + 1))
+}
+
+# Does what a user does in a browser during `campanile login`.
+confirm_sign_in() { # URL USER
+    local browse=(curl -fsSL --cookie cookies --cookie-jar cookies --output page --write-out '%{url_effective}') form
+    "${browse[@]}" "$1" > output
+    [[ $(< page) =~ name=\"xsrf\"\ value=\"([^\"]*) ]]
+    form=$("${browse[@]}" "${1%\?*}" --data "${1#*\?}&confirm=yes&xsrf=${BASH_REMATCH[1]}")
+    "${browse[@]}" "$form" --data "username=$2" > output
 }
 
 # Prints the first of ten free ports.
@@ -247,8 +257,40 @@ echo "hunter2-$RANDOM" > password
     see 'has no access*' secret put other.db -f password
     see 'reached its limit' schedule create shop/more --manual --command true
 )
+
+task "a sign-in at a provider, and two clusters"
+echo "client-$RANDOM-$RANDOM" > oidc.secret
+PATH=$usual_path node "$here/../../node/ui/test/serve-provider.js" "$(< oidc.secret)" > provider.log 2>&1 &
+processes+=($!)
+eventually grep -q ^http provider.log
+cat >> cluster.toml <<END
+[oidc]
+issuer = "$(grep ^http provider.log)"
+client_id = "campanile"
+client_secret_file = "oidc.secret"
+user_claim = "email"
+roles = [{ claim = "groups", value = "shop", scopes = ["write"], namespaces = ["shop"] }]
+END
+for node in 1 2 3; do
+    kill "${nodes[node]}"
+    wait "${nodes[node]}" || true
+    start_node $node
+    exits 0 campanile health --wait 60s
+done
+cluster=$CAMPANILE_ENDPOINT
+unset CAMPANILE_TOKEN_FILE CAMPANILE_ENDPOINT
+campanile login --context production --endpoint "$cluster" &> login.log &
+login=$!
+eventually grep -q 'browser: http' login.log
+confirm_sign_in "$(grep -o 'http://localhost[^ ]*' login.log)" ada
+wait $login
+see 'oidc:ada@example.com' whoami
+exits 0 campanile schedule trigger shop/dump --wait
+exits 0 campanile context put laptop --endpoint "$dev_node"
+see 'default/hello' schedule ls -n default --context laptop
+exits 0 campanile logout
+exits 0 campanile context unset
 kill "${nodes[@]}"
-unset CAMPANILE_TOKEN_FILE
 export CAMPANILE_ENDPOINT=$dev_node
 
 task "notifications, a job on every machine, follow-up jobs"
