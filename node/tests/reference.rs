@@ -361,8 +361,14 @@ fn fields(body: &mut String, schema: &Value) {
     }
 }
 
-/// Runs one firing of a queue, because metrics of schedules and queues are missing without one.
+/// Runs one firing of a queue and schedules backups, because some metrics are missing without that.
 fn run_a_job(api: u16) {
+    serve_support::send(
+        api,
+        "PUT",
+        "/v1/schedules/ops/backup",
+        r#"{"specs": [], "target": {"backup": {"to": "/b"}}}"#,
+    );
     let schedule = r#"{"specs": [{"cron": "0 0 1 1 *"}], "target": {"queue": {"name": "batch"}}}"#;
     serve_support::send(api, "PUT", "/v1/schedules/shop/report", schedule);
     serve_support::send(api, "POST", "/v1/schedules/shop/report/trigger", "{}");

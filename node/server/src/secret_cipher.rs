@@ -118,6 +118,12 @@ impl fmt::Debug for SecretCipher {
     }
 }
 
+/// Returns the first 64 bits of the HMAC of a message, with a secret as its key.
+pub(crate) fn short_tag(key: &SecretText, message: &[u8]) -> u64 {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.expose().as_bytes()), message);
+    tag.as_ref().iter().take(8).fold(0, |short, byte| short << 8 | u64::from(*byte))
+}
+
 impl CipherKey {
     fn new(key: &EncryptionKey) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key.0);

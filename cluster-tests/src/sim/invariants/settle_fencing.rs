@@ -47,6 +47,7 @@ impl SettleFencing {
             }
             Event::AttemptEnded { firing, attempt, report, outcome } => {
                 let wrong = match (report, outcome) {
+                    (Some(_), _) if reports_missing_upstream(step, *firing) => None,
                     (Some(_), _) => reported(step, *firing, *attempt),
                     (None, AfterAttempt::Retry { .. }) => ended(step, *firing, row.at, true),
                     // A user, a newer firing or the deletion of the schedule cancelled it.
@@ -110,6 +111,13 @@ fn reported(step: &CommittedEntry<'_>, firing: FiringId, attempt: AttemptNumber)
     let senders: Vec<_> = settles.iter().filter(|it| it.firing == firing).map(|it| it.attempt).collect();
     (!senders.contains(&attempt))
         .then(|| format!("attempt {attempt} of {firing:?} was ended by a report of {senders:?}"))
+}
+
+/// Returns true if this entry has created the firing only to report that a schedule of `after` did not succeed.
+fn reports_missing_upstream(step: &CommittedEntry<'_>, id: FiringId) -> bool {
+    step.rows.iter().any(|row| {
+        matches!(&row.event, Event::Joined { firing, missing, .. } if *firing == Some(id) && !missing.is_empty())
+    })
 }
 
 /// Returns what is wrong with an expired lease or deadline.

@@ -53,6 +53,7 @@ impl Secrets {
             });
         }
         let mut keys: Vec<&str> = names.keys().map(|(_, key, _)| key.as_str()).collect();
+        keys.sort_unstable();
         keys.dedup();
         if !moves && !keys.is_empty() {
             let note = io.paint("36", "note:");

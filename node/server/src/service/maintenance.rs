@@ -12,6 +12,7 @@ use super::named_resource::WrittenResource;
 use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
 use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
+use campanile_api::problem::{Code, FieldError, Problem};
 
 impl Service {
     /// Returns the windows of a kind that can select a schedule of these namespaces.
@@ -50,7 +51,9 @@ impl Service {
             let window = machine.windows().get(kind, name)?;
             Some((Maintenance::of(window, self.now().max(machine.clock())), window.updated_index))
         };
-        self.write_named(caller, (kind.as_str(), name), Operation::PutMaintenance(command), show).await
+        let written =
+            self.write_named(caller, (kind.as_str(), name), Operation::PutMaintenance(command), show);
+        written.await.map_err(at_until)
     }
 
     /// Deletes a window.
@@ -65,5 +68,17 @@ impl Service {
         self.propose_named(caller, (kind.as_str(), name), Operation::DeleteMaintenance(command))
             .await
             .map(drop)
+    }
+}
+
+/// Names the field of a rejection. The log checks only the end, because that depends on its time.
+fn at_until(error: WriteError) -> WriteError {
+    match error {
+        WriteError::Problem(problem) if problem.code == Code::InvalidSchedule => {
+            let (pointer, hint) = ("/until".into(), "choose another end".into());
+            let error = FieldError { pointer, detail: problem.detail, hint, column: None };
+            Problem::validation(problem.code, vec![error]).into()
+        }
+        other => other,
     }
 }

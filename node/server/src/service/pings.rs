@@ -17,13 +17,13 @@ use campanile_core::schedule::Schedule;
 use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 use campanile_raft::runtime;
-use ring::hmac;
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout_at};
 
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
 use crate::schedule_lookup::schedule_not_found;
+use crate::secret_cipher;
 use campanile_api::lease_id::LeaseId;
 use campanile_api::ledger::hex;
 use campanile_api::output::last_lines;
@@ -177,6 +177,5 @@ fn key_name(schedule: &ScheduleName) -> String {
 }
 
 fn uuid(uid: ScheduleUid, key: &SecretText) -> u128 {
-    let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.expose().as_bytes()), &uid.0.to_be_bytes());
-    mac.as_ref()[..8].iter().fold(u128::from(uid.0), |uuid, byte| uuid << 8 | u128::from(*byte))
+    u128::from(uid.0) << 64 | u128::from(secret_cipher::short_tag(key, &uid.0.to_be_bytes()))
 }

@@ -53,7 +53,7 @@ fn a_secret_is_put_from_standard_input_without_its_newline() {
     assert_eq!(node.requests().last().unwrap().body, json!({"secret": TEXT, "keep_previous": "2d"}));
     let sent = node.requests().len();
     for bad in
-        [String::new(), "\n".into(), format!("{TEXT}\n{TEXT}\n"), format!("{TEXT}\n\n"), TEXT.repeat(200)]
+        [String::new(), "\n".into(), format!("{TEXT}\n{TEXT}\n"), format!("{TEXT}\n\n"), TEXT.repeat(1_000)]
     {
         let ran = put(&bad, &["new"]);
         assert_eq!(ran.exit, ExitStatus::Usage, "{}", ran.err);

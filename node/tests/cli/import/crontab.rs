@@ -209,7 +209,6 @@ fn variables_that_do_not_work_as_in_cron_are_reported() {
         [
             "2 MAILTO is empty: nobody gets the output, and the recipients of the cluster hear of failures",
             "7 TZ applies to the commands, not to their times",
-            "8 PGPASSWORD can be a secret, and everyone who can read a schedule sees it",
         ]
     );
 }

@@ -76,3 +76,21 @@ fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {
         std::thread::sleep(Duration::from_millis(50));
     }
 }
+
+#[test]
+fn a_password_moves_into_a_secret_only_on_request() {
+    let node = RealNode::start();
+    let import = |more: &[&str]| {
+        let args = [&["import", "crontab", "-", "--endpoint", &node.url], more].concat();
+        cli_reading(&args, "PGPASSWORD=hunter2\n0 1 * * * dump\n0 2 * * * vacuum\n")
+    };
+    let offered = import(&[]);
+    assert!(offered.out.contains("hunter2") && offered.err.contains("add --secrets"), "{offered:?}");
+    let moved = import(&["--secrets", "--apply"]);
+    assert_eq!(moved.exit, ExitStatus::Done, "{}", moved.err);
+    assert!(!format!("{moved:?}{:?}", node.schedules()).contains("hunter2"));
+    assert_eq!(node.run(&["secret", "ls", "-o", "name"]).out, "default.dump.pgpassword\n");
+    for schedule in node.schedules() {
+        assert_eq!(schedule["target"]["command"]["secret_env"]["PGPASSWORD"], "default.dump.pgpassword");
+    }
+}
