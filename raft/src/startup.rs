@@ -251,7 +251,7 @@ async fn run(
     )
     .on(Local::of(&options.clock, node))
     .with_max_format(options.speaks);
-    let raft = Raft::new(node, Arc::new(config), links, LogAdapter::new(log.clone()), applier)
+    let raft = Box::pin(Raft::new(node, Arc::new(config), links, LogAdapter::new(log.clone()), applier))
         .await
         .map_err(|error| StartError::Consensus(error.to_string()))?;
     // openraft publishes the membership before it handles the first request. Until then, this node would tell a peer with

@@ -226,10 +226,15 @@ export function Axis({ range, now, width }: { range: Range; now: number; width: 
   const length = range.to - range.from;
   const { times } = ticks(range, width);
   const place = (at: number) => ({ left: `${((at - range.from) / length) * 100}%` });
+  /** A label must not touch `now` or an edge. */
+  const hasRoom = (at: number) => {
+    const [half, distance] = [clock(at) === "00:00" ? 50 : 20, (other: number) => (Math.abs(at - other) / length) * width];
+    return distance(now) >= half + 22 && Math.min(distance(range.from), distance(range.to)) >= half;
+  };
   return (
     <div class="axis" aria-hidden="true">
-      {times.map((at) => (
-        <span key={at} class={(Math.abs(at - now) / length) * width < (clock(at) === "00:00" ? 72 : 42) ? "near-now" : ""} style={place(at)}>
+      {times.filter(hasRoom).map((at) => (
+        <span key={at} style={place(at)}>
           {clock(at) === "00:00" ? day(at) : clock(at)}
         </span>
       ))}

@@ -19,7 +19,10 @@ const PAGES = {
   editor: ["schedules/ops/backup-database", "Edit"],
   firing: [`firings/${status.last.firing}`],
   firings: ["firings"],
+  "dead-letters": ["dead-letters"],
   workers: ["workers"],
+  cluster: ["cluster"],
+  secrets: ["settings/secrets"],
   maintenance: ["settings/maintenance"],
 };
 
@@ -40,6 +43,8 @@ for (const [name, [path, button]] of Object.entries(PAGES)) {
     await page.waitForTimeout(2_000);
     for (const colorScheme of ["light", "dark"]) {
       await page.emulateMedia({ colorScheme });
+      // The charts are drawn again.
+      await page.waitForTimeout(300);
       await page.screenshot({ path: join(SCREENS, `${name}-${colorScheme}-${width}.png`) });
     }
   }
