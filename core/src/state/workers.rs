@@ -40,7 +40,8 @@ impl MachineState {
 
     /// Returns the number of firings that a scheduled time of the schedule creates. `None` if it must wait for
     /// the list of its workers.
-    pub(crate) fn firings_per_time(&self, schedule: &Schedule) -> Option<usize> {
+    #[must_use]
+    pub fn firings_per_time(&self, schedule: &Schedule) -> Option<usize> {
         if !schedule.definition.target.is_for_every_worker() {
             return Some(1);
         }

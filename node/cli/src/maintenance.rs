@@ -102,7 +102,8 @@ pub(super) async fn run(
             })
         }
         MaintenanceCommand::Rm { names } => {
-            let all = client.send(&ApiRequest::get(&list)).await?.body;
+            // A cluster has fewer than that.
+            let all = client.send(&ApiRequest::get(&list).query("limit", "1000")).await?.body;
             let exists = |name: &String| {
                 all["items"].as_array().into_iter().flatten().any(|window| window["name"] == **name)
             };

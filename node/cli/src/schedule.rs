@@ -23,7 +23,7 @@ static SCHEDULES: TableSpec = TableSpec {
     plural: "schedules",
     columns: &[
         Column { title: "NAME", format: name_of },
-        Column { title: "STATE", format: |schedule| field(schedule, "/status/state") },
+        Column { title: "STATE", format: state },
         Column { title: "NEXT {zone}", format: next_run },
         Column { title: "LAST {zone}", format: |schedule| field(schedule, "/status/last/scheduled_at") },
         Column { title: "RESULT", format: result },
@@ -346,4 +346,10 @@ fn resume_body(catch_up: Option<bool>) -> Value {
 /// Posts an action, and returns the schedule after it.
 async fn act(client: &Client, name: &ScheduleName, verb: &str, body: Value) -> Result<Value, CliError> {
     Ok(client.send(&ApiRequest::post(format!("{}/{verb}", path_of(name)), body)).await?.body)
+}
+
+/// Returns the state, and says if a freeze holds the schedule.
+fn state(schedule: &Value) -> String {
+    let freeze = if schedule["status"]["freeze"].is_object() { ", frozen" } else { "" };
+    field(schedule, "/status/state") + freeze
 }

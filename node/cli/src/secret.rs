@@ -141,7 +141,15 @@ fn read(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
         line if line.starts_with("whsec_") && line.contains(['\n', '\r']) => {
             Err(wrong("has more than one line"))
         }
-        line => Ok(line.to_owned()),
+        line => {
+            if line.ends_with(char::is_whitespace) {
+                let word = io.paint("33", "warning:");
+                io.message(&format!(
+                    "{word} {shown} ends with a space or an empty line, which is part of the secret"
+                ));
+            }
+            Ok(line.to_owned())
+        }
     }
 }
 

@@ -16,8 +16,10 @@ mod past_firings;
 #[path = "../ports/mod.rs"]
 mod ports;
 mod process;
+mod real_node;
 mod remove;
 mod schedule;
+mod teams;
 mod timers;
 mod tls;
 mod verify;

@@ -74,6 +74,12 @@ async fn a_team_uses_what_has_its_prefix_and_nothing_of_others() {
             "{list}"
         );
     }
+    for list in ["freezes", "recipients"] {
+        let first = send(&api, "read", &format!("GET /v1/{list}?limit=1"), &Value::Null).await.body;
+        let next = format!("GET /v1/{list}?page_token={}", first["next_page_token"].as_str().unwrap());
+        let rest = send(&api, "read", &next, &Value::Null).await.body["items"].take();
+        assert_eq!([&first["items"][0]["namespace"], &rest[0]["namespace"]], ["a", "z"], "{list}");
+    }
     let until = "2026-12-02T00:00:00Z";
     let backup = with(&json!({"target": {"backup": {"to": "/tmp"}}}));
     for (user, request, body, status) in [

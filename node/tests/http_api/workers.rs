@@ -1,6 +1,7 @@
 //! Tests the list of workers, the labels that a schedule requires, and schedules that run on every worker.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use campanile_core::command::{Operation, UpdateWorkers};
 use campanile_core::definition::{DeliverTo, WorkerSelection};
@@ -70,19 +71,35 @@ async fn the_workers_of_all_nodes_are_listed_in_pages() {
     assert_eq!(other["items"], json!([]));
 }
 
+/// Changes the list of live workers, as the leader does.
+fn update(api: &Api, added: &[&str], removed: &[&str]) {
+    let names = |names: &[&str]| names.iter().map(|name| Arc::from(*name)).collect();
+    let selection =
+        Arc::new(WorkerSelection { deliver: DeliverTo::EveryWorker, ..WorkerSelection::default() });
+    let body =
+        UpdateWorkers { queue: "hosts".into(), selection, added: names(added), removed: names(removed) };
+    let reply = api.log.commit(|_, _| Some(Operation::UpdateWorkers(body)));
+    assert_eq!(reply, Some(Reply::Changed(true)));
+}
+
+#[tokio::test]
+async fn a_trigger_waits_for_the_first_list_of_workers() {
+    let api = Api::leader();
+    put(&api, &json!({"deliver": "every_worker"})).await;
+    let collect = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        update(&api, &["w1"], &[]);
+    };
+    let body = json!({});
+    let (triggered, ()) = tokio::join!(api.post("/v1/schedules/a/b/trigger", &body), collect);
+    assert_eq!(triggered.status, 202, "{}", triggered.text);
+}
+
 #[tokio::test]
 async fn every_worker_gets_a_firing_of_its_own_and_a_rerun_is_for_the_same_worker() {
     let api = Api::leader();
     put(&api, &json!({"deliver": "every_worker"})).await;
-    let selection = WorkerSelection { deliver: DeliverTo::EveryWorker, ..WorkerSelection::default() };
-    let update = |added: &[&str], removed: &[&str]| {
-        let names = |names: &[&str]| names.iter().map(|name| Arc::from(*name)).collect();
-        let (queue, selection) = ("hosts".into(), Arc::new(selection.clone()));
-        let body = UpdateWorkers { queue, selection, added: names(added), removed: names(removed) };
-        let reply = api.log.commit(|_, _| Some(Operation::UpdateWorkers(body)));
-        assert_eq!(reply, Some(Reply::Changed(true)));
-    };
-    update(&["w1", "w2"], &[]);
+    update(&api, &["w1", "w2"], &[]);
     tick(&api);
     assert_eq!(lease(&api, "w3", json!({})).await.len(), 0);
     let leased = lease(&api, "w2", json!({})).await;
@@ -97,7 +114,7 @@ async fn every_worker_gets_a_firing_of_its_own_and_a_rerun_is_for_the_same_worke
     assert_eq!(lease(&api, "w1", json!({})).await.len(), 1, "its own firing");
     assert_eq!(lease(&api, "w2", json!({})).await[0]["firing"], rerun.body["id"]);
 
-    update(&[], &["w1", "w2"]);
+    update(&api, &[], &["w1", "w2"]);
     api.log.pass(Span::from_millis(1));
     let refused = api.post("/v1/schedules/a/b/trigger", &json!({})).await;
     assert_eq!(refused.problem(), (409, "conflict"), "{}", refused.text);

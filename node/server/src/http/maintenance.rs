@@ -10,10 +10,9 @@ use campanile_core::maintenance::MaintenanceKind;
 use super::App;
 use super::body::read_json;
 use super::preconditions::precondition;
-use super::query::NoParams;
+use super::query::{NoParams, QueryParams};
 use super::response::{self, ApiResult, ok};
 use crate::auth::Principal;
-use crate::service::Consistency;
 use crate::service::write::Caller;
 use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
 use campanile_api::object_reader::read;
@@ -32,15 +31,15 @@ pub(super) mod freezes {
     /// Includes planned ones and some that have ended.
     #[utoipa::path(
         get, path = "/v1/freezes", operation_id = "list_freezes", tag = "maintenance",
-        params(("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`.")),
-        responses((status = 200, description = "All freezes that can select a schedule of the user.", body = Page<Maintenance>)),
+        params(
+            ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
+            ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+            ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+        ),
+        responses((status = 200, description = "A page of the freezes that can select a schedule of the user.", body = Page<Maintenance>)),
     )]
-    pub(crate) async fn list(
-        State(app): State<App>,
-        Extension(principal): Extension<Principal>,
-        consistency: Consistency,
-    ) -> ApiResult {
-        list_windows(&app, MaintenanceKind::Freeze, &principal, consistency).await
+    pub(crate) async fn list(State(app): State<App>, params: QueryParams) -> ApiResult {
+        list_windows(&app, MaintenanceKind::Freeze, params).await
     }
 
     /// Create or replace a freeze.
@@ -95,15 +94,15 @@ pub(super) mod silences {
     /// Includes planned ones and some that have ended.
     #[utoipa::path(
         get, path = "/v1/silences", operation_id = "list_silences", tag = "maintenance",
-        params(("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`.")),
-        responses((status = 200, description = "All silences that can select a schedule of the user.", body = Page<Maintenance>)),
+        params(
+            ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
+            ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+            ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+        ),
+        responses((status = 200, description = "A page of the silences that can select a schedule of the user.", body = Page<Maintenance>)),
     )]
-    pub(crate) async fn list(
-        State(app): State<App>,
-        Extension(principal): Extension<Principal>,
-        consistency: Consistency,
-    ) -> ApiResult {
-        list_windows(&app, MaintenanceKind::Silence, &principal, consistency).await
+    pub(crate) async fn list(State(app): State<App>, params: QueryParams) -> ApiResult {
+        list_windows(&app, MaintenanceKind::Silence, params).await
     }
 
     /// Create or replace a silence.
@@ -149,14 +148,11 @@ pub(super) mod silences {
     }
 }
 
-async fn list_windows(
-    app: &App,
-    kind: MaintenanceKind,
-    principal: &Principal,
-    consistency: Consistency,
-) -> ApiResult {
-    let machine = app.service.read(consistency).await?;
-    ok(&Page { items: app.service.windows(&machine, kind, &principal.namespaces()), next_page_token: None })
+async fn list_windows(app: &App, kind: MaintenanceKind, mut params: QueryParams) -> ApiResult {
+    let (limit, page_token, visible) =
+        (params.limit()?, params.one("page_token")?, params.visible_namespaces());
+    let machine = app.service.read(params.finish_read()?).await?;
+    ok(&app.service.windows(&machine, kind, &visible, limit, page_token.as_deref())?)
 }
 
 async fn put_window(

@@ -12,20 +12,27 @@ use super::named_resource::WrittenResource;
 use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
 use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
+use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
 
 impl Service {
-    /// Returns the windows of a kind that can select a schedule of these namespaces.
+    /// Returns a page of the windows of a kind that can select a schedule of these namespaces.
     pub(crate) fn windows(
         &self,
         machine: &Machine,
         kind: MaintenanceKind,
         namespaces: &NamespaceFilter,
-    ) -> Vec<Maintenance> {
-        let windows = machine.windows().iter().filter(|window| window.kind == kind);
-        let visible = windows
-            .filter(|window| window.selector.namespace.as_deref().is_none_or(|own| namespaces.has(own)));
-        visible.map(|window| Maintenance::of(window, self.now().max(machine.clock()))).collect()
+        limit: usize,
+        page_token: Option<&str>,
+    ) -> Result<Page<Maintenance>, Problem> {
+        let after = decode_name_token(page_token)?;
+        let windows = machine.windows().iter().filter(|window| {
+            window.kind == kind
+                && Some(&*window.name) > after.as_deref()
+                && window.selector.namespace.as_deref().is_none_or(|own| namespaces.has(own))
+        });
+        let shown = windows.map(|window| Maintenance::of(window, self.now().max(machine.clock())));
+        Ok(Page::by_name(limit, shown, |window| &window.name))
     }
 
     /// Creates or replaces a window.

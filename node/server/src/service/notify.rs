@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use campanile_api::notify::{NotifyTestRequest, NotifyTestResponse, Recipients};
+use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::schedule::Warning;
 use campanile_core::command::{Operation, Precondition, SetRecipients};
@@ -56,18 +57,27 @@ impl Service {
             .await)
     }
 
-    /// Returns the recipients of the namespaces that a user can see, and those of the cluster if that is all.
-    pub(crate) fn recipients(&self, machine: &Machine, visible: &NamespaceFilter) -> Vec<Recipients> {
-        let mut all: Vec<Recipients> =
-            self.notifier.iter().flat_map(|notifier| notifier.configured()).collect();
-        all.extend(
-            machine.recipients().iter().map(|(namespace, stored)| shown(namespace.as_deref(), stored)),
-        );
-        all.retain(|recipients| {
-            recipients.namespace.as_deref().map_or(visible.is_all(), |name| visible.has(name))
-        });
-        all.sort_by(|one, other| one.namespace.cmp(&other.namespace));
-        all
+    /// Returns a page of the recipients of the namespaces that a user can see, and those of the cluster if that is all.
+    pub(crate) fn recipients(
+        &self,
+        machine: &Machine,
+        visible: &NamespaceFilter,
+        limit: usize,
+        page_token: Option<&str>,
+    ) -> Result<Page<Recipients>, Problem> {
+        let after = decode_name_token(page_token)?;
+        let configured = self.notifier.iter().flat_map(|notifier| notifier.configured());
+        let stored =
+            machine.recipients().iter().map(|(namespace, stored)| shown(namespace.as_deref(), stored));
+        let mut all: Vec<(String, Recipients)> = configured
+            .chain(stored)
+            .filter(|one| one.namespace.as_deref().map_or(visible.is_all(), |name| visible.has(name)))
+            .map(|one| (format!("{} {}", one.namespace.as_deref().unwrap_or_default(), one.source), one))
+            .filter(|(key, _)| Some(key) > after.as_ref())
+            .collect();
+        all.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let Page { items, next_page_token } = Page::by_name(limit, all.into_iter(), |(key, _)| key);
+        Ok(Page { items: items.into_iter().map(|(_, one)| one).collect(), next_page_token })
     }
 
     /// Sets or removes the recipients of a namespace, or of the cluster.

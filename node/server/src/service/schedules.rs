@@ -3,6 +3,7 @@
 //! Every attempt plans the write again, from the state to which it will be applied.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use campanile_core::command::{Operation, Precondition};
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
@@ -10,6 +11,7 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
+use tokio::time::{Instant, timeout_at};
 
 use super::Service;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
@@ -26,6 +28,8 @@ use campanile_api::{merge_patch, parse_definition};
 
 /// Maximum number of attempts to merge a patch while other requests change the schedule.
 const PATCH_ROUNDS: usize = 16;
+/// How long a trigger waits for the first list of workers. The leader needs about a second for it.
+const WORKERS_WITHIN: Duration = Duration::from_secs(3);
 
 /// The result of a write, and the schedule after it.
 #[derive(Debug, Clone)]
@@ -188,6 +192,7 @@ impl Service {
         name: ScheduleName,
         trigger: TriggerRequest,
     ) -> Result<DecidedFiring, WriteError> {
+        self.wait_for_workers(&name).await;
         let instead = overrides(trigger.payload, trigger.overlap);
         if let Some(scheduled_at) = trigger.scheduled_at {
             return self.trigger_at(caller, name, scheduled_at.0, instead).await;
@@ -198,6 +203,16 @@ impl Service {
             body.map_or(PlanOutcome::RetryNextMillisecond, propose)
         });
         expect_fired(&self.write(caller, plan).await?)
+    }
+
+    /// Waits until the leader has collected the workers of a new schedule that runs on every worker.
+    async fn wait_for_workers(&self, name: &ScheduleName) {
+        let (deadline, mut machine) = (Instant::now() + WORKERS_WITHIN, self.cluster.state());
+        while machine.named(name).is_some_and(|schedule| machine.firings_per_time(schedule).is_none())
+            && timeout_at(deadline, self.cluster.wait_applied(machine.applied())).await.is_ok()
+        {
+            machine = self.cluster.state();
+        }
     }
 
     /// Returns the result of a write with the current schedule.

@@ -1,65 +1,11 @@
-//! Runs the real binary as a node, and tests imported lines with it and with the worker that the import suggests.
+//! Tests imported lines with a real node, and with the worker that the import suggests.
 
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use campanile_cli::ExitStatus;
-use serde_json::Value;
-use tempfile::TempDir;
 
-use crate::cli_support::{CommandOutput, cli, cli_reading};
-use crate::family;
-use crate::ports::free_address;
-
-/// A process of `campanile` that is killed with its descendants when it is dropped.
-struct Process(Child, TempDir);
-
-impl Process {
-    fn start<'a>(args: impl IntoIterator<Item = &'a str>, home: &TempDir) -> Self {
-        let (mut command, state) = (Command::new(env!("CARGO_BIN_EXE_campanile")), TempDir::new().unwrap());
-        command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", home.path()).current_dir(home.path());
-        command.env(family::STATE, state.path()).args(args);
-        Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), state)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        family::kill(self.1.path());
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// A node without tokens. It ends when it is dropped.
-pub(super) struct RealNode {
-    pub(super) url: String,
-    _process: Process,
-    folder: TempDir,
-}
-
-impl RealNode {
-    pub(super) fn start() -> Self {
-        let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
-        let process = Process::start(["serve", "--dev", "--listen", &address, "--data-dir", "data"], &folder);
-        let node = Self { url: format!("http://{address}"), _process: process, folder };
-        node.run(&["health", "--wait", "60s"]);
-        node
-    }
-
-    /// Runs a command that must succeed.
-    pub(super) fn run(&self, args: &[&str]) -> CommandOutput {
-        let ran = cli(&[args, &["--endpoint", &self.url]].concat());
-        assert_eq!(ran.exit, ExitStatus::Done, "{args:?}: {}", ran.err);
-        ran
-    }
-
-    /// Returns all schedules, sorted by name.
-    pub(super) fn schedules(&self) -> Vec<Value> {
-        let listed = self.run(&["schedule", "ls", "-o", "jsonl"]).out;
-        listed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-    }
-}
+use crate::cli_support::cli_reading;
+use crate::real_node::{Process, RealNode};
 
 #[test]
 fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {

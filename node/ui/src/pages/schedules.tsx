@@ -96,7 +96,7 @@ export function SchedulesPage() {
     schedules?.applyProblems(problems.value.schedules);
   });
   const { data: sizes } = useLoad(`${isShown} ${counts?.total}`, async (signal) => (counts ? (await get<Api["Page_Namespace"]>("/v1/namespaces", { limit: 1_000 }, signal)).items : undefined));
-  const { data: freezes } = useLoad(String(isShown), async (signal) => (isShown ? (await get<Api["Page_Maintenance"]>("/v1/freezes", {}, signal)).items : undefined), 10_000);
+  const { data: freezes } = useLoad(String(isShown), async (signal) => (isShown ? (await get<Api["Page_Maintenance"]>("/v1/freezes", { limit: 1_000 }, signal)).items : undefined), 10_000);
   const labels = useLabels(schedules);
 
   const total = q || label || finished || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;

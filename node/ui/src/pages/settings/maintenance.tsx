@@ -47,7 +47,6 @@ function Windows({ kind }: { kind: MaintenanceKind }) {
       about={about}
       unit={kind}
       path={path}
-      isPaged={false}
       needs="operate"
       nameOf={({ name }) => name}
       Dialog={DIALOGS[kind]}

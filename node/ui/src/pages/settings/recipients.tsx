@@ -24,7 +24,6 @@ export function Recipients() {
       about="They get the messages about schedules that name no recipients. Those of a namespace replace those of the cluster."
       unit="recipients"
       path="/v1/recipients"
-      isPaged={false}
       needs="write"
       nameOf={nameOf}
       Dialog={Dialog}

@@ -25,8 +25,6 @@ interface ResourcesProps<T> {
   /** The word for one, such as `secret`. */
   unit: string;
   path: string;
-  /** False if the API has all of them in one response. */
-  isPaged?: boolean;
   /** The scope that a change needs. */
   needs: Scope;
   columns: Column<T>[];
@@ -50,13 +48,12 @@ export function Resources<T>(props: ResourcesProps<T>) {
     needs,
     columns,
     nameOf,
-    isPaged = true,
     edit = "Edit",
     Dialog,
     canChange,
     removal,
   } = props;
-  const list = useLoad(path, (signal) => getPages<T>(path, isPaged ? {} : { limit: null }, signal, MAX_PAGES), 10_000);
+  const list = useLoad(path, (signal) => getPages<T>(path, {}, signal, MAX_PAGES), 10_000);
   const [edited, setEdited] = useState<{ item?: T }>();
   const [removed, setRemoved] = useState<T>();
   const remove = removed && removal(removed);

@@ -1,0 +1,52 @@
+//! Tests the commands for maintenance, recipients and limits with a real node.
+
+use crate::cli_support::{cli, cli_reading};
+use crate::real_node::RealNode;
+
+#[test]
+fn every_list_is_accepted_by_a_real_node() {
+    let node = RealNode::start();
+    let help = cli(&["--help"]).out;
+    let commands = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let has_list =
+        |command: &&str| *command != "context" && cli(&[command, "--help"]).out.contains("\n  ls ");
+    let lists: Vec<&str> = commands.filter(has_list).collect();
+    assert!(lists.contains(&"freeze") && lists.len() > 10, "{lists:?}");
+    for command in lists.into_iter().filter(|command| *command != "timer") {
+        node.run(&[command, "ls"]);
+    }
+}
+
+#[test]
+fn what_was_put_is_listed_until_it_is_removed() {
+    let node = RealNode::start();
+    let run = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).out;
+    run("schedule create jobs/a --manual --command true");
+    for (put, list, shown, remove) in [
+        ("freeze put a --all --for 2h", "schedule ls", "active, frozen", "freeze rm a"),
+        ("freeze put a -n shop --for 2h", "freeze ls", "shop/*", "freeze rm a"),
+        ("silence put a -l db=main --from 22:00 --for 1h", "silence ls", "db=main", "silence rm a"),
+        ("notify put -n shop --email a@example.com", "notify ls", "a@example.com", "notify rm -n shop"),
+        ("namespace limit shop --timers 7", "namespace ls", "0 of 7", "namespace limit shop --none"),
+    ] {
+        run(put);
+        assert!(run(list).contains(shown), "{list}: {}", run(list));
+        run(remove);
+        assert!(!run(list).contains(shown), "{list}: {}", run(list));
+    }
+}
+
+#[test]
+fn white_space_at_the_end_of_a_secret_is_reported() {
+    let node = RealNode::start();
+    for (text, is_reported) in
+        [("word\r\n", false), ("two\nlines\n", false), ("word \n", true), ("word\n\n", true)]
+    {
+        let put = cli_reading(&["secret", "put", "a", "-f", "-", "--endpoint", &node.url], text);
+        assert_eq!(
+            (put.out.is_empty(), put.err.contains("part of the secret")),
+            (false, is_reported),
+            "{put:?}"
+        );
+    }
+}
