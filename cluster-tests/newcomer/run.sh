@@ -83,6 +83,7 @@ fail() {
     echo "task $number failed: $*"
     echo "last output: $(< output)"
     kill $$
+    exit 1
 } >&2
 
 # Ends the current task, and starts the next one.
@@ -245,18 +246,19 @@ for node in 1 2 3; do
 done
 
 task "a team: its token, a secret, a limit"
-campanile token create shop --scope write --namespace shop > shop.token
+campanile token create shop --scope write --namespace shop > shop.token 2> output
+start shop.log worker --queue shop.jobs --namespace shop
 exits 0 campanile namespace limit shop --schedules 1
 echo "hunter2-$RANDOM" > password
-(
-    export CAMPANILE_TOKEN_FILE=shop.token
-    exits 0 campanile secret put shop.db -f password
-    exits 0 campanile schedule create shop/dump --manual --secret-env PGPASSWORD=shop.db --command 'echo "is $PGPASSWORD"'
-    exits 0 campanile schedule trigger shop/dump --wait
-    lines 1 '^is \*\*\*\*\*\*\*\*' output
-    see 'has no access*' secret put other.db -f password
-    see 'reached its limit' schedule create shop/more --manual --command true
-)
+export CAMPANILE_TOKEN_FILE=shop.token
+exits 0 campanile secret put shop.db -f password
+exits 0 campanile schedule create shop/dump --manual --queue shop.jobs --secret-env PGPASSWORD=shop.db \
+    --command 'echo "is $PGPASSWORD"'
+exits 0 campanile schedule trigger shop/dump --wait
+lines 1 '^ *is \*\*\*\*\*\*\*\*' output
+see 'does not belong to a namespace' secret put other.db -f password
+see 'reached its limit' schedule create shop/more --manual --command true
+export CAMPANILE_TOKEN_FILE=admin.token
 
 task "a sign-in at a provider, and two clusters"
 echo "client-$RANDOM-$RANDOM" > oidc.secret
@@ -330,7 +332,8 @@ firing=$(campanile schedule trigger slow)
 see 'begun' logs "$firing"
 crash $worker
 start b.log worker --queue batch --name b --ttl 5s
-see '2 by worker b*succeeded' firing get "$firing"
+# The command outlives its worker.
+see '1 by worker a*succeeded' firing get "$firing"
 exits 0 campanile schedule create big --manual --queue batch --command 'seq 800000'
 exits 0 campanile schedule trigger big --wait --timeout 60s
 exits 0 campanile logs big

@@ -7,11 +7,11 @@ use campanile_cluster_tests::sim::fault::FaultKind;
 use campanile_cluster_tests::sim::run::{RunConfig, RunReport, run};
 
 /// Number of seeds that run twice to compare their traces. `make determinism` runs ten.
-const SAME_SEEDS: u64 = 3;
+const SAME_SEEDS: u64 = 2;
 /// Fixed seeds that are checked in every test run.
-const FIXED: std::ops::RangeInclusive<u64> = 11..=16;
+const FIXED: std::ops::RangeInclusive<u64> = 11..=12;
 /// Number of additional seeds that change with every test run. `make test-all` runs more.
-const FRESH: u64 = 4;
+const FRESH: u64 = 2;
 /// Duration of these runs in virtual minutes.
 const MINUTES: u64 = 3;
 

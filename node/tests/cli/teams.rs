@@ -1,5 +1,10 @@
 //! Tests the commands for maintenance, recipients and limits with a real node.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use campanile_core::cron::timestamp_text;
+use campanile_core::time::Timestamp;
+
 use crate::cli_support::{cli, cli_reading};
 use crate::real_node::RealNode;
 
@@ -21,11 +26,15 @@ fn every_list_is_accepted_by_a_real_node() {
 fn what_was_put_is_listed_until_it_is_removed() {
     let node = RealNode::start();
     let run = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).out;
+    // The command line of the tests has another clock than the node.
+    let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
+    let freeze_now =
+        format!("freeze put a --all --until {}", timestamp_text(Timestamp::from_millis(now + 3_600_000)));
     run("schedule create jobs/a --manual --command true");
     for (put, list, shown, remove) in [
-        ("freeze put a --all --for 2h", "schedule ls", "active, frozen", "freeze rm a"),
-        ("freeze put a -n shop --for 2h", "freeze ls", "shop/*", "freeze rm a"),
-        ("silence put a -l db=main --from 22:00 --for 1h", "silence ls", "db=main", "silence rm a"),
+        (freeze_now.as_str(), "schedule ls", "active, frozen", "freeze rm a"),
+        ("freeze put a -n shop --from 2099-01-01 --for 2h", "freeze ls", "shop/*", "freeze rm a"),
+        ("silence put a -l db=main --from 2099-01-01 --for 1h", "silence ls", "db=main", "silence rm a"),
         ("notify put -n shop --email a@example.com", "notify ls", "a@example.com", "notify rm -n shop"),
         ("namespace limit shop --timers 7", "namespace ls", "0 of 7", "namespace limit shop --none"),
     ] {

@@ -86,6 +86,7 @@ fn update(api: &Api, added: &[&str], removed: &[&str]) {
 async fn a_trigger_waits_for_the_first_list_of_workers() {
     let api = Api::leader();
     put(&api, &json!({"deliver": "every_worker"})).await;
+    api.log.pass(Span::from_secs(1));
     let collect = async {
         tokio::time::sleep(Duration::from_millis(200)).await;
         update(&api, &["w1"], &[]);
