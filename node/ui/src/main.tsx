@@ -4,7 +4,10 @@ import "./styles/components.css";
 import "./styles/shell.css";
 import { render } from "preact";
 import { App } from "./app";
+import { zoneLabel } from "./format";
 import { start } from "./state";
 
 start();
 render(<App />, document.getElementById("app")!);
+// The first format of a time is slow. It is created while the first requests are on their way.
+setTimeout(() => zoneLabel());

@@ -56,6 +56,15 @@ test("the start page says what waits and fails, and one click shows the end of t
   }),
 );
 
+test("a bar of the last results opens its firing", LIMIT, () =>
+  withPage({ path: "schedules?q=backup-database" }, async (page) => {
+    const { recent } = (await cluster.get("/v1/schedules/ops/backup-database?recent=true")).status;
+    const strip = page.getByRole("table", { name: "Schedules" }).locator(".recent a");
+    await strip.click({ position: { x: 147, y: 12 } });
+    await page.waitForURL(new RegExp(`firings/${recent[1].firing}$`));
+  }),
+);
+
 test("a phone shows six schedules with their results, and the reason of a failure", LIMIT, () =>
   withPage({ path: "", viewport: { width: 400, height: 860 } }, async (page) => {
     await onScreen(page.getByText(/^HTTP 500: .*connection refused$/));

@@ -18,12 +18,14 @@ interface RowsProps<T> {
 
 /** Rows above and below the visible ones, so that fast scrolling shows no gaps. */
 const SPARE = 8;
+/** The least height of what is above a list: the navigation, a heading and the filters. */
+const ABOVE = 200;
 
 export function Rows<T>({ items, total = 0, height, heightOf, keyOf, render, onVisible }: RowsProps<T>) {
   const root = useRef<HTMLDivElement>(null);
   const listener = useRef(onVisible);
   listener.current = onVisible;
-  const [[first, end], setVisible] = useState<[number, number]>(() => [0, Math.ceil(innerHeight / height)]);
+  const [[first, end], setVisible] = useState<[number, number]>(() => [0, Math.ceil((innerHeight - ABOVE) / height)]);
   const length = Math.max(total, items.length);
   const tops = useMemo(() => {
     const tops = [0];
