@@ -40,19 +40,7 @@ interface ResourcesProps<T> {
 const MAX_PAGES = 10;
 
 export function Resources<T>(props: ResourcesProps<T>) {
-  const {
-    title,
-    about,
-    unit,
-    path,
-    needs,
-    columns,
-    nameOf,
-    edit = "Edit",
-    Dialog,
-    canChange,
-    removal,
-  } = props;
+  const { title, about, unit, path, needs, columns, nameOf, edit = "Edit", Dialog, canChange, removal } = props;
   const list = useLoad(path, (signal) => getPages<T>(path, {}, signal, MAX_PAGES), 10_000);
   const [edited, setEdited] = useState<{ item?: T }>();
   const [removed, setRemoved] = useState<T>();
