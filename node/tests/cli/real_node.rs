@@ -1,4 +1,5 @@
 //! Runs the real binary as a node or a worker.
+#![allow(clippy::unwrap_used)]
 
 use std::process::{Child, Command, Stdio};
 
