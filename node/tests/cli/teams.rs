@@ -1,4 +1,5 @@
 //! Tests the commands for maintenance, recipients and limits with a real node.
+#![allow(clippy::unwrap_used)]
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
