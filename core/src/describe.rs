@@ -99,7 +99,6 @@ pub fn describe_exclusion(exclusion: &Exclusion, texts: &mut ParseCache) -> Stri
                 return format!("at the seconds of \"{description}\"");
             }
             match description.strip_prefix("Every minute") {
-                Some(days) if days.starts_with(" on ") => days.trim_start().to_owned(),
                 Some(rest) => format!("in every minute{rest}"),
                 None => format!("in the minutes of \"{description}\""),
             }
