@@ -8,8 +8,8 @@ use campanile_cluster_tests::sim::run::{RunConfig, RunReport, run};
 
 /// Number of seeds that run twice to compare their traces. `make determinism` runs ten.
 const SAME_SEEDS: u64 = 2;
-/// Fixed seeds that are checked in every test run.
-const FIXED: std::ops::RangeInclusive<u64> = 11..=12;
+/// Number of seeds from 11 on that are checked in every test run. `make test-all` runs more.
+const FIXED: u64 = 2;
 /// Number of additional seeds that change with every test run. `make test-all` runs more.
 const FRESH: u64 = 2;
 /// Duration of these runs in virtual minutes.
@@ -61,8 +61,9 @@ fn random_faults_violate_no_invariant() {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let first = env_number("SEED", now.as_millis() as u64);
     println!("fresh seeds from {first} on (SEED={first} repeats them)");
+    let fixed = 11..11 + env_number("FIXED_SEEDS", FIXED);
     let verdicts =
-        each(FIXED.chain(first..first + env_number("FRESH_SEEDS", FRESH)), |seed| simulate(seed, MINUTES));
+        each(fixed.chain(first..first + env_number("FRESH_SEEDS", FRESH)), |seed| simulate(seed, MINUTES));
     for (seed, report) in &verdicts {
         let [commands, calls, sends] = report.counts;
         println!("seed {seed}: {commands} commands, {calls} calls, {sends} webhooks");

@@ -122,8 +122,7 @@ pub(super) fn print_warnings(io: &mut Io<'_>, subject: &str, warnings: Option<&V
         let place =
             [subject, pointer].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ");
         let place = if place.is_empty() { place } else { format!("{}: ", escape_control(&place)) };
-        let word = io.paint("33", "warning:");
-        io.message(&format!("{word} {place}{message}"));
+        io.warn(&format!("{place}{message}"));
     }
 }
 

@@ -96,11 +96,8 @@ fn create(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
         write_node(dir, host, &settings, io)?;
     }
     if hosts.len().is_multiple_of(2) {
-        let (count, warning) = (hosts.len(), io.paint("33", "warning:"));
-        io.message(&format!(
-            "{warning} {count} nodes survive no more failures than {} do; use an odd number",
-            count - 1
-        ));
+        let count = hosts.len();
+        io.warn(&format!("{count} nodes survive no more failures than {} do; use an odd number", count - 1));
     }
     print_next_steps(dir, hosts, &settings, io)
 }

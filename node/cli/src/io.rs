@@ -57,6 +57,11 @@ impl Io<'_> {
         let _ = writeln!(self.err, "{text}");
     }
 
+    /// Prints a message that begins with `warning:`.
+    pub(super) fn warn(&mut self, text: &str) {
+        self.message(&format!("{} {text}", self.paint("33", "warning:")));
+    }
+
     /// Returns `word` in colour if colours are supported. `code` is an SGR parameter such as `31`.
     pub(super) fn paint(&self, code: &str, word: &str) -> String {
         if self.color { format!("\x1b[{code}m{word}\x1b[0m") } else { word.to_owned() }

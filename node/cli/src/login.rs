@@ -78,16 +78,11 @@ pub(super) async fn login(LoginArgs { connect: args }: LoginArgs, io: &mut Io<'_
     if !is_current {
         io.message(&format!("another context is current; to switch, run: campanile context use {name}"));
     }
-    let warning = io.paint("33", "warning:");
     if sign_in.refresh_token.is_none() {
-        io.message(&format!(
-            "{warning} the issuer has given no refresh token, so the sign-in cannot be renewed"
-        ));
+        io.warn("the issuer has given no refresh token, so the sign-in cannot be renewed");
     }
     if args.token_file.is_some() {
-        io.message(&format!(
-            "{warning} commands with --token-file or CAMPANILE_TOKEN_FILE do not use the sign-in"
-        ));
+        io.warn("commands with --token-file or CAMPANILE_TOKEN_FILE do not use the sign-in");
     }
     Ok(())
 }

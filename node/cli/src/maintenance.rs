@@ -102,7 +102,7 @@ pub(super) async fn run(
             })
         }
         MaintenanceCommand::Rm { names } => {
-            // A cluster has fewer than that.
+            // One page has them all, because a cluster has only some hundred.
             let all = client.send(&ApiRequest::get(&list).query("limit", "1000")).await?.body;
             let exists = |name: &String| {
                 all["items"].as_array().into_iter().flatten().any(|window| window["name"] == **name)

@@ -14,6 +14,7 @@ use super::connection::{check_exist, connect, print_list, print_one, read_at_mos
 use super::error::CliError;
 use super::format::{NOTHING, field};
 use super::table::{Column, TableSpec};
+use campanile_api::secret::MAX_SECRET_TEXT;
 use campanile_client::{ApiRequest, Client};
 
 /// Subcommands of `campanile secret`.
@@ -138,15 +139,13 @@ fn read(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
     let line = text.strip_suffix('\n').unwrap_or(&text);
     match line {
         "" => Err(wrong("is empty")),
+        line if line.len() > MAX_SECRET_TEXT => Err(wrong("is too large for a secret")),
         line if line.starts_with("whsec_") && line.contains(['\n', '\r']) => {
             Err(wrong("has more than one line"))
         }
         line => {
             if line.ends_with(char::is_whitespace) {
-                let word = io.paint("33", "warning:");
-                io.message(&format!(
-                    "{word} {shown} ends with a space or an empty line, which is part of the secret"
-                ));
+                io.warn(&format!("{shown} ends with a space or an empty line, which is part of the secret"));
             }
             Ok(line.to_owned())
         }
@@ -159,10 +158,8 @@ fn warn_of_readers(io: &mut Io<'_>, path: &Path) {
     use std::os::unix::fs::PermissionsExt;
     let Ok(about) = std::fs::metadata(path) else { return };
     if about.is_file() && about.permissions().mode() & 0o004 != 0 {
-        let (word, shown) = (io.paint("33", "warning:"), path.display());
-        io.message(&format!(
-            "{word} {shown} can be read by every user of this machine; run: chmod 600 {shown}"
-        ));
+        let shown = path.display();
+        io.warn(&format!("{shown} can be read by every user of this machine; run: chmod 600 {shown}"));
     }
 }
 

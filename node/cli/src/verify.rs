@@ -280,7 +280,7 @@ fn print_report(io: &mut Io<'_>, place: &str, report: &Value) -> Result<(), CliE
     writeln!(io.out, "  not violations: {}", open.join(", "))?;
     print_chain(io, &report["chain"])?;
     if let Some(differ) = report["zones_differ"].as_str() {
-        io.message(&format!("{} {}", io.paint("33", "warning:"), escape_control(differ)));
+        io.warn(&escape_control(differ));
     }
     print_violations(io, report)
 }

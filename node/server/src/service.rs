@@ -297,6 +297,21 @@ impl Service {
         Ok(self.cluster.state())
     }
 
+    /// Returns the first state of this node for which `is_reached` is true, or `None` at the deadline.
+    async fn wait_for_state(
+        &self,
+        deadline: tokio::time::Instant,
+        is_reached: impl Fn(&Machine) -> bool,
+    ) -> Option<Arc<Machine>> {
+        loop {
+            let machine = self.cluster.state();
+            if is_reached(&machine) {
+                return Some(machine);
+            }
+            tokio::time::timeout_at(deadline, self.cluster.wait_applied(machine.applied())).await.ok()?;
+        }
+    }
+
     /// Retries the read barrier until it succeeds or the read timeout ends, so that an election does not fail the read.
     async fn wait_linearizable(&self) -> Result<(), Problem> {
         let deadline = tokio::time::Instant::now() + self.options.read_timeout;

@@ -14,11 +14,13 @@ fn every_list_is_accepted_by_a_real_node() {
     let node = RealNode::start();
     let help = cli(&["--help"]).out;
     let commands = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    let has_list =
-        |command: &&str| *command != "context" && cli(&[command, "--help"]).out.contains("\n  ls ");
+    // Contexts are not on a node, and a list of timers needs a schedule.
+    let has_list = |command: &&str| {
+        !["context", "timer"].contains(command) && cli(&[command, "--help"]).out.contains("\n  ls ")
+    };
     let lists: Vec<&str> = commands.filter(has_list).collect();
     assert!(lists.contains(&"freeze") && lists.len() > 10, "{lists:?}");
-    for command in lists.into_iter().filter(|command| *command != "timer") {
+    for command in lists {
         node.run(&[command, "ls"]);
     }
 }

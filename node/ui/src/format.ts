@@ -37,8 +37,7 @@ export const roughly = (ms: number) => wholeSeconds(ms).split(" ", 2).join(" ");
 /** The time since a moment, with one unit: `3 h ago`. */
 export const ago = (at: number, now: number) => (now - at < 1_000 ? "now" : `${roughly(now - at)} ago`);
 
-// The first call of `toLocaleString` takes about 10 ms.
-export const count = (number: number) => (Number.isInteger(number) ? String(number).replace(/\B(?=(\d{3})+$)/g, ",") : number.toLocaleString("en-US"));
+export const count = (number: number) => number.toLocaleString("en-US");
 export const plural = (number: number, one: string, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
 
 export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
@@ -78,17 +77,8 @@ function format(options: Intl.DateTimeFormatOptions): Intl.DateTimeFormat {
 /** Returns the IANA name of the zone of the browser. */
 export const localZone = () => format({}).resolvedOptions().timeZone;
 
-/** Returns `Tue, 01 Dec 2026 05:07:30` in words, or nothing for the zone of a schedule. This is much faster than a format. */
-function wallWords(at: number | string, own?: string): string[] | undefined {
-  if (zone.value === "schedule" && own) return undefined;
-  const ms = new Date(at).getTime();
-  return new Date(ms + utcOffset(ms)).toUTCString().split(/,? /);
-}
-
 /** `05:07`, or `05:07:30` if the seconds matter. */
 export function clock(at: number | string, seconds = false, own?: string): string {
-  const time = wallWords(at, own)?.[4];
-  if (time) return seconds ? time : time.slice(0, 5);
   const second = seconds ? "2-digit" : undefined;
   return format({ hour: "2-digit", minute: "2-digit", second, hourCycle: "h23", timeZone: zoneName(own) }).format(new Date(at));
 }
@@ -97,8 +87,6 @@ export function clock(at: number | string, seconds = false, own?: string): strin
 export function day(at: number | string, own?: string): string {
   const date = new Date(at);
   const year = date.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
-  const [weekday, number, month, fullYear] = wallWords(at, own) ?? [];
-  if (month) return `${weekday} ${Number(number)} ${month}${year ? ` ${fullYear}` : ""}`;
   return format({ weekday: "short", day: "numeric", month: "short", year, timeZone: zoneName(own) }).format(date).replace(",", "");
 }
 

@@ -47,7 +47,11 @@ impl SettleFencing {
             }
             Event::AttemptEnded { firing, attempt, report, outcome } => {
                 let wrong = match (report, outcome) {
-                    (Some(_), _) if reports_missing_upstream(step, *firing) => None,
+                    (Some(_), AfterAttempt::End { state: FiringResult::Failed, .. })
+                        if reports_missing_upstream(step, *firing) =>
+                    {
+                        None
+                    }
                     (Some(_), _) => reported(step, *firing, *attempt),
                     (None, AfterAttempt::Retry { .. }) => ended(step, *firing, row.at, true),
                     // A user, a newer firing or the deletion of the schedule cancelled it.
@@ -115,7 +119,7 @@ fn reported(step: &CommittedEntry<'_>, firing: FiringId, attempt: AttemptNumber)
 
 /// Returns true if this entry has created the firing only to report that a schedule of `after` did not succeed.
 fn reports_missing_upstream(step: &CommittedEntry<'_>, id: FiringId) -> bool {
-    step.rows.iter().any(|row| {
+    step.before.firing(id).is_none() && step.rows.iter().any(|row| {
         matches!(&row.event, Event::Joined { firing, missing, .. } if *firing == Some(id) && !missing.is_empty())
     })
 }

@@ -61,8 +61,7 @@ pub(crate) async fn end(
         Err(_) => Some("the certificates of the context cannot be used".to_owned()),
     };
     if let Some(why) = why {
-        let word = io.paint("33", "warning:");
-        io.message(&format!("{word} the sign-in of {name} is deleted here, but not revoked: {why}"));
+        io.warn(&format!("the sign-in of {name} is deleted here, but not revoked: {why}"));
     }
     Ok(true)
 }

@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 
 use super::App;
 use super::preconditions::{precondition, single_header};
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, read_state, with_etag};
 use crate::auth::Principal;
 use crate::service::Consistency;
@@ -24,14 +24,13 @@ use campanile_api::problem::Problem;
 #[utoipa::path(
     get, path = "/v1/calendars", operation_id = "list_calendars", tag = "calendars",
     params(
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of calendars, without their dates and spans.", body = Page<CalendarSummary>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
-    let (limit, page_token) = (params.limit()?, params.one("page_token")?);
+    let PageParams { limit, page_token } = params.page()?;
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
         service.calendars(machine, limit, page_token.as_deref())

@@ -10,7 +10,7 @@ use campanile_core::definition::ScheduleName;
 use super::App;
 use super::body::read_json;
 use super::firings::id_of;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{ApiResult, ok, read_state};
 use crate::auth::Principal;
 use crate::service::dead_letters::DeadLetterSelection;
@@ -34,15 +34,14 @@ use campanile_api::time::Rfc3339;
         ("state" = Option<String>, Query, description = "`failed`, `timed_out` or `unknown`."),
         ("after" = Option<String>, Query, description = "Only firings that ended after this time."),
         ("before" = Option<String>, Query, description = "Only firings that ended before this time."),
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of dead letters.", body = Page<DeadLetter>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
     let which = selection(&mut params)?;
-    let (limit, page_token) = (params.limit()?, params.one("page_token")?);
+    let PageParams { limit, page_token } = params.page()?;
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
         service.dead_letters(machine, &which, limit, page_token.as_deref())

@@ -7,7 +7,7 @@ use axum::extract::State;
 use super::App;
 use super::body::read_json;
 use super::preconditions::SchedulePath;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{ApiResult, ok, read_state};
 use crate::schedule_lookup::schedule_not_found;
 use crate::service::Consistency;
@@ -25,8 +25,7 @@ use campanile_api::watermark::{SetWatermarkRequest, SetWatermarkResponse};
     get, path = "/v1/schedules/{namespace}/{name}/revisions", operation_id = "revisions_of_schedule", tag = "schedules",
     params(
         ("namespace" = String, Path), ("name" = String, Path),
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of revisions.", body = Page<Revision>)),
@@ -36,7 +35,7 @@ pub(crate) async fn revisions(
     SchedulePath(name): SchedulePath,
     mut params: QueryParams,
 ) -> ApiResult {
-    let (limit, page_token) = (params.limit()?, params.one("page_token")?);
+    let PageParams { limit, page_token } = params.page()?;
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
         let schedule = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;

@@ -10,7 +10,7 @@ use campanile_core::maintenance::MaintenanceKind;
 use super::App;
 use super::body::read_json;
 use super::preconditions::precondition;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::write::Caller;
@@ -32,8 +32,7 @@ pub(super) mod freezes {
     #[utoipa::path(
         get, path = "/v1/freezes", operation_id = "list_freezes", tag = "maintenance",
         params(
-            ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-            ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+            PageParams,
             ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
         ),
         responses((status = 200, description = "A page of the freezes that can select a schedule of the user.", body = Page<Maintenance>)),
@@ -95,8 +94,7 @@ pub(super) mod silences {
     #[utoipa::path(
         get, path = "/v1/silences", operation_id = "list_silences", tag = "maintenance",
         params(
-            ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-            ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+            PageParams,
             ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
         ),
         responses((status = 200, description = "A page of the silences that can select a schedule of the user.", body = Page<Maintenance>)),
@@ -149,8 +147,7 @@ pub(super) mod silences {
 }
 
 async fn list_windows(app: &App, kind: MaintenanceKind, mut params: QueryParams) -> ApiResult {
-    let (limit, page_token, visible) =
-        (params.limit()?, params.one("page_token")?, params.visible_namespaces());
+    let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
     let machine = app.service.read(params.finish_read()?).await?;
     ok(&app.service.windows(&machine, kind, &visible, limit, page_token.as_deref())?)
 }

@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use super::App;
 use super::body::read_json;
 use super::preconditions::precondition;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, ok, read_state};
 use crate::auth::Principal;
 use crate::service::write::Caller;
@@ -58,15 +58,13 @@ pub(crate) async fn test(
 #[utoipa::path(
     get, path = "/v1/recipients", operation_id = "list_recipients", tag = "namespaces",
     params(
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of the recipients of the user's namespaces.", body = Page<Recipients>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
-    let (limit, page_token, visible) =
-        (params.limit()?, params.one("page_token")?, params.visible_namespaces());
+    let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
     read_state(&app, params.finish_read()?, move |service, machine| {
         service.recipients(machine, &visible, limit, page_token.as_deref())
     })

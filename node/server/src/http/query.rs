@@ -26,6 +26,17 @@ pub(crate) struct QueryParams {
     principal: Option<Principal>,
 }
 
+/// The parameters that select a page of a list.
+#[derive(Debug, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PageParams {
+    /// The page size. The default is 100.
+    #[param(value_type = Option<u32>, minimum = 1, maximum = 1000)]
+    pub(crate) limit: usize,
+    /// The `next_page_token` of the previous page.
+    pub(crate) page_token: Option<String>,
+}
+
 impl QueryParams {
     /// Parses a query string. `forward` is read elsewhere and accepted by every operation.
     pub(crate) fn of(query: Option<&str>) -> Self {
@@ -76,6 +87,11 @@ impl QueryParams {
     /// Returns the maximum number of items per page.
     pub(crate) fn limit(&mut self) -> Result<usize, Problem> {
         Ok(self.number("limit", 1, MAX_LIMIT)?.unwrap_or(DEFAULT_LIMIT))
+    }
+
+    /// Returns the page of a list that a request asks for.
+    pub(crate) fn page(&mut self) -> Result<PageParams, Problem> {
+        Ok(PageParams { limit: self.limit()?, page_token: self.one("page_token")? })
     }
 
     /// Returns a time in RFC 3339.

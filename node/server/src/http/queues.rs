@@ -11,7 +11,7 @@ use axum::response::IntoResponse;
 use super::App;
 use super::body::read_json;
 use super::preconditions::precondition;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, read_state, with_etag};
 use crate::auth::Principal;
 use crate::service::Consistency;
@@ -27,8 +27,7 @@ use campanile_api::queue::{PauseQueueRequest, Queue, QueueRequest, check_queue_n
 #[utoipa::path(
     get, path = "/v1/queues", operation_id = "list_queues", tag = "queues",
     params(
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of queues.", body = Page<Queue>)),
@@ -38,7 +37,7 @@ pub(crate) async fn list(
     Extension(principal): Extension<Principal>,
     mut params: QueryParams,
 ) -> ApiResult {
-    let (limit, page_token) = (params.limit()?, params.one("page_token")?);
+    let PageParams { limit, page_token } = params.page()?;
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
         service.queues(machine, &principal.namespaces(), limit, page_token.as_deref())

@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 
 use super::App;
 use super::body::read_json;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{ApiResult, ok, search_ledger};
 use crate::service::quotas::namespaces;
 use crate::service::write::Caller;
@@ -21,15 +21,13 @@ use campanile_api::queue::check_name;
 #[utoipa::path(
     get, path = "/v1/namespaces", operation_id = "list_namespaces", tag = "namespaces",
     params(
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of namespaces.", body = Page<Namespace>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
-    let (limit, page_token, visible) =
-        (params.limit()?, params.one("page_token")?, params.visible_namespaces());
+    let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
     let consistency = params.finish_read()?;
     search_ledger(&app, consistency, move |_, machine| {
         namespaces(machine, &visible, limit, page_token.as_deref())

@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use super::App;
 use super::body::read_json;
 use super::preconditions::precondition;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, json, read_state, with_etag};
 use crate::auth::Principal;
 use crate::service::Consistency;
@@ -23,15 +23,13 @@ use campanile_api::secret::{Secret, SecretRequest, check_secret_name};
 #[utoipa::path(
     get, path = "/v1/secrets", operation_id = "list_secrets", tag = "secrets",
     params(
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of secrets.", body = Page<Secret>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
-    let (limit, page_token, visible) =
-        (params.limit()?, params.one("page_token")?, params.visible_namespaces());
+    let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
         service.secrets(machine, &visible, limit, page_token.as_deref())

@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 
 use super::App;
 use super::body::read_json;
-use super::query::{NoParams, QueryParams};
+use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{ApiResult, json, ok, read_state};
 use crate::service::Consistency;
 use crate::service::tokens::no_such_token;
@@ -23,14 +23,13 @@ use campanile_api::token::{CreateTokenRequest, RotateTokenRequest, Token};
 #[utoipa::path(
     get, path = "/v1/tokens", operation_id = "list_tokens", tag = "tokens",
     params(
-        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
-        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "A page of tokens.", body = Page<Token>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
-    let (limit, page_token) = (params.limit()?, params.one("page_token")?);
+    let PageParams { limit, page_token } = params.page()?;
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
         service.tokens(machine, limit, page_token.as_deref())

@@ -60,7 +60,7 @@ impl Service {
         };
         let written =
             self.write_named(caller, (kind.as_str(), name), Operation::PutMaintenance(command), show);
-        written.await.map_err(at_until)
+        written.await.map_err(point_at_until)
     }
 
     /// Deletes a window.
@@ -78,8 +78,8 @@ impl Service {
     }
 }
 
-/// Names the field of a rejection. The log checks only the end, because that depends on its time.
-fn at_until(error: WriteError) -> WriteError {
+/// Points an invalid window at `/until`. The end is the only field that the state machine checks, with the time of the log.
+fn point_at_until(error: WriteError) -> WriteError {
     match error {
         WriteError::Problem(problem) if problem.code == Code::InvalidSchedule => {
             let (pointer, hint) = ("/until".into(), "choose another end".into());

@@ -18,7 +18,7 @@ use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 use campanile_raft::runtime;
 use subtle::ConstantTimeEq;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
@@ -149,18 +149,15 @@ impl Service {
 
     /// Waits for a scheduled time that is about to be decided, unless the ping belongs to an earlier one.
     async fn wait_for_next_firing(&self, uid: ScheduleUid, is_end: bool) {
-        let (deadline, mut machine) = (Instant::now() + LONGEST_WAIT, self.cluster.state());
+        let machine = self.cluster.state();
         let next_at = |machine: &Machine| machine.schedule(uid).and_then(|schedule| schedule.next_at);
         let Some(at) = next_at(&machine).filter(|at| *at <= self.now() + EARLY) else { return };
         // A firing that has waited for longer was missed. The ping is nearer to the next one.
         let is_current = machine.firing_for_ping(uid, is_end).is_some_and(|open| {
             open.lease().is_some() || self.now().since(open.id.scheduled_at) < at.since(self.now())
         });
-        while !is_current
-            && next_at(&machine) == Some(at)
-            && timeout_at(deadline, self.cluster.wait_applied(machine.applied())).await.is_ok()
-        {
-            machine = self.cluster.state();
+        if !is_current {
+            self.wait_for_state(Instant::now() + LONGEST_WAIT, |machine| next_at(machine) != Some(at)).await;
         }
     }
 }

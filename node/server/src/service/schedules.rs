@@ -11,7 +11,7 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::Service;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
@@ -207,12 +207,10 @@ impl Service {
 
     /// Waits until the leader has collected the workers of a new schedule that runs on every worker.
     async fn wait_for_workers(&self, name: &ScheduleName) {
-        let (deadline, mut machine) = (Instant::now() + WORKERS_WITHIN, self.cluster.state());
-        while machine.named(name).is_some_and(|schedule| machine.firings_per_time(schedule).is_none())
-            && timeout_at(deadline, self.cluster.wait_applied(machine.applied())).await.is_ok()
-        {
-            machine = self.cluster.state();
-        }
+        let has_list = |machine: &Machine| {
+            machine.named(name).is_none_or(|schedule| machine.firings_per_time(schedule).is_some())
+        };
+        self.wait_for_state(Instant::now() + WORKERS_WITHIN, has_list).await;
     }
 
     /// Returns the result of a write with the current schedule.

@@ -52,9 +52,13 @@ fn a_secret_is_put_from_standard_input_without_its_newline() {
     assert_eq!(rotated.out, "put hook; the previous value also signs until 2026-12-03T00:00:00Z\n");
     assert_eq!(node.requests().last().unwrap().body, json!({"secret": TEXT, "keep_previous": "2d"}));
     let sent = node.requests().len();
-    for bad in
-        [String::new(), "\n".into(), format!("{TEXT}\n{TEXT}\n"), format!("{TEXT}\n\n"), TEXT.repeat(1_000)]
-    {
+    for bad in [
+        String::new(),
+        "\n".into(),
+        format!("{TEXT}\n{TEXT}\n"),
+        format!("{TEXT}\n\n"),
+        "x".repeat(8 * 1024 + 1),
+    ] {
         let ran = put(&bad, &["new"]);
         assert_eq!(ran.exit, ExitStatus::Usage, "{}", ran.err);
         assert!(ran.err.contains("standard input"), "{}", ran.err);

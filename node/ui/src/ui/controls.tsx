@@ -2,7 +2,6 @@
 
 import { type ButtonHTMLAttributes, type ComponentChildren, createContext } from "preact";
 import { useContext, useId, useState } from "preact/hooks";
-import { count as countText } from "../format";
 import { denied, type Scope } from "../state";
 import { Icon, type IconName } from "./icons";
 import { toast } from "./toasts";
@@ -75,7 +74,7 @@ export function Choices<T extends string>(props: { label: string; value: T; choi
         <label key={value} class={value === props.value ? "active" : ""}>
           <input type="radio" name={name} checked={value === props.value} onChange={() => props.onChange(value)} />
           {label}
-          {count !== undefined && <span class={`choice-count ${count > 0 ? (status ?? "") : ""}`}>{countText(count)}</span>}
+          {count !== undefined && <span class={`choice-count ${count > 0 ? (status ?? "") : ""}`}>{count.toLocaleString("en-US")}</span>}
         </label>
       ))}
     </div>

@@ -228,8 +228,9 @@ export function Axis({ range, now, width }: { range: Range; now: number; width: 
   const place = (at: number) => ({ left: `${((at - range.from) / length) * 100}%` });
   /** A label must not touch `now` or an edge. */
   const hasRoom = (at: number) => {
-    const [half, distance] = [clock(at) === "00:00" ? 50 : 20, (other: number) => (Math.abs(at - other) / length) * width];
-    return distance(now) >= half + 22 && Math.min(distance(range.from), distance(range.to)) >= half;
+    const halfLabel = clock(at) === "00:00" ? 50 : 20;
+    const pixelsTo = (other: number) => (Math.abs(at - other) / length) * width;
+    return pixelsTo(now) >= halfLabel + 22 && Math.min(pixelsTo(range.from), pixelsTo(range.to)) >= halfLabel;
   };
   return (
     <div class="axis" aria-hidden="true">

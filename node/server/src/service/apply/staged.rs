@@ -19,7 +19,6 @@ use campanile_core::reply::{Change, Rejection, Reply};
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 use campanile_raft::COMMAND_LIMIT;
-use tokio::time::timeout_at;
 
 use super::deployment::check_deployment;
 use super::{refuse, refused_part};
@@ -171,17 +170,9 @@ impl Service {
         caller: &Caller,
         schedules: &BTreeSet<ScheduleUid>,
     ) -> Result<(), WriteError> {
-        loop {
-            let machine = self.cluster_handle().state();
-            if !is_due(&machine, self.now(), schedules) {
-                return Ok(());
-            }
-            let ticked = self.cluster_handle().wait_applied(machine.applied());
-            if timeout_at(caller.deadline, ticked).await.is_err() {
-                let why = "schedules of the set were due all the time, so nothing was changed; try again";
-                return Err(Problem::new(Code::NotReady, why).into());
-            }
-        }
+        let decided = self.wait_for_state(caller.deadline, |machine| !is_due(machine, self.now(), schedules));
+        let why = "schedules of the set were due all the time, so nothing was changed; try again";
+        decided.await.map(drop).ok_or_else(|| Problem::new(Code::NotReady, why).into())
     }
 }
 

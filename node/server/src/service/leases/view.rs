@@ -9,7 +9,7 @@ use campanile_core::machine::Machine;
 use campanile_core::queue::Namespaces;
 use campanile_core::reply::LeasedFiring;
 use campanile_core::time::Timestamp;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::super::Service;
 use crate::firing_request::{body_of, traceparent};
@@ -79,19 +79,13 @@ impl Service {
 
     async fn view_at(&self, index: LogIndex) -> Result<Arc<Machine>, Problem> {
         let deadline = Instant::now() + self.options.read_timeout;
-        loop {
-            let view = self.cluster.state();
-            if view.applied() >= index {
-                return Ok(view);
-            }
-            if timeout_at(deadline, self.cluster.wait_applied(view.applied())).await.is_err() {
-                return Err(Problem::new(
-                    Code::UnknownOutcome,
-                    "leases were granted, but this node cannot return them yet; repeat the request on another node with the same \
-                     Idempotency-Key",
-                ));
-            }
-        }
+        self.wait_for_state(deadline, |view| view.applied() >= index).await.ok_or_else(|| {
+            Problem::new(
+                Code::UnknownOutcome,
+                "leases were granted, but this node cannot return them yet; repeat the request on another node with the same \
+                 Idempotency-Key",
+            )
+        })
     }
 }
 
