@@ -29,6 +29,8 @@ pub const MAX_ENTRIES: usize = 5_000;
 pub const MAX_BYTES: usize = 60 * 1024;
 /// The longest description, in bytes.
 pub const MAX_DESCRIPTION: usize = 1_000;
+/// The maximum number of calendars in a cluster.
+pub(crate) const MAX_CALENDARS: usize = 1_000;
 
 /// The valid dates: 1970-01-01 to 9999-12-30, the last whole day that a `Timestamp` search covers.
 const DATES: std::ops::RangeInclusive<i32> = 0..=2_932_895;

@@ -86,12 +86,12 @@ impl DeadLetters {
         self.by_firing.values()
     }
 
-    /// Adds a dead letter. Removes the oldest one if there are more than [`MAX_DEAD_LETTERS`].
-    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>) {
+    /// Adds a dead letter. Removes the oldest one if there are more than `most`.
+    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, most: usize) {
         self.remove(letter.firing);
         self.by_end.insert((letter.ended_at, letter.firing));
         self.by_firing.insert(letter.firing, letter);
-        if self.by_firing.len() > MAX_DEAD_LETTERS
+        if self.by_firing.len() > most
             && let Some((_, oldest)) = self.by_end.remove_min()
         {
             self.by_firing.remove(&oldest);
@@ -176,7 +176,7 @@ mod tests {
         // The firings that ended last have the earliest scheduled times.
         let all = MAX_DEAD_LETTERS as i64 + 5;
         for n in 0..all {
-            letters.enter(letter(7, all - n, n));
+            letters.enter(letter(7, all - n, n), MAX_DEAD_LETTERS);
         }
         assert_eq!(letters.len(), MAX_DEAD_LETTERS);
         let oldest = letters.iter().map(|letter| letter.ended_at.as_millis()).min();
@@ -190,9 +190,9 @@ mod tests {
     fn dead_letters_are_unique_and_removed_by_scheduled_time_or_schedule() {
         let mut letters = DeadLetters::default();
         for (uid, scheduled_at) in [(1, 10), (1, 20), (2, 10), (u64::MAX, 10)] {
-            letters.enter(letter(uid, scheduled_at, 50));
+            letters.enter(letter(uid, scheduled_at, 50), MAX_DEAD_LETTERS);
         }
-        letters.enter(letter(1, 20, 60));
+        letters.enter(letter(1, 20, 60), MAX_DEAD_LETTERS);
         assert_eq!((letters.len(), ends(&letters, None, 9)), (4, vec![60, 50, 50, 50]));
         letters.remove_runs(letter(1, 20, 0).firing, None);
         letters.remove_schedule(ScheduleUid(u64::MAX));

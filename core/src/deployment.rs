@@ -14,9 +14,9 @@ use crate::time::{Span, Timestamp};
 /// A deployment runs for this long after its last claim, or after the last change of leaders.
 pub const CLAIM_LASTS: Span = Span::from_secs(120);
 /// The most deployments that are known of one application. A forgotten one counts as new.
-const KEPT_DEPLOYMENTS: usize = 20;
+pub(crate) const KEPT_DEPLOYMENTS: usize = 20;
 /// The most applications. A new one replaces the one with the oldest claim.
-const KEPT_APPLICATIONS: usize = 10_000;
+pub(crate) const KEPT_APPLICATIONS: usize = 10_000;
 
 /// Identifies a deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,13 +35,18 @@ type Claims = Arc<[(Box<str>, Timestamp)]>;
 pub struct Deployments(OrdMap<ScheduleName, Claims>);
 
 impl Deployments {
-    /// Makes a deployment the newest one of its application.
-    pub(crate) fn claim(&mut self, DeploymentId { application, id }: &DeploymentId, now: Timestamp) {
+    /// Makes a deployment the newest one of its application. Keeps the given numbers of applications, and of deployments of each.
+    pub(crate) fn claim(
+        &mut self,
+        DeploymentId { application, id }: &DeploymentId,
+        now: Timestamp,
+        (applications, deployments): (usize, usize),
+    ) {
         let mut claims: Vec<_> =
             self.claims_of(application).iter().filter(|(other, _)| other != id).cloned().collect();
         claims.push((id.clone(), now));
-        self.0.insert(application.clone(), claims[claims.len().saturating_sub(KEPT_DEPLOYMENTS)..].into());
-        if self.0.len() > KEPT_APPLICATIONS {
+        self.0.insert(application.clone(), claims[claims.len().saturating_sub(deployments)..].into());
+        if self.0.len() > applications {
             let oldest = self.0.iter().min_by_key(|(_, claims)| claims.last().map(|(_, at)| *at));
             oldest.map(|(name, _)| name.clone()).into_iter().for_each(|name| drop(self.0.remove(&name)));
         }

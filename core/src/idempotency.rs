@@ -137,10 +137,10 @@ impl IdempotencyCache {
     }
 
     /// Removes up to [`FORGET_AT_ONCE`] expired replies.
-    pub(crate) fn expire(&mut self, at: Timestamp) {
+    pub(crate) fn expire(&mut self, at: Timestamp, most: usize) {
         for _ in 0..FORGET_AT_ONCE {
             match self.by_end.get_min() {
-                Some((until, _)) if *until <= at || self.by_key.len() > MAX_CACHED_REPLIES => {
+                Some((until, _)) if *until <= at || self.by_key.len() > most => {
                     if let Some((_, key)) = self.by_end.remove_min() {
                         self.by_key.remove(&key);
                     }
@@ -208,7 +208,7 @@ mod tests {
             );
         }
         assert!(!requests.has_many_ended(put) && requests.has_many_ended(ended));
-        requests.expire(ended);
+        requests.expire(ended, MAX_CACHED_REPLIES);
         assert_eq!(requests.len(), FORGET_AT_ONCE);
         assert!(!requests.has_many_ended(ended));
     }

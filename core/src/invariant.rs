@@ -3,13 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::backfill::{Backfill, BackfillState, KEPT_ENDED, MAX_RUNNING};
+use crate::backfill::{Backfill, BackfillState};
 use crate::due::DueIndex;
 use crate::firing::{FiringKind, Phase};
 use crate::id::{BackfillId, ScheduleUid};
 use crate::machine::Machine;
 use crate::spec::Exclusion;
-use crate::token::MAX_TOKENS;
 
 /// Checks all invariants.
 ///
@@ -135,7 +134,7 @@ fn backfills_are_valid(machine: &Machine) -> Result<(), String> {
         backfill_is_valid(machine, backfill).map_err(|why| format!("backfill {id} {why}"))?;
     }
     let ended = machine.backfills().count() - running.len();
-    if running.len() > MAX_RUNNING || ended > KEPT_ENDED {
+    if running.len() > machine.capacities.running_backfills || ended > machine.capacities.ended_backfills {
         return Err(format!("too many backfills: {} running, {ended} ended", running.len()));
     }
     Ok(())
@@ -193,7 +192,7 @@ fn follow_ups_are_valid(machine: &Machine) -> Result<(), String> {
 
 fn tokens_are_valid(machine: &Machine) -> Result<(), String> {
     let tokens = machine.tokens();
-    if tokens.len() > MAX_TOKENS {
+    if tokens.len() > machine.capacities.tokens {
         return Err(format!("too many tokens: {}", tokens.len()));
     }
     match tokens.iter().find(|(_, token)| !token.access.is_within_limits()) {

@@ -129,17 +129,17 @@ impl Joins {
     }
 
     /// Returns true if a period is too old to be remembered.
-    pub(crate) fn has_forgotten(&self, uid: ScheduleUid, period: Period) -> bool {
-        self.of(uid).nth_back(KEPT_PERIODS - 1).is_some_and(|oldest| period.from < oldest.period.from)
+    pub(crate) fn has_forgotten(&self, uid: ScheduleUid, period: Period, most: usize) -> bool {
+        self.of(uid).nth_back(most - 1).is_some_and(|oldest| period.from < oldest.period.from)
     }
 
     /// Adds or replaces a period. Forgets the oldest one if there are too many.
-    pub(crate) fn insert(&mut self, uid: ScheduleUid, join: Join) {
+    pub(crate) fn insert(&mut self, uid: ScheduleUid, join: Join, most: usize) {
         let key = (uid, join.period.from);
         self.remove(key);
         self.checks.extend(join.check_at().map(|at| (at, key)));
         self.periods.insert(key, Arc::new(join));
-        let oldest = self.of(uid).nth_back(KEPT_PERIODS).map(|oldest| oldest.period.from);
+        let oldest = self.of(uid).nth_back(most).map(|oldest| oldest.period.from);
         oldest.into_iter().for_each(|from| self.remove((uid, from)));
     }
 

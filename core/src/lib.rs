@@ -83,6 +83,8 @@ pub mod idempotency;
 
 pub mod staged;
 
+pub mod capacity;
+
 pub mod event;
 
 pub mod due;

@@ -50,6 +50,7 @@ mod workers;
 
 use std::ops::Deref;
 
+use crate::capacity::Capacities;
 use crate::event::{Event, EventRow};
 use crate::firing::CommitPoint;
 use crate::format::FormatVersion;
@@ -83,6 +84,13 @@ impl Machine {
         Self::of(MachineState { format_level, ..MachineState::default() })
     }
 
+    /// Returns the machine with tables of these sizes.
+    #[must_use]
+    pub fn with_capacities(mut self, capacities: Capacities) -> Self {
+        self.state.set_capacities(capacities);
+        self
+    }
+
     pub(crate) fn of(state: MachineState) -> Self {
         Self { state }
     }
@@ -110,7 +118,7 @@ impl Machine {
     fn apply_operation(&mut self, index: LogIndex, command: &Command) -> (Reply, Vec<EventRow>) {
         let state = &mut self.state;
         let before = std::mem::replace(&mut state.clock, command.at);
-        state.requests.expire(command.at);
+        state.requests.expire(command.at, state.capacities.replies);
         state.staged.expire(command.at);
         state.end_replaced_secrets();
         let mut cx = ApplyContext {

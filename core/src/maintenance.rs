@@ -122,11 +122,11 @@ impl Windows {
     }
 
     /// Adds or replaces a window, and forgets the oldest ones that have ended by `now`.
-    pub(crate) fn insert(&mut self, window: Maintenance, now: Timestamp) {
+    pub(crate) fn insert(&mut self, window: Maintenance, now: Timestamp, kept_ended: usize) {
         self.0.insert((window.kind, window.name.clone()), Arc::new(window));
         let mut ended: Vec<_> = self.iter().filter(|window| window.until <= now).cloned().collect();
         ended.sort_by_key(|window| std::cmp::Reverse(window.until));
-        ended.iter().skip(KEPT_ENDED).for_each(|window| self.remove(window));
+        ended.iter().skip(kept_ended).for_each(|window| self.remove(window));
     }
 
     pub(crate) fn remove(&mut self, window: &Maintenance) {

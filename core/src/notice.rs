@@ -114,7 +114,7 @@ impl Notices {
     }
 
     /// Adds the events of `notice` to the notice of the same schedule and kind.
-    pub(crate) fn add(&mut self, notice: Notice) {
+    pub(crate) fn add(&mut self, notice: Notice, most: usize) {
         let key = (notice.uid, notice.kind);
         if let Some(known) = self.entries.get_mut(&key) {
             let known = Arc::make_mut(known);
@@ -129,7 +129,7 @@ impl Notices {
             let (in_a_row, is_silenced) =
                 (known.in_a_row.max(notice.in_a_row), known.is_silenced.min(notice.is_silenced));
             *known = Notice { since, first_at, count, workers, in_a_row, is_silenced, ..notice };
-        } else if self.entries.len() < MAX_NOTICES {
+        } else if self.entries.len() < most {
             self.entries.insert(key, Arc::new(notice));
         } else {
             self.dropped = self.dropped.saturating_add(notice.count);
@@ -169,9 +169,9 @@ mod tests {
     #[test]
     fn events_of_one_schedule_are_one_notice_that_is_removed_only_as_a_whole() {
         let mut notices = Notices::default();
-        notices.add(notice(1, 5));
+        notices.add(notice(1, 5), MAX_NOTICES);
         let reported = notices.iter().next().expect("a notice").reported();
-        notices.add(notice(1, 9));
+        notices.add(notice(1, 9), MAX_NOTICES);
         let all = notices.get(ScheduleUid(1), NoticeKind::Failed).expect("a notice").clone();
         assert_eq!(
             (all.since, all.count, all.first_at.as_millis(), all.last_at.as_millis()),
@@ -187,9 +187,9 @@ mod tests {
     fn events_above_the_limit_are_counted() {
         let mut notices = Notices::default();
         for uid in 0..MAX_NOTICES as u64 + 3 {
-            notices.add(notice(uid, 1));
+            notices.add(notice(uid, 1), MAX_NOTICES);
         }
-        notices.add(notice(0, 2));
+        notices.add(notice(0, 2), MAX_NOTICES);
         assert_eq!((notices.len(), notices.dropped()), (MAX_NOTICES, 3));
     }
 }

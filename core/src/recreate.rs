@@ -52,6 +52,7 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
         // An older version may not have all fields of the definitions.
         format_level: old.format_level,
         tokens: tokens.collect(),
+        capacities: old.capacities.clone(),
         ..MachineState::default()
     });
     let mut new = Recreated { machine, rows: Vec::new(), refused: Vec::new() };

@@ -136,8 +136,8 @@ impl Roster {
     }
 
     /// Adds or replaces a worker, unless the list is full.
-    pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker) {
-        if self.workers.len() < MAX_PERMANENT_WORKERS || self.workers.contains_key(&key) {
+    pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker, most: usize) {
+        if self.workers.len() < most || self.workers.contains_key(&key) {
             match worker.is_away {
                 true => self.away.insert(key.clone()),
                 false => self.away.remove(&key),

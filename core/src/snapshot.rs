@@ -212,9 +212,9 @@ impl MachineSnapshot {
         for (name, queue) in self.queues {
             state.insert_queue(&name, Arc::unwrap_or_clone(queue));
         }
-        self.letters.into_iter().for_each(|letter| state.dead_letters.enter(letter));
+        self.letters.into_iter().for_each(|letter| state.dead_letters.enter(letter, usize::MAX));
         for (firing, attempt) in self.unreported {
-            state.unreported.insert(firing, attempt);
+            state.unreported.insert(firing, attempt, usize::MAX);
         }
         for backfill in self.backfills {
             state.insert_backfill(Arc::unwrap_or_clone(backfill));
@@ -238,7 +238,10 @@ impl MachineSnapshot {
             }
             state.change_timers(uid, |timers| *timers = Arc::unwrap_or_clone(set));
         }
-        self.joins.0.into_iter().for_each(|(uid, join)| state.joins.insert(uid, Arc::unwrap_or_clone(join)));
+        self.joins
+            .0
+            .into_iter()
+            .for_each(|(uid, join)| state.joins.insert(uid, Arc::unwrap_or_clone(join), usize::MAX));
         self.limits.0.into_iter().for_each(|(namespace, limits)| state.set_limits(&namespace, limits));
         for (namespace, recipients) in self.recipients.0 {
             state.set_recipients(namespace, Some(recipients));

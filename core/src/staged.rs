@@ -20,7 +20,7 @@ pub const MAX_SET: usize = 100_000;
 /// The maximum number of parts of a set. Each part is one log entry of at most 100 KiB.
 const MAX_PARTS: usize = 2_000;
 /// The maximum number of sets. A new one replaces the set that has not grown for the longest time.
-const MAX_SETS: usize = 4;
+pub(crate) const MAX_SETS: usize = 4;
 /// A set that has not grown for this time is removed.
 const IDLE_TIMEOUT: Span = Span::from_secs(10 * 60);
 
@@ -75,6 +75,7 @@ impl StagedSets {
         set: Option<LogIndex>,
         commit: CommitPoint,
         part: &Arc<StagedPart>,
+        most: usize,
     ) -> Result<LogIndex, Rejection> {
         let mut parts = match set {
             Some(id) => self.get(id)?.parts.clone(),
@@ -87,7 +88,7 @@ impl StagedSets {
         }
         let id = set.unwrap_or(commit.index);
         self.remove(id);
-        if self.0.len() == MAX_SETS {
+        if self.0.len() == most {
             self.0.remove(0);
         }
         self.0.push(Arc::new(StagedSet { id, grown_at: commit.at, parts }));

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::backfill::Backfill;
+use crate::capacity::Capacities;
 use crate::dead_letter::DeadLetters;
 use crate::definition::{Definition, ScheduleName, Target};
 use crate::deployment::{DeploymentId, Deployments};
@@ -43,17 +44,19 @@ use crate::secret::Secret;
 use crate::spec::Exclusion;
 use crate::staged::StagedSets;
 use crate::time::Timestamp;
-use crate::timer::{MAX_UNFINISHED, TimerSet};
+use crate::timer::TimerSet;
 use crate::token::Token;
 use crate::unreported::{LostFirings, Unreported};
 
 pub use calendars::{CalendarEntry, CalendarState, KEPT_VERSIONS, RecomputeProgress};
 pub use ended::EndedFirings;
 pub use resources::RefCounts;
-pub use retention::{Checkpoint, CheckpointProgress, KEPT_CHECKPOINTS, RetentionState};
+pub use retention::{Checkpoint, CheckpointProgress, RetentionState};
 pub use secrets::RemovedSecrets;
 pub use timers::TimerUsage;
-pub use workers::{MAX_LIVE_WORKERS, MAX_WORKER_SELECTIONS, WorkerGroup};
+pub use workers::WorkerGroup;
+
+pub use crate::capacity::{KEPT_CHECKPOINTS, MAX_LIVE_WORKERS, MAX_WORKER_SELECTIONS};
 
 /// The first id for a node that joins later. The nodes of the initial configuration have lower ids.
 pub const FIRST_JOINED_NODE: u64 = 1000;
@@ -113,6 +116,8 @@ pub struct MachineState {
     pub(crate) format_level: FormatVersion,
     /// The last log entry that format version 4 has applied, once a newer version writes.
     pub(crate) version_4_until: LogIndex,
+    /// The sizes of the tables. Snapshots do not contain them.
+    pub(crate) capacities: Arc<Capacities>,
     /// Derived: when schedules, leases and firings are due.
     pub(crate) due: DueIndex,
     /// Derived: the number and the size of all timers.
@@ -182,6 +187,7 @@ impl Default for MachineState {
             keeping: RetentionState::default(),
             format_level: FormatVersion::OLDEST,
             version_4_until: LogIndex(0),
+            capacities: Arc::default(),
             due: DueIndex::default(),
             timer_usage: TimerUsage::default(),
             calendar_users: RefCounts::default(),
@@ -337,6 +343,19 @@ impl MachineState {
         self.format_level == FormatVersion::OLDEST || index <= self.version_4_until
     }
 
+    /// Returns the sizes of the tables.
+    #[must_use]
+    pub fn capacities(&self) -> &Capacities {
+        &self.capacities
+    }
+
+    pub(crate) fn set_capacities(&mut self, capacities: Capacities) {
+        if *self.capacities != capacities {
+            self.capacities = Arc::new(capacities);
+            self.timers.clone().keys().for_each(|uid| self.index_timers(*uid));
+        }
+    }
+
     /// Returns the cached replies.
     #[must_use]
     pub fn requests(&self) -> &IdempotencyCache {
@@ -348,7 +367,7 @@ impl MachineState {
         self.due.insert(&schedule);
         let uid = schedule.uid;
         self.index_definition(uid, None, Some(&schedule.definition));
-        self.ended.add_namespace(schedule.name.namespace());
+        self.ended.add_namespace(schedule.name.namespace(), self.capacities.counted_namespaces);
         self.names.set(&schedule.name, Some(schedule.uid));
         let before = self.schedules.insert(schedule.uid, Arc::new(schedule));
         assert!(before.is_none(), "a new schedule has the uid of an existing one");
@@ -449,7 +468,7 @@ impl MachineState {
             schedule.live_notifications += u32::from(firing.is_notification());
             schedule.unfinished
         });
-        if unfinished == Some(MAX_UNFINISHED) {
+        if unfinished == Some(self.capacities.unfinished) {
             self.index_timers(uid);
         }
         self.count_in_quota(uid, |usage| usage.firings += 1);
@@ -483,7 +502,7 @@ impl MachineState {
             schedule.live_notifications -= notification;
             schedule.unfinished
         });
-        if unfinished == Some(MAX_UNFINISHED - 1) {
+        if unfinished == Some(self.capacities.unfinished - 1) {
             self.index_timers(id.uid);
         }
         self.count_in_quota(id.uid, |usage| usage.firings -= 1);

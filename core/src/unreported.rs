@@ -45,8 +45,8 @@ impl Unreported {
         self.0.iter()
     }
 
-    pub(crate) fn insert(&mut self, firing: FiringId, attempt: AttemptNumber) {
-        if self.0.len() >= MAX_UNREPORTED {
+    pub(crate) fn insert(&mut self, firing: FiringId, attempt: AttemptNumber, most: usize) {
+        if self.0.len() >= most {
             self.0.pop_front();
         }
         self.0.push_back((firing, attempt));
@@ -93,8 +93,8 @@ impl LostFiring {
 pub(crate) struct LostFirings(pub(crate) Vector<LostFiring>);
 
 impl LostFirings {
-    pub(crate) fn insert(&mut self, lost: LostFiring) {
-        if self.0.len() >= MAX_LOST {
+    pub(crate) fn insert(&mut self, lost: LostFiring, most: usize) {
+        if self.0.len() >= most {
             self.0.pop_front();
         }
         self.0.push_back(lost);

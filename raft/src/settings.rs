@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_core::capacity::Capacities;
 use campanile_core::format::FormatVersion;
 use campanile_core::mutant::{self, Mutant};
 use campanile_storage::StorageError;
@@ -111,6 +112,8 @@ pub struct Options {
     /// The newest format version that this node reads and reports. It is older than this program's only if the node
     /// imitates an older version.
     pub speaks: FormatVersion,
+    /// The sizes of the tables of the machine. Only tests change them, on all nodes alike.
+    pub capacities: Capacities,
 }
 
 impl Options {
@@ -147,6 +150,7 @@ impl Options {
             start_log: Arc::new(Log::open),
             network: None,
             speaks: FormatVersion::NEWEST,
+            capacities: Capacities::default(),
         }
     }
 

@@ -261,7 +261,7 @@ impl StateMachine {
         self.ledger.adopt(incoming.staged).map_err(io::Error::other)?;
         // The staged files are in place, so the next snapshot may arrive.
         drop(incoming.alone);
-        self.machine = incoming.machine;
+        self.machine = incoming.machine.with_capacities(*self.machine.capacities());
         self.last = incoming.covered.last;
         self.membership = incoming.covered.membership;
         self.retain();

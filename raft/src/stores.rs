@@ -92,7 +92,7 @@ impl NodeStorage {
         let ledger = Ledger::open_at(&ledger_dir, options.ledger, &covered.ledger)?;
         let known = covered.last.map(|_| covered.clone());
         let site = SnapshotStore::new(images, known, &ledger, ledger_dir, options.ledger);
-        Ok(Self { log, ledger, site, machine, covered })
+        Ok(Self { log, ledger, site, machine: machine.with_capacities(options.capacities), covered })
     }
 }
 

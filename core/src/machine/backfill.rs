@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::start::{self, NewFiring};
 use super::{lifecycle, schedule};
-use crate::backfill::{Backfill, BackfillPlan, BackfillState, FIRES_PER_STEP, MAX_RUNNING};
+use crate::backfill::{Backfill, BackfillPlan, BackfillState, FIRES_PER_STEP};
 use crate::definition::ScheduleName;
 use crate::event::Event;
 use crate::firing::{FiringId, FiringKind};
@@ -117,7 +117,7 @@ fn check_plan(plan: &BackfillPlan, decided: Timestamp) -> Result<(), Rejection> 
     Ok(())
 }
 
-/// Checks that no other backfill of the schedule runs, and that the cluster is below [`MAX_RUNNING`].
+/// Checks that no other backfill of the schedule runs, and that the cluster is below its limit.
 fn check_limit(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Result<(), Rejection> {
     let running = || cx.state.backfills().filter(|backfill| backfill.is_running());
     if let Some(other) = running().find(|backfill| backfill.uid == uid) {
@@ -126,9 +126,13 @@ fn check_limit(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Result<(), Rejection>
             format!("backfill {id} of this schedule runs: wait until it has ended, or cancel it").into(),
         ));
     }
-    if running().count() >= MAX_RUNNING {
+    if running().count() >= cx.capacities().running_backfills {
         return Err(Rejection::Limit(
-            format!("{MAX_RUNNING} backfills run: wait until one has ended, or cancel one").into(),
+            format!(
+                "{} backfills run: wait until one has ended, or cancel one",
+                cx.capacities().running_backfills
+            )
+            .into(),
         ));
     }
     Ok(())

@@ -76,9 +76,6 @@ pub struct NextChange {
     pub next_at: Option<Timestamp>,
 }
 
-/// The maximum number of calendars in a cluster.
-pub(super) const MAX_CALENDARS: usize = 1_000;
-
 pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutCalendar) -> Result<Reply, Rejection> {
     command.calendar.check().map_err(|error| Rejection::Invalid(error.to_string().into()))?;
     let current = cx.state.calendar(&command.name).cloned();
@@ -88,8 +85,10 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutCalendar) -> Result<Re
             return Ok(Reply::Calendar(Change::Unchanged, known.updated_index));
         }
         Some(_) => Change::Changed,
-        None if cx.state.calendars.len() >= MAX_CALENDARS => {
-            return Err(Rejection::Limit(format!("more than {MAX_CALENDARS} calendars").into()));
+        None if cx.state.calendars.len() >= cx.capacities().calendars => {
+            return Err(Rejection::Limit(
+                format!("more than {} calendars", cx.capacities().calendars).into(),
+            ));
         }
         None => Change::Created,
     };

@@ -1,5 +1,6 @@
 //! The context in which a command is applied: its log position, the state and the events so far.
 
+use crate::capacity::Capacities;
 use crate::event::Event;
 use crate::firing::CommitPoint;
 use crate::state::MachineState;
@@ -24,6 +25,15 @@ impl ApplyContext<'_> {
     /// because old nodes and old logs must get the old result.
     pub(super) fn since(&self, version: u16) -> bool {
         self.state.format_level.0 >= version
+    }
+
+    pub(super) fn capacities(&self) -> &Capacities {
+        &self.state.capacities
+    }
+
+    /// Returns true if this log entry can grant another lease.
+    pub(super) fn can_grant(&self) -> bool {
+        self.leases_given < self.capacities().leases_per_entry
     }
 
     pub(super) fn emit(&mut self, event: Event) {

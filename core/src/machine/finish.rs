@@ -37,7 +37,7 @@ pub(super) fn finish_firing(
 ) {
     remove(cx, firing, report, state);
     if cx.since(5) && report.is_none() && state.is_failure() && is_unreported(firing) {
-        cx.state.lost.insert(LostFiring::of(firing, state));
+        cx.state.lost.insert(LostFiring::of(firing, state), cx.state.capacities.lost);
     }
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
@@ -109,7 +109,7 @@ fn record_end(
     };
     let status = report.and_then(|report| report.status);
     if state.is_failure() {
-        cx.state.dead_letters.enter(Arc::new(DeadLetterRecord {
+        let letter = DeadLetterRecord {
             firing: firing.id,
             schedule: name.clone(),
             queue: firing.definition.target.queue().cloned(),
@@ -121,7 +121,8 @@ fn record_end(
             error: Box::clone(&error),
             worker: firing.worker.clone(),
             timer: firing.timer.clone(),
-        }));
+        };
+        cx.state.dead_letters.enter(Arc::new(letter), cx.state.capacities.dead_letters);
     }
     let chain_at = Since(firing.cause.as_ref().filter(|_| cx.since(5)).map(|cause| cause.logical_time()));
     let cause = UpstreamResult {
@@ -213,7 +214,7 @@ pub(super) fn emit_attempt_ended(
     outcome: AfterAttempt,
 ) {
     if worker_with_lease(firing).is_some() && report.is_none() {
-        cx.state.unreported.insert(firing.id, firing.attempt);
+        cx.state.unreported.insert(firing.id, firing.attempt, cx.state.capacities.unreported);
     }
     let report = report.map(shortened);
     cx.emit(Event::AttemptEnded { firing: firing.id, attempt: firing.attempt, report, outcome });

@@ -11,7 +11,7 @@ use crate::event::{DropReason, SkipReason};
 use crate::firing::{FiringId, FiringKind};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::format::{Needs, Since};
-use crate::id::{MAX_LEASES_PER_ENTRY, RerunNumber};
+use crate::id::RerunNumber;
 use crate::join::{JoinState, Period};
 use crate::schedule::{Schedule, ScheduleState};
 use crate::time::Timestamp;
@@ -125,7 +125,9 @@ fn decide_join(
 ) -> bool {
     let period = match item.period.0 {
         _ if schedule.definition.upstream().is_empty() => return true,
-        Some(period) if !cx.state.joins.has_forgotten(schedule.uid, period) => period,
+        Some(period) if !cx.state.joins.has_forgotten(schedule.uid, period, cx.capacities().periods) => {
+            period
+        }
         unusable => {
             let reason = if unusable.is_some() { DropReason::TooOld(Needs) } else { DropReason::Errored };
             lifecycle::emit_dropped(cx, follow_up, reason);
@@ -141,8 +143,7 @@ fn decide_join(
             None => return false,
         },
         JoinState::Reported if !was_reported && schedule.is_active() => {
-            let new =
-                new_firing(cx, schedule, follow_up, item).filter(|_| cx.leases_given < MAX_LEASES_PER_ENTRY);
+            let new = new_firing(cx, schedule, follow_up, item).filter(|_| cx.can_grant());
             let Some(new) = new else { return false };
             let id = new.id;
             start::start(cx, new, Admission::Start);

@@ -97,7 +97,7 @@ pub(super) fn record(
 ) {
     let (uid, period, missing) = (schedule.uid, join.period, join.missing(&schedule.definition));
     cx.emit(Event::Joined { uid, period, cause, missing, firing, needs: Needs });
-    cx.state.joins.insert(uid, join);
+    cx.state.joins.insert(uid, join, cx.state.capacities.periods);
 }
 
 /// Returns the error of the firing that reports the missing schedules.
@@ -117,7 +117,11 @@ pub(super) fn begin_checks(cx: &mut ApplyContext<'_>) {
     for _ in 0..CHECKS_PER_TICK {
         let Some((uid, join)) = due(cx) else { return };
         let JoinState::Waiting { cause, .. } = join.state.clone() else { return };
-        cx.state.joins.insert(uid, Join { state: waiting(join.period, &cause, now), ..join });
+        cx.state.joins.insert(
+            uid,
+            Join { state: waiting(join.period, &cause, now), ..join },
+            cx.state.capacities.periods,
+        );
         finish::add_follow_up(cx, uid, &cause, FollowUpAction::Join { uid, is_check: true, needs: Needs });
     }
 }

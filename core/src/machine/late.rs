@@ -98,7 +98,7 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
         }
     } else if let Some(letter) = cx.state.dead_letters.get(lost.id) {
         let letter = DeadLetterRecord { state, error: error.clone(), ..DeadLetterRecord::clone(letter) };
-        cx.state.dead_letters.enter(Arc::new(letter));
+        cx.state.dead_letters.enter(Arc::new(letter), cx.state.capacities.dead_letters);
     }
     let Some(schedule) = cx.state.schedule(lost.id.uid).cloned() else { return };
     if matches!(lost.kind, FiringKind::Notification(_)) {

@@ -16,7 +16,7 @@ use crate::due::WorkerRef;
 use crate::event::MIN_OUTAGE;
 use crate::firing::{Firing, FiringId, Phase};
 use crate::format::Since;
-use crate::id::{AttemptNumber, MAX_LEASES_PER_ENTRY};
+use crate::id::AttemptNumber;
 use crate::idempotency::RequestMeta;
 use crate::query::{self, Taker};
 use crate::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
@@ -97,7 +97,7 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
         return Err(LeaseError::OtherAttempt);
     }
     // The batching node keeps within this limit. If it does not, only its own request is rejected.
-    if cx.leases_given >= MAX_LEASES_PER_ENTRY {
+    if !cx.can_grant() {
         return Err(LeaseError::NotYet(cx.commit.at));
     }
     match firing.phase {
@@ -136,7 +136,7 @@ pub(super) fn take(
     let mut leased = Vec::new();
     // Each iteration leases a firing, holds a frozen one or ends an overdue one. The number of the last two is bounded.
     for _ in 0..most + MAX_LEASES {
-        if leased.len() >= most as usize || cx.leases_given >= MAX_LEASES_PER_ENTRY {
+        if leased.len() >= most as usize || !cx.can_grant() {
             break;
         }
         let Some(firing) = next_firing(cx, command) else { break };

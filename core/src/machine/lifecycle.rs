@@ -3,7 +3,7 @@
 //! All other files of the state machine can call this one; it calls none of them.
 
 use super::context::ApplyContext;
-use crate::backfill::{BackfillState, KEPT_ENDED};
+use crate::backfill::BackfillState;
 use crate::definition::AfterCompletion;
 use crate::event::{DropReason, Event};
 use crate::follow_up::{FollowUp, FollowUpAction};
@@ -87,10 +87,10 @@ pub(super) fn end_backfill(cx: &mut ApplyContext<'_>, id: BackfillId, state: Bac
     forget_oldest(cx);
 }
 
-/// Removes the backfill that ended first if more than [`KEPT_ENDED`] have ended.
+/// Removes the backfill that ended first if too many have ended.
 fn forget_oldest(cx: &mut ApplyContext<'_>) {
     let ended = || cx.state.backfills().filter_map(|backfill| Some((backfill.ended_at?, backfill.id)));
-    if ended().count() > KEPT_ENDED
+    if ended().count() > cx.capacities().ended_backfills
         && let Some((_, oldest)) = ended().min()
     {
         cx.state.backfills.remove(&oldest);

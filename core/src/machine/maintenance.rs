@@ -10,13 +10,10 @@ use crate::event::Event;
 use crate::firing::{Firing, FiringId, Phase};
 use crate::format::Needs;
 use crate::idempotency::{Precondition, RequestMeta};
-use crate::maintenance::{
-    MAX_LENGTH, MAX_WINDOWS, MAX_WINDOWS_PER_NAMESPACE, Maintenance, MaintenanceKind, Selector,
-};
+use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
 use crate::reply::{Change, Rejection, Reply};
 use crate::schedule::Schedule;
 use crate::time::Timestamp;
-use crate::timer::MAX_UNFINISHED;
 
 /// Creates or replaces a freeze or a silence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +75,7 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutMaintenance) -> Result
     }
     check(cx, &window)?;
     cx.emit(Event::MaintenancePut { window: Arc::new(window.clone()), needs: Needs });
-    cx.state.windows.insert(window, now);
+    cx.state.windows.insert(window, now, cx.state.capacities.ended_windows);
     old.iter().for_each(|old| release(cx, old));
     Ok(Reply::Setting(if old.is_some() { Change::Changed } else { Change::Created }, cx.commit.index, Needs))
 }
@@ -93,10 +90,10 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
     let namespace = new.selector.namespace.as_ref();
     let of_namespace =
         open().filter(|other| namespace.is_some() && other.selector.namespace.as_ref() == namespace);
-    let (most, place) = if of_namespace.count() >= MAX_WINDOWS_PER_NAMESPACE {
-        (MAX_WINDOWS_PER_NAMESPACE, "namespace")
-    } else if open().count() >= MAX_WINDOWS {
-        (MAX_WINDOWS, "cluster")
+    let (most, place) = if of_namespace.count() >= cx.capacities().windows_per_namespace {
+        (cx.capacities().windows_per_namespace, "namespace")
+    } else if open().count() >= cx.capacities().windows {
+        (cx.capacities().windows, "cluster")
     } else {
         return Ok(());
     };
@@ -130,7 +127,7 @@ pub(super) fn skips(cx: &ApplyContext<'_>, schedule: &Schedule, at: Timestamp) -
     let definition = &schedule.definition;
     let waits = definition.policy.catch_up == CatchUp::UNLIMITED
         && definition.target.ping().is_none()
-        && schedule.unfinished < MAX_UNFINISHED;
+        && schedule.unfinished < cx.capacities().unfinished;
     (!waits).then(|| freeze.name.clone())
 }
 

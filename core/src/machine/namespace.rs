@@ -9,7 +9,7 @@ use crate::definition::NotifySettings;
 use crate::event::Event;
 use crate::format::Needs;
 use crate::idempotency::{Precondition, RequestMeta};
-use crate::namespace::{Limits, MAX_NAMESPACES, Recipients};
+use crate::namespace::{Limits, Recipients};
 use crate::reply::{Change, Rejection, Reply};
 
 /// Sets the limits of a namespace. What it already has above them stays.
@@ -46,8 +46,10 @@ pub(super) fn set_limits(cx: &mut ApplyContext<'_>, command: &SetLimits) -> Resu
     if old.unwrap_or_default() == *limits {
         return Ok(Reply::Setting(Change::Unchanged, cx.commit.index, Needs));
     }
-    if old.is_none() && cx.state.quotas.len() >= MAX_NAMESPACES {
-        return Err(Rejection::Limit(format!("more than {MAX_NAMESPACES} namespaces with limits").into()));
+    if old.is_none() && cx.state.quotas.len() >= cx.capacities().namespaces {
+        return Err(Rejection::Limit(
+            format!("more than {} namespaces with limits", cx.capacities().namespaces).into(),
+        ));
     }
     cx.state.set_limits(namespace, *limits);
     cx.emit(Event::LimitsSet {
@@ -71,9 +73,9 @@ pub(super) fn set_recipients(cx: &mut ApplyContext<'_>, command: &SetRecipients)
     if let Some(unknown) = secrets.find(|name| cx.state.secret(name).is_none()) {
         return Err(Rejection::NoSecret((**unknown).into()));
     }
-    if old.is_none() && cx.state.recipients.len() >= MAX_NAMESPACES {
+    if old.is_none() && cx.state.recipients.len() >= cx.capacities().namespaces {
         return Err(Rejection::Limit(
-            format!("more than {MAX_NAMESPACES} namespaces with recipients").into(),
+            format!("more than {} namespaces with recipients", cx.capacities().namespaces).into(),
         ));
     }
     let updated_index = cx.commit.index;

@@ -64,7 +64,10 @@ pub(super) fn firing_ended(
         }
     };
     if let Some(notice) = new(cx, firing.uid, kind, Some(firing), worker, 1) {
-        cx.state.notices.add(Notice { in_a_row: Since(if cx.since(5) { in_a_row } else { 0 }), ..notice });
+        cx.state.notices.add(
+            Notice { in_a_row: Since(if cx.since(5) { in_a_row } else { 0 }), ..notice },
+            cx.state.capacities.notices,
+        );
     }
 }
 
@@ -158,7 +161,7 @@ pub(super) fn add(
     count: u64,
 ) {
     if let Some(notice) = new(cx, uid, kind, firing, worker, count) {
-        cx.state.notices.add(notice);
+        cx.state.notices.add(notice, cx.state.capacities.notices);
     }
 }
 

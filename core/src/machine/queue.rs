@@ -10,11 +10,9 @@ use crate::event::Event;
 use crate::firing::FiringId;
 use crate::id::LogIndex;
 use crate::idempotency::{Precondition, RequestMeta};
-use crate::queue::{MAX_QUEUES, Queue, QueuePause, QueueSettings, TokenBucket};
+use crate::queue::{Queue, QueuePause, QueueSettings, TokenBucket};
 use crate::reply::{Change, Rejection, Reply};
-use crate::secret::{
-    MAX_KEEP_PREVIOUS, MAX_SECRETS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText,
-};
+use crate::secret::{MAX_KEEP_PREVIOUS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText};
 use crate::time::{Span, Timestamp};
 
 /// Sets the settings of a queue.
@@ -190,8 +188,10 @@ fn change_queue(
     let moment = cx.commit;
     let mut queue = match cx.state.queue(name) {
         Some(known) => Queue::clone(known),
-        None if cx.state.queues.len() >= MAX_QUEUES => {
-            return Err(Rejection::Limit(format!("more than {MAX_QUEUES} queues with settings").into()));
+        None if cx.state.queues.len() >= cx.capacities().queues => {
+            return Err(Rejection::Limit(
+                format!("more than {} queues with settings", cx.capacities().queues).into(),
+            ));
         }
         None => Queue {
             settings: QueueSettings::default(),
@@ -225,8 +225,8 @@ pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Resu
             let previous = (known.current.clone(), keep_until);
             (Change::Changed, Some(previous).filter(|(_, until)| *until > moment.at), known.created_at)
         }
-        None if cx.state.secrets.len() >= MAX_SECRETS => {
-            return Err(Rejection::Limit(format!("more than {MAX_SECRETS} secrets").into()));
+        None if cx.state.secrets.len() >= cx.capacities().secrets => {
+            return Err(Rejection::Limit(format!("more than {} secrets", cx.capacities().secrets).into()));
         }
         None => (Change::Created, None, moment.at),
     };

@@ -12,7 +12,7 @@ use crate::event::{Event, LedgerDigest};
 use crate::id::{LogIndex, ScheduleUid};
 use crate::reply::Reply;
 use crate::schedule::Schedule;
-use crate::state::{Checkpoint, CheckpointProgress, KEPT_CHECKPOINTS};
+use crate::state::{Checkpoint, CheckpointProgress};
 
 /// Writes the next part of a ledger checkpoint: all calendars, then schedules by uid. A checkpoint spans
 /// several commands so that no log entry gets large.
@@ -107,7 +107,7 @@ fn end(cx: &mut ApplyContext<'_>, in_flight: CheckpointProgress) {
     let keeping = &mut cx.state.keeping;
     keeping.restating = None;
     keeping.restated.push(Checkpoint { from, at });
-    let surplus = keeping.restated.len().saturating_sub(KEPT_CHECKPOINTS);
+    let surplus = keeping.restated.len().saturating_sub(cx.state.capacities.checkpoints);
     keeping.restated.drain(..surplus);
     cx.emit(Event::CheckpointCompleted { from });
 }

@@ -42,11 +42,15 @@ pub struct ForgetWorker {
 }
 
 pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -> Reply {
-    let now = cx.commit.at;
+    let (now, most) = (cx.commit.at, cx.capacities().permanent_workers);
     for (key, profile) in &command.present {
         let known = cx.state.roster.workers().get(key).cloned();
         let since = known.as_ref().filter(|known| !known.is_away).map_or(now, |known| known.since);
-        cx.state.roster.put(key.clone(), PermanentWorker { profile: profile.clone(), is_away: false, since });
+        cx.state.roster.put(
+            key.clone(),
+            PermanentWorker { profile: profile.clone(), is_away: false, since },
+            most,
+        );
         if let Some(known) = known.filter(|known| known.is_away) {
             notify(cx, key, &known.profile, NoticeKind::Served(Needs));
         }
@@ -55,9 +59,11 @@ pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -> Reply
         let Some(known) = cx.state.roster.workers().get(key).filter(|known| !known.is_away).cloned() else {
             continue;
         };
-        cx.state
-            .roster
-            .put(key.clone(), PermanentWorker { profile: known.profile.clone(), is_away: true, since: now });
+        cx.state.roster.put(
+            key.clone(),
+            PermanentWorker { profile: known.profile.clone(), is_away: true, since: now },
+            most,
+        );
         notify(cx, key, &known.profile, NoticeKind::WorkerAway(Needs));
     }
     for key in &command.forgotten {

@@ -12,7 +12,7 @@ use super::decide::{self, Decision};
 use super::lifecycle::{self, stamp, stop};
 use super::waiting::{self, WaitingFirings};
 use super::{finish, namespace, notice, release, workers};
-use crate::definition::{Definition, MAX_DEPENDENTS, Overlap, ScheduleName};
+use crate::definition::{Definition, Overlap, ScheduleName};
 use crate::event::Event;
 use crate::firing::{FiringResult, Phase};
 use crate::format::Since;
@@ -136,10 +136,10 @@ fn check_limits(
     }
     let others =
         |name| cx.state.joins.dependents(name).filter(|uid| before.is_none_or(|own| own.uid != *uid)).count();
-    match command.definition.upstream().iter().find(|name| others(name) >= MAX_DEPENDENTS) {
-        Some(name) => {
-            Err(Rejection::Limit(format!("more than {MAX_DEPENDENTS} schedules run after {name}").into()))
-        }
+    match command.definition.upstream().iter().find(|name| others(name) >= cx.capacities().dependents) {
+        Some(name) => Err(Rejection::Limit(
+            format!("more than {} schedules run after {name}", cx.capacities().dependents).into(),
+        )),
         None => Ok(()),
     }
 }

@@ -11,7 +11,7 @@ use crate::definition::Delivery;
 use crate::event::AfterAttempt;
 use crate::firing::{Firing, FiringId, FiringResult, Phase};
 use crate::format::Since;
-use crate::id::{AttemptNumber, MAX_LEASES_PER_ENTRY};
+use crate::id::AttemptNumber;
 use crate::mutant::{self, Mutant};
 use crate::reply::{LeaseError, SettleResult};
 use crate::retry::{MAX_RETRY_AFTER, wait_after};
@@ -76,7 +76,7 @@ pub(super) fn end_lease(cx: &mut ApplyContext<'_>, id: FiringId, attempt: Attemp
 /// Ends a firing that cannot run as failed. An attempt that sends nothing records the reason. Returns `false` if this
 /// log entry can grant no further lease.
 pub(super) fn fail(cx: &mut ApplyContext<'_>, firing: &Firing, error: &str) -> bool {
-    if cx.leases_given >= MAX_LEASES_PER_ENTRY {
+    if !cx.can_grant() {
         return false;
     }
     grant::grant(cx, firing, Holder::Node(cx.state.current_leader.node), Span::ZERO);

@@ -46,7 +46,10 @@ pub struct ApplyStaged {
 }
 
 pub(super) fn stage(cx: &mut ApplyContext<'_>, command: &StageSchedules) -> Result<Reply, Rejection> {
-    cx.state.staged.add(command.set, cx.commit, &command.part).map(Reply::Staged)
+    cx.state
+        .staged
+        .add(command.set, cx.commit, &command.part, cx.state.capacities.staged_sets)
+        .map(Reply::Staged)
 }
 
 pub(super) fn apply(cx: &mut ApplyContext<'_>, command: &ApplyStaged) -> Result<Reply, Rejection> {

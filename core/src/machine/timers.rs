@@ -20,7 +20,7 @@ use crate::reply::{Rejection, Reply, TimersChanged};
 use crate::schedule::Schedule;
 use crate::staged::StagedSet;
 use crate::time::{Span, Timestamp};
-use crate::timer::{Change, DueTimer, MAX_CHANGES, MAX_KEY, MAX_UNFINISHED, Timer, TimerLimits, TimerSet};
+use crate::timer::{Change, DueTimer, MAX_CHANGES, MAX_KEY, Timer, TimerLimits, TimerSet};
 
 /// The most keys in one row of the ledger.
 const KEYS_PER_ROW: usize = 256;
@@ -235,7 +235,7 @@ pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
         && let Some((_, uid)) = cx.state.due().next_timer().filter(|(at, _)| *at <= now)
         && let Some(schedule) = cx.state.schedule(uid)
     {
-        let mut room = 0..(most - fired).min(MAX_UNFINISHED - schedule.unfinished);
+        let mut room = 0..(most - fired).min(cx.capacities().unfinished - schedule.unfinished);
         let is_due = |timer: &Timer<'_>| {
             let is_due = timer.at <= now && bytes < BYTES_PER_TICK && room.next().is_some();
             bytes += if is_due { timer.payload.len() } else { 0 };

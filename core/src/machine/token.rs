@@ -9,7 +9,7 @@ use crate::event::Event;
 use crate::idempotency::RequestMeta;
 use crate::reply::{Change, Rejection, Reply};
 use crate::time::{Span, Timestamp};
-use crate::token::{Access, MAX_KEEP_REPLACED, MAX_TOKEN_ENTRIES, MAX_TOKENS, Token, TokenHash};
+use crate::token::{Access, MAX_KEEP_REPLACED, MAX_TOKEN_ENTRIES, Token, TokenHash};
 
 /// Creates a token. Rejected if the name is taken.
 ///
@@ -80,9 +80,9 @@ pub(super) fn create(cx: &mut ApplyContext<'_>, command: &CreateToken) -> Result
             insert(cx, name, Token { hash: command.hash, ..Token::clone(&known) });
         }
         Some(_) => return Err(Rejection::AlreadyExists),
-        None if cx.state.tokens.len() >= MAX_TOKENS => {
+        None if cx.state.tokens.len() >= cx.capacities().tokens => {
             return Err(Rejection::Limit(
-                format!("more than {MAX_TOKENS} tokens; delete unused ones").into(),
+                format!("more than {} tokens; delete unused ones", cx.capacities().tokens).into(),
             ));
         }
         None => {
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn the_number_of_tokens_is_limited() {
         let mut machine = Machine::default();
-        for number in 0..=MAX_TOKENS {
+        for number in 0..=cx.capacities().tokens {
             let body = Operation::CreateToken(CreateToken {
                 name: format!("token-{number}").into(),
                 hash: [0; 32],
@@ -170,8 +170,8 @@ mod tests {
             let command = Command { at: Timestamp::EPOCH, epoch: Epoch(0), body };
             let (reply, _) = machine.apply(LogIndex(number as u64 + 1), &command);
             let is_rejected = matches!(reply, Reply::Rejected(Rejection::Limit(_)));
-            assert_eq!(is_rejected, number == MAX_TOKENS, "{reply:?}");
+            assert_eq!(is_rejected, number == cx.capacities().tokens, "{reply:?}");
         }
-        assert_eq!(machine.tokens().len(), MAX_TOKENS);
+        assert_eq!(machine.tokens().len(), cx.capacities().tokens);
     }
 }

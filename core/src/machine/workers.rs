@@ -11,7 +11,6 @@ use crate::event::SkipReason;
 use crate::id::ScheduleUid;
 use crate::reply::{Rejection, Reply};
 use crate::schedule::Schedule;
-use crate::state::MAX_WORKER_SELECTIONS;
 
 /// Changes the list of live workers that schedules with `deliver: every_worker` use. The leader knows from all
 /// nodes which workers ask for work.
@@ -46,7 +45,8 @@ pub(super) fn check_selections(
     } else {
         "worker_labels: use one of them"
     };
-    let why = format!("the schedules of queue {queue} use {MAX_WORKER_SELECTIONS} different {what}");
+    let why =
+        format!("the schedules of queue {queue} use {} different {what}", cx.capacities().worker_selections);
     Err(Rejection::Limit(why.into()))
 }
 

@@ -10,8 +10,6 @@ use super::MachineState;
 use crate::firing::FiringResult;
 use crate::id::ScheduleUid;
 
-/// The maximum number of namespaces with their own numbers.
-const MAX_NAMESPACES: usize = 200;
 /// The name under which the firings of all other namespaces are added up.
 const OTHER_NAMESPACES: &str = "other";
 
@@ -39,12 +37,12 @@ impl EndedFirings {
 
     /// Adds a namespace when its first schedule is created. So its numbers start at 0, and a rate includes
     /// the first firing.
-    pub(super) fn add_namespace(&mut self, namespace: &str) {
+    pub(super) fn add_namespace(&mut self, namespace: &str, most: usize) {
         // Above the limit, `other` exists already.
-        if self.0.len() > MAX_NAMESPACES || self.0.contains_key(namespace) {
+        if self.0.len() > most || self.0.contains_key(namespace) {
             return;
         }
-        let name = if self.0.len() < MAX_NAMESPACES { namespace } else { OTHER_NAMESPACES };
+        let name = if self.0.len() < most { namespace } else { OTHER_NAMESPACES };
         if !self.0.contains_key(name) {
             self.0.insert(name.into(), [0; RESULTS.len()]);
         }
@@ -77,17 +75,19 @@ impl MachineState {
 mod tests {
     use super::*;
 
+    const MOST: usize = 200;
+
     #[test]
     fn firings_are_counted_by_namespace_and_the_last_namespaces_together() {
         let mut ended = EndedFirings::default();
-        for n in 0..MAX_NAMESPACES + 2 {
-            ended.add_namespace(&format!("n{n:03}"));
+        for n in 0..MOST + 2 {
+            ended.add_namespace(&format!("n{n:03}"), MOST);
         }
         for namespace in ["n000", "n000", "n200", "n201"] {
             ended.count(namespace, FiringResult::TimedOut);
         }
         let counted: Vec<_> = ended.iter().filter(|(.., count)| *count > 0).collect();
         assert_eq!(counted, [("n000", FiringResult::TimedOut, 2), ("other", FiringResult::TimedOut, 2)]);
-        assert_eq!(ended.iter().count(), (MAX_NAMESPACES + 1) * RESULTS.len());
+        assert_eq!(ended.iter().count(), (MOST + 1) * RESULTS.len());
     }
 }

@@ -15,7 +15,7 @@ pub struct RetentionState {
     pub first_index: LogIndex,
     /// The running checkpoint.
     pub restating: Option<CheckpointProgress>,
-    /// The completed checkpoints, oldest first, at most [`KEPT_CHECKPOINTS`]. The ledger can be truncated at
+    /// The completed checkpoints, oldest first, at most [`super::KEPT_CHECKPOINTS`]. The ledger can be truncated at
     /// each of them.
     pub restated: Vec<Checkpoint>,
     /// The end of the ledger at the last comparison between replicas.
@@ -41,10 +41,6 @@ pub struct Checkpoint {
     /// When it started.
     pub at: Timestamp,
 }
-
-/// The number of checkpoints that are kept. Above it, the oldest is removed, and the ledger can no longer be
-/// truncated there.
-pub const KEPT_CHECKPOINTS: usize = 64;
 
 impl MachineState {
     /// Returns the retention state of the ledger.

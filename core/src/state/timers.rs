@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use super::MachineState;
 use crate::id::ScheduleUid;
 use crate::time::Timestamp;
-use crate::timer::{MAX_UNFINISHED, TimerSet};
+use crate::timer::TimerSet;
 
 /// How many timers wait, and their size.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -86,6 +86,6 @@ impl MachineState {
     /// Returns when the next timer of a schedule fires. `None` while its timers must wait.
     pub(crate) fn next_timer_of(&self, uid: ScheduleUid) -> Option<Timestamp> {
         let (first, schedule) = (self.timers.get(&uid)?.first()?, self.schedules.get(&uid)?);
-        (!schedule.is_paused() && schedule.unfinished < MAX_UNFINISHED).then_some(first.at)
+        (!schedule.is_paused() && schedule.unfinished < self.capacities.unfinished).then_some(first.at)
     }
 }

@@ -13,11 +13,6 @@ use crate::schedule::Schedule;
 /// A queue, and the workers that schedules select in it.
 pub type WorkerGroup = (Arc<str>, Arc<WorkerSelection>);
 
-/// The maximum number of different selections in one queue. It limits the cost of a lease.
-pub const MAX_WORKER_SELECTIONS: usize = 100;
-/// The maximum number of workers that get a firing of one scheduled time.
-pub const MAX_LIVE_WORKERS: usize = 1_000;
-
 impl MachineState {
     /// Returns the groups of workers that get one firing each. The leader keeps their lists up to date.
     pub fn every_worker_groups(&self) -> impl Iterator<Item = &WorkerGroup> {
@@ -48,7 +43,7 @@ impl MachineState {
         self.workers_of(&schedule.definition).map(|workers| workers.len().max(1))
     }
 
-    /// Returns a queue that would have more than [`MAX_WORKER_SELECTIONS`] selections if `definition` replaced
+    /// Returns a queue that would have more than [`super::MAX_WORKER_SELECTIONS`] selections if `definition` replaced
     /// `before`.
     pub(crate) fn queue_with_too_many_selections<'a>(
         &self,
@@ -61,7 +56,7 @@ impl MachineState {
         let is_over_limit = |queue: &&Arc<str>| {
             let first = ((*queue).clone(), Arc::default());
             let of_queue = groups.range(first..).take_while(|((other, _), _)| other == *queue);
-            of_queue.count() > MAX_WORKER_SELECTIONS
+            of_queue.count() > self.capacities.worker_selections
         };
         definition.worker_selections().map(|(queue, _)| queue).find(is_over_limit)
     }
@@ -91,7 +86,7 @@ impl MachineState {
         let mut names: BTreeSet<Arc<str>> = before.iter().flat_map(|names| names.iter()).cloned().collect();
         names.extend(added.iter().cloned());
         removed.iter().for_each(|name| _ = names.remove(name));
-        let names: Arc<[Arc<str>]> = names.into_iter().take(MAX_LIVE_WORKERS).collect();
+        let names: Arc<[Arc<str>]> = names.into_iter().take(self.capacities.live_workers).collect();
         let has_changed = before != Some(&names);
         if has_changed {
             self.live_workers.insert(group.clone(), names);

@@ -10,7 +10,7 @@ use crate::definition::ScheduleName;
 use crate::event::{AfterAttempt, Event, EventRow};
 use crate::firing::{FiringId, FiringResult};
 use crate::id::{LogIndex, ScheduleUid};
-use crate::join::{KEPT_PERIODS, Period};
+use crate::join::Period;
 use crate::time::Timestamp;
 
 /// The most successes of one upstream schedule that are remembered until their follow-ups are decided.
@@ -102,7 +102,7 @@ impl Verifier {
         is_decided: bool,
     ) -> Option<PartialViolation> {
         let periods = self.joins.periods.entry(uid).or_default();
-        if periods.len() > KEPT_PERIODS {
+        if periods.len() > self.checker.scope.capacities.periods {
             periods.pop_first();
         }
         let tracked = periods.entry(period.from).or_default();

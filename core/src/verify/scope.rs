@@ -1,5 +1,6 @@
 //! The scope of a verification, and how late decisions may be.
 
+use crate::capacity::Capacities;
 use crate::time::{Span, Timestamp};
 
 /// The scope of a verification. The default is everything.
@@ -23,6 +24,8 @@ pub struct Scope {
     /// After an outage, a backlog is decided in parts. The limit only applies at the end of the ledger. A
     /// time is missing at once if its schedule has a later decision.
     pub patience: Span,
+    /// The sizes of the tables of the cluster that wrote the ledger.
+    pub capacities: Capacities,
 }
 
 impl Scope {
@@ -44,6 +47,12 @@ impl Scope {
 
 impl Default for Scope {
     fn default() -> Self {
-        Self { namespaces: Vec::new(), after: None, until: None, patience: Self::PATIENCE }
+        Self {
+            namespaces: Vec::new(),
+            after: None,
+            until: None,
+            patience: Self::PATIENCE,
+            capacities: Capacities::default(),
+        }
     }
 }

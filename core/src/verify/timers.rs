@@ -15,7 +15,7 @@ use crate::firing::{FiringId, FiringKind};
 use crate::id::ScheduleUid;
 use crate::packed::PackedMap;
 use crate::time::Timestamp;
-use crate::timer::{MAX_UNFINISHED, read_time, time_bytes};
+use crate::timer::{read_time, time_bytes};
 
 /// The timers that wait, by schedule.
 pub(super) type TimerTrackers = BTreeMap<ScheduleUid, TimerTracker>;
@@ -95,7 +95,7 @@ impl Verifier {
             };
             // Unfinished firings from deleted rows are unknown, and can fill the schedule.
             let can_fire = !matches!(schedule.state, TrackedState::Paused | TrackedState::Unknown)
-                && self.checker.work.unfinished_of(*uid) < MAX_UNFINISHED as usize
+                && self.checker.work.unfinished_of(*uid) < self.checker.scope.capacities.unfinished as usize
                 && (self.first_row_at.is_none() || uid.index() > self.first_index);
             let is_stuck = can_fire && timers.active_at <= horizon;
             let mut cx = self.checker.context(end, None);
