@@ -8,80 +8,145 @@ mod machine;
 mod teams;
 mod values;
 mod version_5;
+mod version_6;
 
 use std::fmt::Write as _;
 
 use campanile_core::command::Command;
 use campanile_core::event::EventRow;
 use campanile_core::format::FormatVersion;
+use campanile_core::machine::Machine;
+use campanile_raft::snapshot::{decode_machine, encode_machine};
 use campanile_raft::types::Proposal;
 use campanile_raft::versioned;
 use campanile_storage::codec::Kind;
 
-use crate::{hex, unhex};
+use crate::{RELEASED, data_file, data_text, hex, unhex};
 
-/// The format version of the file.
-const VERSION: FormatVersion = FormatVersion(4);
-const GOLDEN: &str = include_str!("../data/v4/golden.txt");
+/// The values in a file of golden bytes.
+#[derive(Default)]
+struct Samples {
+    commands: Vec<Command>,
+    rows: Vec<EventRow>,
+    machine: Option<Machine>,
+}
+
+impl Samples {
+    fn added_by(version: FormatVersion) -> Self {
+        let (commands, rows) = match version.0 {
+            4 => (commands::commands(), events::rows()),
+            5 => (version_5::commands(), version_5::rows()),
+            6 => (version_6::commands(), version_6::rows()),
+            _ => panic!("version {version} has no samples: add a module for them"),
+        };
+        Self { commands, rows, machine: None }
+    }
+
+    /// Returns everything that a released version has. The open one has only what it adds.
+    fn of(version: FormatVersion) -> Self {
+        if !RELEASED.contains(&version) {
+            return Self::added_by(version);
+        }
+        let mut all = Self { machine: Some(machine::machine(version)), ..Self::default() };
+        for added in versions().filter(|older| *older <= version).map(Self::added_by) {
+            all.commands.extend(added.commands);
+            all.rows.extend(added.rows);
+        }
+        all
+    }
+}
+
+fn versions() -> impl Iterator<Item = FormatVersion> {
+    (FormatVersion::OLDEST.0..=FormatVersion::NEWEST.0).map(FormatVersion)
+}
 
 /// Returns the first word of a value, which is the name of its variant.
 fn name(value: &impl std::fmt::Debug) -> String {
     format!("{value:?}").split([' ', '(', '{']).next().unwrap().to_owned()
 }
 
-#[test]
-fn every_command_event_and_snapshot_keeps_its_bytes() {
-    let mut text = String::new();
-    for command in commands::commands() {
-        let bytes = Proposal::encode(VERSION, &command).unwrap();
+fn golden_text(version: FormatVersion) -> String {
+    let (samples, mut text) = (Samples::of(version), String::new());
+    for command in samples.commands {
+        let bytes = Proposal::encode(version, &command).unwrap();
         assert_eq!(bytes.command().unwrap(), command, "read back");
-        writeln!(text, "command {VERSION} {} {}", name(&command.body), hex(bytes.bytes())).unwrap();
+        writeln!(text, "command {version} {} {}", name(&command.body), hex(bytes.bytes())).unwrap();
     }
-    for row in events::rows() {
-        let bytes = versioned::encode(Kind::Event, VERSION, &row).unwrap();
+    for row in samples.rows {
+        let bytes = versioned::encode(Kind::Event, version, &row).unwrap();
         let back: EventRow = versioned::decode(Kind::Event, &bytes).unwrap();
         assert_eq!(back, row, "read back");
-        writeln!(text, "event {VERSION} {} {}", name(&row.event), hex(&bytes)).unwrap();
+        writeln!(text, "event {version} {} {}", name(&row.event), hex(&bytes)).unwrap();
     }
-    let machine = machine::machine();
-    let bytes = campanile_raft::snapshot::encode_machine(&machine).unwrap();
-    assert!(campanile_raft::snapshot::decode_machine(&bytes).unwrap() == machine, "read back");
-    writeln!(text, "image {VERSION} Machine {}", hex(&bytes)).unwrap();
-    assert_same(&text, GOLDEN);
+    if let Some(machine) = samples.machine {
+        let bytes = encode_machine(&machine).unwrap();
+        assert!(decode_machine(&bytes).unwrap() == machine, "read back");
+        writeln!(text, "image {version} Machine {}", hex(&bytes)).unwrap();
+    }
+    text
 }
 
-fn assert_same(text: &str, golden: &str) {
-    for (line, expected) in text.lines().zip(golden.lines()) {
-        let what = line.rsplit_once(' ').map_or(line, |(what, _)| what);
-        assert!(line == expected, "{what} is encoded differently from its golden bytes");
+/// `GOLDEN_UPDATE=1` rewrites the file of the open version.
+#[test]
+fn every_command_event_and_snapshot_keeps_its_bytes() {
+    for version in versions() {
+        let text = golden_text(version);
+        if !RELEASED.contains(&version) && std::env::var_os("GOLDEN_UPDATE").is_some() {
+            std::fs::write(data_file(version, "golden.txt"), &text).unwrap();
+        }
+        let golden = data_text(version, "golden.txt");
+        for (line, expected) in text.lines().zip(golden.lines()) {
+            let what = line.rsplit_once(' ').map_or(line, |(what, _)| what);
+            assert!(line == expected, "{what} is encoded differently from its golden bytes");
+        }
+        assert_eq!(
+            text.lines().count(),
+            golden.lines().count(),
+            "the number of values of version {version} differs"
+        );
     }
-    assert_eq!(text.lines().count(), golden.lines().count(), "the number of values differs");
 }
 
 #[test]
 fn the_golden_bytes_decode_to_the_same_values() {
-    let mut commands = commands::commands().into_iter();
-    let mut rows = events::rows().into_iter();
-    for line in GOLDEN.lines() {
-        let words: Vec<&str> = line.split(' ').collect();
-        let bytes = unhex(words[3]);
-        match words[0] {
-            "command" => {
-                let read: Command = Proposal::from_bytes(bytes.into()).command().unwrap();
-                assert_eq!(Some(read), commands.next());
+    for version in RELEASED {
+        let samples = Samples::of(version);
+        let (mut commands, mut rows) = (samples.commands.into_iter(), samples.rows.into_iter());
+        for line in data_text(version, "golden.txt").lines() {
+            let words: Vec<&str> = line.split(' ').collect();
+            let bytes = unhex(words[3]);
+            match words[0] {
+                "command" => {
+                    let read: Command = Proposal::from_bytes(bytes.into()).command().unwrap();
+                    assert_eq!(Some(read), commands.next());
+                }
+                "event" => {
+                    let read: EventRow = versioned::decode(Kind::Event, &bytes).unwrap();
+                    assert_eq!(Some(read), rows.next());
+                }
+                _ => assert!(Some(decode_machine(&bytes).unwrap()) == samples.machine, "version {version}"),
             }
-            "event" => {
-                let read: EventRow = versioned::decode(Kind::Event, &bytes).unwrap();
-                assert_eq!(Some(read), rows.next());
-            }
-            _ => assert!(campanile_raft::snapshot::decode_machine(&bytes).unwrap() == machine::machine()),
+        }
+    }
+}
+
+#[test]
+fn what_a_version_adds_cannot_be_written_at_the_one_before() {
+    for (before, version) in versions().zip(versions().skip(1)) {
+        let Samples { commands, rows, .. } = Samples::added_by(version);
+        for command in commands {
+            assert!(versioned::check_writable(before, &command).is_err(), "version {before} has {command:?}");
+        }
+        for row in rows {
+            assert!(versioned::check_writable(before, &row).is_err(), "version {before} has {row:?}");
         }
     }
 }
 
 #[test]
 fn commands_with_an_unknown_schema_are_rejected() {
-    let mut bytes = Proposal::encode(VERSION, &commands::commands()[0]).unwrap().bytes().to_vec();
+    let mut bytes =
+        Proposal::encode(FormatVersion::OLDEST, &commands::commands()[0]).unwrap().bytes().to_vec();
     for schema in [1_u16, FormatVersion::NEWEST.0 + 1] {
         bytes[1..3].copy_from_slice(&schema.to_le_bytes());
         let refused = Proposal::from_bytes(bytes.clone().into()).command().unwrap_err();
@@ -93,7 +158,7 @@ fn commands_with_an_unknown_schema_are_rejected() {
 fn damaged_lengths_in_events_cause_no_large_allocation() {
     let largest = [&[0xff; 8][..], &[0x7f]].concat();
     for row in events::rows() {
-        let bytes = versioned::encode(Kind::Event, VERSION, &row).unwrap();
+        let bytes = versioned::encode(Kind::Event, FormatVersion::OLDEST, &row).unwrap();
         for at in 3..bytes.len() {
             let damaged = [&bytes[..at], &largest, &bytes[at + 1..]].concat();
             // A huge allocation would panic. If the byte is not part of a length, the result may still be a valid
@@ -101,31 +166,4 @@ fn damaged_lengths_in_events_cause_no_large_allocation() {
             let _read = versioned::decode::<EventRow>(Kind::Event, &damaged);
         }
     }
-}
-
-/// Version 5 is not released, so `GOLDEN_UPDATE=1` can rewrite its file.
-#[test]
-fn what_version_5_adds_keeps_its_bytes() {
-    let mut text = String::new();
-    for command in version_5::commands() {
-        text += &line_of_version_5("command", Kind::Command, &name(&command.body), &command);
-    }
-    for row in version_5::rows() {
-        text += &line_of_version_5("event", Kind::Event, &name(&row.event), &row);
-    }
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/v5/golden.txt");
-    if std::env::var_os("GOLDEN_UPDATE").is_some() {
-        std::fs::write(file, &text).unwrap();
-    }
-    assert_same(&text, &std::fs::read_to_string(file).unwrap());
-}
-
-fn line_of_version_5<T>(word: &str, kind: Kind, name: &str, value: &T) -> String
-where
-    T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
-{
-    assert!(versioned::check_writable(VERSION, value).is_err(), "version 4 has this: {value:?}");
-    let bytes = versioned::encode(kind, FormatVersion(5), value).unwrap();
-    assert_eq!(versioned::decode::<T>(kind, &bytes).unwrap(), *value, "read back");
-    format!("{word} 5 {name} {}\n", hex(&bytes))
 }

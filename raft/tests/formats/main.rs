@@ -5,6 +5,22 @@ mod firing_bytes;
 mod raft_types;
 mod released;
 
+use std::path::{Path, PathBuf};
+
+use campanile_core::format::FormatVersion;
+
+/// The versions whose files in `data/` never change.
+const RELEASED: [FormatVersion; 2] = [FormatVersion(4), FormatVersion(5)];
+
+fn data_file(version: FormatVersion, name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/v{version}/{name}"))
+}
+
+fn data_text(version: FormatVersion, name: &str) -> String {
+    let file = data_file(version, name);
+    std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

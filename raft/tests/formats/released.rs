@@ -1,8 +1,20 @@
-//! Checks that the state machine still writes and applies a released format version exactly. The files in `data/v4` never
-//! change.
+//! Checks that the state machine still writes and applies each released format version exactly. Its files in `data/`
+//! never change.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 mod layout;
 mod limits;
 mod replay;
 mod tracer;
+
+use campanile_core::format::FormatVersion;
+
+#[test]
+fn only_the_newest_version_can_be_open() {
+    for version in (FormatVersion::OLDEST.0..FormatVersion::NEWEST.0).map(FormatVersion) {
+        assert!(
+            crate::RELEASED.contains(&version),
+            "freeze version {version}; see \"Release\" in CONTRIBUTING.md"
+        );
+    }
+}

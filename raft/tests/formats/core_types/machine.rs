@@ -3,6 +3,7 @@
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::*;
 use campanile_core::firing::FiringId;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::*;
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
@@ -13,8 +14,8 @@ use super::values::{UID, at, calendar, end, name, plain, report};
 
 /// Returns a machine with a schedule, a waiting firing, and a failed firing with a pending follow-up and a dead letter.
 /// It also has a calendar, a paused queue, a replaced secret, a replaced token, a tzdb version and a cached reply.
-pub(crate) fn machine() -> Machine {
-    let mut machine = Machine::default();
+pub(crate) fn machine(version: FormatVersion) -> Machine {
+    let mut machine = Machine::at_version(version);
     let take = Operation::LeaderEpoch(LeaderEpoch {
         node: NodeId(2),
         incarnation: 3,
@@ -54,7 +55,8 @@ pub(crate) fn machine() -> Machine {
         Operation::CreateToken(create_token()),
         Operation::RotateToken(rotate_token()),
     ];
-    for (place, body) in bodies.into_iter().enumerate() {
+    let added = if version.0 >= 5 { super::version_5::state() } else { Vec::new() };
+    for (place, body) in bodies.into_iter().chain(added).enumerate() {
         let (index, at) = (2 + place as u64, at(3 + place as i64));
         let (reply, _) = machine.apply(LogIndex(index), &Command { at, epoch: Epoch(1), body });
         assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");

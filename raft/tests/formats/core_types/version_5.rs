@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use campanile_core::command::{
     ChangeTimers, ClaimDeployment, Command, ForgetWorker, LeaseFromQueue, LeaseOps, Operation, PauseSchedule,
-    PutQueue, PutSchedule, RecordIdentities, SetTimer, StageSchedules, Tick, TimerChange, UpdateRoster,
-    WaitingFirings, When,
+    PutMaintenance, PutQueue, PutSchedule, RecordIdentities, SetTimer, StageSchedules, Tick, TimerChange,
+    UpdateRoster, WaitingFirings, When,
 };
 use campanile_core::definition::{
     self, CatchUp, Definition, DeliverTo, Policy, QueueTarget, Target, WorkerLabels, WorkerSelection,
@@ -105,6 +105,25 @@ pub(super) fn commands() -> Vec<Command> {
         .chain(super::teams::operations())
         .map(|body| Command { at: at(1), epoch: Epoch(2), body })
         .collect()
+}
+
+/// Returns the operations that fill the parts of a machine that this version adds.
+pub(super) fn state() -> Vec<Operation> {
+    let keep = |command: Command| match command.body {
+        Operation::PutMaintenance(put) => {
+            Some(Operation::PutMaintenance(PutMaintenance { from: Some(at(100)), until: at(200), ..put }))
+        }
+        Operation::LeaseOps(mut work) if !work.timers.0.is_empty() => {
+            work.timers.0[0].staged = None;
+            Some(Operation::LeaseOps(work))
+        }
+        Operation::ClaimDeployment(_)
+        | Operation::UpdateRoster(_)
+        | Operation::RecordIdentities(_)
+        | Operation::SetLimits(_) => Some(command.body),
+        _ => None,
+    };
+    commands().into_iter().filter_map(keep).collect()
 }
 
 fn definition() -> Arc<Definition> {

@@ -5,11 +5,11 @@
 
 use campanile_core::command::Command;
 use campanile_core::event::EventRow;
-use campanile_core::format::FormatVersion;
 use campanile_core::reply::Reply;
 use campanile_core::snapshot::MachineSnapshot;
 
 use super::tracer::Tracer;
+use crate::{RELEASED, data_text};
 
 fn layout() -> String {
     let mut tracer = Tracer::default();
@@ -21,16 +21,18 @@ fn layout() -> String {
 }
 
 #[test]
-fn every_stored_type_keeps_the_layout_of_version_4() {
-    let (released, current) =
-        (include_str!("../../data/v4/layout.txt"), FormatVersion(4).scope(layout).unwrap());
+fn every_stored_type_keeps_the_layout_of_each_released_version() {
     let without_name = |line: &str| line.split(" //").next().map(str::to_owned);
-    for (released, current) in released.lines().chain(["(the end)"]).zip(current.lines().chain(["(the end)"]))
-    {
-        assert!(
-            without_name(released) == without_name(current),
-            "the layout of version 4 has changed; see \"Add a field\" in CONTRIBUTING.md\n\
-             released: {released}\n current: {current}"
-        );
+    for version in RELEASED {
+        let (released, current) = (data_text(version, "layout.txt"), version.scope(layout).unwrap());
+        for (released, current) in
+            released.lines().chain(["(the end)"]).zip(current.lines().chain(["(the end)"]))
+        {
+            assert!(
+                without_name(released) == without_name(current),
+                "the layout of version {version} has changed; see \"Add a field\" in CONTRIBUTING.md\n\
+                 released: {released}\n current: {current}"
+            );
+        }
     }
 }

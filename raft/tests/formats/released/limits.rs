@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use crate::{RELEASED, data_text};
+
 fn source(path: &Path) -> String {
     match fs::read_dir(path) {
         Ok(entries) => entries.map(|entry| source(&entry.unwrap().path())).collect(),
@@ -11,13 +13,15 @@ fn source(path: &Path) -> String {
 }
 
 #[test]
-fn apply_keeps_the_limits_of_version_4() {
+fn apply_keeps_the_limits_of_each_released_version() {
     let core = source(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/src"));
-    let released = include_str!("../../data/v4/limits.txt").lines();
-    let changed: Vec<&str> = released.filter(|constant| !core.contains(constant)).collect();
-    assert!(
-        changed.is_empty(),
-        "an old log would replay differently without these constants; keep them, and see \"Change what a command does\" in \
-         CONTRIBUTING.md: {changed:#?}"
-    );
+    for version in RELEASED {
+        let released = data_text(version, "limits.txt");
+        let changed: Vec<&str> = released.lines().filter(|constant| !core.contains(constant)).collect();
+        assert!(
+            changed.is_empty(),
+            "a log of version {version} would replay differently without these constants; keep them, and see \"Change what \
+             a command does\" in CONTRIBUTING.md: {changed:#?}"
+        );
+    }
 }

@@ -1,9 +1,11 @@
-//! Replays logs of a released version. A restart does the same, so any difference would look like a damaged ledger.
+//! Replays logs of the released versions. A restart does the same, so any difference would look like a damaged ledger.
 //!
-//! Commit `ac38a428` wrote `logs.txt.gz` and `hashes.txt`: its transcripts, runs of its model test, and commands at the
-//! limits of a definition. A line of a log is its name and one command in hexadecimal.
+//! Each release wrote its `logs.txt.gz` and `hashes.txt`: its transcripts, runs of its model test, and commands at the
+//! limits of a definition. Version 5 also has random requests. A line of a log is its name and one command in
+//! hexadecimal. A log begins at the version of its first command.
 
 use std::collections::{BTreeMap, HashSet};
+use std::fs::File;
 use std::io::read_to_string;
 use std::mem::discriminant;
 
@@ -18,40 +20,54 @@ use campanile_storage::Kind;
 use campanile_storage::ledger::{Hash, Position, chain_hash};
 use flate2::read::GzDecoder;
 
-use crate::{hex, unhex};
+use crate::{RELEASED, data_file, data_text, hex, unhex};
 
-const VERSION: FormatVersion = FormatVersion(4);
+/// The prefix of logs with a state whose snapshot the release cannot load. They replay without a restart.
+///
+/// In most, a ping starts a blocked firing. Version 5 still counts it as blocked, and so decides later overlaps
+/// differently. In the others, a ping starts a firing after its deadline.
+const NO_RESTART: &str = "no-restart/";
 
-fn logs() -> BTreeMap<String, Vec<Command>> {
-    let text = read_to_string(GzDecoder::new(&include_bytes!("../../data/v4/logs.txt.gz")[..])).unwrap();
-    let mut logs = BTreeMap::<String, Vec<Command>>::new();
+struct Log {
+    first_version: FormatVersion,
+    commands: Vec<Command>,
+}
+
+fn logs(release: FormatVersion) -> BTreeMap<String, Log> {
+    let text =
+        read_to_string(GzDecoder::new(File::open(data_file(release, "logs.txt.gz")).unwrap())).unwrap();
+    let mut logs = BTreeMap::new();
     for (name, command) in text.lines().map(|line| line.split_once(' ').unwrap()) {
         let bytes = unhex(command);
-        let command = versioned::decode(Kind::Command, &bytes).unwrap();
-        assert!(versioned::encode(Kind::Command, VERSION, &command).unwrap() == bytes, "{command:?}");
-        logs.entry(name.to_owned()).or_default().push(command);
+        let (version, command) = versioned::decode_with_version(Kind::Command, &bytes).unwrap();
+        assert!(versioned::encode(Kind::Command, version, &command).unwrap() == bytes, "{command:?}");
+        let empty = Log { first_version: version, commands: Vec::new() };
+        logs.entry(name.to_owned()).or_insert(empty).commands.push(command);
     }
     logs
 }
 
 /// Returns the running hashes of the ledger, of the replies, and of snapshots: after each of the first 100
 /// entries, then after every 25th. The replay continues from each snapshot.
-fn hashes(log: &[Command]) -> String {
-    let mut machine = Machine::default();
+fn hashes(release: FormatVersion, name: &str, log: &Log) -> String {
+    let mut machine = Machine::at_version(log.first_version);
     let [mut ledger, mut replies, mut snapshots] = [Hash::default(); 3];
-    for (command, index) in log.iter().zip(1..) {
+    for (command, index) in log.commands.iter().zip(1..) {
+        let version = machine.format_level();
         let (reply, rows) = machine.apply(LogIndex(index), command);
         let extend =
             |hash: &mut Hash, n, bytes: &[u8]| *hash = chain_hash(hash, Position::new(index, n), bytes);
         for (row, n) in rows.iter().zip(0..) {
-            extend(&mut ledger, n, &versioned::encode(Kind::Event, VERSION, row).unwrap());
+            extend(&mut ledger, n, &versioned::encode(Kind::Event, version, row).unwrap());
         }
-        extend(&mut replies, 0, &versioned::encode(Kind::Worked, VERSION, &without_wording(reply)).unwrap());
-        // The last entry of a log can raise the version.
-        if machine.format_level() == VERSION && (index <= 100 || index % 25 == 0) {
+        extend(&mut replies, 0, &versioned::encode(Kind::Worked, version, &without_wording(reply)).unwrap());
+        // The last entry of a log can raise the version above that of the release.
+        if machine.format_level() <= release && (index <= 100 || index % 25 == 0) {
             let snapshot = encode_machine(&machine).unwrap();
             extend(&mut snapshots, 0, &snapshot);
-            machine = decode_machine(&snapshot).unwrap();
+            if !name.starts_with(NO_RESTART) {
+                machine = decode_machine(&snapshot).unwrap();
+            }
         }
     }
     format!("ledger={} replies={} snapshots={}", hex(&ledger), hex(&replies), hex(&snapshots))
@@ -67,39 +83,44 @@ fn without_wording(reply: Reply) -> Reply {
 }
 
 #[test]
-fn logs_of_version_4_replay_to_the_same_hashes() {
-    let lines = include_str!("../../data/v4/hashes.txt").lines();
-    let released: BTreeMap<&str, &str> = lines.map(|line| line.split_once(' ').unwrap()).collect();
-    let logs = logs();
-    assert_eq!(logs.len(), released.len());
-    let differences: Vec<String> = (logs.iter())
-        .map(|(name, log)| (name, released[name.as_str()], hashes(log)))
-        .filter(|(_, released, current)| released != current)
-        .map(|(name, released, current)| format!("{name}\n  released: {released}\n   current: {current}"))
-        .collect();
-    assert!(
-        differences.is_empty(),
-        "logs of version 4 replay differently; see \"Change what a command does\" in CONTRIBUTING.md\n{}",
-        differences.join("\n")
-    );
+fn logs_of_each_released_version_replay_to_the_same_hashes() {
+    for release in RELEASED {
+        let text = data_text(release, "hashes.txt");
+        let released: BTreeMap<&str, &str> = text.lines().map(|line| line.split_once(' ').unwrap()).collect();
+        let logs = logs(release);
+        assert_eq!(logs.len(), released.len());
+        let differences: Vec<String> = (logs.iter())
+            .map(|(name, log)| (name, released[name.as_str()], hashes(release, name, log)))
+            .filter(|(_, released, current)| released != current)
+            .map(|(name, released, current)| format!("{name}\n  released: {released}\n   current: {current}"))
+            .collect();
+        assert!(
+            differences.is_empty(),
+            "logs of version {release} replay differently; see \"Change what a command does\" in CONTRIBUTING.md\n{}",
+            differences.join("\n")
+        );
+    }
 }
 
 #[test]
-fn the_logs_have_every_command_event_and_reply_of_version_4() {
-    let (mut commands, mut events, mut replies) = (HashSet::new(), HashSet::new(), HashSet::new());
-    for log in logs().values() {
-        let mut machine = Machine::default();
-        for (command, index) in log.iter().zip(1..) {
-            let (reply, rows) = machine.apply(LogIndex(index), command);
-            commands.insert(discriminant(&command.body));
-            events.extend(rows.iter().map(|row| discriminant(&row.event)));
-            replies.insert(discriminant(&reply));
+fn the_logs_have_every_command_event_and_reply_of_their_version() {
+    for release in RELEASED {
+        let (mut commands, mut events, mut replies) = (HashSet::new(), HashSet::new(), HashSet::new());
+        for log in logs(release).values() {
+            let mut machine = Machine::at_version(log.first_version);
+            for (command, index) in log.commands.iter().zip(1..) {
+                let (reply, rows) = machine.apply(LogIndex(index), command);
+                commands.insert(discriminant(&command.body));
+                events.extend(rows.iter().map(|row| discriminant(&row.event)));
+                replies.insert(discriminant(&reply));
+            }
         }
+        let layout = data_text(release, "layout.txt");
+        let variants = |name: &str| layout.matches(&format!("// {name} ")).count();
+        assert_eq!(commands.len(), variants("Operation"), "version {release}");
+        // `apply` does not write `MembersChanged`: consensus does.
+        assert_eq!(events.len(), variants("Event") - 1, "version {release}");
+        // One reply is only the cached form of another: `Leased` in version 4, and `Timers` since pings return that.
+        assert_eq!(replies.len(), variants("Reply") - 1, "version {release}");
     }
-    let variants =
-        |name: &str| include_str!("../../data/v4/layout.txt").matches(&format!("// {name} ")).count();
-    assert_eq!(commands.len(), variants("Operation"));
-    // `apply` does not write `MembersChanged`: consensus does. `Leased` is only the cached form of a reply.
-    assert_eq!(events.len(), variants("Event") - 1);
-    assert_eq!(replies.len(), variants("Reply") - 1);
 }

@@ -15,6 +15,8 @@ use serde::de::{
 
 /// Enough to reach the rarest variant many times. [`Tracer::describe`] fails if one was missed.
 const RUNS: usize = 20_000;
+/// Also a page of timers with one record: the lengths of its key and value, and the key.
+const BYTES: &[u8] = b"\x01\0\0\0\0\0a";
 
 #[derive(Debug, Clone, Copy)]
 enum Token {
@@ -146,8 +148,8 @@ impl<'de> Deserializer<'de> for &mut Tracer {
         deserialize_u128 "u128" visit_u128(1);
         deserialize_str "str" visit_str("a/b");
         deserialize_string "str" visit_str("a/b");
-        deserialize_bytes "bytes" visit_bytes(b"a");
-        deserialize_byte_buf "bytes" visit_bytes(b"a");
+        deserialize_bytes "bytes" visit_borrowed_bytes(BYTES);
+        deserialize_byte_buf "bytes" visit_borrowed_bytes(BYTES);
         deserialize_unit "unit" visit_unit();
     }
 
