@@ -176,14 +176,19 @@ impl Oidc {
                 "its claim {user_claim:?} must have 1 to 200 visible characters"
             )));
         }
-        let is_verified =
-            claim(claims, "email_verified").is_none_or(|value| *value == true || value == "true");
-        if user_claim == "email" && !is_verified {
-            return Err(unauthenticated("its e-mail address is not verified"));
+        if is_unverified(claims, user_claim) {
+            return Err(unauthenticated(&format!("its claim {user_claim:?} is not verified")));
         }
         let role = roles.iter().find(|role| role.matches(claims));
         let role = role.ok_or_else(|| {
-            Problem::new(Code::Forbidden, format!("no role in oidc.roles matches the claims of {name}"))
+            let remedy = roles.iter().find(|role| is_unverified(claims, &role.claim)).map(|role| {
+                format!("; the claim {:?} counts only after the issuer has verified it", role.claim)
+            });
+            let remedy = remedy.unwrap_or_default();
+            Problem::new(
+                Code::Forbidden,
+                format!("no role in oidc.roles matches the claims of {name}{remedy}"),
+            )
         })?;
         Ok((name, role, expires))
     }
@@ -265,7 +270,7 @@ impl Oidc {
 
 impl Role {
     fn matches(&self, claims: &Value) -> bool {
-        match claim(claims, &self.claim) {
+        match claim(claims, &self.claim).filter(|_| !is_unverified(claims, &self.claim)) {
             // RFC 6749, 3.3. Values of other claims can contain spaces.
             Some(Value::String(words)) if matches!(self.claim.as_str(), "scope" | "scp") => {
                 *words == self.value || words.split(' ').any(|word| word == self.value)
@@ -313,6 +318,12 @@ fn is_name(text: &str) -> bool {
 /// Returns a claim. Dots separate the names of nested claims, unless a claim has exactly this name.
 fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| name.split('.').try_fold(claims, |value, part| value.get(part)))
+}
+
+/// Returns true if the issuer says that the user has not proved a claim, as `email_verified` does for `email`. Many
+/// issuers whose users cannot choose their address say nothing about it.
+fn is_unverified(claims: &Value, name: &str) -> bool {
+    claim(claims, &format!("{name}_verified")).is_some_and(|value| *value != true && value != "true")
 }
 
 fn invalid(error: &jsonwebtoken::errors::Error) -> Problem {

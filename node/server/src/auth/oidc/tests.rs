@@ -105,6 +105,34 @@ async fn the_first_matching_role_decides_what_a_user_may_do() {
 }
 
 #[tokio::test]
+async fn a_role_does_not_match_a_claim_that_the_user_has_not_proved() {
+    let issuer = Arc::new(Issuer::default());
+    let key = issuer.add_key("a");
+    for name in ["email", "https://example.com/email", "phone_number"] {
+        let mut oidc = issuer.authenticator();
+        oidc.options.user_claim = "sub".into();
+        oidc.options.roles[0].claim = name.into();
+        let user = async |verified: Option<Value>, groups: &str| {
+            let mut claims = json!({"sub": "7", name: "platform", "realm": {"groups": groups}});
+            if let Some(verified) = verified {
+                claims[format!("{name}_verified")] = verified;
+            }
+            oidc.authenticate(&token(&key, "a", &claims)).await
+        };
+        for verified in [Some(json!(true)), Some(json!("true")), None] {
+            assert_eq!(*user(verified, "staff").await.unwrap().access, Access::admin(), "{name}");
+        }
+        for verified in [json!(false), json!("false"), json!(null)] {
+            let problem = user(Some(verified.clone()), "staff").await.unwrap_err();
+            assert_eq!(problem.code, Code::Forbidden, "{name}: {verified}");
+            assert!(problem.detail.contains("has verified it"), "{}", problem.detail);
+            let by_group = user(Some(verified), "shop").await.unwrap();
+            assert_eq!(by_group.access.scopes, [Scope::Write], "a later role still applies");
+        }
+    }
+}
+
+#[tokio::test]
 async fn invalid_tokens_are_rejected_with_the_reason() {
     let issuer = Arc::new(Issuer::default());
     let key = issuer.add_key("a");
