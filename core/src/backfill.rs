@@ -80,7 +80,7 @@ pub struct Backfill {
     pub succeeded: u64,
     /// The number of its firings that ended in another way.
     pub failed: u64,
-    /// The number of its unfinished firings.
+    /// Derived: the number of its unfinished firings.
     pub unfinished: u32,
     /// When it was created.
     pub created_at: Timestamp,

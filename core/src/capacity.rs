@@ -109,6 +109,17 @@ impl Default for Capacities {
     }
 }
 
+/// How full a table is. Of a table that exists for each schedule, queue or namespace, it describes the fullest one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fill {
+    /// The name of its field in [`Capacities`].
+    pub table: &'static str,
+    /// Its entries.
+    pub len: usize,
+    /// Its capacity.
+    pub capacity: usize,
+}
+
 impl Capacities {
     /// Returns capacities for tests, in which every table has `size` entries.
     #[must_use]

@@ -64,6 +64,11 @@ impl Deployments {
         newer.any(|(_, at)| (*at).max(led_since) + CLAIM_LASTS > now)
     }
 
+    /// Returns the number of known deployments of each application.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = usize> {
+        self.0.values().map(|claims| claims.len())
+    }
+
     fn claims_of(&self, application: &ScheduleName) -> &[(Box<str>, Timestamp)] {
         self.0.get(application).map_or(&[], |claims| claims)
     }

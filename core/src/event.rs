@@ -10,6 +10,7 @@ mod subject;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantNames};
 
 use crate::attempt::{AttemptReport, Lease};
 use crate::backfill::{BackfillPlan, BackfillState};
@@ -41,7 +42,7 @@ pub struct EventRow {
 }
 
 /// A ledger event.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 pub enum Event {
     /// A new leader took over. It proposed all rows from here to the next event of this kind.
     LeaderEpoch {

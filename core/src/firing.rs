@@ -203,6 +203,8 @@ pub struct Firing {
     pub timer: Since<5, Option<Box<str>>>,
     /// Whether an attempt was reported for exceeding `expect_duration`.
     pub is_slow: Since<5, bool>,
+    /// Whether it waits for a time of its own, such as its retry. The end of a freeze does not shorten that wait.
+    pub has_own_wait: Since<6, bool>,
     /// The phase.
     pub phase: Phase,
 }

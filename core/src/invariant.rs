@@ -64,7 +64,9 @@ fn schedules_are_valid(machine: &Machine) -> Result<(), String> {
         }
         let blocked =
             machine.live_firings_of(schedule.uid).filter(|firing| firing.phase == Phase::Blocked).count();
-        if blocked != schedule.held as usize {
+        // See `MachineState::miscount_blocked`.
+        let may_be_higher = machine.format_level.0 == 5;
+        if blocked > schedule.held as usize || blocked < schedule.held as usize && !may_be_higher {
             return Err(format!("{name} counts {} blocked firings, but has {blocked}", schedule.held));
         }
         let notifications =
@@ -94,6 +96,10 @@ fn firings_are_valid(machine: &Machine) -> Result<(), String> {
             return Err(format!("{id:?} was decided before its scheduled time"));
         }
         match &firing.phase {
+            // A ping can come between the deadline and the tick that ends the firing. Its lease lasts one millisecond.
+            Phase::Running(lease)
+                if firing.definition.target.ping().is_some()
+                    && lease.until == lease.started_at.next_millis() => {}
             Phase::Running(lease) if lease.until > firing.deadline() => {
                 return Err(format!("the lease of {id:?} ends after its deadline"));
             }

@@ -4,6 +4,44 @@
 //! all commands. This module has no clock, time zones, randomness or IO: the proposer puts such values into
 //! the command. A rejection is a [`Reply`]. A broken invariant is a panic, which stops this node while the
 //! others continue.
+//!
+//! # The life of a firing
+//!
+//! A tick (`decide`, `timers`, `follow_up`), a user (`trigger`, `rerun`, `backfill`) or a ping asks for a firing. `start`
+//! creates it, unless the overlap rule, a limit or the lack of workers refuses it. It then is in one [`Phase`] at a time:
+//!
+//! ```text
+//!                                 start
+//!            ┌──────────────────────┼─────────────────────────┐
+//!   earlier firings run             │                 jitter, or a freeze
+//!            ▼                      ▼                         ▼
+//!       ┌─────────┐  unblock   ┌─────────┐   postpone    ┌─────────┐
+//!       │ Blocked │───────────▶│  Ready  │──────────────▶│ Waiting │◀─┐ postpone
+//!       └─────────┘            └─────────┘               └─────────┘──┘
+//!            ┊                      │                      │     ▲
+//!            ┊ only a ping          │ start_attempt        │     │ await_retry
+//!            ┊                      ▼                      │     │
+//!            ┊                 ┌─────────┐  start_attempt  │     │
+//!            └┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄▶│ Running │◀────────────────┘     │
+//!              extend_lease ┌─▶│         │───────────────────────┘
+//!                           └──└─────────┘
+//! ```
+//! The arrows are the functions of `phase`. A pause can also hold a firing that does not run; that keeps its phase.
+//!
+//! | it ends, in `finish` | from | as |
+//! |---|---|---|
+//! | after its last attempt (`settle`) | `Running` | `succeeded`, `failed`, `timed_out`, `cancelled` or `unknown` |
+//! | by the late report of a worker (`late`) | `Waiting` | `succeeded` or `failed` |
+//! | because it did not start in time (`settle`) | any other than `Running` | `timed_out`; `failed` without a ping |
+//! | by a user, a newer firing, `catch_up` or a deletion | any | `cancelled` |
+//!
+//! An ended firing leaves the state, and the ledger keeps its rows. Its end counts in the results of its schedule, creates
+//! the dead letter and the follow-ups, and unblocks the next firing of its concurrency group.
+//!
+//! [`Phase`]: crate::firing::Phase
+
+// A new variant must not compile until each rule here has an answer for it.
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
 mod backfill;
 mod bulk;
@@ -29,8 +67,10 @@ mod maintenance;
 mod namespace;
 mod notice;
 mod overlap;
+mod phase;
 mod ping;
 mod queue;
+mod refusal;
 mod release;
 mod rerun;
 mod results;
@@ -105,12 +145,10 @@ impl Machine {
             Ok(()) => self.apply_operation(index, command),
             Err(rejection) => (Reply::Rejected(rejection), Vec::new()),
         };
-        match &command.body {
-            Operation::PutSecret(put) => self.state.note_secret_put(&put.name, &put.text),
-            Operation::ReencryptSecrets(new) => {
-                new.texts().for_each(|(name, text)| self.state.note_secret_put(name, text));
-            }
-            _ => {}
+        if let Operation::PutSecret(put) = &command.body {
+            self.state.note_secret_put(&put.name, &put.text);
+        } else if let Operation::ReencryptSecrets(new) = &command.body {
+            new.texts().for_each(|(name, text)| self.state.note_secret_put(name, text));
         }
         applied
     }

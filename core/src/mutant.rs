@@ -48,11 +48,13 @@ pub enum Mutant {
     ExclusiveOutlivesLease,
     /// A success that is reported after the end of its lease is rejected, although no later attempt has started.
     LateSuccessDropped,
+    /// A blocked firing that a ping starts still counts as blocked.
+    BlockedCountKept,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -66,6 +68,7 @@ impl Mutant {
         Self::RetryWaitInMemory,
         Self::ExclusiveOutlivesLease,
         Self::LateSuccessDropped,
+        Self::BlockedCountKept,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -85,6 +88,7 @@ impl Mutant {
             Self::RetryWaitInMemory => "retry-wait-in-memory",
             Self::ExclusiveOutlivesLease => "exclusive-outlives-lease",
             Self::LateSuccessDropped => "late-success-dropped",
+            Self::BlockedCountKept => "blocked-count-kept",
         }
     }
 

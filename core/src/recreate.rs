@@ -11,6 +11,7 @@ use crate::command::{
     PutCalendar, PutMaintenance, PutQueue, PutSchedule, PutSecret, RequestMeta, SetLimits, SetRecipients,
     SetTimer, TimerChange, When,
 };
+use crate::definition::Definition;
 use crate::event::EventRow;
 use crate::format::{Needs, Since};
 use crate::id::LogIndex;
@@ -18,7 +19,7 @@ use crate::machine::Machine;
 use crate::maintenance::Maintenance;
 use crate::namespace::Recipients;
 use crate::reply::{Rejection, Reply};
-use crate::schedule::{Schedule, ScheduleState};
+use crate::schedule::{Schedule, ScheduleState, ScheduleVersion};
 use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
 use crate::timer::{MAX_CHANGES, TimerLimits, TimerSet};
@@ -86,8 +87,7 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
         }
     }
     for schedule in old.by_name(std::ops::Bound::Unbounded) {
-        new.create(schedule, at);
-        old.timers_of(schedule.uid).into_iter().for_each(|timers| new.set_timers(schedule, timers, at));
+        new.create(schedule, old.timers_of(schedule.uid), at);
     }
     new.copy_settings(old, at);
     new
@@ -156,24 +156,48 @@ impl Recreated {
         }
     }
 
-    fn create(&mut self, schedule: &Schedule, at: Timestamp) {
-        let name = schedule.name.to_string();
-        let has_times = !schedule.definition.specs.is_empty();
+    fn put(&mut self, schedule: &Schedule, definition: Arc<Definition>, at: Timestamp) -> bool {
+        let (seen, before) = self.current(schedule);
         let put = PutSchedule {
             name: schedule.name.clone(),
-            definition: schedule.definition.clone(),
-            condition: Precondition::None,
-            seen: None,
-            before: None,
-            since: at,
             // The first tick processes the schedule and computes its next time with the leader's time zones.
-            next_at: has_times.then(|| at.next_millis()),
+            next_at: (!definition.specs.is_empty()).then(|| at.next_millis()),
+            definition,
+            condition: Precondition::None,
+            seen,
+            before,
+            since: at,
             rules_at: self.machine.rules_at(),
             request: by(&schedule.updated_by),
         };
-        if !self.apply(&name, at, Operation::PutSchedule(put)) {
+        self.apply(schedule.name.as_str(), at, Operation::PutSchedule(put))
+    }
+
+    /// Returns the version of the new schedule, and the decision before a change. No time has passed, so nothing is due.
+    fn current(&self, schedule: &Schedule) -> (Option<ScheduleVersion>, Option<Decision>) {
+        let created = self.machine.named(&schedule.name);
+        let active = created.filter(|created| created.is_active());
+        (created.map(|it| it.seen()), active.map(|it| Decision::nothing_due(it, self.machine.rules_at())))
+    }
+
+    fn create(&mut self, schedule: &Schedule, timers: Option<&TimerSet>, at: Timestamp) {
+        // A schedule for every worker takes no timers, but keeps those from before an edit.
+        let mut first = schedule.definition.clone();
+        if timers.is_some() && first.target.is_for_every_worker() {
+            Arc::make_mut(&mut first)
+                .target
+                .queue_target_mut()
+                .into_iter()
+                .for_each(|queue| queue.workers = None);
+        }
+        if !self.put(schedule, first.clone(), at) {
             return;
         }
+        timers.into_iter().for_each(|timers| self.set_timers(schedule, timers, at));
+        if first != schedule.definition {
+            self.put(schedule, schedule.definition.clone(), at);
+        }
+        let has_times = !schedule.definition.specs.is_empty();
         let is_used_up =
             has_times && schedule.definition.max_firings.is_some_and(|most| schedule.fired >= most);
         let pause = match &schedule.state {
@@ -181,19 +205,18 @@ impl Recreated {
             _ => is_used_up.then(|| (USED_UP.into(), None)),
         };
         if let Some((note, until)) = pause {
-            let created = self.machine.named(&schedule.name).cloned();
+            let (seen, before) = self.current(schedule);
             let pause = PauseSchedule {
                 name: schedule.name.clone(),
-                seen: created.as_ref().map(|created| created.seen()),
-                // Nothing was due between the creation of the schedule and its pause.
-                before: created.map(|created| Decision::nothing_due(&created, self.machine.rules_at())),
+                seen,
+                before,
                 note,
                 until,
                 replace: Since(false),
                 waiting: Since::default(),
                 request: by(&schedule.updated_by),
             };
-            self.apply(&name, at, Operation::PauseSchedule(pause));
+            self.apply(schedule.name.as_str(), at, Operation::PauseSchedule(pause));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Replies to commands. They are the same on every replica, and an idempotency key caches them.
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantNames};
 
 use crate::attempt::Lease;
 use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, FiringResult};
@@ -12,7 +13,7 @@ use crate::time::Timestamp;
 pub type Fingerprint = [u8; 16];
 
 /// The reply to one command.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 pub enum Reply {
     /// The leader's epoch began; it equals the index of this log entry.
     LeaderEpoch(Epoch),
@@ -199,7 +200,7 @@ pub enum Change {
 }
 
 /// The reason for which a lease operation was rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 pub enum LeaseError {
     /// The firing has ended, or never existed.
     NotLive,
@@ -214,7 +215,7 @@ pub enum LeaseError {
 }
 
 /// The reason for which a command changed nothing.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 pub enum Rejection {
     /// The proposer is no longer the leader. The current epoch is this.
     StaleEpoch(Epoch),

@@ -44,13 +44,13 @@ pub struct Schedule {
     pub next_at: Option<Timestamp>,
     /// The number of scheduled times that have fired. Skipped ones do not count.
     pub fired: u64,
-    /// The number of firings that have not ended yet.
+    /// Derived: the number of firings that have not ended yet.
     pub unfinished: u32,
-    /// How many of those are blocked by earlier firings (`overlap`).
+    /// Derived: how many of those are blocked by earlier firings (`overlap`).
     pub held: u32,
-    /// How many unfinished firings are notifications about another firing (`on_failure`, `on_success`).
+    /// Derived: how many unfinished firings are notifications about another firing (`on_failure`, `on_success`).
     pub live_notifications: u32,
-    /// The number of follow-up jobs of its firings that have not been decided yet.
+    /// Derived: the number of follow-up jobs of its firings that have not been decided yet.
     pub pending_follow_ups: u32,
     /// The number of firings at scheduled times below the watermark: from backfills, re-runs and triggers
     /// with a scheduled time.

@@ -1,4 +1,4 @@
-//! Snapshots of the state machine. Indexes are not included; they are rebuilt on load.
+//! Snapshots of the state machine. Indexes and counters are computed on load, also those that have bytes.
 //!
 //! Taking a snapshot is a shallow copy: call [`MachineSnapshot::of`] on a clone of the machine, outside of
 //! `apply`. A new field of any type in a snapshot is marked with its version: see [`crate::format`].
@@ -101,6 +101,7 @@ struct LiveFiring {
     is_on_hold: Since<5, bool>,
     timer: Since<5, Option<Box<str>>>,
     is_slow: Since<5, bool>,
+    has_own_wait: Since<6, bool>,
     phase: Phase,
 }
 
@@ -195,7 +196,6 @@ impl MachineSnapshot {
             format_level: self.format_level,
             removed_secrets: self.removed_secrets,
             ended: self.ended,
-            chains: self.chains.into_iter().map(|chain| (chain.id, chain)).collect(),
             notices: Notices::restore(self.notices, self.dropped_notices),
             staged: self.staged,
             live_workers: self.live_workers.into_iter().collect(),
@@ -217,13 +217,24 @@ impl MachineSnapshot {
             state.unreported.insert(firing, attempt, usize::MAX);
         }
         for backfill in self.backfills {
-            state.insert_backfill(Arc::unwrap_or_clone(backfill));
+            state.insert_backfill(Backfill { unfinished: 0, ..Arc::unwrap_or_clone(backfill) });
         }
+        let mut counted_as_blocked = Vec::new();
         for schedule in self.schedules {
             if state.schedules.contains_key(&schedule.uid) || state.names.get(&schedule.name).is_some() {
                 return Err(InvalidSnapshot(format!("schedule {} is in it twice", schedule.name)));
             }
-            state.insert(Arc::unwrap_or_clone(schedule));
+            if schedule.held > 0 && self.format_level.0 < 6 {
+                counted_as_blocked.push((schedule.uid, schedule.held));
+            }
+            let stored = Arc::unwrap_or_clone(schedule);
+            state.insert(Schedule {
+                unfinished: 0,
+                held: 0,
+                live_notifications: 0,
+                pending_follow_ups: 0,
+                ..stored
+            });
         }
         for firing_snapshot in self.firings {
             let firing = firing_snapshot.into_firing(&state)?;
@@ -232,6 +243,8 @@ impl MachineSnapshot {
             }
             state.insert_firing(firing);
         }
+        counted_as_blocked.into_iter().for_each(|(uid, held)| state.miscount_blocked(uid, held));
+        self.chains.into_iter().for_each(|follow_up| state.insert_follow_up(follow_up));
         for (uid, set) in self.timers.0 {
             if state.schedule(uid).is_none() || !set.is_consistent() {
                 return Err(InvalidSnapshot(format!("the timers of schedule {uid} are inconsistent")));
@@ -285,6 +298,7 @@ impl LiveFiring {
             is_on_hold: firing.is_on_hold,
             timer: firing.timer.clone(),
             is_slow: firing.is_slow,
+            has_own_wait: firing.has_own_wait,
             phase: firing.phase.clone(),
         }
     }
@@ -318,6 +332,7 @@ impl LiveFiring {
             is_on_hold: self.is_on_hold,
             timer: self.timer,
             is_slow: self.is_slow,
+            has_own_wait: self.has_own_wait,
             phase,
         })
     }

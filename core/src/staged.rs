@@ -95,6 +95,10 @@ impl StagedSets {
         Ok(id)
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// Removes a set and returns it.
     pub(crate) fn take(&mut self, id: LogIndex) -> Option<Arc<StagedSet>> {
         let place = self.0.iter().position(|set| set.id == id)?;

@@ -6,6 +6,8 @@
 
 mod calendars;
 mod ended;
+mod fills;
+mod firings;
 mod names;
 mod namespaces;
 mod notices;
@@ -26,7 +28,7 @@ use crate::dead_letter::DeadLetters;
 use crate::definition::{Definition, ScheduleName, Target};
 use crate::deployment::{DeploymentId, Deployments};
 use crate::due::DueIndex;
-use crate::firing::{Firing, FiringId, FiringKind, Phase};
+use crate::firing::{Firing, FiringId};
 use crate::follow_up::{FollowUp, FollowUpId};
 use crate::format::FormatVersion;
 use crate::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
@@ -367,7 +369,6 @@ impl MachineState {
         self.due.insert(&schedule);
         let uid = schedule.uid;
         self.index_definition(uid, None, Some(&schedule.definition));
-        self.ended.add_namespace(schedule.name.namespace(), self.capacities.counted_namespaces);
         self.names.set(&schedule.name, Some(schedule.uid));
         let before = self.schedules.insert(schedule.uid, Arc::new(schedule));
         assert!(before.is_none(), "a new schedule has the uid of an existing one");
@@ -454,58 +455,5 @@ impl MachineState {
         change: impl FnOnce(&mut Schedule) -> T,
     ) -> Option<T> {
         Some(change(Arc::make_mut(self.schedules.get_mut(&uid)?)))
-    }
-
-    /// Inserts a new firing, and counts it in its schedule.
-    pub(crate) fn add_firing(&mut self, firing: Firing) {
-        let FiringId { uid, run, .. } = firing.id;
-        let unfinished = self.update_unindexed(uid, |schedule| {
-            // Counts the scheduled time once, also if it has a firing for each worker.
-            let is_first = run.0 == 0 && matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp);
-            schedule.fired += u64::from(is_first);
-            schedule.unfinished += 1;
-            schedule.held += u32::from(firing.phase == Phase::Blocked);
-            schedule.live_notifications += u32::from(firing.is_notification());
-            schedule.unfinished
-        });
-        if unfinished == Some(self.capacities.unfinished) {
-            self.index_timers(uid);
-        }
-        self.count_in_quota(uid, |usage| usage.firings += 1);
-        self.insert_firing(firing);
-    }
-
-    pub(crate) fn insert_firing(&mut self, firing: Firing) {
-        self.due.enter_firing(&firing);
-        let before = self.firings.insert(firing.id, Arc::new(firing));
-        assert!(before.is_none(), "a firing was decided twice");
-    }
-
-    /// Changes an unfinished firing and updates the indexes.
-    pub(crate) fn change_firing(&mut self, id: FiringId, change: impl FnOnce(&mut Firing)) {
-        if let Some(firing) = self.firings.get_mut(&id) {
-            let firing = Arc::make_mut(firing);
-            self.due.leave_firing(firing);
-            change(firing);
-            self.due.enter_firing(firing);
-        }
-    }
-
-    pub(crate) fn remove_firing(&mut self, id: FiringId) -> Option<Arc<Firing>> {
-        let firing = self.firings.remove(&id)?;
-        self.due.leave_firing(&firing);
-        let (held, notification) =
-            (u32::from(firing.phase == Phase::Blocked), u32::from(firing.is_notification()));
-        let unfinished = self.update_unindexed(id.uid, |schedule| {
-            schedule.unfinished -= 1;
-            schedule.held -= held;
-            schedule.live_notifications -= notification;
-            schedule.unfinished
-        });
-        if unfinished == Some(self.capacities.unfinished - 1) {
-            self.index_timers(id.uid);
-        }
-        self.count_in_quota(id.uid, |usage| usage.firings -= 1);
-        Some(firing)
     }
 }

@@ -24,6 +24,7 @@ pub const fn expected(mutant: Mutant) -> &'static str {
         Mutant::KeysForgottenAtFailover => "an idempotency key acts once",
         Mutant::ExclusiveOutlivesLease => "no two attempts at once where overlap is forbidden",
         Mutant::LateSuccessDropped => "a success is not run again",
+        Mutant::BlockedCountKept => "state machine is consistent",
         Mutant::LeaderRestore => "one entry per term and index",
         Mutant::LocalClockInApply | Mutant::RetryWaitInMemory => "replicas agree at every index",
         Mutant::AcknowledgedBeforeSync | Mutant::HashOrderInApply | Mutant::ImageWithoutRows => {

@@ -1,13 +1,16 @@
 //! Reasons in ledger events: skipped scheduled times, dropped follow-ups, and the result of an attempt.
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantNames};
 
 use crate::firing::FiringResult;
 use crate::format::Needs;
 use crate::time::{Span, Timestamp};
 
 /// The reason for which a follow-up was dropped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr, VariantNames,
+)]
 pub enum DropReason {
     /// The schedule does not exist.
     NoSchedule,
@@ -69,7 +72,9 @@ pub struct Correction {
 }
 
 /// The reason for which a scheduled time was skipped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr, VariantNames,
+)]
 pub enum SkipReason {
     /// It was in a pause.
     PausedGap,

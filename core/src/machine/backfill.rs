@@ -212,10 +212,7 @@ fn fire(cx: &mut ApplyContext<'_>, id: BackfillId, scheduled_at: Timestamp, run:
         return;
     }
     cx.state.update_unindexed(uid, |schedule| schedule.refire_count += 1);
-    cx.state.change_backfill(id, |backfill| {
-        backfill.fired += 1;
-        backfill.unfinished += 1;
-    });
+    cx.state.change_backfill(id, |backfill| backfill.fired += 1);
 }
 
 /// Cancels a backfill. Has no effect if it has already ended. Its existing firings continue.

@@ -90,8 +90,9 @@ fn apply_parts(
 
 /// Adds the position of the part. A stale part makes the whole set stale, so that it is planned again.
 fn with_position(place: usize, rejection: Rejection) -> Rejection {
-    match rejection {
-        Rejection::StalePlan => Rejection::StalePlan,
-        rejection => Rejection::Part(u32::try_from(place).unwrap_or(u32::MAX), Box::new(rejection)),
+    if rejection == Rejection::StalePlan {
+        rejection
+    } else {
+        Rejection::Part(u32::try_from(place).unwrap_or(u32::MAX), Box::new(rejection))
     }
 }

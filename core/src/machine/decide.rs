@@ -173,7 +173,8 @@ pub(super) fn fire_time(
     }
     match admit_and_start(cx, new, overlap) {
         Ok(()) => ticked.fired += 1,
-        Err(reason) => {
+        Err(refusal) => {
+            let reason = SkipReason::from(refusal);
             ticked.skipped += 1;
             ticked.no_worker += u64::from(reason == SkipReason::NoWorker);
             skip_one(cx, uid, revision, (reason, None), fire.scheduled_at, skips);

@@ -75,11 +75,10 @@ fn worker_with_lease(firing: &Firing) -> Option<&Arc<str>> {
 
 /// Counts the result in the backfill that created the firing.
 fn count_in_backfill(cx: &mut ApplyContext<'_>, id: BackfillId, state: FiringResult) {
-    cx.state.change_backfill(id, |backfill| {
-        backfill.unfinished -= 1;
-        match state {
-            FiringResult::Succeeded => backfill.succeeded += 1,
-            _ => backfill.failed += 1,
+    cx.state.change_backfill(id, |backfill| match state {
+        FiringResult::Succeeded => backfill.succeeded += 1,
+        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Cancelled | FiringResult::Unknown => {
+            backfill.failed += 1
         }
     });
 }
@@ -180,7 +179,7 @@ pub(super) fn add_follow_up(
 ) {
     let id = FollowUpId { index: cx.commit.index, place: cx.chained };
     cx.chained += 1;
-    cx.state.insert_follow_up(FollowUp { id, from, cause: cause.clone(), next });
+    cx.state.insert_follow_up(Arc::new(FollowUp { id, from, cause: cause.clone(), next }));
 }
 
 /// Returns the definition of a notification. It has the new target and the same delivery settings, but no

@@ -7,7 +7,7 @@ use super::context::ApplyContext;
 use super::overlap::Admission;
 use super::start::{self, NewFiring};
 use super::{join, lifecycle, settle};
-use crate::event::{DropReason, SkipReason};
+use crate::event::DropReason;
 use crate::firing::{FiringId, FiringKind};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::format::{Needs, Since};
@@ -39,7 +39,9 @@ pub(super) fn fire(cx: &mut ApplyContext<'_>, item: &FireFollowUp) -> bool {
             true
         }
         (Some(schedule), FollowUpAction::Join { .. }) => decide_join(cx, &schedule, &follow_up, item),
-        (Some(schedule), _) => start(cx, &schedule, &follow_up, item).is_some(),
+        (Some(schedule), FollowUpAction::Trigger(_) | FollowUpAction::Notify { .. }) => {
+            start(cx, &schedule, &follow_up, item).is_some()
+        }
     };
     if is_decided {
         remove(cx, &follow_up);
@@ -105,11 +107,7 @@ fn admit(
         start::start_as(cx, new, Admission::Start, *revision, definition.clone());
         return Ok(());
     }
-    start::admit_and_start(cx, new, schedule.definition.policy.overlap).map_err(|reason| match reason {
-        SkipReason::NoWorker => DropReason::NoWorker,
-        SkipReason::NamespaceLimit(needs) => DropReason::NamespaceLimit(needs),
-        _ => DropReason::Overlap,
-    })
+    start::admit_and_start(cx, new, schedule.definition.policy.overlap).map_err(DropReason::from)
 }
 
 fn take_time(cx: &mut ApplyContext<'_>, id: FiringId) {
@@ -162,11 +160,12 @@ fn decide_join(
 /// Returns the reason to drop a follow-up, if there is one. A paused schedule does not run follow-up jobs,
 /// but its notifications are sent.
 fn drop_reason(schedule: &Schedule, follow_up: &FollowUp) -> Option<DropReason> {
-    match (&schedule.state, &follow_up.next) {
-        (_, FollowUpAction::Notify { .. }) | (ScheduleState::Active | ScheduleState::Finished, _) => None,
-        (ScheduleState::Paused { .. }, _) => Some(DropReason::Paused),
-        (ScheduleState::Errored { .. }, _) => Some(DropReason::Errored),
-    }
+    let reason = match schedule.state {
+        ScheduleState::Active | ScheduleState::Finished => None,
+        ScheduleState::Paused { .. } => Some(DropReason::Paused),
+        ScheduleState::Errored { .. } => Some(DropReason::Errored),
+    };
+    reason.filter(|_| !matches!(follow_up.next, FollowUpAction::Notify { .. }))
 }
 
 fn remove(cx: &mut ApplyContext<'_>, follow_up: &FollowUp) {

@@ -20,6 +20,9 @@ pub(super) fn set_level(cx: &mut ApplyContext<'_>, level: &FormatVersion) -> Rep
     if from == FormatVersion::OLDEST {
         cx.state.version_4_until = cx.commit.index;
     }
+    if from.0 == 5 {
+        cx.state.recount_blocked();
+    }
     cx.state.format_level = level;
     cx.emit(Event::FormatVersionSet { from, level });
     Reply::Changed(true)

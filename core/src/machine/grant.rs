@@ -2,9 +2,10 @@
 
 use super::context::ApplyContext;
 use super::notice;
+use super::phase;
 use crate::attempt::{Holder, Lease};
 use crate::event::Event;
-use crate::firing::{Firing, Phase};
+use crate::firing::Firing;
 use crate::id::{AttemptNumber, FencingToken};
 use crate::time::{Span, Timestamp};
 
@@ -21,10 +22,7 @@ pub(super) fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, 
     cx.leases_given += 1;
     notice::firing_started(cx, firing);
     cx.state.roster.clear_missed(firing.id.uid);
-    cx.state.change_firing(firing.id, |firing| {
-        firing.attempt = lease.attempt;
-        firing.phase = Phase::Running(lease.clone());
-    });
+    phase::start_attempt(cx, firing.id, lease.clone());
     cx.emit(Event::AttemptStarted { firing: firing.id, lease: lease.clone() });
     lease
 }

@@ -44,7 +44,7 @@ pub(super) fn advance(
     };
     join.state = match join.state {
         JoinState::Started => return None,
-        _ if missing.is_empty() => JoinState::Started,
+        JoinState::Reported | JoinState::Waiting { .. } if missing.is_empty() => JoinState::Started,
         JoinState::Reported if is_news => JoinState::Reported,
         JoinState::Reported => return None,
         JoinState::Waiting { .. } if missing.iter().any(has_failed) => JoinState::Reported,

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use super::context::ApplyContext;
+use super::phase;
 use super::{finish, lifecycle, results};
 use crate::attempt::{AttemptReport, AttemptResult, tail};
 use crate::dead_letter::DeadLetterRecord;
@@ -31,12 +32,13 @@ pub(super) fn heartbeat(
 ) -> Option<Timestamp> {
     let deadline = cx.state.continues_until(id, attempt)?;
     let until = Some(requested.min(deadline)).filter(|until| *until > cx.commit.at)?;
-    cx.state.change_firing(id, |firing| {
-        if matches!(firing.phase, Phase::Waiting { until: at } if at < until) {
-            firing.phase = Phase::Waiting { until };
-            firing.begin_by = firing.begin_by_from(until);
-        }
-    });
+    if cx
+        .state
+        .firing(id)
+        .is_some_and(|firing| matches!(firing.phase, Phase::Waiting { until: at } if at < until))
+    {
+        phase::postpone(cx, id, until, phase::Wait::Own);
+    }
     Some(until)
 }
 
@@ -72,7 +74,13 @@ fn count(
         AttemptResult::Refused if has_continued => FiringResult::Failed,
         AttemptResult::Retry { .. } if has_continued && waiting.is_none() => FiringResult::Failed,
         AttemptResult::TimedOut if has_continued && waiting.is_none() => FiringResult::TimedOut,
-        _ => return None,
+        AttemptResult::Refused
+        | AttemptResult::Retry { .. }
+        | AttemptResult::TimedOut
+        | AttemptResult::Gone
+        | AttemptResult::NotSent
+        | AttemptResult::Stopped
+        | AttemptResult::Broken => return None,
     };
     if let Some(firing) = waiting {
         finish::end_firing(cx, &firing, Some(report), state);

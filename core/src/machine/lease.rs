@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::grant::grant;
+use super::phase;
 use super::{late, maintenance, settle};
 use crate::attempt::{Holder, Lease};
 use crate::definition::WorkerLabels;
@@ -103,7 +104,7 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
     match firing.phase {
         Phase::Running(_) => return Err(LeaseError::OtherAttempt),
         Phase::Blocked => return Err(LeaseError::Held),
-        _ if firing.is_on_hold.0 => return Err(LeaseError::Held),
+        Phase::Ready | Phase::Waiting { .. } if firing.is_on_hold.0 => return Err(LeaseError::Held),
         Phase::Waiting { until } if until > cx.commit.at => return Err(LeaseError::NotYet(until)),
         Phase::Ready | Phase::Waiting { .. } => {}
     }
@@ -126,10 +127,8 @@ pub(super) fn take(
     command: &LeaseFromQueue,
 ) -> Result<Vec<LeasedFiring>, Rejection> {
     if let Some(reply) = cx.state.requests.lookup(&command.request)? {
-        return match reply {
-            Reply::Leased(leased) => Ok(leased),
-            _ => Err(Rejection::KeyReused),
-        };
+        let Reply::Leased(leased) = reply else { return Err(Rejection::KeyReused) };
+        return Ok(leased);
     }
     let ttl = command.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
     let most = command.most.min(MAX_LEASES);
@@ -195,8 +194,7 @@ pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<Le
         return Err(LeaseError::OtherAttempt);
     }
     if until != lease.until {
-        let lease = Lease { until, ..lease.clone() };
-        cx.state.change_firing(item.firing, |firing| firing.phase = Phase::Running(lease));
+        phase::extend_lease(cx, item.firing, until);
     }
     Ok(LeaseExtension { until, stop: firing.cancel_requested_at.is_some() })
 }
@@ -207,14 +205,9 @@ const AFTER_OUTAGE: Span = Span::from_secs(10);
 /// Extends the leases of all workers by a time without a leader, in which they could not do so themselves.
 pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
     let at_least = cx.commit.at + if gap > MIN_OUTAGE { AFTER_OUTAGE } else { Span::ZERO };
-    let running = cx.state.due().leases().filter_map(|(_, id)| cx.state.firing(id));
-    let of_workers = running.filter(|firing| firing.definition.target.queue().is_some());
-    for id in of_workers.map(|firing| firing.id).collect::<Vec<_>>() {
-        cx.state.change_firing(id, |firing| {
-            let deadline = firing.deadline();
-            if let Phase::Running(lease) = &mut firing.phase {
-                lease.until = (lease.until + gap).max(at_least).min(deadline).max(lease.until);
-            }
-        });
+    let is_of_worker =
+        |id| cx.state.firing(id).is_some_and(|firing| firing.definition.target.queue().is_some());
+    for (until, id) in cx.state.due().leases().filter(|(_, id)| is_of_worker(*id)).collect::<Vec<_>>() {
+        phase::extend_lease(cx, id, (until + gap).max(at_least));
     }
 }

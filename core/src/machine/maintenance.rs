@@ -5,9 +5,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::phase::{self, Wait};
 use crate::definition::CatchUp;
 use crate::event::Event;
-use crate::firing::{Firing, FiringId, Phase};
+use crate::firing::{Firing, Phase};
 use crate::format::Needs;
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
@@ -113,10 +114,12 @@ pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteMaintenance) -> 
 /// Ends the wait of the firings that a freeze held, unless a freeze still does.
 fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
     if old.kind == MaintenanceKind::Freeze && old.covers(cx.commit.at) {
-        let held =
-            cx.state.live_firings().filter(|firing| firing.phase == Phase::Waiting { until: old.until });
+        let held = cx
+            .state
+            .live_firings()
+            .filter(|firing| firing.phase == Phase::Waiting { until: old.until } && !firing.has_own_wait.0);
         for firing in held.cloned().collect::<Vec<_>>() {
-            wait_until(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at));
+            phase::postpone(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at), Wait::Hold);
         }
     }
 }
@@ -133,17 +136,10 @@ pub(super) fn skips(cx: &ApplyContext<'_>, schedule: &Schedule, at: Timestamp) -
 
 /// Makes a firing that could start wait for the end of a freeze. Returns true if there is one.
 pub(super) fn hold(cx: &mut ApplyContext<'_>, firing: &Firing) -> bool {
-    held_until(cx, firing).inspect(|until| wait_until(cx, firing.id, *until)).is_some()
+    held_until(cx, firing).inspect(|until| phase::postpone(cx, firing.id, *until, Wait::Hold)).is_some()
 }
 
 /// Returns the end of the freeze that holds a firing now.
 pub(super) fn held_until(cx: &ApplyContext<'_>, firing: &Firing) -> Option<Timestamp> {
     cx.state.freeze_of(firing, cx.commit.at).map(|freeze| freeze.until)
-}
-
-fn wait_until(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp) {
-    cx.state.change_firing(id, |firing| {
-        firing.phase = Phase::Waiting { until };
-        firing.begin_by = firing.begin_by_from(until);
-    });
 }

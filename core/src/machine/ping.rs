@@ -41,7 +41,9 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordPing) -> Result<
     };
     let lease = match &firing.phase {
         Phase::Running(lease) => lease.clone(),
-        _ => grant::grant(cx, &firing, Holder::Node(cx.state.current_leader.node), ping.grace),
+        Phase::Ready | Phase::Waiting { .. } | Phase::Blocked => {
+            grant::grant(cx, &firing, Holder::Node(cx.state.current_leader.node), ping.grace)
+        }
     };
     if let Some(report) = &command.report {
         settle::end_attempt(

@@ -9,7 +9,8 @@
 //! one at the same time.
 
 use super::context::ApplyContext;
-use crate::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
+use super::phase::unblock;
+use crate::firing::{ConcurrencyGroup, Firing, Phase};
 use crate::id::ScheduleUid;
 
 /// Releases the next firing that was blocked by one that has ended: in its concurrency group, and of its
@@ -41,15 +42,6 @@ fn release(cx: &mut ApplyContext<'_>, group: &ConcurrencyGroup) {
     if !is_blocked(cx, next.uid, group) {
         unblock(cx, next);
     }
-}
-
-fn unblock(cx: &mut ApplyContext<'_>, id: FiringId) {
-    let now = cx.commit.at;
-    cx.state.change_firing(id, |firing| {
-        firing.phase = Phase::Ready;
-        firing.begin_by = firing.begin_by_from(now);
-    });
-    cx.state.update_unindexed(id.uid, |schedule| schedule.held -= 1);
 }
 
 /// Returns true if a new firing of the schedule would neither be blocked nor have to wait for blocked ones.

@@ -28,7 +28,8 @@ pub(super) fn count(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringRes
     };
     let after = match state {
         FiringResult::Succeeded => 0,
-        _ => before.saturating_add(u32::from(state.is_failure())),
+        FiringResult::Cancelled => before,
+        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => before.saturating_add(1),
     };
     let highest = set_failures(cx, uid, worker, after);
     let limit = cx.state.update_unindexed(uid, |schedule| {
@@ -54,7 +55,9 @@ pub(super) fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, state: Firin
     let before = match state {
         FiringResult::Succeeded if !recovers => 0,
         FiringResult::Succeeded => failures(cx, uid, worker),
-        _ => failures(cx, uid, worker).saturating_sub(1),
+        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown | FiringResult::Cancelled => {
+            failures(cx, uid, worker).saturating_sub(1)
+        }
     };
     notice::firing_ended(cx, lost.id, worker, state, before);
     let highest = recovers.then(|| set_failures(cx, uid, worker, 0));

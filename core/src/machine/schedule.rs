@@ -174,6 +174,7 @@ fn create(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: ScheduleUid) ->
     let revision = Revision(1);
     // A schedule that starts paused does not fire past times.
     let since = if command.definition.paused { cx.commit.at } else { command.since.min(cx.commit.at) };
+    cx.state.ended.add_namespace(command.name.namespace(), cx.state.capacities.counted_namespaces);
     cx.state.insert(Schedule {
         uid,
         name: command.name.clone(),
@@ -325,7 +326,7 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, command: &ResumeSchedule) -> Res
             lifecycle::remove_if_done(cx, schedule.uid);
             Ok(reply)
         }
-        _ => Err(Rejection::StalePlan),
+        (ScheduleState::Paused { .. } | ScheduleState::Errored { .. }, _) => Err(Rejection::StalePlan),
     }
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::finish::{emit_attempt_ended, end_firing};
+use super::phase;
 use super::{grant, late, lifecycle, notice, waiting};
 use crate::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::definition::Delivery;
@@ -36,7 +37,10 @@ pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<
     }
     match running(cx, item.firing, item.attempt) {
         Ok(_) => Ok(end_attempt(cx, item.firing, Some(&item.report))),
-        Err(LeaseError::OtherAttempt) if mutant::is_on(Mutant::SettleWithoutFencing) => {
+        Err(LeaseError::OtherAttempt)
+            if mutant::is_on(Mutant::SettleWithoutFencing)
+                && cx.state.firing(item.firing).is_some_and(|firing| firing.lease().is_some()) =>
+        {
             Ok(end_attempt(cx, item.firing, Some(&item.report)))
         }
         Err(error) => {
@@ -51,10 +55,8 @@ fn is_repeated_report(cx: &ApplyContext<'_>, item: &SettleAttempt) -> Option<Tim
     let firing = cx.state.firing(item.firing)?;
     let Phase::Waiting { until } = firing.phase else { return None };
     let Some(AttemptEnd::Reported(previous)) = firing.last_end else { return None };
-    let is_same = match (previous, item.report.result) {
-        (AttemptResult::Retry { .. }, AttemptResult::Retry { .. }) => true,
-        (previous, reported) => previous == reported,
-    };
+    let is_retry = |result| matches!(result, AttemptResult::Retry { .. });
+    let is_same = previous == item.report.result || is_retry(previous) && is_retry(item.report.result);
     (firing.attempt == item.attempt && is_same).then_some(until)
 }
 
@@ -103,11 +105,7 @@ pub(super) fn end_attempt(
     let end = report.map_or(AttemptEnd::LeaseEnded, |report| AttemptEnd::Reported(report.result));
     match next_attempt(cx, &firing, end) {
         Ok(at) => {
-            cx.state.change_firing(id, |firing| {
-                firing.last_end = Some(end);
-                firing.phase = Phase::Waiting { until: at };
-                firing.begin_by = firing.begin_by_from(at);
-            });
+            phase::await_retry(cx, id, end, at);
             emit_attempt_ended(cx, &firing, report, AfterAttempt::Retry { at });
             SettleResult::Retry(at)
         }
@@ -185,7 +183,13 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
             | AttemptEnd::LeaseEnded => {
                 return Err(FiringResult::Unknown);
             }
-            AttemptEnd::Reported(_) => return Err(final_result),
+            AttemptEnd::Reported(
+                AttemptResult::Succeeded
+                | AttemptResult::Retry { .. }
+                | AttemptResult::Refused
+                | AttemptResult::Gone
+                | AttemptResult::Stopped,
+            ) => return Err(final_result),
         }
     }
     // A firing that was asked to stop is not retried, so that the firing that replaces it can start.
@@ -213,12 +217,10 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
 fn retry_at(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Timestamp {
     let now = cx.commit.at;
     let by_policy = now + wait_after(&firing.definition.policy.retry, firing.id, firing.attempt);
-    match end {
-        AttemptEnd::Reported(AttemptResult::Retry { not_before: Some(requested) }) => {
-            by_policy.max(requested.min(now + MAX_RETRY_AFTER))
-        }
-        _ => by_policy,
-    }
+    let AttemptEnd::Reported(AttemptResult::Retry { not_before: Some(requested) }) = end else {
+        return by_policy;
+    };
+    by_policy.max(requested.min(now + MAX_RETRY_AFTER))
 }
 
 /// Returns the end of the lease if this attempt is running.

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use super::context::ApplyContext;
 use super::overlap::{self, Admission};
+use super::refusal::Refusal;
 use super::workers::{self, Recipients};
 use super::{finish, maintenance};
 use crate::definition::{Definition, Overlap};
-use crate::event::{Event, SkipReason};
+use crate::event::Event;
 use crate::firing::{Firing, FiringId, FiringKind, Phase, UpstreamResult};
-use crate::format::{Needs, Since};
+use crate::format::Since;
 use crate::id::{AttemptNumber, Revision};
 use crate::namespace::Quota;
 use crate::time::{Span, Timestamp};
@@ -51,20 +52,20 @@ pub(super) fn admit_and_start(
     cx: &mut ApplyContext<'_>,
     new: NewFiring,
     mode: Overlap,
-) -> Result<(), SkipReason> {
+) -> Result<(), Refusal> {
     let uid = new.id.uid;
     // A backfill has its own limit, and cannot return to a skipped time.
     if !matches!(new.kind, FiringKind::Backfill(_))
         && cx.state.quota_of(uid).is_some_and(Quota::has_all_firings)
     {
-        return Err(SkipReason::NamespaceLimit(Needs));
+        return Err(Refusal::NamespaceLimit);
     }
     let is_for_all =
         cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.target.is_for_every_worker());
     if !is_for_all || new.timer.is_some() {
         let admission = overlap::admit(cx, uid, mode);
         if admission == Admission::Skip {
-            return Err(SkipReason::Overlap);
+            return Err(Refusal::Overlap);
         }
         start(cx, new, admission);
         return Ok(());
@@ -131,17 +132,18 @@ pub(super) fn start_as(
         is_on_hold: Since(false),
         timer: Since(timer.clone()),
         is_slow: Since(false),
+        has_own_wait: Since(cx.since(6) && matches!(phase, Phase::Waiting { .. })),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);
     if let Some(until) =
         maintenance::held_until(cx, &firing).filter(|until| *until > from && firing.phase != Phase::Blocked)
     {
-        (from, firing.phase) = (until, Phase::Waiting { until });
+        (from, firing.phase, firing.has_own_wait) = (until, Phase::Waiting { until }, Since(false));
     }
     firing.begin_by = match firing.phase {
         Phase::Blocked => firing.deadline(),
-        _ => firing.begin_by_from(from),
+        Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) => firing.begin_by_from(from),
     };
     cx.state.add_firing(firing);
     cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded, timer: Since(timer) });

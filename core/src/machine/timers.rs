@@ -95,10 +95,9 @@ impl TimerChange {
 /// Applies a request. A retry with the same key gets the first reply, and does not set a timer again that has fired since.
 pub(super) fn change(cx: &mut ApplyContext<'_>, command: &ChangeTimers) -> Result<TimersChanged, Rejection> {
     let staged = command.staged.map(|set| cx.state.staged.take(set).ok_or(Rejection::StalePlan));
-    match cx.state.requests.lookup(&command.request)? {
-        Some(Reply::Timers(changed)) => return Ok(changed),
-        Some(_) => return Err(Rejection::KeyReused),
-        None => {}
+    if let Some(reply) = cx.state.requests.lookup(&command.request)? {
+        let Reply::Timers(changed) = reply else { return Err(Rejection::KeyReused) };
+        return Ok(changed);
     }
     let staged: Option<Arc<StagedSet>> = staged.transpose()?;
     let parts = staged.iter().flat_map(|set| &set.parts).map(|(_, part)| &part.timers.0[..]);
@@ -255,7 +254,7 @@ fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, run, pa
     // Where the overlap rule would skip a scheduled time, a timer waits for its turn.
     let admission = match overlap::admit(cx, uid, mode) {
         Admission::Skip => Admission::Hold,
-        admission => admission,
+        admission @ (Admission::Start | Admission::Hold) => admission,
     };
     let new = NewFiring::of(FiringId { uid, scheduled_at: at, run }, FiringKind::Timer(Needs));
     start::start(cx, NewFiring { payload, timer: Some(key), ..new }, admission);

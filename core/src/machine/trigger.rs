@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::namespace;
+use super::refusal::Refusal;
 use super::start::{self, NewFiring};
 use crate::definition::{Overlap, ScheduleName};
-use crate::event::SkipReason;
 use crate::firing::{FiringId, FiringKind};
 use crate::id::RerunNumber;
 use crate::idempotency::RequestMeta;
@@ -66,8 +66,8 @@ pub(super) fn fire_by_request(
     let mode = overlap.unwrap_or(schedule.definition.policy.overlap);
     match start::admit_and_start(cx, new, mode) {
         Ok(()) => Ok(Some(Reply::Fired(decided))),
-        Err(SkipReason::NoWorker) => Err(Rejection::NoWorker),
-        Err(SkipReason::NamespaceLimit(_)) => Err(namespace::limit_reached(name.namespace(), "firings")),
-        Err(_) => Ok(None),
+        Err(Refusal::NoWorker) => Err(Rejection::NoWorker),
+        Err(Refusal::NamespaceLimit) => Err(namespace::limit_reached(name.namespace(), "firings")),
+        Err(Refusal::Overlap) => Ok(None),
     }
 }

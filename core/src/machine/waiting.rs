@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::finish;
+use super::phase::{self, Wait};
 use crate::definition::CatchUpMode;
 use crate::event::{BY_CATCH_UP, Event};
 use crate::firing::{Firing, FiringResult, Phase};
@@ -36,7 +37,9 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
     for firing in &firings {
         match choice {
             WaitingFirings::Cancel => cancel(cx, firing, by),
-            _ => cx.state.change_firing(firing.id, |firing| firing.is_on_hold = Since(true)),
+            WaitingFirings::Hold | WaitingFirings::Run => {
+                cx.state.change_firing(firing.id, |firing| firing.is_on_hold = Since(true))
+            }
         }
     }
     cx.state.roster.clear_missed(uid);
@@ -47,13 +50,11 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
 pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     let now = cx.commit.at;
     for held in idle(cx, uid, |firing| firing.is_on_hold.0) {
-        cx.state.change_firing(held.id, |firing| {
-            firing.is_on_hold = Since(false);
-            if let Some(until) = firing.ready_at().map(|at| at.max(now)) {
-                firing.phase = Phase::Waiting { until };
-                firing.begin_by = firing.begin_by_from(until);
-            }
-        });
+        cx.state.change_firing(held.id, |firing| firing.is_on_hold = Since(false));
+        if let Some(at) = cx.state.firing(held.id).and_then(|firing| firing.ready_at()) {
+            let why = if held.has_own_wait.0 { Wait::Own } else { Wait::Hold };
+            phase::postpone(cx, held.id, at.max(now), why);
+        }
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::refusal::Refusal;
 use crate::definition::{Definition, Overlap, WorkerSelection};
-use crate::event::SkipReason;
 use crate::id::ScheduleUid;
 use crate::reply::{Rejection, Reply};
 use crate::schedule::Schedule;
@@ -65,14 +65,14 @@ pub(super) fn recipients(
     uid: ScheduleUid,
     only: Option<&Arc<str>>,
     mode: Overlap,
-) -> Result<Recipients, SkipReason> {
+) -> Result<Recipients, Refusal> {
     let (mut workers, away) = match (only, cx.state.schedule(uid)) {
         (Some(worker), _) => (vec![worker.clone()], Vec::new()),
         (None, Some(schedule)) => by_presence(cx, schedule),
         (None, None) => Default::default(),
     };
     if workers.is_empty() {
-        return Err(SkipReason::NoWorker);
+        return Err(Refusal::NoWorker);
     }
     if mode != Overlap::Allow {
         let unfinished = cx.state.live_firings_of(uid).filter(|firing| !firing.is_notification());
@@ -80,7 +80,7 @@ pub(super) fn recipients(
             unfinished.filter_map(|firing| firing.worker.as_deref()).map(|worker| &**worker).collect();
         workers.retain(|worker| !busy.contains(&**worker));
     }
-    if workers.is_empty() { Err(SkipReason::Overlap) } else { Ok(Recipients { present: workers, away }) }
+    if workers.is_empty() { Err(Refusal::Overlap) } else { Ok(Recipients { present: workers, away }) }
 }
 
 /// Returns the listed workers that serve the namespace of a schedule: those that are present, and those that are away.

@@ -37,7 +37,7 @@ impl EndedFirings {
 
     /// Adds a namespace when its first schedule is created. So its numbers start at 0, and a rate includes
     /// the first firing.
-    pub(super) fn add_namespace(&mut self, namespace: &str, most: usize) {
+    pub(crate) fn add_namespace(&mut self, namespace: &str, most: usize) {
         // Above the limit, `other` exists already.
         if self.0.len() > most || self.0.contains_key(namespace) {
             return;
@@ -46,6 +46,11 @@ impl EndedFirings {
         if !self.0.contains_key(name) {
             self.0.insert(name.into(), [0; RESULTS.len()]);
         }
+    }
+
+    /// Returns the number of namespaces with their own numbers.
+    pub(super) fn own_namespaces(&self) -> usize {
+        self.0.len() - usize::from(self.0.contains_key(OTHER_NAMESPACES))
     }
 
     fn count(&mut self, namespace: &str, result: FiringResult) {

@@ -167,9 +167,9 @@ impl MachineState {
         self.queues.remove(name);
     }
 
-    pub(crate) fn insert_follow_up(&mut self, chain: FollowUp) {
+    pub(crate) fn insert_follow_up(&mut self, chain: Arc<FollowUp>) {
         self.update_unindexed(chain.from, |schedule| schedule.pending_follow_ups += 1);
-        self.chains.insert(chain.id, Arc::new(chain));
+        self.chains.insert(chain.id, chain);
     }
 
     pub(crate) fn remove_follow_up(&mut self, id: FollowUpId) -> Option<Arc<FollowUp>> {
