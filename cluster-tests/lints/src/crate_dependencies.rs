@@ -175,6 +175,10 @@ impl CrateRules {
             // A crate may depend on itself in its tests, to enable a feature.
             return None;
         }
+        if dependency.in_tests && (self.folder, name) == ("core", "campanile-storage") {
+            // The random test encodes what a node would store.
+            return None;
+        }
         if name == "campanile" || name.starts_with("campanile-") {
             return (!self.below.contains(&name)).then_some("is not a lower crate");
         }

@@ -3,6 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
 
 mod bug_reports;
+#[path = "../world/dice.rs"]
+mod dice;
 mod overlap_rules;
+mod random;
 mod scripts;
 mod transcript;

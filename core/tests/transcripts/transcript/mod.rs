@@ -1,5 +1,7 @@
 //! The environment of a transcript: a machine, a wall clock that the script sets, and the planner of a leader.
 
+pub mod audit;
+mod drain;
 mod notices;
 mod orders;
 mod past_times;
@@ -9,22 +11,24 @@ mod show;
 mod teams;
 mod timers;
 mod tokens;
-mod verbs;
+pub mod verbs;
 
 use std::collections::BTreeMap;
 
+use campanile_core::capacity::Capacities;
 use campanile_core::command::{Command, LeaderEpoch, Operation};
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::event::EventRow;
 use campanile_core::format::FormatVersion;
+use campanile_core::format::NeedsUpgrade;
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
-use campanile_core::invariant;
 use campanile_core::machine::Machine;
+use campanile_core::plan::Prepared;
 use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::recreate::{Recreated, recreate};
-use campanile_core::snapshot::MachineSnapshot;
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{RowPosition, Scope, Verifier};
+use campanile_storage::Kind;
 
 /// A leader and the epoch in which it proposes.
 #[derive(Clone, Copy)]
@@ -40,11 +44,15 @@ pub struct Runner {
     pub clock: Timestamp,
     pub leader: Leader,
     /// Proposals that are not yet in the log, by the name that the script gave them.
-    pub held: BTreeMap<String, Command>,
+    pub held: BTreeMap<String, (Command, Prepared)>,
     /// The firing history from the rows so far.
     pub past: past_times::Ledger,
     /// The ledger.
     pub rows: Vec<(RowPosition, EventRow)>,
+    /// Checks each log entry.
+    pub audit: audit::Audit,
+    /// Whether the rows and replies are formatted. Without them, a script runs twice as fast.
+    pub has_output: bool,
     /// Why the planner rejected the last request.
     refusal: Option<String>,
     options: PlannerOptions,
@@ -61,6 +69,8 @@ impl Default for Runner {
             held: BTreeMap::new(),
             past: past_times::Ledger::default(),
             rows: Vec::new(),
+            audit: audit::Audit::default(),
+            has_output: true,
             refusal: None,
             options: PlannerOptions::default(),
             term: 0,
@@ -69,10 +79,17 @@ impl Default for Runner {
 }
 
 impl Runner {
-    /// Runs one line: a verb, words and `key=value` pairs. Returns its output.
+    /// Runs one line, and checks the snapshot after it. Returns the output.
     pub fn run(&mut self, line: &str) -> Vec<String> {
+        let output = self.execute(line);
+        self.check_snapshot();
+        output
+    }
+
+    /// Runs one line: a verb, words and `key=value` pairs. Returns its output.
+    pub fn execute(&mut self, line: &str) -> Vec<String> {
         let words = Words::of(line);
-        let output = match words.verb() {
+        match words.verb() {
             "clock" => {
                 self.clock = instant(words.word(1));
                 vec![]
@@ -82,14 +99,19 @@ impl Runner {
                 self.machine = Machine::at_version(FormatVersion(words.word(1).parse().expect("a version")));
                 vec![]
             }
+            // `tables 2 [replies=10]`, before the first command: the sizes of all tables.
+            "tables" => {
+                let all = Capacities::all(words.word(1).parse().expect("a size"));
+                let replies = words.number("replies").map_or(all.replies, |most| most as usize);
+                self.machine = self.machine.clone().with_capacities(Capacities { replies, ..all });
+                vec![]
+            }
+            "drain" => drain::drain(self),
             "leader" => self.become_leader(&words),
             "restart" => self.restart(),
             "recreate" => self.recreate(),
             "hold" => self.hold(&words),
-            "apply" => {
-                let command = self.held.get(words.word(1)).expect("a held proposal").clone();
-                self.commit(&command)
-            }
+            "apply" => self.apply_held(&words),
             "work" => show::work(&self.machine, self.now()),
             "show" => show::schedule(&self.machine, &words.name(1)),
             "live" => show::live(&self.machine),
@@ -118,9 +140,7 @@ impl Runner {
                 }
                 None => vec![self.refusal_text()],
             },
-        };
-        self.check();
-        output
+        }
     }
 
     /// Returns the time for a new proposal: the proposer's clock, or the log time if that is later.
@@ -134,11 +154,26 @@ impl Runner {
 
     /// Appends a command to the log and applies it.
     pub fn commit(&mut self, command: &Command) -> Vec<String> {
-        let index = LogIndex(self.machine.applied().0 + 1);
+        if let Err(NeedsUpgrade { needed, .. }) =
+            audit::encode(self.machine.format_level(), Kind::Command, command)
+        {
+            return vec![format!("refused: needs format version {needed}")];
+        }
+        let (before, index) = (self.machine.clone(), LogIndex(self.machine.applied().0 + 1));
         let (reply, rows) = self.machine.apply(index, command);
+        self.audit.check(&audit::Entry {
+            before: &before,
+            command,
+            reply: &reply,
+            rows: &rows,
+            after: &self.machine,
+        });
         self.past.read(&rows);
         let placed = rows.iter().zip(0..).map(|(row, n)| (RowPosition { index, n }, row.clone()));
         self.rows.extend(placed);
+        if !self.has_output {
+            return vec![];
+        }
         let mut output: Vec<String> = rows.iter().map(|row| show::event(index, row)).collect();
         output.push(format!("{index} -> {}", show::reply(&reply)));
         output
@@ -188,16 +223,17 @@ impl Runner {
 
     /// Drops the machine and restores it from its snapshot.
     fn restart(&mut self) -> Vec<String> {
-        let image = MachineSnapshot::of(&self.machine);
-        self.machine = image.into_machine().expect("a valid snapshot");
+        self.machine = audit::reload(&self.machine);
         self.planner = Planner::new(self.options);
         vec![format!("restarted at {}", self.machine.applied())]
     }
 
     /// Starts a new cluster with the schedule definitions of this one.
     fn recreate(&mut self) -> Vec<String> {
+        self.verify();
         let Recreated { machine, rows, refused } =
             recreate(&self.machine, self.machine.applied(), self.clock);
+        self.audit.recreated(&self.machine, &machine, &refused);
         let placed = rows.into_iter().flat_map(|(index, rows)| {
             (0..).zip(rows).map(move |(n, row)| (RowPosition { index, n }, row)).collect::<Vec<_>>()
         });
@@ -211,11 +247,23 @@ impl Runner {
         let rest = Words(words.0[2..].to_vec());
         match verbs::plan(self, &rest) {
             Some(body) => {
-                let command = self.command(body);
-                self.held.insert(words.word(1).to_owned(), command);
+                let prepared = self.planner.prepare(&self.machine, self.now(), body.clone());
+                self.held.insert(words.word(1).to_owned(), (self.command(body), prepared));
                 vec![]
             }
             None => vec![self.refusal_text()],
+        }
+    }
+
+    /// `apply NAME [restamped]`: commits a held proposal with the time of its plan, or with the present time.
+    fn apply_held(&mut self, words: &Words) -> Vec<String> {
+        let (command, prepared) = self.held.get(words.word(1)).expect("a held proposal").clone();
+        if !words.flag("restamped") {
+            return self.commit(&command);
+        }
+        match prepared.at(self.now(), &self.machine) {
+            Some(body) => self.commit(&Command { at: self.now(), body, ..command }),
+            None => vec!["(must be planned again)".into()],
         }
     }
 
@@ -228,17 +276,16 @@ impl Runner {
     /// need not tick: a scheduled time that is not decided yet is not a violation.
     pub fn verify(&self) {
         let patience = Span::from_secs(1_000_000_000);
-        let mut verifier = Verifier::new(Scope { patience, ..Scope::default() });
+        let mut verifier =
+            Verifier::new(Scope { patience, capacities: *self.machine.capacities(), ..Scope::default() });
         self.rows.iter().for_each(|(place, row)| verifier.push(*place, row));
         let offenders = verifier.finish().violations;
         assert!(offenders.is_empty(), "the verifier found violations: {offenders:#?}");
     }
 
-    /// Asserts that the invariants hold, and that a machine restored from its snapshot is equal.
-    fn check(&self) {
-        invariant::check(&self.machine).expect("the invariants hold");
-        let restarted = MachineSnapshot::of(&self.machine).into_machine().expect("its snapshot is valid");
-        assert!(restarted == self.machine, "a machine restored from its snapshot differs");
+    /// Asserts that a machine that is loaded from its encoded snapshot is equal.
+    pub fn check_snapshot(&self) {
+        assert!(audit::reload(&self.machine) == self.machine, "a machine restored from its snapshot differs");
     }
 }
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use campanile_core::command::{Operation, RemoveNotices};
-use campanile_core::definition::{NoticeKind, NotifySettings};
+use campanile_core::definition::{Channel, NoticeKind, NotifySettings};
+use campanile_core::format::Since;
 use campanile_core::machine::Machine;
 use campanile_core::notice::Notice;
 
@@ -16,14 +17,16 @@ pub fn reported(machine: &Machine) -> Operation {
     Operation::RemoveNotices(RemoveNotices { reported })
 }
 
-/// `notify=failed,late`: reports these kinds to a webhook.
+/// `notify=failed,late [notify-secret=N]`: reports these kinds to a webhook.
 pub fn settings(words: &Words) -> Option<Arc<NotifySettings>> {
     let kinds = words.value("notify")?.split(',').map(|word| {
         let known = NoticeKind::ALL.into_iter().find(|kind| kind.as_str() == word);
         known.unwrap_or_else(|| panic!("unknown kind {word}"))
     });
     let webhook = Some("http://people".into());
-    Some(Arc::new(NotifySettings { on: kinds.collect(), webhook, ..NotifySettings::default() }))
+    let secrets =
+        Since(words.value("notify-secret").map(|name| (Channel::Slack, name.into())).into_iter().collect());
+    Some(Arc::new(NotifySettings { on: kinds.collect(), webhook, secrets, ..NotifySettings::default() }))
 }
 
 /// `notices`: the events that were not reported yet.

@@ -16,8 +16,8 @@ use super::{Runner, Words, instant};
 /// Plans the operation of a line. Returns nothing if there is nothing to propose.
 pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     Some(match words.verb() {
-        "set" => set(runner, words),
-        "stage" => stage(runner, words),
+        "set" => set(runner, words)?,
+        "stage" => stage(runner, words)?,
         "apply-staged" => Operation::ApplyStaged(ApplyStaged {
             set: LogIndex(words.number("set").expect("set=")),
             prune_label: words.value("label").map(verbs::label),
@@ -46,21 +46,21 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
 }
 
 /// `set put a every=10s ; put b every=20s ; delete c`: one log entry with these puts and deletes, in this order.
-fn set(runner: &mut Runner, words: &Words) -> Operation {
+fn set(runner: &mut Runner, words: &Words) -> Option<Operation> {
     let (mut puts, mut prunes) = (Vec::new(), Vec::new());
     for part in words.0[1..].split(|word| word == ";") {
-        match verbs::plan(runner, &Words(part.to_vec())) {
-            Some(Operation::PutSchedule(put)) => puts.push(put),
-            Some(Operation::DeleteSchedule(prune)) => prunes.push(prune),
+        match verbs::plan(runner, &Words(part.to_vec()))? {
+            Operation::PutSchedule(put) => puts.push(put),
+            Operation::DeleteSchedule(prune) => prunes.push(prune),
             _ => panic!("a set has puts and deletes: {part:?}"),
         }
     }
     forget_requests(&mut puts, &mut prunes);
-    Operation::BulkApply(BulkApply { puts, prunes, request: request(words) })
+    Some(Operation::BulkApply(BulkApply { puts, prunes, request: request(words) }))
 }
 
 /// `stage [set=5] put a every=10s ; delete b`: stores one part of a set. `set` is the index of its first part.
-fn stage(runner: &mut Runner, words: &Words) -> Operation {
+fn stage(runner: &mut Runner, words: &Words) -> Option<Operation> {
     let (at, set) = (runner.now(), words.number("set").map(LogIndex));
     let (mut puts, mut prunes) = (Vec::new(), Vec::new());
     for part in words.0[1 + usize::from(set.is_some())..].split(|word| word == ";") {
@@ -73,7 +73,8 @@ fn stage(runner: &mut Runner, words: &Words) -> Operation {
             verb => panic!("a set has puts and deletes, not {verb}"),
         }
     }
-    runner.planner.stage(&runner.machine, at, set, puts, prunes).expect("specs that can be evaluated")
+    let planned = runner.planner.stage(&runner.machine, at, set, puts, prunes);
+    planned.map_err(|(_, error)| runner.refusal = Some(format!("refused: {error}"))).ok()
 }
 
 /// Removes the request keys of the parts: only the set as a whole has one.

@@ -9,7 +9,8 @@ use campanile_core::command::{
 };
 use campanile_core::dead_letter::DeadLetterRecord;
 use campanile_core::definition::{
-    Action, DeliverTo, Ping, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels, WorkerSelection,
+    Action, Backup, Command, DeliverTo, Ping, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels,
+    WorkerSelection,
 };
 use campanile_core::due::WorkerRef;
 use campanile_core::follow_up::FollowUpAction;
@@ -105,7 +106,7 @@ fn namespaces(words: &Words) -> Namespaces {
     Namespaces(words.value("namespace").map(Into::into).into_iter().collect())
 }
 
-/// `roster Q [present=A,B] [away=C] [namespace=N] [waiting=SCHEDULE] [served=SCHEDULE]`: what the leader has observed.
+/// `roster Q [present=A,B] [away=C] [forgotten=D] [namespace=N] [waiting=SCHEDULE] [served=SCHEDULE]`: what the leader has observed.
 fn roster(runner: &Runner, words: &Words) -> UpdateRoster {
     let keys = |key: &str| {
         let names = words.value(key).into_iter().flat_map(|names| names.split(','));
@@ -119,6 +120,7 @@ fn roster(runner: &Runner, words: &Words) -> UpdateRoster {
     UpdateRoster {
         present: keys("present").into_iter().map(|key| (key, profile.clone())).collect(),
         away: keys("away"),
+        forgotten: keys("forgotten"),
         waiting: uids("waiting"),
         served: uids("served"),
         ..UpdateRoster::default()
@@ -129,7 +131,7 @@ fn labels(words: &Words, key: &str) -> WorkerLabels {
     words.value(key).map(verbs::label).into_iter().collect()
 }
 
-/// `workers Q [needs=LABEL] [added=A,B] [removed=C]`: the live workers for `every-worker` schedules.
+/// `workers Q [needs=LABEL] [handler=H] [added=A,B] [removed=C]`: the live workers for `every-worker` schedules.
 fn workers(words: &Words) -> UpdateWorkers {
     let names = |key: &str| -> Vec<Arc<str>> {
         words.value(key).map(|names| names.split(',').map(Arc::from).collect()).unwrap_or_default()
@@ -137,7 +139,7 @@ fn workers(words: &Words) -> UpdateWorkers {
     let selection = WorkerSelection {
         labels: labels(words, "needs"),
         deliver: DeliverTo::EveryWorker,
-        handler: Since(None),
+        handler: Since(words.value("handler").map(Into::into)),
     };
     UpdateWorkers {
         queue: words.word(1).into(),
@@ -183,10 +185,14 @@ fn settings(words: &Words) -> QueueSettings {
     }
 }
 
-/// `queue=Q [priority=N] [needs=LABEL] [handler=H] [every-worker]`, `ping=GRACE`, or `[url=U] [secret=N]`.
+/// `queue=Q [priority=N] [needs=LABEL] [handler=H] [every-worker] [command [secret=N]]`, `ping=GRACE`, `backup`, or `[url=U] [secret=N]`.
 pub fn target(words: &Words) -> Target {
     if let Some(grace) = words.value("ping") {
         return Target::Ping(Ping { grace: span(grace) }, Needs);
+    }
+    if words.flag("backup") {
+        let backup = Backup { to: "/backups".into(), keep: 2, timeout: Span::from_secs(30) };
+        return Target::Backup(Box::new(backup), Needs);
     }
     match words.value("queue") {
         Some(queue) => {
@@ -194,7 +200,13 @@ pub fn target(words: &Words) -> Target {
                 if words.flag("every-worker") { DeliverTo::EveryWorker } else { DeliverTo::OneWorker };
             let workers =
                 WorkerSelection::of(labels(words, "needs"), deliver, words.value("handler").map(Into::into));
-            Target::Queue(Arc::new(QueueTarget { workers, ..QueueTarget::new(queue, priority(words)) }))
+            let queue = QueueTarget { workers, ..QueueTarget::new(queue, priority(words)) };
+            if !words.flag("command") {
+                return Target::Queue(Arc::new(queue));
+            }
+            let secret_env =
+                Since(words.value("secret").map(|name| ("S".into(), name.into())).into_iter().collect());
+            Target::Command(Box::new(Command { queue, secret_env, ..Command::new("true", "") }))
         }
         None => webhook(words.value("url").unwrap_or("http://receiver"), words.value("secret")),
     }
@@ -220,7 +232,12 @@ pub fn action(words: &Words, end: &str) -> Option<Box<Action>> {
         Some(queue) => Target::Queue(Arc::new(QueueTarget::new(queue, 0))),
         None => webhook(to, words.value("tell-secret")),
     });
-    trigger.or(notify.map(Action::Notify)).map(Box::new)
+    match (trigger, notify.map(Action::Notify)) {
+        (Some(trigger), Some(notify)) => {
+            Some(Box::new(Action::All(trigger.items().iter().cloned().chain([notify]).collect(), Needs)))
+        }
+        (trigger, notify) => trigger.or(notify).map(Box::new),
+    }
 }
 
 /// `queue Q`: the number of waiting and leased firings, the first one for a worker without labels, and when the next lease

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::command::RecordIdentities;
 use campanile_core::command::WaitingFirings;
 use campanile_core::command::{
     AdmitNode, BeginAttempt, IdempotencyKey, LeaseOps, Operation, Origin, Precondition, RequestMeta,
@@ -13,30 +14,44 @@ use campanile_core::definition::{
     AfterCompletion, CatchUp, CatchUpMode, Deadline, Definition, Delivery, Jitter, Metadata, Overlap, Policy,
     RetryPolicy,
 };
+use campanile_core::event::LedgerDigest;
 use campanile_core::firing::FiringId;
+use campanile_core::format::Needs;
 use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, LogIndex, NodeId, RerunNumber};
+use campanile_core::identities::RandomId;
+use campanile_core::machine::Machine;
 use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::query;
+use campanile_core::spec::IfExcluded;
 use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
 
-use super::{Runner, Words, instant, notices, orders, past_times, queues, teams, timers, tokens};
+use super::{Runner, Words, instant, notices, orders, past_times, queues, shown, teams, timers, tokens};
 
 /// Plans the operation of a line, at the current time of the script.
 pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     let at = runner.now();
     match words.verb() {
-        "tick" => runner.planner.tick(&runner.machine, at).map(Operation::Tick),
+        "tick" => {
+            let stalled_for = Since(words.value("stalled").map_or(Span::ZERO, span));
+            runner.planner.tick(&runner.machine, at).map(|tick| Operation::Tick(Tick { stalled_for, ..tick }))
+        }
+        "compare-ledger" => {
+            let index = runner.machine.applied();
+            Some(Operation::CompareLedger(LedgerDigest { index, n: 0, hash: [1; 16] }))
+        }
+        // `identities ID NODE`: the ids of the cluster and of one disk.
+        "identities" => {
+            let [id, node] = [1, 2].map(|place| words.word(place).parse().expect("a number"));
+            let disks = [(NodeId(node), RandomId(id))].into();
+            Some(Operation::RecordIdentities(RecordIdentities { cluster: RandomId(id), disks, needs: Needs }))
+        }
         "idle-tick" => Some(Operation::Tick(Tick::default())),
         "put" => {
             let definition = Arc::new(definition(words));
-            Some(
-                runner
-                    .planner
-                    .put(&runner.machine, at, write_target(words), definition)
-                    .expect("a spec that can be evaluated"),
-            )
+            let planned = runner.planner.put(&runner.machine, at, write_target(words), definition);
+            planned.map_err(|error| runner.refusal = Some(format!("refused: {error}"))).ok()
         }
         "delete" => Some(runner.planner.delete(&runner.machine, at, write_target(words))),
         "pause" => {
@@ -110,7 +125,7 @@ pub fn condition(words: &Words) -> Precondition {
     }
 }
 
-/// `[key=K] [body=N] [keep=1d] [origin=ADDRESS/NODE]`.
+/// `[by=USER] [key=K] [body=N] [keep=1d] [origin=ADDRESS/NODE]`.
 pub fn request(words: &Words) -> RequestMeta {
     let key = words.value("key").map(|text| IdempotencyKey {
         text: text.into(),
@@ -121,7 +136,7 @@ pub fn request(words: &Words) -> RequestMeta {
         let (address, node) = text.split_once('/').expect("an origin is ADDRESS/NODE");
         Origin { address: address.into(), node: NodeId(node.parse().expect("a node id")) }
     });
-    RequestMeta { by: "ann".into(), origin, key }
+    RequestMeta { by: words.value("by").unwrap_or("ann").into(), origin, key }
 }
 
 pub fn definition(words: &Words) -> Definition {
@@ -135,7 +150,7 @@ pub fn definition(words: &Words) -> Definition {
         window: Arc::new(Window {
             start_at: words.value("start").map(instant),
             end_at: words.value("end").map(instant),
-            ..Window::default()
+            if_excluded: Since(if words.flag("next-day") { IfExcluded::NextDay } else { IfExcluded::Drop }),
         }),
         max_firings: words.number("max-firings"),
         concurrency_key: words.value("lane").map(Into::into),
@@ -286,6 +301,17 @@ pub fn firing(runner: &Runner, words: &Words) -> FiringId {
     let scheduled_at = instant(words.value("scheduled_at").expect("scheduled_at="));
     let first = words.number("timer").map_or(0, |place| RerunNumber::of_timer(place as u32).0);
     FiringId { uid, scheduled_at, run: RerunNumber(first + words.number("run").unwrap_or(0) as u32) }
+}
+
+/// Returns the words that [`firing`] reads.
+pub fn firing_words(machine: &Machine, id: FiringId) -> String {
+    let schedule =
+        machine.schedule(id.uid).map_or_else(|| format!("uid={}", id.uid.0), |it| it.name.to_string());
+    let is_place = |place: &u32| RerunNumber::of_timer(*place).all_runs() == id.run.all_runs();
+    let timer = if id.run.is_of_timer() { (0..).find(is_place) } else { None };
+    let timer = timer.map(|place| format!(" timer={place}")).unwrap_or_default();
+    let run = if id.run.shown() > 0 { format!(" run={}", id.run.shown()) } else { String::new() };
+    format!("{schedule} scheduled_at={}{timer}{run}", shown(id.scheduled_at))
 }
 
 pub fn span(text: &str) -> Span {

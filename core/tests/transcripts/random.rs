@@ -1,0 +1,131 @@
+//! Random transcripts with every operation and every option, on tiny tables.
+//!
+//! A sequence is a script that [`generate`] writes line by line, while it runs. [`crate::transcript::audit`] checks each log
+//! entry. Snapshots are encoded, loaded and compared often. At the end, all work must come to an end, and `verify` must accept
+//! the ledger. A failure is shrunk to a short script for `testscripts/`.
+//!
+//! `SEQUENCES=100000` runs more of them, `SEED=7` begins with that seed, and `make random` builds the test with optimization.
+#![allow(clippy::print_stdout, clippy::disallowed_types)]
+
+mod generate;
+mod shrink;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::Mutex;
+use std::thread;
+
+use crate::dice::Dice;
+use crate::transcript::Runner;
+use crate::transcript::audit::{Case, all_cases};
+use generate::Generator;
+
+/// The number of sequences without `SEQUENCES`. They reach every case.
+const SEQUENCES: u64 = 1_000;
+/// The lines of one sequence.
+const LINES: usize = 300;
+/// The name of the threads whose panics are results.
+const THREAD: &str = "random sequences";
+
+/// A script, and the message of its panic.
+struct Failure {
+    seed: u64,
+    lines: Vec<String>,
+    message: String,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(out, "# SEED={}: {}\n{}\n---\n", self.seed, self.message, self.lines.join("\n"))
+    }
+}
+
+/// The result of many sequences.
+#[derive(Default)]
+struct Found {
+    cases: BTreeSet<Case>,
+    /// One shrunk failure for each kind of message.
+    failures: BTreeMap<String, Failure>,
+}
+
+#[test]
+fn random_sequences_of_all_operations_keep_every_rule() {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    let first = number("SEED").unwrap_or(1);
+    let count = number("SEQUENCES").unwrap_or(if number("SEED").is_some() { 1 } else { SEQUENCES });
+    println!("SEED={first} SEQUENCES={count}");
+    let Found { cases, failures } = search(first, count, || ());
+    let scripts: String = failures.values().map(Failure::to_string).collect();
+    assert!(
+        failures.is_empty(),
+        "
+{scripts}"
+    );
+    let missing: Vec<Case> = all_cases().difference(&cases).copied().collect();
+    assert!(missing.is_empty() || count < SEQUENCES, "no sequence has reached {missing:?}");
+}
+
+/// Runs sequences on all cores, and continues after a failure. `prepare` runs first on each thread.
+fn search(first: u64, count: u64, prepare: fn()) -> Found {
+    let report = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        if thread::current().name() != Some(THREAD) {
+            report(info);
+        }
+    }));
+    let (seeds, found) = (Mutex::new(first..first + count), Mutex::new(Found::default()));
+    let next_seed = || seeds.lock().unwrap().next();
+    let work = || {
+        prepare();
+        while let Some(seed) = next_seed() {
+            match run(seed) {
+                Ok(cases) => found.lock().unwrap().cases.extend(cases),
+                Err(failure) => {
+                    let failures = &mut found.lock().unwrap().failures;
+                    failures.entry(shrink::kind(&failure.message)).or_insert_with(|| shrink::shrink(failure));
+                }
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            thread::Builder::new().name(THREAD.into()).spawn_scoped(scope, work).unwrap();
+        }
+    });
+    found.into_inner().unwrap()
+}
+
+fn run(seed: u64) -> Result<BTreeSet<Case>, Failure> {
+    let (mut generator, mut dice) = (Generator::new(seed), Dice::of(!seed));
+    let (mut runner, mut lines) = (silent_runner(), Vec::new());
+    let result = caught(|| {
+        while lines.len() < LINES {
+            for line in generator.next(&runner) {
+                lines.push(line);
+                runner.execute(&lines[lines.len() - 1]);
+            }
+            if dice.one_in(10) {
+                runner.check_snapshot();
+            }
+        }
+        lines.push("drain".into());
+        runner.run("drain");
+        runner.verify();
+    });
+    result.map(|()| runner.audit.cases).map_err(|message| Failure { seed, lines, message })
+}
+
+fn silent_runner() -> Runner {
+    let mut runner = Runner::default();
+    runner.has_output = false;
+    runner
+}
+
+/// Returns the message of a panic.
+fn caught(code: impl FnOnce()) -> Result<(), String> {
+    panic::catch_unwind(AssertUnwindSafe(code)).map_err(|panic| match panic.downcast::<String>() {
+        Ok(message) => *message,
+        Err(other) => other.downcast_ref::<&str>().copied().unwrap_or("a panic without a text").to_owned(),
+    })
+}

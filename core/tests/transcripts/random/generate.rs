@@ -1,0 +1,359 @@
+//! Writes the lines of a random script.
+//!
+//! The lines are templates:
+//!
+//! | in a template | becomes |
+//! |---|---|
+//! | `(a|b|c)` | one of them |
+//! | `[text]` | the text, or nothing |
+//! | `<name>` | a template of [`PARTS`], or a value from the state: see [`Generator::value`] |
+//!
+//! Each sequence draws its own weight for each line, choice and option, and many are zero. So a few features meet very often,
+//! which finds more than an even mix does (Groce and others, "Swarm Testing", 2012).
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use campanile_core::event::Event;
+use campanile_core::firing::{Firing, FiringId};
+use campanile_core::format::FormatVersion;
+use campanile_core::schedule::Schedule;
+use campanile_core::time::Span;
+
+use crate::dice::Dice;
+use crate::transcript::verbs::firing_words;
+use crate::transcript::{Runner, shown};
+
+/// Lines that every sequence has, with their weights.
+const BASIS: &[(u64, &str)] = &[
+    (24, "clock <soon>\ntick"),
+    (6, "clock <soon>"),
+    (6, "tick"),
+    (10, "put <name> <definition><condition><request>"),
+    (5, "begin[ lease=(1s|5s)]"),
+    (5, "<take>"),
+    (10, "<settle>"),
+];
+
+/// The other lines.
+const LINES: &[(u64, &str)] = &[
+    // Time, leaders and nodes
+    (2, "clock <later>[\ntick]"),
+    (1, "clock <earlier>"),
+    (1, "clock <later>\ntick stalled=(1s|20s)"),
+    (1, "idle-tick"),
+    (1, "leader node=(1|2|3)[ since=<earlier>]"),
+    (1, "restart"),
+    (1, "format-level <next-version>"),
+    (1, "(admit peer<request>|identities (1|2) (1|2)|compare-ledger|record backup<request>)"),
+    (1, "(restate most=(1|2|9)|drop-before <checkpoint>)"),
+    // Schedules
+    (2, "delete <known><condition><request>"),
+    (3, "pause <known>[ until=<later>][ replace][ waiting=(hold|cancel)][ note=why]<request>"),
+    (3, "resume <known>[ catch-up]<request>"),
+    (1, "(park <schedule>|smuggle <name> every=5s exclude=nowhere)"),
+    (1, "mark <known> to=(<later>|<earlier>)<request>"),
+    (1, "set put <name> <definition> ; (put <name> <definition>|delete <known>)<request>"),
+    (1, "stage[ set=<staged>] put <name> <definition>[ label=app][ ; delete <schedule>]"),
+    (1, "apply-staged set=<staged>[ label=app]<request>"),
+    (1, "calendar (c|d|e) (spans=<now>..<later>|dates=2026-01-01)<condition><request>"),
+    (1, "(delete-calendar (c|d|e)<condition><request>|zones (2025a|2025b))"),
+    (2, "refresh"),
+    // Firings
+    (5, "trigger <known><overrides><request>"),
+    (2, "trigger-at <known> scheduled_at=(<earlier>|<now>|<second>)<overrides><request>"),
+    (3, "rerun <fired><overrides><request>"),
+    (
+        2,
+        "backfill <known> after=<earlier> until=<now>[ again][ overlap=<overlap>][ pace=1s][ max-live=(1|2)]<request>",
+    ),
+    (3, "(step|step|steps|cancel-backfill <backfill><request>)"),
+    (2, "cancel (<live>|<fired>)<request>"),
+    (1, "discard <dead-letter><request>"),
+    (6, "ping <schedule> (start|ok|fail)<request>"),
+    // Attempts
+    (2, "begin (<next-attempt>|<old-attempt>)[ lease=1s]"),
+    (2, "settle <old-attempt> <result>[ output=text]"),
+    (2, "extend (<attempt>|<old-attempt>) ttl=(5s|30s)"),
+    (2, "together <settle> ; <take> ; (<take>|<timer>|begin)"),
+    // Timers and deployments
+    (5, "<timer>"),
+    (1, "(stage-timers <changes>|timer <known> staged=<staged> cancel=k9<request>)"),
+    (1, "claim <name> (v1|v2|v3)[ force]<request>"),
+    // Queues and workers
+    (1, "put-queue <queue>[ max=(1|2)][ per-key=2][ rate=(1|3)/2s][ namespace=a]<condition><request>"),
+    (1, "(delete-queue <queue><condition>|pause-queue <queue>|resume-queue <queue>)<request>"),
+    (3, "workers <queue>[ needs=gpu][ added=(w|w,v|w,v,u)][ removed=(w|v)]"),
+    (
+        2,
+        "roster <queue> (present=(w|v,u)[ has=gpu][ namespace=a]|away=(w|v)|forgotten=w|(waiting|served)=<schedule>)",
+    ),
+    (1, "forget-worker <queue> (w|v)<request>"),
+    // Secrets, tokens and namespaces
+    (1, "put-secret (s|t|u) text=(one|two)[ keep=5s]<condition><request>"),
+    (1, "(delete-secret (s|t|u)<condition><request>|reencrypt s seen=<secret> text=three[ previous=four])"),
+    (1, "create-token (t|u|v) hash=1 id=(1|2)[ scope=read][ expires=<later>]"),
+    (1, "(rotate-token (t|u) hash=2 id=(2|3)[ keep=5s]|delete-token (t|u)<request>)"),
+    (
+        2,
+        "(freeze|freeze|silence) (f|g|h)[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
+    ),
+    (1, "delete-(freeze|freeze|silence) (f|g|h)<condition><request>"),
+    (1, "limit (a|b|c)[ schedules=2][ timers=(1|3)][ firings=(1|3)]<request>"),
+    (1, "recipients (a|b|c)[ notify=failed[ notify-secret=s]]<condition><request>"),
+    (1, "reported"),
+];
+
+/// Templates that several lines use.
+const PARTS: &[(&str, &str)] = &[
+    ("name", "(a/x|a/x|a/y|a/y|a/z|b/x|b/y|c/x)"),
+    ("known", "(<schedule>|<schedule>|<schedule>|<schedule>|<schedule>|<name>)"),
+    ("queue", "(q|q|q|p|r)"),
+    ("overlap", "(allow|skip|queue_one|queue_all|replace|terminate)"),
+    ("overrides", "[ overlap=<overlap>][ payload=1]"),
+    ("condition", "[ (if-absent|if-match=<tag>)]"),
+    ("request", "[ key=<key>[ keep=30s][ by=bob]][ origin=host/1]"),
+    (
+        "take",
+        "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a][ handlers=(h|a/x)][ max=(2|9)][ ttl=5s]<request>",
+    ),
+    ("settle", "settle <attempt> <result>"),
+    (
+        "result",
+        "(ok|ok|ok|ok|retry[ not-before=<later>]|timeout|refused|refused|gone|not-sent|stopped|broken)",
+    ),
+    ("timer", "timer <known> <changes>[ limit=2200]<request>"),
+    (
+        "changes",
+        "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=1][ if-absent]|cancel=(k1|k2))",
+    ),
+    ("definition", "(<times>|<times>|<times>|<after>|) <target><policy><actions>"),
+    ("after", "after=(a/x|a/y|a/x,a/y|a/y,b/x)[ period=(2s|10s|1m)]"),
+    (
+        "times",
+        "(every=(2s|5s|20s)|every=(2s|5s|20s)|at=(<soon>|<later>|<earlier>))[ exclude=(c|c|c|d)[ next-day]]\
+        [ start=<soon>][ end=<later>][ max-firings=(1|3)][ jitter=(2s|auto)]",
+    ),
+    ("target", "(url=http://(one|two)[ secret=s]|ping=(2s|10s)|[backup]|<in-queue>|<in-queue>)"),
+    (
+        "in-queue",
+        "queue=<queue>[ priority=1][ needs=gpu][ handler=(h|i)][ every-worker][ command[ secret=t]]",
+    ),
+    (
+        "policy",
+        "[ overlap=<overlap>][ lane=(k|l)][ queue-limit=(1|2)][ catch-up=(all|latest|none)][ window=(unlimited|8s)]\
+        [ in-queue][ at-most-once][ attempts=(1|2)][ until-next][ pause-after=(1|2)][ deadline=(2s|10s|unlimited)]\
+        [ expect=(3s|30s)][ takes=1s][ delete-when-done][ paused=yes][ label=app][ notify=(failed|late,skipped)[ notify-secret=s]]",
+    ),
+    (
+        "actions",
+        "[ on-success=(<name>|a/y,b/x)][ on-failure=<name>][ tell-success=queue:q][ tell-failure=http://one[ tell-secret=s]]",
+    ),
+];
+
+/// Writes one sequence.
+pub(super) struct Generator {
+    dice: Dice,
+    /// The lines of this sequence, each as often as its weight.
+    lines: Vec<&'static str>,
+    /// In how many of 16 cases each option occurs, by its text.
+    options: BTreeMap<&'static str, u64>,
+    /// The weight of each choice, by its text.
+    weights: BTreeMap<&'static str, usize>,
+    /// Earlier lines with an idempotency key.
+    keyed: Vec<String>,
+    keys: u64,
+    has_begun: bool,
+}
+
+impl Generator {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut dice = Dice::of(seed);
+        let others =
+            LINES.iter().map(|(weight, line)| (weight * [0, 0, 1, 1, 1, 4][dice.below(6) as usize], *line));
+        let all = BASIS.iter().copied().chain(others);
+        let lines = all.flat_map(|(weight, line)| std::iter::repeat_n(line, weight as usize)).collect();
+        Self {
+            dice,
+            lines,
+            options: BTreeMap::new(),
+            weights: BTreeMap::new(),
+            keyed: Vec::new(),
+            keys: 0,
+            has_begun: false,
+        }
+    }
+
+    /// Returns the next lines, or none if the chosen template does not fit the state.
+    pub(super) fn next(&mut self, runner: &Runner) -> Vec<String> {
+        let text =
+            if std::mem::replace(&mut self.has_begun, true) { self.line(runner) } else { self.start(runner) };
+        text.unwrap_or_default().lines().map(str::to_owned).collect()
+    }
+
+    fn start(&mut self, runner: &Runner) -> Option<String> {
+        let versions = FormatVersion::NEWEST.0 - FormatVersion::OLDEST.0;
+        let older = if self.dice.one_in(5) { 1 + self.dice.below(versions.into()) } else { 0 };
+        let start = "tables (1|2|2|3|3|8)[ replies=6]\nsettings grace=(3s|10s) max-catch-up=(2|5) instants-per-tick=(3|30)\n\
+            clock 12:00:00\nleader\nrefresh\nput-secret s text=one\ncalendar c dates=2026-01-02\n\
+            put a/x <definition>\nput a/y <definition>\nput <name> <definition>";
+        Some(format!(
+            "start-at-version {}\n{}",
+            u64::from(FormatVersion::NEWEST.0) - older,
+            self.expand(start, runner)?
+        ))
+    }
+
+    fn line(&mut self, runner: &Runner) -> Option<String> {
+        match self.dice.below(2_000) {
+            0 => return Some("recreate\nleader".into()),
+            1 => return Some(format!("clock {}\nidle-tick", shown(runner.now() + Span::from_secs(7_300)))),
+            // A proposal waits, and other commands come first.
+            2..100 => {
+                let name = self.pick(runner.held.keys())?;
+                return Some(format!("apply {name}{}", if self.dice.one_in(4) { "" } else { " restamped" }));
+            }
+            // The response was lost.
+            100..160 => return self.repeat(runner),
+            _ => {}
+        }
+        let template = self.lines[self.dice.below(self.lines.len() as u64) as usize];
+        let line = self.expand(template, runner)?;
+        let is_one_command = !line.contains('\n')
+            && !["clock", "leader", "restart", "steps"].iter().any(|it| line.starts_with(it));
+        if is_one_command && line.contains(" key=") {
+            self.keyed.push(line.clone());
+        }
+        Some(if is_one_command && self.dice.one_in(20) {
+            format!("hold {} {line}", self.dice.below(2))
+        } else {
+            line
+        })
+    }
+
+    /// Returns a recent request again, now and then with another body.
+    fn repeat(&mut self, runner: &Runner) -> Option<String> {
+        let recent = self.keyed[self.keyed.len().saturating_sub(8)..].to_vec();
+        let line = self.pick(recent.into_iter())?;
+        // These verbs find an id through the name of a schedule.
+        let needs_schedule =
+            ["ping", "rerun", "cancel ", "discard", "together"].iter().any(|it| line.starts_with(it));
+        let exists = |name: &str| runner.machine.by_name(Bound::Unbounded).any(|it| it.name.as_str() == name);
+        let mut names = line.split(' ').filter(|word| word.contains('/') && !word.contains('='));
+        let body = if self.dice.one_in(10) { " body=1" } else { "" };
+        (!needs_schedule || names.all(exists)).then(|| format!("{line}{body}"))
+    }
+
+    /// Returns `None` if the state has no value for a name in the template.
+    fn expand(&mut self, template: &'static str, runner: &Runner) -> Option<String> {
+        let (mut text, mut rest) = (String::new(), template);
+        while let Some(start) = rest.find(['(', '[', '<']) {
+            text.push_str(&rest[..start]);
+            let (choices, after) = split_group(&rest[start..]);
+            text += &match rest.as_bytes()[start] {
+                b'(' => {
+                    let choice = self.choose(&choices);
+                    self.expand(choice, runner)?
+                }
+                b'[' if self.has_option(choices[0]) => self.expand(choices[0], runner).unwrap_or_default(),
+                b'[' => String::new(),
+                _ => match PARTS.iter().find(|(name, _)| *name == choices[0]) {
+                    Some((_, part)) => self.expand(part, runner)?,
+                    None => self.value(choices[0], runner)?,
+                },
+            };
+            rest = after;
+        }
+        Some(text + rest)
+    }
+
+    fn choose(&mut self, choices: &[&'static str]) -> &'static str {
+        let mut weight =
+            |choice| *self.weights.entry(choice).or_insert_with(|| [1, 1, 2, 8][self.dice.below(4) as usize]);
+        let all: Vec<_> =
+            choices.iter().flat_map(|choice| std::iter::repeat_n(*choice, weight(*choice))).collect();
+        all[self.dice.below(all.len() as u64) as usize]
+    }
+
+    fn has_option(&mut self, option: &'static str) -> bool {
+        let often = *self
+            .options
+            .entry(option)
+            .or_insert_with(|| [0, 0, 0, 1, 2, 4, 8, 12][self.dice.below(8) as usize]);
+        self.dice.below(16) < often
+    }
+
+    /// Returns a time, or something that exists in the state or the ledger.
+    fn value(&mut self, name: &str, runner: &Runner) -> Option<String> {
+        let (machine, now) = (&runner.machine, runner.now());
+        let words = |id| firing_words(machine, id);
+        let attempt =
+            |firing: &Firing, next| format!("{} attempt={}", words(firing.id), firing.attempt.0 + next);
+        let recent = || runner.rows.iter().rev().take(60).map(|(_, row)| &row.event);
+        let schedules = || machine.by_name(Bound::Unbounded).map(|it| -> &Schedule { it });
+        let mut millis =
+            |choices: &[u64]| Span::from_millis(choices[self.dice.below(choices.len() as u64) as usize]);
+        Some(match name {
+            "now" => shown(now),
+            "soon" => shown(now + millis(&[0, 1, 1, 2, 500, 1_000, 1_000, 1_000, 2_000, 3_000])),
+            "later" => shown(now + millis(&[1_000, 4_000, 10_000, 10_000, 25_000, 70_000])),
+            "earlier" => shown(now - millis(&[1, 1_000, 4_000, 15_000, 40_000])),
+            // Often a scheduled time.
+            "second" => {
+                shown(now + millis(&[0, 2_000]) - Span::from_millis(now.as_millis().unsigned_abs() % 2_000))
+            }
+            "key" => {
+                self.keys += 1;
+                format!("r{}", self.keys)
+            }
+            "next-version" => (machine.format_level().0 + 1 + self.dice.below(2) as u16)
+                .min(FormatVersion::NEWEST.0)
+                .to_string(),
+            "schedule" => self.pick(schedules())?.name.to_string(),
+            "tag" => self.pick(schedules())?.updated_index.to_string(),
+            "secret" => machine.secret("s")?.updated_index.to_string(),
+            "checkpoint" => self.pick(machine.keeping().restated.iter())?.from.to_string(),
+            "backfill" => self.pick(machine.backfills())?.id.0.to_string(),
+            "staged" => self.pick(runner.audit.staged.iter().rev().take(2))?.to_string(),
+            "dead-letter" => words(self.pick(machine.dead_letters().iter())?.firing),
+            "live" => words(self.pick(machine.live_firings())?.id),
+            "fired" => words(self.pick(recent().filter_map(fired))?),
+            "attempt" => attempt(self.pick(machine.live_firings().filter(|it| it.lease().is_some()))?, 0),
+            "next-attempt" => attempt(self.pick(machine.live_firings())?, 1),
+            "old-attempt" => {
+                let (firing, attempt) = self.pick(recent().filter_map(started))?;
+                format!("{} attempt={attempt}", words(firing))
+            }
+            _ => panic!("a template has the unknown name {name}"),
+        })
+    }
+
+    fn pick<T>(&mut self, items: impl Iterator<Item = T>) -> Option<T> {
+        let mut items: Vec<T> = items.collect();
+        (!items.is_empty()).then(|| items.swap_remove(self.dice.below(items.len() as u64) as usize))
+    }
+}
+
+fn fired(event: &Event) -> Option<FiringId> {
+    if let Event::Fired { firing, .. } = event { Some(*firing) } else { None }
+}
+
+fn started(event: &Event) -> Option<(FiringId, u32)> {
+    if let Event::AttemptStarted { firing, lease } = event { Some((*firing, lease.attempt.0)) } else { None }
+}
+
+/// Splits a text that begins with a bracket. Returns the choices inside, and the text after the closing bracket.
+fn split_group(text: &'static str) -> (Vec<&'static str>, &'static str) {
+    let (mut choices, mut start, mut depth) = (Vec::new(), 1, 0);
+    for (place, byte) in text.bytes().enumerate() {
+        depth += i32::from(b"([<".contains(&byte)) - i32::from(b")]>".contains(&byte));
+        if depth == 0 || depth == 1 && byte == b'|' {
+            choices.push(&text[start..place]);
+            start = place + 1;
+        }
+        if depth == 0 {
+            return (choices, &text[start..]);
+        }
+    }
+    panic!("a bracket is not closed: {text}")
+}

@@ -1,0 +1,235 @@
+//! Checks every log entry of a script against rules that hold for all commands, and notes which cases have occurred.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use campanile_core::command::{CancelFiring, Command, Operation, RequestMeta};
+use campanile_core::event::{AfterAttempt, DropReason, Event, EventRow, SkipReason};
+use campanile_core::firing::FiringId;
+use campanile_core::format::{FormatVersion, NeedsUpgrade};
+use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
+use campanile_core::invariant;
+use campanile_core::machine::Machine;
+use campanile_core::reply::{LeaseError, Rejection, Reply};
+use campanile_core::snapshot::MachineSnapshot;
+use campanile_core::time::Timestamp;
+use campanile_storage::{Kind, codec};
+use serde::Serialize;
+use strum::VariantNames;
+
+/// One applied log entry.
+pub struct Entry<'a> {
+    pub before: &'a Machine,
+    pub command: &'a Command,
+    pub reply: &'a Reply,
+    pub rows: &'a [EventRow],
+    pub after: &'a Machine,
+}
+
+/// The name of a list, and of one of its cases.
+pub type Case = (&'static str, &'static str);
+
+/// What the entries so far have shown.
+#[derive(Default)]
+pub struct Audit {
+    pub cases: BTreeSet<Case>,
+    /// The ids of the sets that were staged.
+    pub staged: Vec<LogIndex>,
+    /// Every firing of the ledger, and whether it has ended.
+    fired: BTreeMap<FiringId, bool>,
+    unfinished: usize,
+    /// The accepted requests by user and key: their reply, and until when they must not act again.
+    accepted: BTreeMap<(Box<str>, Box<str>), (Reply, Timestamp)>,
+}
+
+/// Returns all cases that a log can have. The lists come from the types, so a new variant is demanded at once.
+pub fn all_cases() -> BTreeSet<Case> {
+    let tables: Vec<&str> = Machine::default().fills().iter().map(|fill| fill.table).collect();
+    let lists = [
+        ("operation", Operation::NAMES),
+        ("event", Event::VARIANTS),
+        ("reply", Reply::VARIANTS),
+        ("rejection", Rejection::VARIANTS),
+        ("lease error", LeaseError::VARIANTS),
+        ("skip reason", SkipReason::VARIANTS),
+        ("drop reason", DropReason::VARIANTS),
+        ("full table", &tables),
+    ];
+    let all = lists.into_iter().flat_map(|(list, names)| names.iter().map(move |name| (list, *name)));
+    // Consensus writes this row, not the state machine.
+    all.filter(|case| *case != ("event", "MembersChanged")).collect()
+}
+
+/// Encodes a value as a node does.
+pub fn encode(version: FormatVersion, kind: Kind, value: &impl Serialize) -> Result<Vec<u8>, NeedsUpgrade> {
+    version.scope(|| codec::encode(kind, version.0, value)).map(|bytes| bytes.expect("it can be encoded"))
+}
+
+/// Returns the machine that a restart loads.
+pub fn reload(machine: &Machine) -> Machine {
+    let version = machine.format_level();
+    let bytes =
+        encode(version, Kind::Image, &MachineSnapshot::of(machine)).expect("the snapshot fits its version");
+    let decoded = version.scope(|| codec::decode::<MachineSnapshot>(Kind::Image, version.0, &bytes)).unwrap();
+    let loaded = decoded.expect("the snapshot can be decoded").into_machine().expect("the snapshot opens");
+    loaded.with_capacities(*machine.capacities())
+}
+
+impl Audit {
+    pub fn check(&mut self, entry: &Entry<'_>) {
+        invariant::check(entry.after).expect("the invariants hold");
+        results_fit_the_version(entry);
+        a_rejection_changes_nothing(entry);
+        self.firings_follow_the_ledger(entry);
+        self.a_repeated_request_acts_once(entry);
+        self.tables_have_their_sizes(entry);
+        self.note_cases(entry);
+    }
+
+    /// Checks that a restore of the definitions has lost nothing, and continues with the new cluster.
+    pub fn recreated(&mut self, old: &Machine, new: &Machine, refused: &[(String, Rejection)]) {
+        invariant::check(new).expect("the invariants hold");
+        assert!(refused.is_empty(), "a restore has refused {refused:?}");
+        assert_eq!(old.timer_usage().count, new.timer_usage().count, "a restore has lost timers");
+        *self = Self { cases: std::mem::take(&mut self.cases), ..Self::default() };
+    }
+
+    fn firings_follow_the_ledger(&mut self, entry: &Entry<'_>) {
+        for row in entry.rows {
+            match &row.event {
+                Event::Fired { firing, .. } => {
+                    assert!(
+                        self.fired.insert(*firing, false).is_none(),
+                        "a firing was created twice: {firing:?}"
+                    );
+                    self.unfinished += 1;
+                }
+                Event::AttemptEnded { firing, outcome: AfterAttempt::End { .. }, .. } => {
+                    assert!(
+                        self.fired.insert(*firing, true) == Some(false),
+                        "a firing ended twice: {firing:?}"
+                    );
+                    self.unfinished -= 1;
+                }
+                _ => {}
+            }
+        }
+        let is_unfinished = |id| self.fired.get(&id) == Some(&false);
+        assert!(
+            entry.after.live_count() == self.unfinished
+                && entry.after.live_firings().all(|it| is_unfinished(it.id)),
+            "the ledger and the state have different unfinished firings"
+        );
+    }
+
+    fn a_repeated_request_acts_once(&mut self, entry: &Entry<'_>) {
+        let now = entry.command.at;
+        for (request, reply) in requests(entry) {
+            let Some(key) = request.key.as_ref().filter(|_| !matches!(reply, Reply::Rejected(_))) else {
+                continue;
+            };
+            let name = (request.by.clone(), key.text.clone());
+            match self.accepted.get(&name).filter(|(_, until)| now < *until) {
+                Some((first, _)) => assert!(
+                    *first == reply && (entry.command.body.request().is_none() || entry.rows.is_empty()),
+                    "a repeated request has acted again: {name:?}"
+                ),
+                // A worker that got nothing can ask again with the same key.
+                None if reply == Reply::Leased(Vec::new()) && entry.command.body.request().is_none() => {}
+                None => drop(self.accepted.insert(name, (reply, now + key.keep))),
+            }
+        }
+        // A full table may drop keys.
+        if entry.after.requests().len() >= entry.after.capacities().replies {
+            self.accepted.clear();
+        }
+    }
+
+    fn tables_have_their_sizes(&mut self, entry: &Entry<'_>) {
+        for fill in entry.after.fills() {
+            assert!(fill.len <= fill.capacity || fill.table == "replies", "a table is too large: {fill:?}");
+            if fill.len >= fill.capacity {
+                self.cases.insert(("full table", fill.table));
+            }
+        }
+    }
+
+    fn note_cases(&mut self, entry: &Entry<'_>) {
+        if let Reply::Staged(set) = entry.reply {
+            self.staged.push(*set);
+        }
+        // An operation counts only if it was accepted.
+        if !matches!(entry.reply, Reply::Rejected(_)) {
+            self.cases.insert(("operation", entry.command.body.name()));
+        }
+        for reply in requests(entry).iter().map(|(_, reply)| reply).chain([entry.reply]) {
+            self.cases.insert(("reply", reply.into()));
+            if let Reply::Rejected(rejection) = reply {
+                self.cases.insert(("rejection", rejection.into()));
+            }
+        }
+        if let Reply::LeaseOpsResult(result) = entry.reply {
+            let started = result.started.iter().flatten().filter_map(|result| result.as_ref().err());
+            let errors = started.chain(result.settled.iter().filter_map(|result| result.as_ref().err()));
+            self.cases.extend(errors.map(|error| ("lease error", error.into())));
+        }
+        for row in entry.rows {
+            self.cases.insert(("event", (&row.event).into()));
+            match &row.event {
+                Event::Skipped { reason, .. } => _ = self.cases.insert(("skip reason", reason.into())),
+                Event::FollowUpDropped { reason, .. } => {
+                    _ = self.cases.insert(("drop reason", reason.into()))
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Returns the requests of users and workers in an entry, each with its reply.
+fn requests<'a>(entry: &Entry<'a>) -> Vec<(&'a RequestMeta, Reply)> {
+    let (Operation::LeaseOps(batch), Reply::LeaseOpsResult(result)) = (&entry.command.body, entry.reply)
+    else {
+        return entry
+            .command
+            .body
+            .request()
+            .map(|request| (request, entry.reply.clone()))
+            .into_iter()
+            .collect();
+    };
+    let takes = batch.takes.iter().zip(&result.taken);
+    let timers = batch.timers.0.iter().zip(&result.timers.0);
+    let takes = takes.map(|(take, result)| (&take.request, result.clone().map(Reply::Leased).into()));
+    takes
+        .chain(timers.map(|(change, result)| (&change.request, result.clone().map(Reply::Timers).into())))
+        .collect()
+}
+
+/// A node stops if it cannot encode a row, and a worker gets no answer without a reply.
+fn results_fit_the_version(entry: &Entry<'_>) {
+    let version = entry.before.format_level();
+    if version < FormatVersion::NEWEST {
+        encode(version, Kind::Event, &entry.rows).expect("the rows fit their version");
+        encode(version, Kind::Worked, entry.reply).expect("the reply fits its version");
+    }
+}
+
+/// Compares the result with that of a command that certainly does nothing, because time alone changes the state.
+fn a_rejection_changes_nothing(entry: &Entry<'_>) {
+    let Reply::Rejected(rejection) = entry.reply else { return };
+    assert!(entry.rows.is_empty(), "a rejected command has written rows: {rejection:?}");
+    // The text of a secret is in the log in any case, and a staged set is used up.
+    if matches!(
+        entry.command.body,
+        Operation::PutSecret(_) | Operation::ReencryptSecrets(_) | Operation::ApplyStaged(_)
+    ) {
+        return;
+    }
+    let firing = FiringId { uid: ScheduleUid(0), scheduled_at: Timestamp::EPOCH, run: RerunNumber(0) };
+    let request = RequestMeta { by: "".into(), origin: None, key: None };
+    let nothing =
+        Command { body: Operation::CancelFiring(CancelFiring { firing, request }), ..*entry.command };
+    let mut expected = entry.before.clone();
+    expected.apply(entry.after.applied(), &nothing);
+    assert!(expected == *entry.after, "a rejected command has changed the state: {rejection:?}");
+}

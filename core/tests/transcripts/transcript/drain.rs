@@ -1,0 +1,109 @@
+//! `drain`: shows that no work is stuck. Ends every hold, and lets every attempt succeed.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use campanile_core::definition::WorkerSelection;
+use campanile_core::firing::Firing;
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::query;
+use campanile_core::schedule::ScheduleState::Finished;
+use campanile_core::time::{Span, Timestamp};
+
+use super::verbs::firing_words;
+use super::{Runner, shown};
+
+/// Rounds in which all work must end. They cover over an hour, which is the longest wait before a retry.
+const ROUNDS: u64 = 400;
+
+/// Asserts that every firing, timer, follow-up and backfill that exists now comes to an end.
+pub fn drain(runner: &mut Runner) -> Vec<String> {
+    let had_output = std::mem::replace(&mut runner.has_output, false);
+    let mut left = work(&runner.machine);
+    for round in 0..ROUNDS {
+        end_holds(&runner.machine).iter().for_each(|line| drop(runner.execute(line)));
+        work_until_idle(runner);
+        let before = left.len();
+        left = &left & &work(&runner.machine);
+        if left.is_empty() {
+            runner.has_output = had_output;
+            return vec!["drained".into()];
+        }
+        let pause = if left.len() < before { 1 } else { round.min(30) + 1 };
+        runner.clock = runner.now() + Span::from_secs(pause);
+    }
+    panic!("work is stuck: {left:?}");
+}
+
+fn work(machine: &Machine) -> BTreeSet<String> {
+    let firings = machine.live_firings().map(|firing| format!("firing {:?}", firing.id));
+    let follow_ups = machine.follow_ups().map(|follow_up| format!("follow-up {:?}", follow_up.id));
+    let running = machine.backfills().filter(|backfill| backfill.is_running());
+    let timers = machine.by_name(Bound::Unbounded).flat_map(|schedule| {
+        let timers =
+            machine.timers_of(schedule.uid).into_iter().flat_map(|set| set.by_time(Timestamp::EPOCH, ""));
+        timers.map(|timer| format!("timer {} of {} at {}", timer.key, schedule.name, shown(timer.at)))
+    });
+    firings.chain(follow_ups).chain(running.map(|it| format!("backfill {}", it.id))).chain(timers).collect()
+}
+
+fn end_holds(machine: &Machine) -> Vec<String> {
+    let freezes = machine.windows().iter().filter(|window| window.kind == MaintenanceKind::Freeze);
+    let mut lines: Vec<String> = freezes.map(|freeze| format!("delete-freeze {}", freeze.name)).collect();
+    lines.extend(machine.queues().map(|(name, _)| format!("delete-queue {name}")));
+    lines.extend(machine.quotas().keys().map(|name| format!("limit {name}")));
+    let unknown = machine.every_worker_groups().filter(|group| machine.live_workers(group).is_none());
+    lines.extend(
+        unknown.map(|(queue, workers)| format!("workers {queue}{}", selection(workers, "needs", "handler"))),
+    );
+    let stopped = machine.by_name(Bound::Unbounded).filter(|it| !it.is_active() && it.state != Finished);
+    lines.extend(stopped.map(|schedule| format!("resume {}", schedule.name)));
+    lines
+}
+
+/// A leader that always finds something due would write its log without end.
+fn work_until_idle(runner: &mut Runner) {
+    for _ in 0..1_000 {
+        let applied = runner.machine.applied();
+        runner.execute("refresh");
+        runner.execute("tick");
+        runner.execute("steps");
+        let is_idle = runner.machine.applied() == applied;
+        let rows = runner.rows.len();
+        runner.machine.clone().live_firings().for_each(|firing| succeed(runner, firing));
+        if is_idle && runner.rows.len() == rows {
+            return;
+        }
+    }
+    panic!("ticks do not end; the next is due at {:?}", query::next_due(&runner.machine));
+}
+
+/// Starts the next attempt of a firing as its node, worker or job would, and reports a success.
+fn succeed(runner: &mut Runner, firing: &Firing) {
+    let (which, target) = (firing_words(&runner.machine, firing.id), &firing.definition.target);
+    if firing.ready_at().is_some_and(|at| at <= runner.now()) {
+        if let Some(queue) = target.queue_target() {
+            let worker = firing.worker.as_deref().map_or("w", |name| name);
+            let can = queue
+                .workers
+                .as_ref()
+                .map(|workers| selection(workers, "has", "handlers"))
+                .unwrap_or_default();
+            runner.execute(&format!("take {} worker={worker} max=100{can}", queue.queue));
+        } else if target.host().is_some() {
+            runner.execute(&format!("begin {which} attempt={}", firing.attempt.0 + 1));
+        } else if let Some(schedule) = runner.machine.schedule(firing.id.uid) {
+            runner.execute(&format!("ping {} ok", schedule.name));
+        }
+    }
+    if let Some(lease) = runner.machine.firing(firing.id).and_then(|firing| firing.lease()) {
+        runner.execute(&format!("settle {which} attempt={} ok", lease.attempt));
+    }
+}
+
+/// Returns the words for the label and the handler of a selection, with these keys.
+fn selection(workers: &WorkerSelection, label_key: &str, handler_key: &str) -> String {
+    let labels = workers.labels.keys().map(|label| format!(" {label_key}={label}"));
+    labels.chain(workers.handler.0.iter().map(|handler| format!(" {handler_key}={handler}"))).collect()
+}
