@@ -1,5 +1,5 @@
-//! Invariants of the state machine. The check reads the whole state, so it is for tests, simulations and
-//! loading a snapshot.
+//! Invariants of the state machine. The check reads the whole state, so it is for tests and simulations.
+//! A node that starts logs a violation, and continues.
 
 use std::collections::{BTreeMap, BTreeSet};
 

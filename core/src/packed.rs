@@ -12,7 +12,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use serde::de::{self, SeqAccess, Visitor};
+use serde::de::{self, DeserializeSeed, SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -220,24 +220,67 @@ impl Serialize for PackedMap {
 
 impl<'de> Deserialize<'de> for PackedMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_seq(Self::default())
+        deserializer.deserialize_seq(Pages { map: Self::default(), keeps: true })
     }
 }
 
-impl<'de> Visitor<'de> for PackedMap {
-    type Value = Self;
+/// Decodes and checks a [`PackedMap`], with only one page in memory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SkimmedMap;
+
+impl<'de> Deserialize<'de> for SkimmedMap {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Pages { map: PackedMap::default(), keeps: false }).map(|_| Self)
+    }
+}
+
+/// Adds decoded pages to a map.
+struct Pages {
+    map: PackedMap,
+    keeps: bool,
+}
+
+impl<'de> Visitor<'de> for Pages {
+    type Value = PackedMap;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("pages of ordered records")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut pages: A) -> Result<Self, A::Error> {
-        while let Some(page) = pages.next_element::<&[u8]>()? {
-            if !self.push_page(page) {
-                return Err(de::Error::invalid_value(de::Unexpected::Other("a damaged page"), &self));
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut pages: A) -> Result<PackedMap, A::Error> {
+        while pages.next_element_seed(NextPage(&mut self.map))?.is_some() {
+            // The last page shows whether the next one is in order.
+            if !self.keeps && self.map.pages.len() > 1 {
+                self.map.pages = self.map.pages.skip(1);
             }
         }
-        Ok(self)
+        Ok(self.map)
+    }
+}
+
+struct NextPage<'a>(&'a mut PackedMap);
+
+impl<'de> DeserializeSeed<'de> for NextPage<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_bytes(self)
+    }
+}
+
+impl Visitor<'_> for NextPage<'_> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a page of ordered records")
+    }
+
+    fn visit_bytes<E: de::Error>(self, page: &[u8]) -> Result<(), E> {
+        if self.0.push_page(page) {
+            Ok(())
+        } else {
+            Err(E::invalid_value(de::Unexpected::Other("a damaged page"), &self))
+        }
     }
 }
 

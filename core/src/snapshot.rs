@@ -3,6 +3,8 @@
 //! Taking a snapshot is a shallow copy: call [`MachineSnapshot::of`] on a clone of the machine, outside of
 //! `apply`. A new field of any type in a snapshot is marked with its version: see [`crate::format`].
 
+mod list;
+
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::attempt::AttemptEnd;
 use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetterRecord;
-use crate::definition::Definition;
+use crate::definition::{Definition, ScheduleName};
 use crate::deployment::Deployments;
 use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, Phase, UpstreamResult};
 use crate::follow_up::FollowUp;
@@ -19,8 +21,6 @@ use crate::format::{FormatVersion, Since};
 use crate::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid};
 use crate::idempotency::CachedReply;
 use crate::identities::Identities;
-use crate::intern;
-use crate::invariant;
 use crate::join::Join;
 use crate::machine::Machine;
 use crate::maintenance::Windows;
@@ -37,31 +37,37 @@ use crate::state::{
     WorkerGroup,
 };
 use crate::time::Timestamp;
-use crate::timer::TimerSet;
+use crate::timer::{SkimmedTimers, TimerSet};
 use crate::token::Token;
 use crate::unreported::{LostFiring, LostFirings};
 
+use list::List;
+
+/// Decodes what a [`MachineSnapshot`] decodes, and drops each item at once. It shows that a snapshot can be read, without
+/// a second copy of the state in memory.
+pub type SkimmedSnapshot = MachineSnapshot<false>;
+
 /// The complete state machine at one log index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MachineSnapshot {
+pub struct MachineSnapshot<const KEEPS: bool = true> {
     applied: LogIndex,
     clock: Timestamp,
     current_leader: Leader,
     next_node: NodeId,
-    #[serde(deserialize_with = "intern::read_schedules")]
-    schedules: Vec<Arc<Schedule>>,
-    firings: Vec<LiveFiring>,
-    requests: Vec<(Arc<str>, Arc<CachedReply>)>,
+    #[serde(deserialize_with = "list::read_schedules")]
+    schedules: List<Arc<Schedule>, KEEPS>,
+    firings: List<LiveFiring, KEEPS>,
+    requests: List<(Arc<str>, Arc<CachedReply>), KEEPS>,
     backfills: Vec<Arc<Backfill>>,
-    calendars: Vec<(Arc<str>, Arc<CalendarEntry>)>,
+    calendars: List<(Arc<str>, Arc<CalendarEntry>), KEEPS>,
     rules: CalendarState,
     queues: Vec<(Arc<str>, Arc<Queue>)>,
-    secrets: Vec<(Arc<str>, Arc<Secret>)>,
+    secrets: List<(Arc<str>, Arc<Secret>), KEEPS>,
     removed_secrets: RemovedSecrets,
-    letters: Vec<Arc<DeadLetterRecord>>,
+    letters: List<Arc<DeadLetterRecord>, KEEPS>,
     ended: EndedFirings,
     unreported: Vec<(FiringId, AttemptNumber)>,
-    chains: Vec<Arc<FollowUp>>,
+    chains: List<Arc<FollowUp>, KEEPS>,
     keeping: RetentionState,
     format_level: FormatVersion,
     notices: Vec<Arc<Notice>>,
@@ -75,12 +81,14 @@ pub struct MachineSnapshot {
     version_4_until: Since<5, LogIndex>,
     identities: Since<5, Identities>,
     deployments: Since<5, Deployments>,
-    joins: Since<5, Vec<(ScheduleUid, Arc<Join>)>>,
+    joins: Since<5, List<(ScheduleUid, Arc<Join>), KEEPS>>,
     windows: Since<5, Windows>,
     limits: Since<5, Vec<(Arc<str>, Limits)>>,
     recipients: Since<5, OrdMap<Option<Arc<str>>, Recipients>>,
-    timers: Since<5, Vec<(ScheduleUid, Arc<TimerSet>)>>,
+    timers: Since<5, TimerLists<KEEPS>>,
 }
+
+type TimerLists<const KEEPS: bool> = List<(ScheduleUid, Arc<TimerSet>), KEEPS, (ScheduleUid, SkimmedTimers)>;
 
 /// An unfinished firing. The definition is included only if it differs from the current one of the schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,11 +188,45 @@ impl MachineSnapshot {
         node
     }
 
-    /// Restores the machine and rebuilds its indexes.
+    /// Checks all that [`MachineSnapshot::into_machine`] needs.
+    ///
+    /// The rules of [`crate::invariant`] are not among it. A state that breaks one has run until the snapshot, so it can
+    /// run after it, and refusing it would stop every replica.
     ///
     /// # Errors
-    /// [`InvalidSnapshot`] if the content is inconsistent. A node must not start from it.
+    /// [`InvalidSnapshot`] if no machine has this content.
+    pub fn check(&self) -> Result<(), InvalidSnapshot> {
+        let (schedules, firings) = (&self.schedules.0, &self.firings.0);
+        let schedule =
+            |uid| schedules.binary_search_by_key(&uid, |schedule| schedule.uid).ok().map(|at| &schedules[at]);
+        let mut names: Vec<&ScheduleName> = schedules.iter().map(|schedule| &schedule.name).collect();
+        names.sort_unstable();
+        let lacks_definition = |firing: &&LiveFiring| {
+            firing.definition.is_none()
+                && schedule(firing.id.uid).is_none_or(|own| own.revision != firing.revision)
+        };
+        let why = if !schedules.is_sorted_by(|a, b| a.uid < b.uid) || !names.is_sorted_by(|a, b| a < b) {
+            "a schedule is in it twice".to_owned()
+        } else if !firings.is_sorted_by(|a, b| a.id < b.id) {
+            "a firing is in it twice".to_owned()
+        } else if let Some(firing) = firings.iter().find(lacks_definition) {
+            format!("firing {} has no definition", firing.id)
+        } else if let Some((uid, _)) =
+            self.timers.0.0.iter().find(|(uid, set)| schedule(*uid).is_none() || !set.is_consistent())
+        {
+            format!("the timers of schedule {uid} are inconsistent")
+        } else {
+            return Ok(());
+        };
+        Err(InvalidSnapshot(why))
+    }
+
+    /// Restores the machine, and computes everything that is derived.
+    ///
+    /// # Errors
+    /// As [`MachineSnapshot::check`].
     pub fn into_machine(self) -> Result<Machine, InvalidSnapshot> {
+        self.check()?;
         let mut state = MachineState {
             applied: self.applied,
             clock: self.clock,
@@ -221,9 +263,6 @@ impl MachineSnapshot {
         }
         let mut counted_as_blocked = Vec::new();
         for schedule in self.schedules {
-            if state.schedules.contains_key(&schedule.uid) || state.names.get(&schedule.name).is_some() {
-                return Err(InvalidSnapshot(format!("schedule {} is in it twice", schedule.name)));
-            }
             if schedule.held > 0 && self.format_level.0 < 6 {
                 counted_as_blocked.push((schedule.uid, schedule.held));
             }
@@ -236,19 +275,12 @@ impl MachineSnapshot {
                 ..stored
             });
         }
-        for firing_snapshot in self.firings {
-            let firing = firing_snapshot.into_firing(&state)?;
-            if state.firings.contains_key(&firing.id) {
-                return Err(InvalidSnapshot(format!("firing {} is in it twice", firing.id)));
-            }
-            state.insert_firing(firing);
+        for firing in self.firings {
+            state.insert_firing(firing.into_firing(&state));
         }
         counted_as_blocked.into_iter().for_each(|(uid, held)| state.miscount_blocked(uid, held));
         self.chains.into_iter().for_each(|follow_up| state.insert_follow_up(follow_up));
         for (uid, set) in self.timers.0 {
-            if state.schedule(uid).is_none() || !set.is_consistent() {
-                return Err(InvalidSnapshot(format!("the timers of schedule {uid} are inconsistent")));
-            }
             state.change_timers(uid, |timers| *timers = Arc::unwrap_or_clone(set));
         }
         self.joins
@@ -265,14 +297,12 @@ impl MachineSnapshot {
         for (uid, at) in self.success_due {
             state.set_success_due(uid, Some(at));
         }
-        let machine = Machine::of(state);
-        invariant::check(&machine).map_err(InvalidSnapshot)?;
-        Ok(machine)
+        Ok(Machine::of(state))
     }
 }
 
 /// Returns the entries of a map as a list.
-fn named<T>(map: &OrdMap<Arc<str>, Arc<T>>) -> Vec<(Arc<str>, Arc<T>)> {
+fn named<T, L: FromIterator<(Arc<str>, Arc<T>)>>(map: &OrdMap<Arc<str>, Arc<T>>) -> L {
     map.iter().map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
@@ -303,19 +333,16 @@ impl LiveFiring {
         }
     }
 
-    fn into_firing(self, state: &MachineState) -> Result<Firing, InvalidSnapshot> {
-        let definition = match (self.definition, state.schedule(self.id.uid)) {
-            (Some(definition), _) => definition,
-            (None, Some(schedule)) if schedule.revision == self.revision => schedule.definition.clone(),
-            _ => return Err(InvalidSnapshot(format!("firing {} has no definition", self.id))),
-        };
+    fn into_firing(self, state: &MachineState) -> Firing {
+        let current = || Some(state.schedule(self.id.uid)?.definition.clone());
+        let definition = self.definition.or_else(current).expect("the snapshot was checked");
         let phase = match self.phase {
             Phase::Waiting { .. } if self.attempt.0 > 0 && mutant::is_on(Mutant::RetryWaitInMemory) => {
                 Phase::Waiting { until: state.clock }
             }
             phase => phase,
         };
-        Ok(Firing {
+        Firing {
             id: self.id,
             kind: self.kind,
             revision: self.revision,
@@ -334,6 +361,6 @@ impl LiveFiring {
             is_slow: self.is_slow,
             has_own_wait: self.has_own_wait,
             phase,
-        })
+        }
     }
 }

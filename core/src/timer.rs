@@ -9,7 +9,7 @@ use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
 use crate::id::RerunNumber;
-use crate::packed::{PackedMap, RECORD_HEADER};
+use crate::packed::{PackedMap, RECORD_HEADER, SkimmedMap};
 use crate::time::Timestamp;
 
 /// The longest key, in bytes.
@@ -66,6 +66,9 @@ pub struct TimerSet {
     /// empty, because new timers are always later.
     fired: (Timestamp, u32),
 }
+
+/// The fields of a [`TimerSet`], for a decoder that keeps nothing.
+pub(crate) type SkimmedTimers = (SkimmedMap, SkimmedMap, (Timestamp, u32));
 
 impl TimerSet {
     /// Returns the number of timers.

@@ -1,12 +1,14 @@
 //! Snapshots of the machine, as openraft uses them.
 //!
 //! ```text
-//!   build:    clone of the machine -> bytes (another thread) -> ledger synced -> snapshot saved -> log may be purged
+//!   build:    clone of the machine -> ledger synced -> file written -> read again -> snapshot counts -> log may be purged
 //!   send:     snapshot file + ledger rows up to it, as a stream (transport::snapshot_stream)
 //!   install:  rows staged -> snapshot saved (from here on it counts) -> ledger adopted -> machine replaced
 //! ```
 //! A ledger row never changes, so a snapshot at an index and all rows up to it fit together without a pause. Building a
 //! snapshot does not delay firings: the state machine hands over a shallow copy and continues.
+//!
+//! A snapshot that a restart could not load does not count. The node then keeps its older snapshots and its log, and runs on.
 
 mod parcel;
 
@@ -32,7 +34,7 @@ use crate::types::{LogId, RaftSnapshotMeta, StoredMembership, TypeConfig};
 use crate::versioned;
 
 /// What a snapshot covers: everything up to its last entry, and the ledger up to its end there.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SnapshotHeader {
     /// The last entry in it.
     pub last: Option<LogId>,
@@ -116,16 +118,25 @@ pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
 /// Saves what [`encode_machine`] returns, without holding it in memory. Blocking.
 ///
 /// # Errors
-/// Fails if the machine cannot be encoded, or the file cannot be written.
+/// [`StorageError::Codec`] if [`decode_machine`] would not accept it; other errors if the file cannot be written. The
+/// existing snapshots are unchanged.
 pub fn save_machine(
     images: &SnapshotDir,
     covered: &SnapshotHeader,
     machine: &Machine,
 ) -> Result<(), StorageError> {
-    let image = core_image::MachineSnapshot::of(machine);
-    let saved = images.save_with(covered.index(), &covered.to_bytes(), |out| {
-        versioned::write_image(out, machine.format_level(), &image).map_err(io::Error::other)
-    });
+    let (image, version) = (core_image::MachineSnapshot::of(machine), machine.format_level());
+    image.check().map_err(|why| CodecError::Unencodable { kind: Kind::Image, why: why.to_string() })?;
+    let saved = images.save_with(
+        covered.index(),
+        &covered.to_bytes(),
+        move |out| versioned::write_image(out, version, &image).map_err(io::Error::other),
+        |body| {
+            versioned::read_image::<core_image::SkimmedSnapshot>(body, version)
+                .map(drop)
+                .map_err(io::Error::other)
+        },
+    );
     saved.map(drop)
 }
 
@@ -145,6 +156,8 @@ pub struct SnapshotStore {
     images: SnapshotDir,
     /// What the newest snapshot covers.
     pub(crate) newest: watch::Sender<Option<SnapshotHeader>>,
+    /// The index of the last snapshot, and why it did not count. `None` if it did.
+    pub(crate) unsound: watch::Sender<Option<(u64, String)>>,
     reader: LedgerReader,
     syncer: Syncer,
     ledger_dir: PathBuf,
@@ -164,6 +177,7 @@ impl SnapshotStore {
         Self {
             images,
             newest: watch::Sender::new(newest),
+            unsound: watch::Sender::new(None),
             reader: ledger.reader(),
             syncer: ledger.syncer(),
             ledger_dir,
@@ -249,8 +263,17 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             let _open = open;
             make_durable(&machine, &covered, &site)
         });
-        made.await?.map_err(io::Error::other)?;
-        Ok(snapshot(self.covered.clone(), self.site.clone()))
+        let covered = match made.await? {
+            Ok(()) => self.covered.clone(),
+            // An error would stop every replica. openraft ignores a snapshot that is not newer, and purges nothing.
+            Err(StorageError::Codec(why)) => {
+                tracing::error!(%why, "a new snapshot could not be loaded, so the older ones and the log are kept; report this bug");
+                self.site.unsound.send_replace(Some((self.covered.index(), why.to_string())));
+                self.site.newest().unwrap_or_default()
+            }
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        Ok(snapshot(covered, self.site.clone()))
     }
 }
 
@@ -262,6 +285,7 @@ fn make_durable(
 ) -> Result<(), StorageError> {
     site.syncer.sync()?;
     save_machine(&site.images, covered, machine)?;
+    site.unsound.send_if_modified(|why| why.take().is_some());
     site.newest.send_replace(Some(covered.clone()));
     Ok(())
 }

@@ -11,16 +11,16 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use campanile_core::format::FormatVersion;
+use campanile_core::invariant;
 use campanile_core::machine::Machine;
 use campanile_storage::StorageError;
 use campanile_storage::codec::Kind;
-use campanile_storage::ledger::{Head, Ledger};
+use campanile_storage::ledger::Ledger;
 use campanile_storage::log::Log;
 use campanile_storage::snapshot::SnapshotDir;
 
 use crate::settings::Options;
 use crate::snapshot::{self, SnapshotHeader, SnapshotStore};
-use crate::types::StoredMembership;
 use crate::versioned;
 
 /// The opened storage of a node.
@@ -97,21 +97,25 @@ impl NodeStorage {
 }
 
 fn newest(images: &SnapshotDir, dir: &Path) -> Result<(Machine, SnapshotHeader), StorageError> {
-    let Some(found) = images.latest()?.image else {
-        let nothing =
-            SnapshotHeader { last: None, membership: StoredMembership::default(), ledger: Head::default() };
-        return Ok((Machine::default(), nothing));
-    };
+    let Some(found) = images.latest()?.image else { return Ok(Default::default()) };
     let covered = SnapshotHeader::from_bytes(&found.meta)?;
     let machine = snapshot::decode_machine(&found.body).map_err(|why| match why {
-        snapshot::SnapshotError::Codec(codec) => StorageError::from(codec),
         snapshot::SnapshotError::TooNew(_) => StorageError::TooNew {
             path: dir.into(),
             found: versioned::version_of(Kind::Image, &found.body).map_or(0, |level| level.0),
             known: FormatVersion::NEWEST.0,
         },
-        snapshot::SnapshotError::Invalid(damage) => StorageError::corrupt(dir, damage.to_string()),
+        snapshot::SnapshotError::Codec(_) | snapshot::SnapshotError::Invalid(_) => {
+            StorageError::Unloadable { path: images.path(found.index), why: why.to_string() }
+        }
     })?;
+    drop(found);
+    if let Err(why) = invariant::check(&machine) {
+        tracing::error!(
+            why,
+            "the state in the snapshot breaks a rule, and is used as it is; report this bug"
+        );
+    }
     Ok((machine, covered))
 }
 

@@ -86,6 +86,14 @@ pub(crate) fn write_image(
     encode_at(Kind::Image, version, || codec::write_image(out, version.0, value))
 }
 
+/// Decodes what [`write_image`] has written.
+pub(crate) fn read_image<T: DeserializeOwned>(
+    input: &mut impl std::io::BufRead,
+    version: FormatVersion,
+) -> Result<T, CodecError> {
+    version.scope(|| codec::read_image(input, version.0)).expect("only encoding can need a newer version")
+}
+
 fn encode_at<T>(
     kind: Kind,
     version: FormatVersion,

@@ -14,7 +14,7 @@
 
 mod kind;
 
-use std::io::Write;
+use std::io::{BufRead, Write};
 
 use bincode::{
     config::{Configuration, Fixint, LittleEndian},
@@ -146,6 +146,21 @@ pub fn write_image<T: Serialize>(out: &mut impl Write, schema: u16, value: &T) -
         Ok(size) if size - HEADER > kind.limit() => Err(CodecError::TooLarge { kind, bytes: size - HEADER }),
         Ok(_) => Ok(()),
         Err(error) => Err(CodecError::Unencodable { kind, why: error.to_string() }),
+    }
+}
+
+/// Decodes what [`write_image`] has written with this schema, without holding the bytes in memory.
+///
+/// # Errors
+/// [`CodecError::Malformed`], also for a failed read, another header, and bytes after the value.
+pub fn read_image<T: DeserializeOwned>(input: &mut impl BufRead, schema: u16) -> Result<T, CodecError> {
+    let malformed = |why: String| CodecError::Malformed { kind: Kind::Image, why };
+    let config = bincode::config::legacy().with_limit::<{ SNAPSHOT_LIMIT + HEADER }>();
+    let (header, value): ((u8, u16), T) =
+        bincode::serde::decode_from_std_read(input, config).map_err(|error| malformed(error.to_string()))?;
+    match header == (Kind::Image as u8, schema) && input.fill_buf().is_ok_and(<[u8]>::is_empty) {
+        true => Ok(value),
+        false => Err(malformed("it has another header, or bytes after its end".into())),
     }
 }
 

@@ -52,6 +52,16 @@ pub enum StorageError {
         /// The kind of damage.
         what: String,
     },
+    /// Data has its right checksum, and still cannot be loaded: a bug, not a damaged disk. Other nodes can have the same
+    /// data, so nothing is moved aside. Remedy: start a version that can load it.
+    #[error("{} is intact, but this version cannot load it ({why}): keep the directory as it is, start the previous version, and report this bug", path.display())]
+    Unloadable {
+        /// The directory or file.
+        path: PathBuf,
+        /// What the loader reported.
+        why: String,
+    },
+
     /// No space is left. The node stops. Remedy: free space and start it again.
     #[error("no space left while {doing}: free space, then start the node again")]
     NoSpace {

@@ -8,11 +8,11 @@
 
 use std::{
     fs::File,
-    io::{self, BufWriter, Seek, Write},
+    io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Take, Write},
     path::{Path, PathBuf},
 };
 
-use crate::{StorageError, files};
+use crate::{CodecError, StorageError, files};
 
 const MAGIC: [u8; 8] = *b"CMPIMAG\n";
 /// The only snapshot format so far.
@@ -95,18 +95,20 @@ impl SnapshotDir {
     /// # Errors
     /// `NoSpace` and `Io`. The existing snapshots are unchanged.
     pub fn save(&self, index: u64, meta: &[u8], body: &[u8]) -> Result<PathBuf, StorageError> {
-        self.save_with(index, meta, |out| out.write_all(body))
+        self.save_with(index, meta, |out| out.write_all(body), |_| Ok(()))
     }
 
-    /// Like [`SnapshotDir::save`], with a body that is written while it is encoded.
+    /// Like [`SnapshotDir::save`], with a body that is written while it is encoded. `check` reads the body from the file,
+    /// before the snapshot counts and older ones are removed.
     ///
     /// # Errors
-    /// As [`SnapshotDir::save`]. An error of `encode` is `Io`.
+    /// As [`SnapshotDir::save`]. An error of `encode` or `check` is `Io`, or `Codec` if it wraps one.
     pub fn save_with(
         &self,
         index: u64,
         meta: &[u8],
         encode: impl FnOnce(&mut BufWriter<BodyWriter<'_>>) -> io::Result<()>,
+        check: impl FnOnce(&mut BufReader<Take<&File>>) -> io::Result<()>,
     ) -> Result<PathBuf, StorageError> {
         let path = self.path(index);
         let written = files::write_atomically(&path, |file| {
@@ -120,9 +122,14 @@ impl SnapshotDir {
             encoded?;
             file.write_all(&crc.to_le_bytes())?;
             file.rewind()?;
-            file.write_all(&header(index, meta, len))
+            file.write_all(&header(index, meta, len))?;
+            file.seek(SeekFrom::Start((HEADER + meta.len()) as u64))?;
+            check(&mut BufReader::with_capacity(BUFFER, (&*file).take(len)))
         });
-        written.map_err(|source| StorageError::io("saving a snapshot", source))?;
+        written.map_err(|source| match source.downcast::<CodecError>() {
+            Ok(unsound) => StorageError::Codec(unsound),
+            Err(source) => StorageError::io("saving a snapshot", source),
+        })?;
         let saved = self.saved()?;
         for (_, old) in saved.iter().rev().skip(KEPT) {
             remove(old)?;

@@ -13,16 +13,22 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// openraft makes one snapshot at a time and ignores requests meanwhile, so the request is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// No snapshot was made, because this node stops or because it took too long.
+/// No snapshot was made, because this node stops, because it took too long, or because of a bug.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot make a snapshot of this node: {0}")]
 pub struct SnapshotUnavailable(String);
 
 impl Consensus {
+    /// Returns why the last snapshot of this node did not count. Until one does, the log is not purged.
+    #[must_use]
+    pub fn unsound_snapshot(&self) -> Option<String> {
+        self.0.site.unsound.borrow().clone().map(|(_, why)| why)
+    }
+
     /// Makes a snapshot of everything that this node has applied, and syncs it to disk.
     ///
     /// # Errors
-    /// Fails if this node stops, or after 60 seconds.
+    /// Fails if this node stops, if the snapshot could not be loaded, or after 60 seconds.
     pub async fn snapshot_now(&self) -> Result<LocalSnapshot, SnapshotUnavailable> {
         let (index, site) = (self.applied().0, &self.0.site);
         let mut newest = site.newest.subscribe();
@@ -36,6 +42,9 @@ impl Consensus {
             let made = timeout_at(Instant::now() + RETRY_INTERVAL, newest.wait_for(reaches)).await;
             if let Ok(Ok(Some(covered))) = made.map(|made| made.map(|covered| covered.clone())) {
                 return Ok(LocalSnapshot { covered, site: site.clone() });
+            }
+            if let Some((_, why)) = site.unsound.borrow().clone().filter(|(failed, _)| *failed >= index) {
+                return Err(SnapshotUnavailable(why));
             }
         }
         Err(SnapshotUnavailable("it took too long".into()))

@@ -14,4 +14,5 @@ mod replication;
 mod task_panic;
 mod timestamp_limit;
 mod tls;
+mod unsound_snapshot;
 mod watchdogs;

@@ -4,7 +4,7 @@
 use std::{os::unix::fs::PermissionsExt, path::Path};
 
 use campanile_storage::{
-    StorageError,
+    CodecError, Kind, StorageError,
     snapshot::{SnapshotDir, SnapshotFile},
 };
 
@@ -142,11 +142,37 @@ fn a_body_that_cannot_be_encoded_leaves_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let images = SnapshotDir::open(dir.path()).unwrap();
     save(&images, 1);
-    let saved = images.save_with(2, b"meta", |out| {
-        std::io::Write::write_all(out, &vec![7; 1 << 20])?;
-        Err(std::io::Error::other("too large"))
-    });
+    let saved = images.save_with(
+        2,
+        b"meta",
+        |out| {
+            std::io::Write::write_all(out, &vec![7; 1 << 20])?;
+            Err(std::io::Error::other("too large"))
+        },
+        |_| Ok(()),
+    );
     assert!(format!("{:?}", saved.unwrap_err()).contains("too large"));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     assert_eq!(images.latest().unwrap().image, Some(image(1)));
+}
+
+#[test]
+fn a_body_that_fails_its_check_replaces_no_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let images = SnapshotDir::open(dir.path()).unwrap();
+    save(&images, 1);
+    save(&images, 2);
+    let saved = images.save_with(
+        3,
+        b"meta",
+        |out| std::io::Write::write_all(out, b"the body"),
+        |body| {
+            let why = std::io::read_to_string(body)?;
+            Err(std::io::Error::other(CodecError::Malformed { kind: Kind::Image, why }))
+        },
+    );
+    let expected = CodecError::Malformed { kind: Kind::Image, why: "the body".into() };
+    assert!(matches!(&saved, Err(StorageError::Codec(error)) if *error == expected), "{saved:?}");
+    assert_eq!(images.indexes().unwrap(), [1, 2]);
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
 }

@@ -10,7 +10,7 @@ use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
 use campanile_core::reply::{LeaseError, Rejection, Reply};
-use campanile_core::snapshot::MachineSnapshot;
+use campanile_core::snapshot::{MachineSnapshot, SkimmedSnapshot};
 use campanile_core::time::Timestamp;
 use campanile_storage::{Kind, codec};
 use serde::Serialize;
@@ -69,6 +69,10 @@ pub fn reload(machine: &Machine) -> Machine {
     let version = machine.format_level();
     let bytes =
         encode(version, Kind::Image, &MachineSnapshot::of(machine)).expect("the snapshot fits its version");
+    version
+        .scope(|| codec::read_image::<SkimmedSnapshot>(&mut &bytes[..], version.0))
+        .unwrap()
+        .expect("it can be skimmed");
     let decoded = version.scope(|| codec::decode::<MachineSnapshot>(Kind::Image, version.0, &bytes)).unwrap();
     let loaded = decoded.expect("the snapshot can be decoded").into_machine().expect("the snapshot opens");
     loaded.with_capacities(*machine.capacities())
