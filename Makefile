@@ -19,6 +19,7 @@
 #   make determinism  run ten seeds with a debug and a release build, and compare the traces
 #   make soak         simulate 60 days of three nodes and 1,000 schedules without faults
 #   make model        compare replicas of the state machine that apply one log in different batches, for RUNS seeds
+#   make random       apply SEQUENCES random sequences of all operations to the state machine; SEED=7 runs one of them
 #   make mutants      enable known bugs one at a time; each must violate its expected invariant within 200 seeds
 #   make newcomer     do the first tasks of a new user with documented commands; also needs curl, Python 3 and Node.js
 #   make operate      grow, restart, renew, lose and restore a cluster with TLS while 100 schedules run; also needs Python 3
@@ -30,7 +31,7 @@ SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy test-keycloak screenshots bench bench-peers sim determinism soak model mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks compat dist test-deploy test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -188,12 +189,16 @@ soak:
 model:
 	SEEDS=$(RUNS) $(CARGO) test --release --locked -p campanile-core --test model -- --nocapture
 
+random:
+	SEQUENCES=$(or $(SEQUENCES),$(if $(SEED),1,100000)) $(CARGO) test --release --locked -p campanile-core --test transcripts random -- --nocapture
+
 # Each bug must violate the invariant that cluster-tests/src/sim/mutants.rs expects of it. A few short runs suffice, so this
 # uses the profile and the dependencies of `make test`.
 mutants:
 	@$(CARGO) build --locked --workspace --bin sim --features campanile-cluster-tests/mutants
 	@MUTANT="$(or $(MUTANTS),all)" SEEDS=$(SEEDS) MINUTES=$(or $(MINUTES),3) SEED_TIMEOUT=$(or $(SEED_TIMEOUT),600) \
 		$(or $(CARGO_TARGET_DIR),target)/debug/sim
+	$(if $(filter all,$(MUTANTS)),$(CARGO) test --locked --workspace --features campanile-cluster-tests/mutants --test transcripts known_bugs -- --nocapture)
 
 newcomer: ui
 	@echo "Building Campanile (some minutes the first time) ..."

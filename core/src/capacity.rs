@@ -21,6 +21,8 @@ const MAX_NAMESPACES: usize = 200;
 pub struct Capacities {
     /// Cached replies to the idempotency keys of clients.
     pub replies: usize,
+    /// Cached replies to the keys of nodes and workers.
+    pub short_replies: usize,
     /// Notices.
     pub notices: usize,
     /// Dead letters.
@@ -79,6 +81,7 @@ impl Default for Capacities {
     fn default() -> Self {
         Self {
             replies: idempotency::MAX_CACHED_REPLIES,
+            short_replies: idempotency::MAX_SHORT_REPLIES,
             notices: notice::MAX_NOTICES,
             dead_letters: dead_letter::MAX_DEAD_LETTERS,
             unreported: unreported::MAX_UNREPORTED,
@@ -127,6 +130,7 @@ impl Capacities {
         let most = size as usize;
         Self {
             replies: most,
+            short_replies: most,
             notices: most,
             dead_letters: most,
             unreported: most,

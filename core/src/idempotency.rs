@@ -1,19 +1,31 @@
 //! Idempotency keys: a request that is retried after a failover takes effect once.
 //!
-//! The cached replies are part of the replicated state. They are limited in time by the `keep` of each key,
-//! and in number by [`MAX_CACHED_REPLIES`].
+//! The cached replies are part of the replicated state. Each stays for the `keep` of its key, in one of two rooms:
+//!
+//! | room | keys | when it is full |
+//! |---|---|---|
+//! | short | those of nodes and workers, which repeat a request without asking anybody | new requests are refused |
+//! | long | those of clients | the user who has the most loses the oldest |
+//!
+//! Format versions 4 and 5 have one room, which drops the reply that expires next.
 
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::format::Since;
 use crate::id::{LogIndex, NodeId};
 use crate::reply::{Fingerprint, Rejection, Reply};
+use crate::shares::Shares;
 use crate::time::{Span, Timestamp};
 
-/// The maximum number of cached replies. Above it, the one that would expire next is removed.
+/// The size of the room for long keys.
 pub const MAX_CACHED_REPLIES: usize = 100_000;
+/// The size of the room for short keys. A node keeps its keys for 30 seconds, so this allows 66,000 requests a second.
+pub const MAX_SHORT_REPLIES: usize = 2_000_000;
+/// The longest `keep` of a short key.
+pub const SHORT_KEEP: Span = Span::from_secs(3_600);
 /// The maximum number of expired replies that one command removes. Takes about a millisecond.
 const FORGET_AT_ONCE: usize = 1_024;
 
@@ -85,13 +97,25 @@ pub struct CachedReply {
     pub reply: Reply,
     /// When the reply expires.
     pub until: Timestamp,
+    /// Whether it is in the room for short keys.
+    pub is_short: Since<6, bool>,
 }
 
 /// All cached replies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IdempotencyCache {
     by_key: OrdMap<Arc<str>, Arc<CachedReply>>,
+    /// Derived: both rooms, by expiry.
     by_end: OrdSet<(Timestamp, Arc<str>)>,
+    /// Derived: the room for long keys, by user and expiry.
+    long: Shares<(Timestamp, Arc<str>)>,
+}
+
+/// The rooms of a format version, with their sizes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Rooms {
+    One(usize),
+    Two { short: usize, long: usize },
 }
 
 impl IdempotencyCache {
@@ -123,31 +147,88 @@ impl IdempotencyCache {
         parts.into_iter().flatten().map(|(part, cached)| (part, &cached.reply))
     }
 
+    /// Like [`IdempotencyCache::lookup`], for a request that is about to be applied.
+    ///
+    /// # Errors
+    /// Also [`Rejection::Limit`] if its reply could not be kept.
+    pub(crate) fn admit(&self, request: &RequestMeta, rooms: Rooms) -> Result<Option<Reply>, Rejection> {
+        let cached = self.lookup(request)?;
+        let is_short = request.key.as_ref().is_some_and(|key| key.keep <= SHORT_KEEP);
+        match rooms {
+            Rooms::Two { short, .. } if is_short && cached.is_none() && self.short_len() >= short => {
+                Err(Rejection::Limit(
+                    format!(
+                        "the cluster remembers {short} recent requests, and has no room for more; try again"
+                    )
+                    .into(),
+                ))
+            }
+            _ => Ok(cached),
+        }
+    }
+
     /// Caches a reply. Rejections are not cached, so a retry is evaluated again.
-    pub(crate) fn store(&mut self, at: Timestamp, request: &RequestMeta, reply: &Reply) {
+    pub(crate) fn store(&mut self, at: Timestamp, request: &RequestMeta, reply: &Reply, rooms: Rooms) {
         let Some(key) = &request.key else { return };
         if matches!(reply, Reply::Rejected(_)) {
             return;
         }
-        let until = at + key.keep;
-        self.enter(
-            full_key(request, &key.text).into(),
-            CachedReply { fingerprint: key.fingerprint, reply: reply.clone(), until },
-        );
+        let is_short = matches!(rooms, Rooms::Two { .. }) && key.keep <= SHORT_KEEP;
+        if let Rooms::Two { long, .. } = rooms {
+            while !is_short
+                && self.long.len() >= long
+                && let Some((_, oldest)) = self.long.next_to_evict().cloned()
+            {
+                self.remove(&oldest);
+            }
+        }
+        let (fingerprint, until) = (key.fingerprint, at + key.keep);
+        let cached = CachedReply { fingerprint, reply: reply.clone(), until, is_short: Since(is_short) };
+        self.enter(full_key(request, &key.text).into(), cached);
     }
 
-    /// Removes up to [`FORGET_AT_ONCE`] expired replies.
-    pub(crate) fn expire(&mut self, at: Timestamp, most: usize) {
+    /// Removes up to [`FORGET_AT_ONCE`] replies that have expired, or that the only room has no place for.
+    pub(crate) fn expire(&mut self, at: Timestamp, rooms: Rooms) {
         for _ in 0..FORGET_AT_ONCE {
+            let is_overfull = matches!(rooms, Rooms::One(most) if self.by_key.len() > most);
             match self.by_end.get_min() {
-                Some((until, _)) if *until <= at || self.by_key.len() > most => {
-                    if let Some((_, key)) = self.by_end.remove_min() {
-                        self.by_key.remove(&key);
-                    }
-                }
+                Some((until, key)) if *until <= at || is_overfull => self.remove(&key.clone()),
                 _ => return,
             }
         }
+    }
+
+    fn remove(&mut self, key: &Arc<str>) {
+        let Some(cached) = self.by_key.remove(key) else { return };
+        let entry = (cached.until, key.clone());
+        self.by_end.remove(&entry);
+        if !cached.is_short.0 {
+            self.long.remove(user_of(key), &entry);
+        }
+    }
+
+    /// Returns the number of replies in the room for short keys.
+    #[must_use]
+    pub fn short_len(&self) -> usize {
+        self.by_key.len() - self.long.len()
+    }
+
+    /// Returns the number of replies in the room for long keys.
+    #[must_use]
+    pub const fn long_len(&self) -> usize {
+        self.long.len()
+    }
+
+    /// Returns when the oldest long key expires.
+    #[must_use]
+    pub fn oldest_long_until(&self) -> Option<Timestamp> {
+        self.long.lowest().map(|(until, _)| *until)
+    }
+
+    /// Returns when the oldest long key of the user with the most expires. A full room drops it next.
+    #[must_use]
+    pub fn next_evicted_until(&self) -> Option<Timestamp> {
+        self.long.next_to_evict().map(|(until, _)| *until)
     }
 
     /// Returns true if enough replies have expired to propose a command that only removes them.
@@ -161,6 +242,9 @@ impl IdempotencyCache {
 
     pub(crate) fn enter(&mut self, key: Arc<str>, cached: CachedReply) {
         self.by_end.insert((cached.until, key.clone()));
+        if !cached.is_short.0 {
+            self.long.insert(user_of(&key), (cached.until, key.clone()));
+        }
         self.by_key.insert(key, Arc::new(cached));
     }
 
@@ -187,13 +271,17 @@ fn full_key(request: &RequestMeta, text: &str) -> String {
     [&request.by, "\n", text].concat()
 }
 
+fn user_of(full_key: &str) -> &str {
+    full_key.split_once('\n').map_or(full_key, |(user, _)| user)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn has_many_ended_is_false_after_expired_replies_are_removed() {
-        let mut requests = IdempotencyCache::default();
+        let (mut requests, rooms) = (IdempotencyCache::default(), Rooms::One(MAX_CACHED_REPLIES));
         let (put, ended) = (Timestamp::from_millis(1_000), Timestamp::from_millis(61_000));
         for n in 0..2 * FORGET_AT_ONCE {
             let key = IdempotencyKey {
@@ -205,10 +293,11 @@ mod tests {
                 put,
                 &RequestMeta { origin: None, by: "a".into(), key: Some(key) },
                 &Reply::Deleted(true),
+                rooms,
             );
         }
         assert!(!requests.has_many_ended(put) && requests.has_many_ended(ended));
-        requests.expire(ended, MAX_CACHED_REPLIES);
+        requests.expire(ended, rooms);
         assert_eq!(requests.len(), FORGET_AT_ONCE);
         assert!(!requests.has_many_ended(ended));
     }

@@ -19,6 +19,8 @@ mod lru;
 
 mod packed;
 
+mod shares;
+
 pub mod mutant;
 
 pub mod cron;

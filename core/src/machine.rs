@@ -156,7 +156,7 @@ impl Machine {
     fn apply_operation(&mut self, index: LogIndex, command: &Command) -> (Reply, Vec<EventRow>) {
         let state = &mut self.state;
         let before = std::mem::replace(&mut state.clock, command.at);
-        state.requests.expire(command.at, state.capacities.replies);
+        state.expire_replies();
         state.staged.expire(command.at);
         state.end_replaced_secrets();
         let mut cx = ApplyContext {
@@ -200,12 +200,12 @@ impl Machine {
 /// Applies an operation. A request that was applied before gets the cached reply and changes nothing.
 fn apply_idempotent(cx: &mut ApplyContext<'_>, body: &Operation) -> Reply {
     let Some(request) = body.request() else { return body.apply(cx) };
-    match cx.state.requests.lookup(request) {
+    match cx.state.earlier_reply(request) {
         Err(rejection) => Reply::Rejected(rejection),
         Ok(Some(reply)) => reply,
         Ok(None) => {
             let reply = body.apply(cx);
-            cx.state.requests.store(cx.commit.at, request, &reply);
+            cx.state.remember_reply(request, &reply);
             record_request(cx, request, body.name());
             reply
         }

@@ -50,11 +50,13 @@ pub enum Mutant {
     LateSuccessDropped,
     /// A blocked firing that a ping starts still counts as blocked.
     BlockedCountKept,
+    /// A full table of idempotency keys drops the one that expires next, which is that of a node or a worker.
+    OwnKeysEvicted,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -69,6 +71,7 @@ impl Mutant {
         Self::ExclusiveOutlivesLease,
         Self::LateSuccessDropped,
         Self::BlockedCountKept,
+        Self::OwnKeysEvicted,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -88,6 +91,7 @@ impl Mutant {
             Self::RetryWaitInMemory => "retry-wait-in-memory",
             Self::ExclusiveOutlivesLease => "exclusive-outlives-lease",
             Self::LateSuccessDropped => "late-success-dropped",
+            Self::OwnKeysEvicted => "own-keys-evicted",
             Self::BlockedCountKept => "blocked-count-kept",
         }
     }

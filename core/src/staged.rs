@@ -138,20 +138,20 @@ mod tests {
     fn a_fifth_set_replaces_the_one_that_has_not_grown_for_the_longest_time() {
         let mut sets = StagedSets::default();
         for index in 1..=4 {
-            assert_eq!(sets.add(None, commit(index, 0), &prunes(1)), Ok(LogIndex(index)));
+            assert_eq!(sets.add(None, commit(index, 0), &prunes(1), MAX_SETS), Ok(LogIndex(index)));
         }
-        assert_eq!(sets.add(Some(LogIndex(1)), commit(5, 0), &prunes(1)), Ok(LogIndex(1)));
-        assert_eq!(sets.add(None, commit(6, 0), &prunes(1)), Ok(LogIndex(6)));
+        assert_eq!(sets.add(Some(LogIndex(1)), commit(5, 0), &prunes(1), MAX_SETS), Ok(LogIndex(1)));
+        assert_eq!(sets.add(None, commit(6, 0), &prunes(1), MAX_SETS), Ok(LogIndex(6)));
         let left: Vec<u64> = sets.0.iter().map(|set| set.id.0).collect();
         assert_eq!(left, [3, 4, 1, 6]);
-        assert_eq!(sets.add(Some(LogIndex(2)), commit(7, 0), &prunes(1)), Err(Rejection::NotFound));
+        assert_eq!(sets.add(Some(LogIndex(2)), commit(7, 0), &prunes(1), MAX_SETS), Err(Rejection::NotFound));
     }
 
     #[test]
     fn a_set_has_a_maximum_size_and_is_removed_after_ten_minutes() {
         let mut sets = StagedSets::default();
-        assert_eq!(sets.add(None, commit(1, 0), &prunes(MAX_SET)), Ok(LogIndex(1)));
-        let more = sets.add(Some(LogIndex(1)), commit(2, 100), &prunes(1));
+        assert_eq!(sets.add(None, commit(1, 0), &prunes(MAX_SET), MAX_SETS), Ok(LogIndex(1)));
+        let more = sets.add(Some(LogIndex(1)), commit(2, 100), &prunes(1), MAX_SETS);
         assert!(matches!(more, Err(Rejection::Limit(_))));
         sets.expire(commit(3, 599).at);
         assert!(sets.get(LogIndex(1)).is_ok());

@@ -11,10 +11,12 @@ mod firings;
 mod names;
 mod namespaces;
 mod notices;
+mod requests;
 mod resources;
 mod retention;
 mod secrets;
 mod timers;
+mod unreported;
 mod workers;
 
 use std::ops::Bound;
@@ -356,12 +358,6 @@ impl MachineState {
             self.capacities = Arc::new(capacities);
             self.timers.clone().keys().for_each(|uid| self.index_timers(*uid));
         }
-    }
-
-    /// Returns the cached replies.
-    #[must_use]
-    pub fn requests(&self) -> &IdempotencyCache {
-        &self.requests
     }
 
     pub(crate) fn insert(&mut self, mut schedule: Schedule) {

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult};
 use crate::id::AttemptNumber;
-use crate::state::MachineState;
 use crate::time::Timestamp;
 
 /// The maximum number of attempts in the list. Above it, the oldest is removed, and its late report is
@@ -72,7 +71,7 @@ pub(crate) struct LostFiring {
     /// Its only worker (`deliver: every_worker`).
     pub(crate) worker: Option<Arc<str>>,
     /// Its deadline, if the worker continues without a lease.
-    continues_until: Option<Timestamp>,
+    pub(crate) continues_until: Option<Timestamp>,
 }
 
 impl LostFiring {
@@ -104,27 +103,7 @@ impl LostFirings {
         self.place_of(firing, attempt).map(|place| self.0.remove(place))
     }
 
-    fn place_of(&self, firing: FiringId, attempt: AttemptNumber) -> Option<usize> {
+    pub(crate) fn place_of(&self, firing: FiringId, attempt: AttemptNumber) -> Option<usize> {
         self.0.iter().position(|lost| (lost.id, lost.attempt) == (firing, attempt))
-    }
-}
-
-impl MachineState {
-    /// Returns the deadline of an attempt that has lost its lease, if its worker can continue: the firing allows it, and
-    /// no later attempt has started.
-    #[must_use]
-    pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
-        let deadline = match self.firing(firing) {
-            _ if self.format_level.0 < 5 => None,
-            Some(live) => (live.has_lost(attempt) && live.may_outlive_lease()).then(|| live.deadline()),
-            None => self.lost.0[self.lost.place_of(firing, attempt)?].continues_until,
-        };
-        deadline.filter(|deadline| *deadline > self.clock)
-    }
-
-    /// Returns true if a worker can still report the result of this attempt, which ended without a report.
-    #[must_use]
-    pub fn awaits_report(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
-        self.unreported.contains(firing, attempt) || self.lost.place_of(firing, attempt).is_some()
     }
 }

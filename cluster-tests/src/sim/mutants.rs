@@ -21,7 +21,7 @@ pub const fn expected(mutant: Mutant) -> &'static str {
         Mutant::NoEpochCheck => "leader epochs increase",
         Mutant::MarkBeforeCommit => "verify agrees",
         Mutant::SettleWithoutFencing => "only the current attempt can settle",
-        Mutant::KeysForgottenAtFailover => "an idempotency key acts once",
+        Mutant::KeysForgottenAtFailover | Mutant::OwnKeysEvicted => "an idempotency key acts once",
         Mutant::ExclusiveOutlivesLease => "no two attempts at once where overlap is forbidden",
         Mutant::LateSuccessDropped => "a success is not run again",
         Mutant::BlockedCountKept => "state machine is consistent",

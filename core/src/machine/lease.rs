@@ -126,7 +126,7 @@ pub(super) fn take(
     cx: &mut ApplyContext<'_>,
     command: &LeaseFromQueue,
 ) -> Result<Vec<LeasedFiring>, Rejection> {
-    if let Some(reply) = cx.state.requests.lookup(&command.request)? {
+    if let Some(reply) = cx.state.earlier_reply(&command.request)? {
         let Reply::Leased(leased) = reply else { return Err(Rejection::KeyReused) };
         return Ok(leased);
     }
@@ -151,7 +151,7 @@ pub(super) fn take(
     // Does not cache an empty result, so that a retry can get new firings.
     if !leased.is_empty() {
         let reply = Reply::Leased(leased.clone());
-        cx.state.requests.store(cx.commit.at, &command.request, &reply);
+        cx.state.remember_reply(&command.request, &reply);
     }
     Ok(leased)
 }

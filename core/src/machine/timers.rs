@@ -95,7 +95,7 @@ impl TimerChange {
 /// Applies a request. A retry with the same key gets the first reply, and does not set a timer again that has fired since.
 pub(super) fn change(cx: &mut ApplyContext<'_>, command: &ChangeTimers) -> Result<TimersChanged, Rejection> {
     let staged = command.staged.map(|set| cx.state.staged.take(set).ok_or(Rejection::StalePlan));
-    if let Some(reply) = cx.state.requests.lookup(&command.request)? {
+    if let Some(reply) = cx.state.earlier_reply(&command.request)? {
         let Reply::Timers(changed) = reply else { return Err(Rejection::KeyReused) };
         return Ok(changed);
     }
@@ -115,7 +115,7 @@ pub(super) fn change(cx: &mut ApplyContext<'_>, command: &ChangeTimers) -> Resul
     }
     lifecycle::remove_if_done(cx, uid);
     let changed = TimersChanged::new(now, &existed);
-    cx.state.requests.store(now, &command.request, &Reply::Timers(changed.clone()));
+    cx.state.remember_reply(&command.request, &Reply::Timers(changed.clone()));
     Ok(changed)
 }
 

@@ -154,11 +154,12 @@ mod tests {
     use crate::command::{Command, Operation};
     use crate::id::{Epoch, LogIndex};
     use crate::machine::Machine;
+    use crate::token::MAX_TOKENS;
 
     #[test]
     fn the_number_of_tokens_is_limited() {
         let mut machine = Machine::default();
-        for number in 0..=cx.capacities().tokens {
+        for number in 0..=MAX_TOKENS {
             let body = Operation::CreateToken(CreateToken {
                 name: format!("token-{number}").into(),
                 hash: [0; 32],
@@ -170,8 +171,8 @@ mod tests {
             let command = Command { at: Timestamp::EPOCH, epoch: Epoch(0), body };
             let (reply, _) = machine.apply(LogIndex(number as u64 + 1), &command);
             let is_rejected = matches!(reply, Reply::Rejected(Rejection::Limit(_)));
-            assert_eq!(is_rejected, number == cx.capacities().tokens, "{reply:?}");
+            assert_eq!(is_rejected, number == MAX_TOKENS, "{reply:?}");
         }
-        assert_eq!(machine.tokens().len(), cx.capacities().tokens);
+        assert_eq!(machine.tokens().len(), MAX_TOKENS);
     }
 }

@@ -20,7 +20,8 @@ impl MachineState {
         let running = self.backfills().filter(|backfill| backfill.is_running()).count();
         let open_windows = || self.windows.iter().filter(|window| window.until > self.clock);
         fills! {
-            replies: self.requests.len(),
+            replies: self.requests.long_len(),
+            short_replies: self.requests.short_len(),
             notices: self.notices.len(),
             dead_letters: self.dead_letters.len(),
             unreported: self.unreported.len(),

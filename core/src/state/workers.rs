@@ -109,6 +109,7 @@ fn count(groups: &mut OrdMap<WorkerGroup, u32>, definition: &Definition, by: i32
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::capacity::MAX_WORKER_SELECTIONS;
     use crate::definition::{Action, QueueTarget, Target};
 
     fn target(label: usize) -> Target {

@@ -66,8 +66,25 @@ fn random_sequences_of_all_operations_keep_every_rule() {
     assert!(missing.is_empty() || count < SEQUENCES, "no sequence has reached {missing:?}");
 }
 
+/// `make mutants` runs this.
+#[cfg(feature = "mutants")]
+#[test]
+fn random_sequences_find_the_known_bugs() {
+    use campanile_core::mutant::{self, Mutant};
+
+    let bugs = [
+        (Mutant::BlockedCountKept, "blocked firings, but has"),
+        (Mutant::OwnKeysEvicted, "a repeated request has acted again"),
+    ];
+    for (bug, expected) in bugs {
+        let failures = search(1, SEQUENCES, || mutant::set(Some(bug))).failures;
+        let found = failures.values().find(|failure| failure.message.contains(expected));
+        println!("{}\n{}", bug.name(), found.unwrap_or_else(|| panic!("{} was not found", bug.name())));
+    }
+}
+
 /// Runs sequences on all cores, and continues after a failure. `prepare` runs first on each thread.
-fn search(first: u64, count: u64, prepare: fn()) -> Found {
+fn search(first: u64, count: u64, prepare: impl Fn() + Sync) -> Found {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if thread::current().name() != Some(THREAD) {

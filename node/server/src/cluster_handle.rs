@@ -207,6 +207,8 @@ pub struct ClusterStatus {
     pub term: u64,
     /// The last log entry of this node.
     pub last_log: LogIndex,
+    /// Why the last snapshot of this node did not count.
+    pub unsound_snapshot: Option<String>,
     /// Every node.
     pub nodes: Vec<Node>,
     /// The difference between this node's clock and a majority of clocks,

@@ -7,6 +7,7 @@ mod format;
 mod notifications;
 mod process;
 mod queues;
+mod requests;
 mod schedules;
 mod visibility;
 
@@ -29,6 +30,7 @@ pub use format::Format;
 pub use notifications::NotificationResult;
 pub use process::register_process;
 pub use queues::register_queues;
+pub use requests::register_requests;
 pub use schedules::{register_ended_firings, register_schedules};
 pub use visibility::visible_to;
 

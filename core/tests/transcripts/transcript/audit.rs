@@ -11,7 +11,7 @@ use campanile_core::invariant;
 use campanile_core::machine::Machine;
 use campanile_core::reply::{LeaseError, Rejection, Reply};
 use campanile_core::snapshot::{MachineSnapshot, SkimmedSnapshot};
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 use campanile_storage::{Kind, codec};
 use serde::Serialize;
 use strum::VariantNames;
@@ -37,8 +37,15 @@ pub struct Audit {
     /// Every firing of the ledger, and whether it has ended.
     fired: BTreeMap<FiringId, bool>,
     unfinished: usize,
-    /// The accepted requests by user and key: their reply, and until when they must not act again.
-    accepted: BTreeMap<(Box<str>, Box<str>), (Reply, Timestamp)>,
+    /// By user and key.
+    accepted: BTreeMap<(Box<str>, Box<str>), Accepted>,
+}
+
+/// A request that must not act again.
+struct Accepted {
+    reply: Reply,
+    until: Timestamp,
+    is_of_client: bool,
 }
 
 /// Returns all cases that a log can have. The lists come from the types, so a new variant is demanded at once.
@@ -132,25 +139,43 @@ impl Audit {
                 continue;
             };
             let name = (request.by.clone(), key.text.clone());
-            match self.accepted.get(&name).filter(|(_, until)| now < *until) {
-                Some((first, _)) => assert!(
-                    *first == reply && (entry.command.body.request().is_none() || entry.rows.is_empty()),
+            match self.accepted.get(&name).filter(|first| now < first.until) {
+                Some(first) => assert!(
+                    first.reply == reply && (entry.command.body.request().is_none() || entry.rows.is_empty()),
                     "a repeated request has acted again: {name:?}"
                 ),
                 // A worker that got nothing can ask again with the same key.
                 None if reply == Reply::Leased(Vec::new()) && entry.command.body.request().is_none() => {}
-                None => drop(self.accepted.insert(name, (reply, now + key.keep))),
+                None => {
+                    let is_of_client = key.keep > Span::from_secs(60);
+                    self.accepted.insert(name, Accepted { reply, until: now + key.keep, is_of_client });
+                }
             }
         }
-        // A full table may drop keys.
-        if entry.after.requests().len() >= entry.after.capacities().replies {
-            self.accepted.clear();
-        }
+        self.forget_what_may_be_dropped(entry.after);
+    }
+
+    /// A full table may drop the keys of a client that has half of it. Before version 6, it may drop any key.
+    fn forget_what_may_be_dropped(&mut self, machine: &Machine) {
+        let (keys, most) = (machine.requests(), machine.capacities().replies);
+        let has_half = |user: &str| {
+            keys.iter().filter(|(key, cached)| key.starts_with(user) && !cached.is_short.0).count()
+                >= most / 2
+        };
+        self.accepted.retain(|(user, _), first| match machine.format_level().0 {
+            ..6 => first.is_of_client && keys.len() < most,
+            6.. => !(first.is_of_client && has_half(user)),
+        });
     }
 
     fn tables_have_their_sizes(&mut self, entry: &Entry<'_>) {
+        // The only room of versions 4 and 5 is cut by the next command.
+        let is_old = entry.before.format_level().0 < 6;
         for fill in entry.after.fills() {
-            assert!(fill.len <= fill.capacity || fill.table == "replies", "a table is too large: {fill:?}");
+            assert!(
+                fill.len <= fill.capacity || is_old && fill.table == "replies",
+                "a table is too large: {fill:?}"
+            );
             if fill.len >= fill.capacity {
                 self.cases.insert(("full table", fill.table));
             }

@@ -103,7 +103,11 @@ impl Runner {
             "tables" => {
                 let all = Capacities::all(words.word(1).parse().expect("a size"));
                 let replies = words.number("replies").map_or(all.replies, |most| most as usize);
-                self.machine = self.machine.clone().with_capacities(Capacities { replies, ..all });
+                self.machine = self.machine.clone().with_capacities(Capacities {
+                    replies,
+                    short_replies: replies,
+                    ..all
+                });
                 vec![]
             }
             "drain" => drain::drain(self),

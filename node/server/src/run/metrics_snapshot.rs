@@ -23,6 +23,7 @@ use crate::disk_guard;
 use crate::dispatch::DispatchContext;
 use crate::metrics::{self, Format, epoch_seconds};
 use crate::service::Service;
+use crate::service::write::CLIENT_KEY_KEPT;
 use campanile_api::cluster::Node;
 use campanile_api::problem::Problem;
 
@@ -119,6 +120,7 @@ impl MetricsSource {
         register_steps(steps, to);
         metrics::register_queues(&view, now, to);
         metrics::register_schedules(&view, to);
+        metrics::register_requests(&view, now, CLIENT_KEY_KEPT, to);
         if self.has_caught_up(&status, is_leader) {
             metrics::register_ended_firings(&view, to);
         }

@@ -198,6 +198,7 @@ impl ClusterHandle for RaftCluster {
             free_disk_bytes: None,
         };
         ClusterStatus {
+            unsound_snapshot: self.consensus.unsound_snapshot(),
             name: self.name.clone(),
             id: status.cluster.map(|id| id.to_string()),
             max_round_trip: Some(status.max_round_trip),

@@ -22,6 +22,7 @@ pub(crate) fn of(status: &ClusterStatus, log: Timestamp, now: Timestamp) -> Vec<
     warnings.extend(status.jump.filter(|_| !status.clock_skew.is_too_far_ahead).as_ref().map(clock_jump));
     warnings.extend(log_ahead(log, now, max));
     warnings.extend(status.nodes.iter().filter_map(wrong_data));
+    warnings.extend(status.unsound_snapshot.as_deref().map(unsound_snapshot));
     warnings.extend(too_far(status));
     warnings.extend(mixed_tz(status));
     warnings.extend(old_tz(status, now));
@@ -38,6 +39,12 @@ pub(crate) fn own_clock_ahead(skew: ClockSkew, max: Span) -> Option<String> {
             millis(skew.offset_millis)
         )
     })
+}
+
+fn unsound_snapshot(why: &str) -> String {
+    format!(
+        "a new snapshot of this node could not be loaded ({why}): jobs run, but the log grows and backups fail; report this bug"
+    )
 }
 
 /// Describes a clock of this node that would move the log's time too far ahead.

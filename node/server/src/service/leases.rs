@@ -62,7 +62,7 @@ impl Service {
             return Ok(Vec::new());
         }
         let until = Instant::now() + Duration::from_millis(order.wait.0.as_millis());
-        let take = take_of(caller, queue, order, options);
+        let take = self.take_of(caller, queue, order, options);
         let place = self.lease_waiters.enter(&self.line_of(&take)).ok_or_else(too_many_waiters)?;
         let mut leased = match self.recorded_reply(caller)? {
             Some(Reply::Leased(leased)) => leased,
@@ -207,23 +207,24 @@ impl Service {
             }
         }
     }
-}
 
-fn take_of(
-    caller: &Caller,
-    queue: &Arc<str>,
-    order: &LeaseRequest,
-    options: WorkerOptions,
-) -> LeaseFromQueue {
-    LeaseFromQueue {
-        queue: queue.clone(),
-        worker: order.worker.as_str().into(),
-        labels: labels_of(order),
-        namespaces: Since(options.namespaces),
-        handlers: Since(options.handlers),
-        most: order.max,
-        ttl: order.ttl.0,
-        request: caller.request(),
+    fn take_of(
+        &self,
+        caller: &Caller,
+        queue: &Arc<str>,
+        order: &LeaseRequest,
+        options: WorkerOptions,
+    ) -> LeaseFromQueue {
+        LeaseFromQueue {
+            queue: queue.clone(),
+            worker: order.worker.as_str().into(),
+            labels: labels_of(order),
+            namespaces: Since(options.namespaces),
+            handlers: Since(options.handlers),
+            most: order.max,
+            ttl: order.ttl.0,
+            request: caller.request_for_leases(self.cluster.state().format_level()),
+        }
     }
 }
 

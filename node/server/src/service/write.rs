@@ -22,7 +22,7 @@ use campanile_core::time::Timestamp;
 
 use super::Service;
 use crate::cluster_handle::NotCommitted;
-pub use caller::{Caller, RequestKey, fingerprint, time_limit};
+pub use caller::{CLIENT_KEY_KEPT, Caller, RequestKey, fingerprint, time_limit};
 use campanile_api::problem::{Code, Problem};
 
 /// Maximum number of plans for one write. A plan fails only if another write or a scheduled time of the same schedule

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use super::super::Service;
 use super::super::workers::WorkerOptions;
 use super::super::write::{Caller, WriteError, rejection_error};
-use super::take_of;
 use crate::lease_commands::split_reports;
 use campanile_api::lease_batch::{LeaseReport, LostLease, SettleBatch, SettleBatchResult};
 use campanile_api::problem::{Code, Problem};
@@ -34,7 +33,7 @@ impl Service {
     ) -> Result<SettleBatchResult, WriteError> {
         let served: Namespaces = options.namespaces.clone();
         let take = batch.lease.as_ref().filter(|order| order.max > 0).map(|order| {
-            let mut take = take_of(caller, queue, order, options);
+            let mut take = self.take_of(caller, queue, order, options);
             let keep = Span::from_millis(take.ttl.as_millis() + KEPT_BEYOND_TTL.as_millis());
             take.request.key.iter_mut().for_each(|key| key.keep = keep);
             take

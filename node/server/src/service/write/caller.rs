@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use campanile_core::command::{IdempotencyKey, Origin, RequestMeta};
+use campanile_core::format::FormatVersion;
+use campanile_core::idempotency::SHORT_KEEP;
 use campanile_core::reply::Fingerprint;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime;
@@ -12,9 +14,12 @@ use tokio::time::Instant;
 use campanile_api::problem::Problem;
 
 /// How long the reply to a client's key is remembered: 24 hours.
-const CLIENT_KEY_KEPT: Span = Span::from_secs(24 * 3600);
-/// How long the reply to a generated key is remembered: 30 seconds, longer than any node retries a request.
-const OWN_KEY_KEPT: Span = Span::from_secs(30);
+pub const CLIENT_KEY_KEPT: Span = Span::from_secs(24 * 3600);
+/// How long the reply to a generated key is remembered after the deadline of its request. A retry can still be on its way.
+const OWN_KEY_KEPT: Span = Span::from_secs(25);
+
+/// How long the reply to a worker's request for leases is remembered: 2 minutes. Workers repeat it within seconds.
+const LEASE_KEY_KEPT: Span = Span::from_secs(120);
 /// Longer bodies take milliseconds to hash.
 const LONG_BODY: usize = 1 << 20;
 /// Maximum length of a client's key, in characters.
@@ -94,6 +99,17 @@ impl Caller {
         RequestMeta { key: Some(key), ..self.request_without_key() }
     }
 
+    /// Like [`Caller::request`], for a request for leases. Before format version 6, a shorter time would make its key the
+    /// first that a full table drops.
+    #[must_use]
+    pub fn request_for_leases(&self, version: FormatVersion) -> RequestMeta {
+        let mut request = self.request();
+        if let Some(key) = request.key.as_mut().filter(|_| version.0 >= 6) {
+            key.keep = key.keep.min(LEASE_KEY_KEPT);
+        }
+        request
+    }
+
     /// Returns the request data for an operation that identifies its retries by [`Caller::request_id`].
     #[must_use]
     pub fn request_without_key(&self) -> RequestMeta {
@@ -111,7 +127,13 @@ impl Caller {
     fn key_text(&self) -> (String, Span) {
         match &self.key {
             RequestKey::Client(text) => (format!("c:{text}"), CLIENT_KEY_KEPT),
-            RequestKey::Generated(text) => (format!("i:{text}"), OWN_KEY_KEPT),
+            RequestKey::Generated(text) => {
+                let left = self.deadline.saturating_duration_since(Instant::now()).as_secs() + 1;
+                (
+                    format!("i:{text}"),
+                    Span::from_millis(OWN_KEY_KEPT.as_millis() + left * 1_000).min(SHORT_KEEP),
+                )
+            }
         }
     }
 }
