@@ -241,7 +241,7 @@ impl Consensus {
     /// See [`ReadError`]. The caller may retry after each of them.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
         let (timeout, applied) = (self.0.quorum_timeout(), self.applied());
-        let index = match peer_service::read_index(&self.0.raft, &self.0.peers).await {
+        let index = match peer_service::read_index(&self.0.raft).await {
             ReadIndexResponse::At(index) => LogIndex(index),
             ReadIndexResponse::NoQuorum(why) => return Err(ReadError::NoQuorum(why)),
             ReadIndexResponse::NotLeader => self.leaders_read_index(timeout).await?,

@@ -232,7 +232,7 @@ impl PeerService {
             path::HELLO => self.hello(),
             path::FORWARD => self.forwarded(body).await,
             path::JOIN => Ok(message::encode(&(self.services()?.join)(message::decode(&body)?).await)),
-            path::READ_INDEX => Ok(message::encode(&read_index(self.raft()?, &self.services()?.peers).await)),
+            path::READ_INDEX => Ok(message::encode(&read_index(self.raft()?).await)),
             path::LEDGER_END => self.ledger_end(message::decode(&body)?).await,
             path::APPEND => self.append(body).await,
             path::REVERTED => self.reverted(message::decode(&body)?).await,
@@ -339,16 +339,11 @@ async fn call_raft<T, E: std::error::Error>(call: impl Future<Output = Result<T,
 
 /// Returns the index that a node must have applied before a linearizable read. Confirms the leadership with a
 /// quorum. Does not use a leader lease, because a process that was paused could then read outdated data.
-pub async fn read_index(raft: &Node, peers: &Peers) -> ReadIndexResponse {
-    loop {
-        let unsent = peers.unsent_appends();
-        return match raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-            // The quorum may include an answer that no peer has given. That happens only at the start of a term.
-            Ok(_) if peers.unsent_appends() != unsent => continue,
-            Ok((read_log_id, _)) => ReadIndexResponse::At(read_log_id.index()),
-            Err(error) if error.forward_to_leader().is_some() => ReadIndexResponse::NotLeader,
-            Err(error) => ReadIndexResponse::NoQuorum(error.to_string()),
-        };
+pub async fn read_index(raft: &Node) -> ReadIndexResponse {
+    match raft.get_read_log_id(ReadPolicy::ReadIndex).await {
+        Ok((read_log_id, _)) => ReadIndexResponse::At(read_log_id.index()),
+        Err(error) if error.forward_to_leader().is_some() => ReadIndexResponse::NotLeader,
+        Err(error) => ReadIndexResponse::NoQuorum(error.to_string()),
     }
 }
 

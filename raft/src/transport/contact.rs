@@ -86,6 +86,15 @@ impl Contact {
         }
     }
 
+    /// Returns true if its vote in `term` has shown that it has the entries up to `index`. They then count as acknowledged.
+    pub(crate) fn acknowledge_by_vote(&mut self, term: u64, index: u64) -> bool {
+        let is_shown = self.shared_log.is_some_and(|(voted_in, shared)| voted_in == term && index <= shared);
+        if is_shown {
+            self.acknowledged = self.acknowledged.max(Some((term, index)));
+        }
+        is_shown
+    }
+
     /// Records that its log lacks the entry at `index`.
     pub(crate) fn lose(&mut self, node: NodeId, index: u64) {
         if self.lost.is_none() {

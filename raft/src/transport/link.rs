@@ -5,16 +5,23 @@
 //!
 //! openraft relies on a peer to keep what it has acknowledged. A peer that was started from an old copy of its data does
 //! not. So openraft gets none of its answers, and the peer is told to stop.
+//!
+//! A new leader searches for the end of each log by bisection, which would take a dozen round trips. So it does not send
+//! entries that the vote of the peer has shown to be there. But openraft takes the answer to any request as proof that
+//! the peer still follows it. So such a request gets no answer, and its stream ends. The next stream reports the entries
+//! before it takes a request, which moves only the position of the peer.
 
-use std::future::Future;
-use std::sync::Arc;
+use std::future::{Future, ready};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use campanile_core::id::NodeId;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
@@ -26,7 +33,10 @@ use super::dialer::{CallError, PeerClient, Target};
 use super::{Purpose, message, path, snapshot_stream};
 use crate::runtime::Pace;
 use crate::snapshot::SnapshotData;
-use crate::types::{Peer, TypeConfig, Vote};
+use crate::types::{LogId, Peer, TypeConfig, Vote};
+
+/// The answers to a stream of appends.
+type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Creates the network clients for openraft.
 #[derive(Debug, Clone)]
@@ -61,7 +71,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 impl PeerNetworkFactory {
     fn link(&self, node: u64, peer: &Peer, purpose: Purpose) -> PeerNetwork {
         let target = Target { address: peer.peer_address.clone(), node };
-        PeerNetwork { links: self.clone(), target, purpose }
+        PeerNetwork { links: self.clone(), target, purpose, unsent: Arc::default() }
     }
 }
 
@@ -71,6 +81,8 @@ pub struct PeerNetwork {
     links: PeerNetworkFactory,
     target: Target,
     purpose: Purpose,
+    /// The last entry of a request that was not sent, until openraft is told that the peer has it.
+    unsent: Arc<Mutex<Option<LogId>>>,
 }
 
 impl PeerNetwork {
@@ -92,20 +104,11 @@ impl PeerNetwork {
         self.links.dialer.peers().update(NodeId(self.target.node), |peer| change(&mut peer.contact))
     }
 
-    /// Sends an append, unless the vote of the peer has shown that it has all of its entries. A new leader searches for the
-    /// end of each log by bisection, which would take a dozen round trips.
+    /// Sends an append.
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if let Some(((term, shared), last)) =
-            self.contact(|contact| contact.shared_log).zip(request.entries.last())
-            && term == request.vote.leader_id.term
-            && last.log_id.index <= shared
-        {
-            self.links.dialer.peers().count_unsent_append();
-            return Ok(AppendEntriesResponse::Success);
-        }
         let ttl = self.links.pace.lease().max(self.links.pace.stretch(self.links.append_timeout));
         let body = message::append_bytes(request);
         let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await?;
@@ -145,6 +148,30 @@ fn unread(error: &campanile_storage::CodecError) -> RPCError<TypeConfig> {
 
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotData;
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Answers<'s>, RPCError<TypeConfig>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        if let Some(last) = self.unsent.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            return Box::pin(ready(Ok(stream::iter([Ok(Ok(Some(last)))]).boxed())));
+        }
+        let (dialer, unsent) = (Arc::clone(&self.links.dialer), Arc::clone(&self.unsent));
+        let peer = NodeId(self.target.node);
+        let needed = requests.take_while(move |request| {
+            let term = request.vote.leader_id.term;
+            let known = request.entries.last().map(|entry| entry.log_id).filter(|last| {
+                dialer.peers().update(peer, |peer| peer.contact.acknowledge_by_vote(term, last.index))
+            });
+            *unsent.lock().unwrap_or_else(PoisonError::into_inner) = known;
+            ready(known.is_none())
+        });
+        stream_append_sequential(self, needed, option)
+    }
 
     async fn append_entries(
         &mut self,

@@ -94,7 +94,6 @@ struct Reports {
     peers: BTreeMap<NodeId, PeerInfo>,
     /// The highest format version that a peer reported as the cluster's current one.
     written: FormatVersion,
-    unsent_appends: u64,
 }
 
 impl Peers {
@@ -107,16 +106,6 @@ impl Peers {
     /// Reads or changes what is known of a peer.
     pub(crate) fn update<T>(&self, peer: NodeId, change: impl FnOnce(&mut PeerInfo) -> T) -> T {
         change(self.lock().peers.entry(peer).or_default())
-    }
-
-    /// Counts an append that this node has answered in place of its peer.
-    pub(crate) fn count_unsent_append(&self) {
-        self.lock().unsent_appends += 1;
-    }
-
-    /// Returns the number of these appends. openraft takes their answers for a confirmation of its leadership.
-    pub(crate) fn unsent_appends(&self) -> u64 {
-        self.lock().unsent_appends
     }
 
     /// Records a peer's clock from a response that arrived at `received`. A recent reading with a shorter

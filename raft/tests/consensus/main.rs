@@ -7,6 +7,7 @@ mod deleted_secrets;
 mod ledger_comparison;
 mod ledger_rows;
 mod membership;
+mod new_leader;
 mod openraft_suite;
 mod outdated_peers;
 mod removal;
