@@ -10,6 +10,7 @@
 //!
 //! The node needs only [`Options`], [`Consensus`] and [`Proposer`]. Start there.
 
+mod catch_up;
 pub mod consensus;
 pub mod divergence;
 pub mod encoding;
@@ -42,6 +43,7 @@ pub mod versioned;
 pub mod view;
 pub mod watchdog;
 
+pub use catch_up::AwaitedSnapshot;
 pub use consensus::backup::SnapshotUnavailable;
 pub use consensus::status::{ClusterStatus, LogStatus, Member};
 pub use consensus::steps::Step;

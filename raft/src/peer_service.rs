@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use bytes::Bytes;
 use campanile_core::format::FormatVersion;
-use campanile_core::id::{NodeId, Term};
+use campanile_core::id::{LogIndex, NodeId, Term};
 use campanile_storage::CodecError;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
@@ -25,8 +25,9 @@ use hyper::{Request, Response, StatusCode};
 use openraft::ReadPolicy;
 use openraft::raft::AppendEntriesResponse;
 use openraft::type_config::alias::SnapshotOf;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
+use crate::catch_up::CatchUp;
 use crate::fatal::Fatal;
 use crate::leader_contact::LeaderContact;
 use crate::runtime;
@@ -67,6 +68,7 @@ pub struct PeerService {
     marking: Mutex<()>,
     /// The time of the last accepted append from a leader. For health only: openraft uses its own clock.
     last_leader_contact: std::sync::Mutex<Option<Instant>>,
+    pub(crate) catch_up: CatchUp,
     speaks: FormatVersion,
     certificates: Option<Arc<CertificateStore>>,
     /// When a stranger was last logged.
@@ -122,6 +124,7 @@ impl PeerService {
             installing: Arc::default(),
             marking: Mutex::default(),
             last_leader_contact: std::sync::Mutex::default(),
+            catch_up: CatchUp::default(),
             speaks: FormatVersion::NEWEST,
             certificates: None,
             warned_at: std::sync::Mutex::default(),
@@ -273,11 +276,16 @@ impl PeerService {
         let ids: Vec<_> =
             request.prev_log_id.into_iter().chain(request.leader_commit).chain(entries).collect();
         services.check_history(&request.vote, ids).await?;
+        // A new leader knows how much is committed only after it has committed an entry of its own.
+        let commit = request.leader_commit.filter(|id| id.leader_id.term == term.0);
         let response = call_raft(services.raft.append_entries(request)).await?;
         // A rejected append came from a deposed leader.
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) = Some(received);
             services.leader_contact.record(term, received);
+            if let Some(commit) = commit {
+                self.catch_up.record_commit(LogIndex(commit.index), received, services.view.applied());
+            }
         }
         Ok(message::append_response_bytes(&response))
     }
@@ -314,14 +322,23 @@ impl PeerService {
         let alone = Arc::clone(&self.installing)
             .try_lock_owned()
             .map_err(|_| RpcError(StatusCode::SERVICE_UNAVAILABLE, "another snapshot arrives".into()))?;
-        let received: io::Result<_> = snapshot_stream::receive(body, services.site.clone(), alone).await;
+        self.catch_up.begin_snapshot();
+        let installed = services.install(body, alone).await;
+        self.catch_up.end_snapshot(installed.as_ref().err().map(|RpcError(_, why)| why.as_str()));
+        installed
+    }
+}
+
+impl Services {
+    async fn install(&self, body: Body, alone: OwnedMutexGuard<()>) -> Result<Bytes, RpcError> {
+        let received: io::Result<_> = snapshot_stream::receive(body, self.site.clone(), alone).await;
         let (vote, incoming) = received.map_err(|error| RpcError::failed(&error))?;
-        services.check_history(&vote, incoming.covered.last).await?;
+        self.check_history(&vote, incoming.covered.last).await?;
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
             meta: incoming.covered.meta(),
             snapshot: SnapshotData::Incoming(Box::new(incoming)),
         };
-        let response = call_raft(services.raft.install_full_snapshot(vote, snapshot)).await?;
+        let response = call_raft(self.raft.install_full_snapshot(vote, snapshot)).await?;
         Ok(message::snapshot_response_bytes(&response))
     }
 }

@@ -80,7 +80,7 @@ fn configuration(folder: &Path, place: &Place, peers: &[String], options: &Optio
 }
 
 /// Merges `over` into `table`. Values of `over` win.
-fn lay_over(table: &mut Table, over: &Table) {
+pub(super) fn lay_over(table: &mut Table, over: &Table) {
     for (key, value) in over {
         match (table.get_mut(key), value) {
             (Some(Value::Table(below)), Value::Table(above)) => lay_over(below, above),

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::{Cluster, READY_WITHIN};
+use super::{Cluster, READY_WITHIN, config_files};
 use crate::wait::wait_for;
 
 /// The cluster assigns ids from here on, and never reuses one.
@@ -86,10 +86,19 @@ impl Cluster {
     /// # Panics
     /// If the file cannot be changed.
     pub fn set_key(&self, node: usize, key: &str, value: toml::Value) {
+        let section = toml::Table::from_iter([(key.to_owned(), value)]);
+        self.configure(node, &toml::Table::from_iter([("cluster".to_owned(), section.into())]));
+    }
+
+    /// Merges values over the configuration of a node. They apply from its next start.
+    ///
+    /// # Panics
+    /// If the file cannot be changed.
+    pub fn configure(&self, node: usize, values: &toml::Table) {
         let place = &self.nodes[node - 1].place;
         let text = fs::read_to_string(&place.configuration).expect("a readable configuration");
         let mut table: toml::Table = text.parse().expect("a valid configuration");
-        table["cluster"].as_table_mut().expect("a section").insert(key.to_owned(), value);
+        config_files::lay_over(&mut table, values);
         fs::write(&place.configuration, table.to_string()).expect("a writable configuration");
     }
 }

@@ -328,6 +328,7 @@ impl SimNode {
             notifier: None,
             disk: Default::default(),
             secrets: Default::default(),
+            shared_settings: Default::default(),
         };
         Ok(NodeServices::start(consensus, setting))
     }

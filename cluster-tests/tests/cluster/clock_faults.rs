@@ -102,7 +102,7 @@ async fn leader_with_a_clock_8h_ahead_steps_down() {
     assert!(began.elapsed() < Duration::from_secs(10));
 
     let own = wait_for_status(&cluster, wrong, "that it is ahead", |view| view["clock_ahead"] == true).await;
-    assert!(warns(&own, "check NTP on this node"), "{own}");
+    assert!(warns(&own, "check NTP on its machine"), "{own}");
     assert!(own["quorum_offset_ms"].as_i64().unwrap() > 7 * HOUR, "{own}");
     let ready = cluster.api(wrong).get("/readyz").await.unwrap();
     assert_eq!(ready.status, 503);
@@ -111,7 +111,7 @@ async fn leader_with_a_clock_8h_ahead_steps_down() {
     assert!(metrics.as_str().unwrap().contains("campanile_clock_ahead 1\n"), "{metrics}");
     wait_for_status(&cluster, right, "that a peer is ahead", |view| warns(view, "8h")).await;
     let status = run_to_end(cluster.command(&["cluster", "status"]));
-    assert!(status.stdout.contains("warning: the clock of node"), "{status}");
+    assert!(status.stdout.contains("is not fit: its clock is ahead"), "{status}");
 
     more_calls(&receiver, 2 * SCHEDULES).await;
     assert_ne!(cluster.leader().await, wrong, "a node with a wrong clock must not lead again");
@@ -188,11 +188,30 @@ async fn a_node_with_a_clock_far_ahead_waits_until_it_is_corrected_or_accepted()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_with_a_clock_set_back_waits() {
+async fn leader_with_a_clock_set_back_steps_down() {
     let seed = Seed::from_environment();
     let (mut cluster, receiver) = ticking(seed, "1s").await;
+    let wrong = cluster.leader().await;
+    cluster.set_clock(wrong, -HOUR);
+    successor(&mut cluster, wrong).await;
+    more_calls(&receiver, 3 * SCHEDULES).await;
+    let behind =
+        wait_for_status(&cluster, wrong, "that it is behind", |view| warns(view, "behind a majority")).await;
+    assert_eq!(behind["clock_ahead"], false);
+    cluster.set_clock(wrong, 0);
+    cluster.wait_ready().await;
+
+    let result = check_after_delivery(&cluster, &receiver, now()).await.unwrap();
+    eprintln!("{result}");
+    result.assert_clean();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_with_a_clock_set_back_waits() {
+    let seed = Seed::from_environment();
+    let (mut cluster, receiver) = ticking_on(Options { nodes: 1, ..Options::new(seed) }, "1s").await;
     let leader = cluster.leader().await;
-    cluster.set_clock(leader, -10 * SECOND);
+    cluster.set_clock(leader, -HOUR);
     let stepped = now() + Span::from_millis(200);
     passes(stepped + Span::from_secs(3)).await;
     let waiting = ledger(&cluster, leader).await;
@@ -200,13 +219,10 @@ async fn leader_with_a_clock_set_back_waits() {
         LedgerEvent::Fired { firing, .. } => Some(firing.scheduled_at),
         _ => None,
     });
-    // An unrelated election may have made a node with a correct clock the leader.
-    if cluster.leader().await == leader {
-        assert!(scheduled_times.max().unwrap() <= stepped, "it did not wait");
-    }
+    assert!(scheduled_times.max().unwrap() <= stepped, "it did not wait");
     let behind =
-        wait_for_status(&cluster, leader, "that it is behind", |view| warns(view, "behind a majority")).await;
-    assert_eq!(behind["clock_ahead"], false);
+        wait_for_status(&cluster, leader, "that it waits", |view| warns(view, "the log's time is")).await;
+    assert_eq!((&behind["clock_ahead"], &behind["committing"]), (&false.into(), &false.into()));
     cluster.set_clock(leader, 0);
     more_calls(&receiver, 3 * SCHEDULES).await;
 
@@ -252,31 +268,29 @@ async fn cluster_suspended_for_3h_accounts_for_missed_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn correct_leader_stays_when_both_followers_are_ahead() {
+async fn a_leader_follows_a_majority_that_is_ahead_only_if_the_log_accepts_its_time() {
     let seed = Seed::from_environment();
     let (mut cluster, receiver) = ticking(seed, "1s").await;
     let right = cluster.leader().await;
     let wrong: Vec<usize> = cluster.node_numbers().filter(|node| *node != right).collect();
-    wrong.iter().for_each(|node| cluster.set_both_clocks(*node, DAY));
-    let verify_outputs = wait_for_status(&cluster, right, "that both others are ahead", |view| {
-        view["warnings"].as_array().is_some_and(|warnings| warnings.len() >= 2) && warns(view, "1d")
-            || warns(view, "behind a majority")
+    wrong.iter().for_each(|node| cluster.set_both_clocks(*node, YEAR));
+    let view = wait_for_status(&cluster, right, "that both others are ahead", |view| {
+        view["nodes"].as_array().unwrap().iter().filter(|node| node["unfit"]["kind"] == "log_time").count()
+            == 2
     })
     .await;
-    assert_eq!(verify_outputs["clock_ahead"], false);
+    assert_eq!(view["clock_ahead"], false);
     more_calls(&receiver, 2 * SCHEDULES).await;
     cluster.wait_ready_of(right).await;
     assert_never_ahead(&collect_history(&cluster, &receiver, now()).await.unwrap(), 0);
 
-    // If one of them leads, the majority's time is used, since no node can know which clock is correct. The nodes must
-    // report the difference.
-    let to = cluster.status(wrong[0]).await.unwrap()["node"].clone();
-    let order = serde_json::json!({ "to": to });
-    assert!(cluster.api(right).post("/v1/cluster/transfer", &order).await.unwrap().is_success());
+    // No node can know which clock is correct, so the majority's time is used. The nodes must report the difference.
+    wrong.iter().for_each(|node| cluster.set_both_clocks(*node, DAY));
     let new = successor(&mut cluster, right).await;
-    let verify_outputs =
-        wait_for_status(&cluster, new, "that a node is behind", |view| warns(view, "behind the clock")).await;
-    assert_eq!(verify_outputs["clock_ahead"], false);
+    let view =
+        wait_for_status(&cluster, new, "that a node is behind", |view| warns(view, "behind a majority"))
+            .await;
+    assert_eq!(view["clock_ahead"], false);
     let left =
         wait_for_status(&cluster, right, "that it is behind", |view| warns(view, "behind a majority")).await;
     assert!(left["quorum_offset_ms"].as_i64().unwrap() < -23 * HOUR, "{left}");

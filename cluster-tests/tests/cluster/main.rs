@@ -16,6 +16,7 @@ mod demo;
 mod deploy;
 mod disk_damage;
 mod failover;
+mod fitness;
 mod follow_output;
 mod full_restart;
 mod input_validation;

@@ -106,6 +106,33 @@ pub struct Node {
     /// The free bytes on the disk with the node's data. `null` if the node does not respond, or if its
     /// `watchdog.min_free_disk` is 0.
     pub free_disk_bytes: Option<u64>,
+    /// Why the node is not fit: it is not ready, and leaves the leadership and the attempts to others. `null` if it is
+    /// fit, or does not respond.
+    #[serde(default)]
+    pub unfit: Option<UnfitNode>,
+    /// The keys of the configuration that must be the same on all nodes, and in which this one differs from most others.
+    #[serde(default)]
+    pub differing_settings: Vec<String>,
+}
+
+/// Why a node is not fit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct UnfitNode {
+    /// `learner` (it does not vote yet), `behind` (it has not caught up with the leader), `clock` (its clock differs from
+    /// those of a majority), `log_time` (its clock is too far from the log's time), `secrets_key` (it lacks a key that other
+    /// nodes have) or `other`.
+    pub kind: String,
+    /// The reason and the remedy, for people.
+    pub detail: String,
+}
+
+impl UnfitNode {
+    /// Combines a kind with its reason.
+    #[must_use]
+    pub fn new(kind: &str, detail: &str) -> Self {
+        Self { kind: kind.into(), detail: detail.into() }
+    }
 }
 
 /// Why a node is not up.

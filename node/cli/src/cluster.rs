@@ -221,6 +221,7 @@ fn print_problems(io: &mut Io<'_>, nodes: &[Value]) -> Result<(), CliError> {
 fn state(node: &Value) -> String {
     match node["reachable"].as_bool() {
         _ if node["problem"].is_object() => field(node, "/problem/kind"),
+        Some(true) if node["unfit"].is_object() => "unfit".to_owned(),
         Some(true) => "up".to_owned(),
         Some(false) => "down".to_owned(),
         None => format::NOTHING.to_owned(),

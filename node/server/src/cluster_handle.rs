@@ -19,6 +19,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use crate::clock::skew::{ClockJump, ClockSkew};
+use crate::fitness::{Fitness, Statement};
 use campanile_api::cluster::{Node, NodeProblem};
 
 /// Creates an operation from the timestamp of the new entry and the current state. `None` proposes nothing. All other
@@ -84,8 +85,16 @@ pub trait ClusterHandle: Send + Sync + 'static {
         async { self.status() }.boxed()
     }
 
-    /// Returns why this node would commit no firings as the leader, apart from its disk space.
-    fn obstacle(&self) -> Option<String> {
+    /// Returns which nodes are fit. It is cheap enough for every request.
+    fn fitness(&self) -> Arc<Fitness> {
+        Arc::default()
+    }
+
+    /// Records what another node has said about itself, for [`Self::fitness`]. `None` if it has not responded.
+    fn record_statement(&self, _node: NodeId, _statement: Option<Statement>) {}
+
+    /// Returns a text if this node leads, and does not commit the firings that are due.
+    fn overdue_ticks(&self) -> Option<String> {
         None
     }
 
@@ -94,7 +103,7 @@ pub trait ClusterHandle: Send + Sync + 'static {
         false
     }
 
-    /// Transfers the leadership to a node. Without `to`, it is the most up-to-date voter.
+    /// Transfers the leadership to a node. Without `to`, it is the most up-to-date of the fittest voters.
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), MembershipChangeError>>;
 
     /// Returns the jump that this node's clock would cause in the log's time, if it is too large. Called for every

@@ -14,6 +14,7 @@ mod args;
 mod notify;
 mod secret;
 mod security;
+mod shared;
 mod source;
 mod validate;
 mod value;
@@ -145,7 +146,7 @@ pub struct Cluster {
     /// Runs that are late by less than this always run, whatever their catch-up policy. Covers a failover.
     #[serde(with = "duration")]
     pub failover_grace: Span,
-    /// How far the leader's clock may be ahead of a majority of clocks. Beyond it, the leader decides nothing.
+    /// How far a clock may be ahead of a majority of clocks, or behind it. Beyond that, its node is not fit.
     #[serde(with = "duration")]
     pub max_clock_ahead: Span,
     /// How far one entry may advance the log's time. Beyond it, an operator must accept the clock.

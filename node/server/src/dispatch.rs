@@ -9,7 +9,7 @@
 //! monotonic clock, from before the lease was proposed. So a paused or disconnected node never sends after its lease
 //! has ended for the others.
 //!
-//! Every voter sends webhooks, not only the leader. Leases name their holder, and [`crate::lease_commands`] forwards
+//! Every voter that is [fit](crate::fitness) sends webhooks, not only the leader. Leases name their holder, and [`crate::lease_commands`] forwards
 //! commands to the leader. If a node dies, its leases expire, and any node can make the next attempt.
 //!
 //! `cancellation` stops requests whose run is to be cancelled or has ended. `backup` writes a backup in place of a request.
@@ -69,7 +69,7 @@ const SATURATED_POLL: Duration = Duration::from_millis(10);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Timeout for acquiring leases. Most of a lease must be left when the reply arrives.
 const BEGIN_WITHIN: Duration = Duration::from_secs(2);
-/// Time between two checks while there is only work that other nodes prefer.
+/// Time between two checks while there is only work that other nodes prefer, or while this node is not fit.
 const FOREIGN_WORK_POLL: Duration = Duration::from_millis(50);
 /// Maximum age of the member list that is used to share the work.
 const MEMBERSHIP_MAX_AGE: Duration = Duration::from_millis(250);
@@ -98,7 +98,7 @@ pub struct DispatchContext {
 /// Runs the dispatcher until `stop`. After `begin_nothing` no new attempts start, but running ones continue.
 pub async fn run(tools: DispatchContext, begin_nothing: CancellationToken, stop: CancellationToken) {
     let listener = CancellationWatcher::new(Arc::clone(&tools.quorum), Arc::clone(&tools.limiter));
-    let shares = ScheduleAffinity::of(&tools.quorum.status(), tools.quorum.is_leader());
+    let shares = ScheduleAffinity::of(&*tools.quorum);
     let dispatcher =
         Dispatcher { tools, shares, seen_at: Instant::now(), clock_ahead_by: Span::ZERO, failing: false };
     tokio::join!(dispatcher.run(begin_nothing, stop.clone()), listener.run(stop));
@@ -153,6 +153,10 @@ impl Dispatcher {
     /// Waits for runs that can start. Cancel safe.
     async fn next(&mut self) -> Vec<ReadyFiring> {
         loop {
+            if !self.tools.quorum.fitness().takes_attempts() {
+                tokio::time::sleep(FOREIGN_WORK_POLL).await;
+                continue;
+            }
             let view = self.tools.quorum.state();
             self.refresh_membership();
             let now = (self.tools.clock.now() - self.clock_ahead_by).max(view.clock());
@@ -170,7 +174,7 @@ impl Dispatcher {
     /// Refreshes the member list, which decides how the work is shared.
     fn refresh_membership(&mut self) {
         if self.seen_at.elapsed() >= runtime::poll_interval(MEMBERSHIP_MAX_AGE) {
-            self.shares = ScheduleAffinity::of(&self.tools.quorum.status(), self.tools.quorum.is_leader());
+            self.shares = ScheduleAffinity::of(&*self.tools.quorum);
             let (view, has_others) = (self.tools.quorum.state(), self.shares.has_others());
             self.tools.limiter.retain_unanswered(|firing| has_others && view.firing(firing).is_some());
             self.seen_at = Instant::now();

@@ -113,7 +113,8 @@ pub type ReadinessCheck = Arc<dyn Fn(ReadyFor) -> Vec<String> + Send + Sync>;
 pub enum ReadyFor {
     /// Run schedules, and accept all writes.
     Everything,
-    /// Answer clients. A low disk and a wrong clock do not count: they can affect all nodes at once.
+    /// Answer clients. A low disk and a wrong clock do not count: they can affect all nodes at once. A missing key counts
+    /// only if another node is fitter.
     Clients,
 }
 /// Returns the webhook hosts of this node, ordered by name.

@@ -30,9 +30,11 @@ use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
 use crate::disk_guard::DiskGuard;
+use crate::fitness::FitnessSource;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 use crate::notify::{Notifier, Pace};
+use crate::secret_cipher::SecretCipher;
 pub use backfills::BackfillTask;
 use format_upgrade::FormatUpgrader;
 use handle::LeaderHandle;
@@ -42,7 +44,6 @@ pub use live_workers::WorkerFinder;
 use notifier::NotificationTask;
 use refresh::NextRunRefresher;
 use roster::RosterTask;
-pub use secrets::SecretKeys;
 use secrets::SecretReencryption;
 pub use task::LeaderTask;
 use task::NeedsDiskSpace;
@@ -68,7 +69,9 @@ pub struct LeaderContext {
     /// Pauses the ticker and the backfills while the disk has too little space.
     pub disk: DiskGuard,
     /// The keys for secrets. `None` if there are none.
-    pub secrets: Option<SecretKeys>,
+    pub secrets: Option<SecretCipher>,
+    /// Tells which nodes are fit, unfit or lost, and in which settings they differ.
+    pub fitness: FitnessSource,
 }
 
 /// Asks the tasks of a node to stop, in two steps.
@@ -141,8 +144,9 @@ impl LeaderTasks {
             let task = NotificationTask::new(leader_handle.clone(), duties.clock, notifier, records, metrics);
             runtime::spawn_on(&tasks, guarded("the notifications", task.run(end.clone())));
         }
-        if let Some(keys) = &duties.secrets {
-            let task = SecretReencryption::new(leader_handle.clone(), duties.clock, keys.clone());
+        if let Some(cipher) = &duties.secrets {
+            let (cipher, fitness) = (cipher.clone(), duties.fitness.clone());
+            let task = SecretReencryption::new(leader_handle.clone(), duties.clock, cipher, fitness);
             runtime::spawn_on(&tasks, guarded("the encryption of secrets", task.run(end.clone())));
         }
         if let Some(finder) = &duties.workers {

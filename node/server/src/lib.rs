@@ -16,6 +16,7 @@ pub mod disk_guard;
 pub mod dispatch;
 pub mod egress;
 pub mod firing_request;
+pub mod fitness;
 pub mod history;
 pub mod http;
 pub mod leader;

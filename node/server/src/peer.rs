@@ -16,7 +16,7 @@ pub enum FrameType {
     Forward = 1,
     /// An action of a user, for the audit log.
     Action = 0x41,
-    /// Asks for the free disk space of a node, and its keys for secrets.
+    /// Asks for the free disk space of a node, its keys for secrets, and whether it is fit.
     NodeReport = 0x4e,
     /// Asks for a node's copy of the output of an attempt.
     Output = 0x4f,

@@ -12,6 +12,7 @@
 mod certificates;
 mod clock_skew;
 mod error;
+mod fitness_view;
 mod memory;
 mod metrics_snapshot;
 mod node;

@@ -6,6 +6,7 @@
 //! The cipher is AES-256-GCM, with the name of the secret as additional data. The nonce is a MAC of name and text. The same
 //! text therefore always has the same stored form, so that writing it again changes nothing. Other texts have other nonces.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -90,11 +91,6 @@ impl SecretCipher {
         refs.iter().map(|(name, secret)| Ok((&**name, self.value(machine, secret)?))).collect()
     }
 
-    /// Returns true if this node can decrypt all texts of a secret.
-    pub(crate) fn has_keys_of(&self, secret: &Secret) -> bool {
-        texts(secret).all(|text| split(text).is_none_or(|(id, _)| self.key_ids().any(|known| known == id)))
-    }
-
     /// Returns true if all texts of a secret are encrypted with the first key, or if there are no keys.
     pub(crate) fn is_current(&self, secret: &Secret) -> bool {
         let Some(first) = self.key_id() else { return true };
@@ -116,6 +112,15 @@ impl fmt::Debug for SecretCipher {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "SecretCipher({} keys)", self.0.len())
     }
+}
+
+/// Returns the number of secrets whose current text each key has encrypted, by the id of the key.
+pub(crate) fn keys_in_use(machine: &Machine) -> BTreeMap<String, usize> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for (id, _) in machine.secrets_after(None).filter_map(|(_, secret)| split(&secret.current)) {
+        *counts.entry(id).or_default() += 1;
+    }
+    counts.into_iter().map(|(id, count)| (id.to_owned(), count)).collect()
 }
 
 /// Returns the first 64 bits of the HMAC of a message, with a secret as its key.

@@ -130,6 +130,7 @@ impl TestCluster {
             workers: None,
             disk: DiskGuard::default(),
             secrets: None,
+            fitness: Default::default(),
         };
         let leader =
             tokio::spawn(leader::run_while_leader(current_leader.subscribe(), context, stop.clone()));

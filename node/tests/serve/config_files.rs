@@ -345,3 +345,25 @@ fn a_readable_secret_file_and_an_even_number_of_nodes_cause_warnings() {
     let warnings = dir.loaded(&text).warnings;
     assert_eq!(warnings.len(), 1, "{warnings:?}");
 }
+
+#[test]
+fn shared_settings_count_by_their_meaning_and_not_by_their_form() {
+    let dir = TestDir::new();
+    let shared = |text: &str| dir.load(&with(text)).shared_settings();
+    let slack = |name, path| {
+        let file = dir.named(name, &format!("https://hooks.example.com/{path}"));
+        format!("notify = [{{slack_url_file = {file:?}}}]")
+    };
+    for (one, other, is_same) in [
+        ("egress.allow = ['a.example', 'b.example']", "egress.allow = ['b.example', 'a.example']", true),
+        ("egress.allow = ['a.example']", "egress.deny = ['a.example']", false),
+        ("ledger.retention = '24h'", "ledger.retention = '1d'", true),
+        ("ledger.retention = '2d'", "ledger.retention = '1d'", false),
+        ("output.max_age = '2d'", "dispatch.per_host = 7", true),
+        (&slack("a", "one"), &slack("b", "one"), true),
+        (&slack("a", "one"), "notify = [{slack = 'https://hooks.example.com/one'}]", true),
+        (&slack("a", "one"), &slack("c", "other"), false),
+    ] {
+        assert_eq!(shared(one) == shared(other), is_same, "{one} and {other}");
+    }
+}

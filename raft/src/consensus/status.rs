@@ -12,6 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 
 use super::{Consensus, Inner};
+use crate::catch_up::AwaitedSnapshot;
 use crate::transport::contact::Absence;
 use crate::types::{Peer, TypeConfig};
 use crate::watchdog::WatchdogStats;
@@ -22,6 +23,8 @@ const SILENCE: Duration = Duration::from_secs(1);
 /// A leader counts as having no quorum if no majority has answered it for this long, and for at least four heartbeats.
 /// With the default settings, an election on a healthy network takes a third of it.
 const NO_QUORUM: Duration = Duration::from_secs(2);
+/// A node has caught up if it has all that the leader had committed this long ago, or 40 heartbeats ago if that is longer.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(10);
 
 /// The cluster as one node sees it.
 #[derive(Debug, Clone)]
@@ -44,6 +47,10 @@ pub struct ClusterStatus {
     pub last_log: LogIndex,
     /// The last entry that it knows to be committed. A node that lags may not have it yet.
     pub committed: LogIndex,
+    /// True if it has applied all that a leader with a majority had committed 10 seconds ago, and since its own start.
+    pub is_caught_up: bool,
+    /// The last snapshot from the leader, unless it was installed.
+    pub awaited_snapshot: Option<AwaitedSnapshot>,
     /// How long ago a majority last answered. Only known on the leader.
     pub quorum_age: Option<Duration>,
     /// How long ago this node last received a message from a leader. `None` on the leader.
@@ -215,6 +222,13 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
         }
     };
     let Leadership { leader, leader_with_quorum, quorum_age, leader_age } = Leadership::of(inner, &metrics);
+    let (catch_up, applied) = (&inner.peer_service.catch_up, inner.view.applied());
+    // A leader that has applied its epoch has all committed entries, as long as a majority follows it.
+    let has_epoch = leads && inner.view.machine().current_leader().term == Term(metrics.current_term);
+    if let Some(at) = quorum_age.filter(|_| has_epoch).and_then(|age| moment.checked_sub(age)) {
+        catch_up.record_commit(applied, at, applied);
+    }
+    let patience = CAUGHT_UP_WITHIN.max(40 * inner.options.heartbeat);
     ClusterStatus {
         node: inner.node,
         cluster: inner.dialer.ids().cluster(),
@@ -222,7 +236,9 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
         leader,
         leader_with_quorum,
         term: Term(metrics.current_term),
-        applied: inner.view.applied(),
+        applied,
+        is_caught_up: catch_up.age(applied).is_some_and(|age| age < patience),
+        awaited_snapshot: catch_up.snapshot(),
         last_log: LogIndex(last_log),
         committed: LogIndex(metrics.cluster_committed.max(metrics.local_committed).map_or(0, |id| id.index)),
         quorum_age,

@@ -50,6 +50,8 @@ pub(crate) struct Contact {
     pub(crate) lost: Option<u64>,
     /// The term in which it last voted for this node, and the index up to which their logs were equal then.
     pub(crate) shared_log: Option<(u64, u64)>,
+    /// True if the last snapshot for it has failed.
+    pub(crate) lacks_snapshot: bool,
     /// When this node last asked it for a pre-vote, and with which last entry.
     pub(crate) pre_vote: Option<(Instant, Option<LogId>)>,
 }

@@ -266,9 +266,14 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             response = tokio::time::timeout(ttl, sent) => response,
         };
         let timeout = || CallError::Timeout { address: self.target.address.clone(), ttl };
-        let response = response
-            .unwrap_or_else(|_| Err(timeout()))
-            .map_err(|error| self.failed(&error, RPCTypes::InstallSnapshot))?;
+        let response = response.unwrap_or_else(|_| Err(timeout()));
+        let failure = response.as_ref().err();
+        let has_failed =
+            self.contact(|contact| std::mem::replace(&mut contact.lacks_snapshot, failure.is_some()));
+        if let Some(error) = failure.filter(|_| !has_failed) {
+            tracing::warn!(node = self.target.node, %error, "a node has not taken its snapshot; trying again");
+        }
+        let response = response.map_err(|error| self.failed(&error, RPCTypes::InstallSnapshot))?;
         message::snapshot_response(&response).map_err(|error| unread(&error).into())
     }
 }

@@ -1,4 +1,4 @@
-//! Determines whether this node's clock is ahead of a majority of clocks. Pure calculation, no IO.
+//! Determines whether a clock differs from a majority of clocks. Pure calculation, no IO.
 //!
 //! A leader that is too far ahead must not decide. Its timestamps advance the log's time, which never goes back: one
 //! entry an hour ahead stops every schedule for an hour.
@@ -6,6 +6,9 @@
 //! This clock counts as too far ahead when a majority of voters are more than `max_ahead` behind it. Half of the round
 //! trip is tolerated. Voters without a recent reading count as in agreement. So a single voter is never ahead, and a
 //! leader with the right time keeps leading while a minority is wrong. If a majority is wrong, its time applies.
+//!
+//! It counts as too far behind when a majority of voters are more than `max_ahead` ahead of it. So of two voters that
+//! disagree, only the later one is wrong. If two of three disagree and the third is down, neither is.
 //!
 //! The second rule needs no other clock: an entry must not advance the log's time by more than `max_jump`, unless an
 //! operator has accepted the clock. It covers single nodes and wrong majorities.
@@ -23,10 +26,13 @@ const STALE: Duration = Duration::from_secs(10);
 /// jump is allowed then.
 const UNSET: Timestamp = Timestamp::from_millis(1_577_836_800_000);
 
+/// How long a failover may take. It usually takes a second.
+const FAILOVER: Span = Span::from_secs(5);
+
 /// The limits for the clock of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockSkewPolicy {
-    /// How far the clock may be ahead of a majority of clocks.
+    /// How far the clock may be ahead of a majority of clocks, or behind it.
     pub max_ahead: Span,
     /// How far one entry may advance the log's time.
     pub max_jump: Span,
@@ -37,6 +43,8 @@ pub struct ClockSkewPolicy {
 pub struct ClockSkew {
     /// True if this clock is too far ahead to decide anything.
     pub is_too_far_ahead: bool,
+    /// True if a majority of clocks is too far ahead of this one.
+    pub is_too_far_behind: bool,
     /// How many milliseconds this clock is ahead of a majority of clocks. Negative if it is behind.
     pub offset_millis: i64,
 }
@@ -68,6 +76,19 @@ impl ClockSkewPolicy {
         let readings: Vec<Option<PeerOffset>> =
             others.iter().map(|clock| clock.and_then(|clock| reading(&clock, now, moment))).collect();
         self.evaluate(&readings)
+    }
+
+    /// Compares a clock with those of all other voters, which are ahead of it by these milliseconds.
+    #[must_use]
+    pub fn compare(&self, offsets: impl Iterator<Item = Option<i64>>) -> ClockSkew {
+        let exact = |offset| PeerOffset { offset_millis: bounded(offset), uncertain_millis: 0 };
+        self.evaluate(&offsets.map(|offset| offset.map(exact)).collect::<Vec<_>>())
+    }
+
+    /// Returns how far the log's time and a clock can be apart without a fault: the allowed difference, and a failover.
+    #[must_use]
+    pub const fn patience(&self) -> Span {
+        Span::from_millis(self.max_ahead.as_millis().saturating_add(FAILOVER.as_millis()))
     }
 
     /// Returns the latest time that an entry may carry. That is `now`, or the time of a majority if `now` is too far
@@ -105,19 +126,27 @@ impl ClockSkewPolicy {
         let known = others.iter().map(|other| other.map_or(0, |reading| reading.offset_millis));
         let mut offsets: Vec<i64> = std::iter::once(0).chain(known).collect();
         offsets.sort_unstable_by(|one, other| other.cmp(one));
-        ClockSkew { is_too_far_ahead: not_behind < quorum, offset_millis: -offsets[quorum - 1] }
+        let is_ahead = |reading: &&PeerOffset| reading.offset_millis - reading.uncertain_millis > allowed;
+        ClockSkew {
+            is_too_far_ahead: not_behind < quorum,
+            is_too_far_behind: others.iter().flatten().filter(is_ahead).count() >= quorum,
+            offset_millis: -offsets[quorum - 1],
+        }
     }
 }
 
 fn reading(clock: &PeerClock, now: Timestamp, moment: Instant) -> Option<PeerOffset> {
     let fresh = moment.saturating_duration_since(clock.read_at) <= STALE;
     let half = clock.round_trip.as_millis().div_ceil(2);
-    // Larger than any real difference, and small enough to avoid an overflow.
-    let bounded = |millis: i64| millis.clamp(-(1 << 60), 1 << 60);
     fresh.then(|| PeerOffset {
         offset_millis: bounded(clock.offset_millis(now, moment)),
         uncertain_millis: bounded(i64::try_from(half).unwrap_or(i64::MAX)),
     })
+}
+
+/// Limits an offset to more than any real difference, but little enough to avoid an overflow.
+fn bounded(millis: i64) -> i64 {
+    millis.clamp(-(1 << 60), 1 << 60)
 }
 
 #[cfg(test)]
@@ -168,8 +197,31 @@ mod tests {
             ("-5000 -6000 -7000~9000 0", false, 5_000, "of 5, the third is uncertain"),
             ("-28800000 -28800000 -28800000 -28800000", true, 28_800_000, "of 5, all others are behind"),
         ] {
-            let expected = ClockSkew { is_too_far_ahead: is_ahead, offset_millis };
-            assert_eq!(GUARD.evaluate(&readings(others)), expected, "{others:?}: {why}");
+            let skew = GUARD.evaluate(&readings(others));
+            assert_eq!(
+                (skew.is_too_far_ahead, skew.offset_millis),
+                (is_ahead, offset_millis),
+                "{others:?}: {why}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_clock_is_behind_when_a_quorum_is_ahead_of_it() {
+        for (others, is_behind, why) in [
+            ("", false, "a single voter"),
+            ("5000", false, "of 2, the other one is ahead"),
+            ("5000 7000", true, "both others are ahead"),
+            ("5000 0", false, "one agrees"),
+            ("5000 ?", false, "of 3, two disagree and one is down"),
+            ("5000 -5000", false, "it is the middle one"),
+            ("1000 1000", false, "exactly at the limit"),
+            ("1001 1001", true, "just above the limit"),
+            ("1200~300 1200", false, "a long round trip explains one"),
+            ("5000 5000 0 0", false, "of 5, 2 are ahead"),
+            ("5000 5000 5000 ?", true, "of 5, 3 are ahead"),
+        ] {
+            assert_eq!(GUARD.evaluate(&readings(others)).is_too_far_behind, is_behind, "{others:?}: {why}");
         }
     }
 
@@ -181,8 +233,11 @@ mod tests {
         let others = [Some(clock), Some(clock)];
         let at =
             |seconds, showing| GUARD.measure(now(showing), start + Duration::from_secs(seconds), &others);
-        assert_eq!(at(9, 9_000), ClockSkew { is_too_far_ahead: false, offset_millis: 0 });
-        assert_eq!(at(9, 29_000), ClockSkew { is_too_far_ahead: true, offset_millis: 20_000 });
+        assert_eq!(at(9, 9_000), ClockSkew::default());
+        assert_eq!(
+            at(9, 29_000),
+            ClockSkew { is_too_far_ahead: true, offset_millis: 20_000, ..ClockSkew::default() }
+        );
         assert_eq!(at(11, 29_000), ClockSkew::default());
     }
 

@@ -2,7 +2,6 @@
 //!
 //! The leader waits until all nodes have the new key. Until then, a node without it could not sign its webhooks.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +10,12 @@ use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::secret::{Secret, SecretText};
 use campanile_raft::runtime;
-use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
 use super::handle::LeaderHandle;
 use super::task::LeaderTask;
 use crate::clock::Clock;
+use crate::fitness::FitnessSource;
 use crate::secret_cipher::SecretCipher;
 
 /// Time between two checks. Keys change once a year.
@@ -26,25 +25,13 @@ const BATCH: usize = 100;
 /// No further secret joins a log entry whose texts have this many bytes.
 const BATCH_BYTES: usize = 48 * 1024;
 
-/// Returns true if all nodes have the key that encrypts.
-type CheckNodes = dyn Fn() -> BoxFuture<'static, bool> + Send + Sync;
-
-/// The keys of this node for secrets, and a check whether the other nodes have the first one.
-#[derive(Clone)]
-pub struct SecretKeys {
+/// The keys of this node for secrets.
+#[derive(Debug)]
+struct SecretKeys {
     cipher: SecretCipher,
-    are_shared: Arc<CheckNodes>,
 }
 
 impl SecretKeys {
-    /// Combines the keys with a function that returns true if all nodes have the key that encrypts.
-    pub fn new(
-        cipher: SecretCipher,
-        are_shared: impl Fn() -> BoxFuture<'static, bool> + Send + Sync + 'static,
-    ) -> Self {
-        Self { cipher, are_shared: Arc::new(are_shared) }
-    }
-
     /// Returns the next secrets to encrypt again. Leaves out those that this node cannot decrypt.
     fn outdated(&self, machine: &Machine) -> Vec<ReencryptedSecret> {
         let outdated = machine.secrets_after(None).filter(|(_, secret)| !self.cipher.is_current(secret));
@@ -80,31 +67,32 @@ impl SecretKeys {
     }
 }
 
-impl fmt::Debug for SecretKeys {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.cipher.fmt(out)
-    }
-}
-
 /// Encrypts secrets again while this node leads.
 #[derive(Debug)]
 pub(super) struct SecretReencryption<O> {
     leader_handle: O,
     clock: Clock,
     keys: SecretKeys,
+    fitness: FitnessSource,
 }
 
 impl<O: LeaderHandle> SecretReencryption<O> {
     /// Creates the task for one term as leader.
-    pub(super) const fn new(leader_handle: O, clock: Clock, keys: SecretKeys) -> Self {
-        Self { leader_handle, clock, keys }
+    pub(super) const fn new(
+        leader_handle: O,
+        clock: Clock,
+        cipher: SecretCipher,
+        fitness: FitnessSource,
+    ) -> Self {
+        Self { leader_handle, clock, keys: SecretKeys { cipher }, fitness }
     }
 }
 
 impl<O: LeaderHandle> LeaderTask for SecretReencryption<O> {
     async fn step(&mut self) {
         let secrets = self.keys.outdated(&self.leader_handle.state());
-        if !secrets.is_empty() && (self.keys.are_shared)().await {
+        let is_shared = |key: &str| self.fitness.get().all_have_key(key);
+        if !secrets.is_empty() && self.keys.cipher.key_id().is_some_and(is_shared) {
             let count = secrets.len();
             let body = Operation::ReencryptSecrets(ReencryptSecrets { secrets });
             let reply = self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await;
@@ -123,7 +111,6 @@ mod tests {
     use campanile_core::command::{Command, Precondition, PutSecret, RequestMeta};
     use campanile_core::id::{Epoch, LogIndex};
     use campanile_core::time::{Span, Timestamp};
-    use futures_util::FutureExt;
 
     use super::*;
     use crate::config::EncryptionKey;
@@ -132,7 +119,7 @@ mod tests {
     const NEW: EncryptionKey = EncryptionKey([2; 32]);
 
     fn keys(keys: &[EncryptionKey]) -> SecretKeys {
-        SecretKeys::new(SecretCipher::new(keys), || async { true }.boxed())
+        SecretKeys { cipher: SecretCipher::new(keys) }
     }
 
     fn apply(machine: &mut Machine, body: Operation) {

@@ -1,10 +1,11 @@
-//! Asks the other nodes for what only they know: their free disk space, their keys for secrets, and their leader.
+//! Asks the other nodes for what only they know: their free disk space, their keys for secrets, their leader, and
+//! whether they are fit.
 //!
 //! ```text
 //! request:  [0x4e] [frame with a JSON head: null]
 //! response: [frame with a JSON head: the report]
 //! ```
-//! See `peer::request` for the frames.
+//! See `peer::request` for the frames. A release ignores the fields that it does not know.
 
 use bytes::Bytes;
 use campanile_core::id::NodeId;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{FrameType, forward_frame, request};
 use crate::cluster_handle::ClusterHandle;
+use crate::fitness::{SharedSettings, Statement, Unfit, Verdict};
 
 /// What a node reports about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,31 @@ pub(crate) struct NodeReport {
     /// True if it is the preferred leader, and able to lead.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) wants_to_lead: bool,
+    /// Whether it is fit. `None` from the releases with the format versions 4 and 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fitness: Option<FitnessReport>,
+}
+
+/// The verdict of a node about itself, and its settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FitnessReport {
+    /// Why it is not fit.
+    pub(crate) unfit: Option<Unfit>,
+    /// The hashes of the settings that must be the same on all nodes.
+    pub(crate) settings: SharedSettings,
+}
+
+impl NodeReport {
+    fn statement(&self) -> Statement {
+        let fitness = self.fitness.as_ref();
+        Statement {
+            verdict: fitness.map(|report| report.unfit.clone().map_or(Verdict::Fit, Verdict::Unfit)),
+            secret_keys: self.secret_keys.clone(),
+            settings: fitness.map(|report| report.settings.clone()).unwrap_or_default(),
+            free_disk: self.free_disk,
+        }
+    }
 }
 
 /// What only the leader knows.
@@ -42,11 +69,17 @@ pub(crate) struct LeaderReport {
     pub(crate) obstacle: Option<String>,
 }
 
-/// Returns the reports of all other nodes. `None` for those that do not respond within a second.
+/// Returns the reports of all other nodes. `None` for those that do not respond within a second. Afterwards
+/// [`ClusterHandle::fitness`] includes them.
 pub(crate) async fn collect(cluster: &dyn ClusterHandle) -> Vec<(NodeId, Option<NodeReport>)> {
     let responses =
         request::ask_others(cluster, &request::encode(FrameType::NodeReport, &())).await.into_iter();
-    responses.map(|(node, response)| (node, response.as_ref().and_then(decode_response))).collect()
+    let reports: Vec<_> =
+        responses.map(|(node, response)| (node, response.as_ref().and_then(decode_response))).collect();
+    for (node, report) in &reports {
+        cluster.record_statement(*node, report.as_ref().map(NodeReport::statement));
+    }
+    reports
 }
 
 /// Responds to a request with the report of this node. Returns `None` for other frames.
@@ -62,6 +95,7 @@ fn decode_response(frame: &Bytes) -> Option<NodeReport> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fitness::Cause;
 
     #[test]
     fn the_encoding_of_requests_and_responses_is_stable() {
@@ -77,5 +111,24 @@ mod tests {
         assert_eq!(decode_response(&response), Some(report));
         let later = forward_frame::encode(&serde_json::json!({"other": 1}), &Bytes::new());
         assert_eq!(decode_response(&later), Some(NodeReport::default()));
+    }
+
+    #[test]
+    fn the_encoding_of_the_fitness_is_stable_and_open_to_new_causes() {
+        let unfit = Unfit { cause: Cause::SecretsKey, unreadable_secrets: 2, detail: "why".into() };
+        let settings = SharedSettings::of([("smtp.port", serde_json::json!(25))]);
+        let fitness = Some(FitnessReport { unfit: Some(unfit), settings });
+        let head =
+            serde_json::to_string(&NodeReport { fitness, ..NodeReport::default() }).expect("it is JSON");
+        assert_eq!(
+            head,
+            r#"{"free_disk":null,"secret_keys":[],"fitness":{"unfit":{"cause":"secrets_key","unreadable_secrets":2,"detail":"why"},"settings":{"smtp.port":"7305513a"}}}"#
+        );
+        let verdict =
+            |head: &str| serde_json::from_str::<NodeReport>(head).expect("a report").statement().verdict;
+        let later = verdict(&head.replace("secrets_key", "gremlins"));
+        assert!(matches!(later, Some(Verdict::Unfit(Unfit { cause: Cause::Other, .. }))), "{later:?}");
+        assert_eq!(verdict(r#"{"fitness":{}}"#), Some(Verdict::Fit));
+        assert_eq!(verdict(r#"{"free_disk":7,"secret_keys":[]}"#), None, "a released node");
     }
 }

@@ -246,6 +246,7 @@ fn setting(
         },
         disk: DiskGuard::of_directory(&config.data_dir, config.watchdog.min_free_disk),
         secrets: SecretCipher::new(&config.secrets.keys),
+        shared_settings: config.shared_settings(),
     })
 }
 

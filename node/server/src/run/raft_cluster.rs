@@ -16,10 +16,12 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::clock_skew::ClockSkewMonitor;
+use super::fitness_view::FitnessView;
 use crate::clock::skew::ClockJump;
 use crate::cluster_handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan, detached,
 };
+use crate::fitness::{Fitness, Statement};
 use crate::service::restore::WriteGate;
 use campanile_api::cluster::{Node, NodeProblem};
 use campanile_api::time::Rfc3339;
@@ -33,6 +35,7 @@ pub(super) struct RaftCluster {
     consensus: Consensus,
     proposer: watch::Receiver<Option<Proposer>>,
     clocks: ClockSkewMonitor,
+    fitness: FitnessView,
     writes: WriteGate,
     api_certificate: Option<Arc<CertificateStore>>,
     is_preferred_leader: bool,
@@ -43,10 +46,21 @@ impl RaftCluster {
         name: String,
         consensus: Consensus,
         clocks: ClockSkewMonitor,
+        own: Statement,
         writes: WriteGate,
     ) -> Self {
-        let proposer = consensus.proposer();
-        Self { name, consensus, proposer, clocks, writes, api_certificate: None, is_preferred_leader: false }
+        let (proposer, fitness) =
+            (consensus.proposer(), FitnessView::new(consensus.clone(), clocks.clone(), own));
+        Self {
+            name,
+            consensus,
+            proposer,
+            clocks,
+            fitness,
+            writes,
+            api_certificate: None,
+            is_preferred_leader: false,
+        }
     }
 
     /// Lets this node ask for the leadership.
@@ -68,21 +82,13 @@ impl RaftCluster {
         (self.consensus.leader().map(|(node, _)| node), self.consensus.machine().epoch().0, self.is_leader())
     }
 
-    /// Returns a voter whose clock is more than `max_ahead` behind this one. Its time is right if this node is ahead of
-    /// a majority.
-    pub(super) fn successor(&self, max_ahead: Span) -> Option<NodeId> {
-        let allowed = i64::try_from(max_ahead.as_millis()).unwrap_or(i64::MAX);
-        let is_right = |member: &Member| member.clock_offset_millis.is_some_and(|offset| offset < -allowed);
-        self.consensus.status().successor(is_right)
-    }
-
-    /// Transfers the leadership to such a voter. Returns once the transfer has started.
-    pub(super) async fn step_down_to_synced(&self, max_ahead: Span) -> Result<NodeId, MembershipChangeError> {
-        let no_voter =
-            || MembershipChangeError::Refused("no other reachable voter has a different time".into());
-        let to = self.successor(max_ahead).ok_or_else(no_voter)?;
-        self.consensus.transfer(to).await.map_err(change_failure)?;
-        Ok(to)
+    /// Returns the voter that lags least, of the fittest ones that answer.
+    fn successor(&self) -> Option<NodeId> {
+        let (status, fitness) = (self.consensus.status(), self.fitness());
+        let order = |member: &Member| fitness.order_of_succession(member.node);
+        let mut members: Vec<&Member> = status.members.iter().collect();
+        members.sort_by_key(|member| order(member));
+        members.into_iter().find_map(|best| status.successor(|member| order(member) == order(best)))
     }
 }
 
@@ -195,7 +201,7 @@ impl ClusterHandle for RaftCluster {
             tzdb_version: member.tzdb_version.as_deref().map(str::to_owned),
             max_format_version: member.max_format_version.map(|level| level.0),
             certificate_expires_at: Rfc3339::known(member.certificate_expires_at),
-            free_disk_bytes: None,
+            ..Node::default()
         };
         ClusterStatus {
             unsound_snapshot: self.consensus.unsound_snapshot(),
@@ -236,8 +242,16 @@ impl ClusterHandle for RaftCluster {
         .boxed()
     }
 
-    fn obstacle(&self) -> Option<String> {
-        self.clocks.obstacle(&self.consensus.status())
+    fn fitness(&self) -> Arc<Fitness> {
+        self.fitness.get()
+    }
+
+    fn record_statement(&self, node: NodeId, statement: Option<Statement>) {
+        self.fitness.record(node, statement);
+    }
+
+    fn overdue_ticks(&self) -> Option<String> {
+        self.clocks.overdue_ticks().filter(|_| self.is_leader() && self.consensus.status().is_current())
     }
 
     fn is_preferred_leader(&self) -> bool {
@@ -247,7 +261,7 @@ impl ClusterHandle for RaftCluster {
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), MembershipChangeError>> {
         async move {
             let no_voter = || MembershipChangeError::Refused("there is no other reachable voter".into());
-            let to = to.or_else(|| self.consensus.status().successor(|_| true)).ok_or_else(no_voter)?;
+            let to = to.or_else(|| self.successor()).ok_or_else(no_voter)?;
             self.consensus.transfer(to).await.map_err(change_failure)
         }
         .boxed()

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use campanile_raft::{ClusterStatus, Consensus, REMOVED};
 
-/// Number of committed entries that a node may lag behind. Beyond it, reads return old data.
-const MAX_APPLY_LAG: u64 = 10_000;
+use crate::http::ReadyFor;
+use crate::service::Service;
 
 /// Set when the node begins to stop.
 #[derive(Debug, Clone, Default)]
@@ -22,8 +22,13 @@ impl ShutdownFlag {
     }
 }
 
-/// Returns every reason why the node cannot answer clients. Empty if it can.
-pub(super) fn reasons(consensus: &Consensus, stopping: &ShutdownFlag) -> Vec<String> {
+/// Returns every reason why the node is not ready for a purpose. Empty if it is.
+pub(super) fn reasons(
+    consensus: &Consensus,
+    service: &Service,
+    stopping: &ShutdownFlag,
+    purpose: ReadyFor,
+) -> Vec<String> {
     if consensus.is_removed() {
         return vec![REMOVED.to_owned()];
     }
@@ -41,9 +46,16 @@ pub(super) fn reasons(consensus: &Consensus, stopping: &ShutdownFlag) -> Vec<Str
     if status.watchdogs.disk_hangs_now {
         reasons.push("the disk hangs: a write to the log has not completed".to_owned());
     }
-    let behind = status.committed.0.saturating_sub(status.applied.0);
-    if behind > MAX_APPLY_LAG {
-        reasons.push(format!("{behind} committed entries are not applied yet"));
+    let fitness = service.cluster_handle().fitness();
+    let unfit = match purpose {
+        ReadyFor::Everything => fitness.own.unfit(),
+        ReadyFor::Clients => fitness.unfit_for_clients(),
+    };
+    reasons.extend(unfit.map(|unfit| format!("this node is not fit: {}", unfit.detail)));
+    if purpose == ReadyFor::Everything {
+        reasons.extend(
+            service.cluster_handle().overdue_ticks().into_iter().chain(service.disk_guard().reason()),
+        );
     }
     reasons
 }

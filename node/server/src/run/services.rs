@@ -1,4 +1,4 @@
-//! The services of a running node: the API, the leader's tasks, the dispatcher and the clock monitor.
+//! The services of a running node: the API, the leader's tasks, the dispatcher and the monitors.
 //!
 //! ```text
 //!   serve        ports, signals, exit codes ─┐
@@ -34,9 +34,10 @@ use crate::cluster_handle::ClusterHandle;
 use crate::disk_guard::DiskGuard;
 use crate::dispatch::{self, DispatchContext, DispatchLimiter, DispatchLimits, webhook};
 use crate::egress::EgressPolicy;
+use crate::fitness::{FitnessSource, SharedSettings, Statement};
 use crate::history::HistoryStore;
 use crate::http::{self, App, AppState, BackupServices};
-use crate::leader::{self, LeaderContext, Retention, SecretKeys, Shutdown, WorkerFinder};
+use crate::leader::{self, LeaderContext, Retention, Shutdown, WorkerFinder};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
@@ -89,6 +90,8 @@ pub struct NodeDependencies {
     pub disk: DiskGuard,
     /// Encrypts secrets.
     pub secrets: SecretCipher,
+    /// The settings that must be the same on all nodes.
+    pub shared_settings: SharedSettings,
 }
 
 /// The services of a running node. Dropping this does not stop them: call [`NodeServices::stop`] or end the process.
@@ -103,6 +106,7 @@ pub struct NodeServices {
     dispatch: JoinHandle<()>,
     watch: JoinHandle<()>,
     disk: JoinHandle<()>,
+    fitness: JoinHandle<()>,
 }
 
 impl NodeServices {
@@ -118,10 +122,20 @@ impl NodeServices {
         let (metrics, stopping, stop) = (Metrics::new(), ShutdownFlag::default(), Shutdown::default());
         let clocks = ClockSkewMonitor::new(clock, guard, consensus.clone());
         let writes = setting.keeping.as_ref().map(|keeping| keeping.restores.writes().clone());
-        let cluster =
-            RaftCluster::new(setting.cluster, consensus.clone(), clocks.clone(), writes.unwrap_or_default())
-                .with_api_certificate(setting.api_certificate)
-                .with_preferred_leader(setting.is_preferred_leader == Some(true));
+        let own = Statement {
+            secret_keys: setting.secrets.key_ids().map(str::to_owned).collect(),
+            settings: setting.shared_settings,
+            ..Statement::default()
+        };
+        let cluster = RaftCluster::new(
+            setting.cluster,
+            consensus.clone(),
+            clocks.clone(),
+            own,
+            writes.unwrap_or_default(),
+        )
+        .with_api_certificate(setting.api_certificate)
+        .with_preferred_leader(setting.is_preferred_leader == Some(true));
         let cluster = Arc::new(cluster);
         let service = service(clock, plan, setting.timer_limits, records.clone(), Arc::clone(&cluster));
         let service = Arc::new(
@@ -147,7 +161,7 @@ impl NodeServices {
             caught_up_at: OnceLock::new(),
         });
         let app = Arc::new(AppState {
-            service,
+            service: Arc::clone(&service),
             authenticator: setting.gate,
             sign_in: setting.sign_in,
             metrics: Arc::new(move |format| Arc::clone(&gauges).text(format).boxed()),
@@ -156,15 +170,8 @@ impl NodeServices {
                 Arc::new(move || dispatch::hosts::hosts(&limiter, &consensus.machine(), clock.now()))
             },
             not_ready: {
-                let (consensus, clocks, stopping) = (consensus.clone(), clocks.clone(), stopping.clone());
-                let disk = setting.disk.clone();
-                Arc::new(move |purpose| {
-                    let mut reasons = readiness::reasons(&consensus, &stopping);
-                    if purpose == http::ReadyFor::Everything && !consensus.is_removed() {
-                        reasons.extend(clocks.obstacle(&consensus.status()).into_iter().chain(disk.reason()));
-                    }
-                    reasons
-                })
+                let (consensus, stopping) = (consensus.clone(), stopping.clone());
+                Arc::new(move |purpose| readiness::reasons(&consensus, &service, &stopping, purpose))
             },
             observer: Some({
                 let metrics = Arc::clone(&metrics);
@@ -180,24 +187,34 @@ impl NodeServices {
             let service = Arc::clone(&service);
             async move { service.find_workers(&query).await }.boxed()
         });
-        let secrets = setting.secrets.key_id().is_some().then(|| {
-            let service = Arc::clone(&app.service);
-            SecretKeys::new(setting.secrets.clone(), move || {
-                let service = Arc::clone(&service);
-                async move { service.is_secret_key_shared().await }.boxed()
-            })
+        let secrets = Some(setting.secrets).filter(|cipher| cipher.key_id().is_some());
+        let fitness = FitnessSource::new({
+            let cluster = Arc::clone(&cluster);
+            move || cluster.fitness()
         });
         let (notifier, workers, disk) = (setting.notifier, Some(workers), setting.disk);
-        let duties =
-            LeaderContext { clock, plan, records, retention, metrics, notifier, workers, disk, secrets };
+        let duties = LeaderContext {
+            clock,
+            plan,
+            records,
+            retention,
+            metrics,
+            notifier,
+            workers,
+            disk,
+            secrets,
+            fitness,
+        };
         let leader = leader::run_while_leader(consensus.proposer(), duties, stop.clone());
         let leader = runtime::spawn(essential("the leader task", &stop.stop, leader));
         let dispatch = dispatch::run(tools.clone(), stop.drain.clone(), stop.stop.clone());
         let dispatch = runtime::spawn(essential("the dispatcher", &stop.stop, dispatch));
-        let watch = clocks.watch(Arc::clone(&cluster), stop.stop.clone());
+        let watch = clocks.watch(stop.stop.clone());
         let watch = runtime::spawn(essential("the clock monitor", &stop.stop, watch));
         let disk = Arc::clone(&app.service).watch_disk(stop.stop.clone());
         let disk = runtime::spawn(essential("the disk monitor", &stop.stop, disk));
+        let fitness = Arc::clone(&app.service).watch_fitness(stop.stop.clone());
+        let fitness = runtime::spawn(essential("the fitness monitor", &stop.stop, fitness));
         if setting.is_preferred_leader == Some(false) {
             let transfers = stop
                 .stop
@@ -205,7 +222,7 @@ impl NodeServices {
                 .run_until_cancelled_owned(Arc::clone(&app.service).serve_preferred_leader());
             runtime::spawn(essential("the transfer to the preferred leader", &stop.stop, transfers));
         }
-        Self { consensus, cluster, app, tools, stopping, stop, leader, dispatch, watch, disk }
+        Self { consensus, cluster, app, tools, stopping, stop, leader, dispatch, watch, disk, fitness }
     }
 
     /// Returns the state of the HTTP API.
@@ -267,7 +284,7 @@ impl NodeServices {
     pub(super) async fn stop_tasks(self) -> Consensus {
         self.stop.stop.cancel();
         // A panic in one of the tasks is already logged. Continue to stop.
-        let _ = tokio::join!(self.leader, self.dispatch, self.watch, self.disk);
+        let _ = tokio::join!(self.leader, self.dispatch, self.watch, self.disk, self.fitness);
         self.consensus
     }
 

@@ -16,8 +16,9 @@ use super::audit::{ACCEPT_CLOCK, REMOVE_NODE, TRANSFER_LEADERSHIP};
 use super::write::{Caller, WriteError, rejection_error};
 use super::{Service, cluster_warnings};
 use crate::cluster_handle::{ClusterStatus, MembershipChangeError, detached};
-use crate::peer::node_report::{self, LeaderReport, NodeReport};
-use campanile_api::cluster::{AcceptClockRequest, Cluster, LedgerHead, TransferLeadershipRequest};
+use crate::fitness::{self, Fitness};
+use crate::peer::node_report::{self, FitnessReport, LeaderReport, NodeReport};
+use campanile_api::cluster::{AcceptClockRequest, Cluster, LedgerHead, TransferLeadershipRequest, UnfitNode};
 use campanile_api::ledger::hex;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
@@ -31,7 +32,13 @@ impl Service {
     pub(crate) fn node_report(&self) -> NodeReport {
         let secret_keys = self.secret_cipher.key_ids().map(str::to_owned).collect();
         let (cluster, status) = (self.cluster_handle(), self.cluster_handle().status());
-        let obstacle = || cluster.obstacle().or_else(|| self.disk.reason());
+        let fitness = cluster.fitness();
+        let unfit = fitness.own.unfit();
+        let obstacle = || {
+            let stops_jobs = unfit.filter(|unfit| unfit.cause.stops_jobs()).map(|unfit| unfit.detail.clone());
+            stops_jobs.or_else(|| cluster.overdue_ticks()).or_else(|| self.disk.reason())
+        };
+        let settings = fitness.own.statement.as_ref().map(|own| own.settings.clone()).unwrap_or_default();
         let followers = status.nodes.iter().filter(|node| node.is_up()).map(|node| node.id).collect();
         let has_space =
             || self.disk.own_free().zip(self.disk.limit()).is_none_or(|(free, limit)| free >= limit);
@@ -44,7 +51,9 @@ impl Service {
             wants_to_lead: cluster.is_preferred_leader()
                 && !self.stopping.is_cancelled()
                 && has_space()
+                && unfit.is_none()
                 && obstacle().is_none(),
+            fitness: Some(FitnessReport { unfit: unfit.cloned(), settings }),
         }
     }
 
@@ -57,9 +66,11 @@ impl Service {
         let reports: BTreeMap<u64, NodeReport> =
             others.chain([(status.node.0, self.node_report())]).collect();
         let (progress, now) = (add_reports(&mut status, &reports), self.now());
+        let fitness = cluster.fitness();
+        let mut warnings = add_fitness(&mut status, &fitness);
         let (tolerates_failures, summary) = summary::of(&status.nodes, &progress);
-        let mut warnings = cluster_warnings::of(&status, machine.clock(), now);
-        warnings.extend(self.secret_warnings(machine));
+        warnings.extend(cluster_warnings::of(&status, now));
+        warnings.extend(self.secret_warnings(machine, &fitness));
         warnings.extend(super::namespace_check::open_queues(machine, now));
         let (ledger, head) = (self.history_store().ledger(), self.history_store().ledger().head());
         Cluster {
@@ -146,7 +157,10 @@ impl Service {
     /// Fails while the leader's clock is too far ahead of the log's time. Writes would get the old time.
     pub(super) fn refuse_jump(&self) -> Result<(), Problem> {
         match self.cluster_handle().jump() {
-            Some(jump) => Err(Problem::new(Code::NotReady, cluster_warnings::clock_jump(&jump))),
+            Some(jump) => Err(Problem::new(
+                Code::NotReady,
+                format!("the leader is not fit: {}", fitness::clock_jump(&jump)),
+            )),
             None => Ok(()),
         }
     }
@@ -182,6 +196,24 @@ fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) 
     let leads = |leader: &u64| reports.get(leader).is_none_or(|report| report.leader == Some(*leader));
     let mut named = reports.values().filter_map(|report| report.leader);
     named.find(leads).map_or(Progress::NoLeader, Progress::CommitsElsewhere)
+}
+
+/// Adds to each node why it is not fit and in which settings it differs. Returns the same as warnings.
+fn add_fitness(status: &mut ClusterStatus, fitness: &Fitness) -> Vec<String> {
+    let (mut warnings, differences) = (Vec::new(), fitness.differences());
+    for node in &mut status.nodes {
+        let id = NodeId(node.id);
+        let unfit = fitness.of(id).and_then(|it| it.unfit()).filter(|_| node.reachable != Some(false));
+        warnings.extend(unfit.map(|unfit| format!("node {id} is not fit: {}", unfit.detail)));
+        node.unfit = unfit.map(|unfit| UnfitNode::new(unfit.cause.as_str(), &unfit.detail));
+        let own = differences.iter().filter(|difference| difference.nodes.contains(&id));
+        node.differing_settings = own.flat_map(|difference| difference.settings.clone()).collect();
+    }
+    // A node that joins is not among the members that it knows.
+    let joining = fitness.own.unfit().filter(|_| status.nodes.iter().all(|node| node.id != status.node.0));
+    warnings.extend(joining.map(|unfit| format!("node {} is not fit: {}", status.node, unfit.detail)));
+    warnings.extend(differences.iter().map(ToString::to_string));
+    warnings
 }
 
 fn failure(failure: MembershipChangeError) -> WriteError {

@@ -3,8 +3,8 @@
 
 use campanile_core::time::{Span, Timestamp};
 
-use crate::clock::skew::{ClockJump, ClockSkew};
 use crate::cluster_handle::ClusterStatus;
+use crate::fitness::Cause;
 use campanile_api::cluster::Node;
 use campanile_api::time::Rfc3339;
 
@@ -12,33 +12,16 @@ const DAY: Span = Span::from_secs(24 * 60 * 60);
 /// How long before its end a certificate causes a warning.
 const EXPIRES_SOON: Span = Span::from_secs(30 * 24 * 60 * 60);
 
-/// Returns all warnings from the view of this node. `log` is the log's time, `now` this node's clock.
-pub(crate) fn of(status: &ClusterStatus, log: Timestamp, now: Timestamp) -> Vec<String> {
-    let max = status.max_clock_ahead;
-    let own = own_clock_ahead(status.clock_skew, max).or_else(|| own_clock_behind(status.clock_skew, max));
-    // If this node's clock is wrong, it cannot be used to check the others.
-    let others = status.nodes.iter().filter(|_| own.is_none()).filter_map(|node| clock_of(node, max));
-    let mut warnings: Vec<String> = others.collect();
-    warnings.extend(status.jump.filter(|_| !status.clock_skew.is_too_far_ahead).as_ref().map(clock_jump));
-    warnings.extend(log_ahead(log, now, max));
+/// Returns the warnings from the view of this node, apart from those about its fitness. `now` is its clock.
+pub(super) fn of(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
+    let mut warnings = different_clocks(status);
     warnings.extend(status.nodes.iter().filter_map(wrong_data));
     warnings.extend(status.unsound_snapshot.as_deref().map(unsound_snapshot));
     warnings.extend(too_far(status));
     warnings.extend(mixed_tz(status));
     warnings.extend(old_tz(status, now));
     warnings.extend(certificates(status, now));
-    own.into_iter().chain(warnings).collect()
-}
-
-/// Warns if this node's clock is ahead of a majority of clocks.
-pub(crate) fn own_clock_ahead(skew: ClockSkew, max: Span) -> Option<String> {
-    skew.is_too_far_ahead.then(|| {
-        format!(
-            "the clock of this node is {} ahead of a majority of clocks, more than cluster.max_clock_ahead ({max}): it \
-             decides nothing while it leads; check NTP on this node",
-            millis(skew.offset_millis)
-        )
-    })
+    warnings
 }
 
 fn unsound_snapshot(why: &str) -> String {
@@ -47,45 +30,21 @@ fn unsound_snapshot(why: &str) -> String {
     )
 }
 
-/// Describes a clock of this node that would move the log's time too far ahead.
-pub(crate) fn clock_jump(jump: &ClockJump) -> String {
-    let ClockJump { now, log, max } = *jump;
-    format!(
-        "the clock of this node shows {}, but the log's time is {}, more than cluster.max_clock_jump \
-         ({max}) earlier: this node runs no jobs; correct the clock, or, if it is right, run `campanile cluster accept-clock`",
-        Rfc3339(now),
-        Rfc3339(log)
-    )
-}
-
-fn own_clock_behind(skew: ClockSkew, max: Span) -> Option<String> {
-    (millis(skew.offset_millis) > max && skew.offset_millis < 0).then(|| {
-        format!(
-            "the clock of this node is {} behind a majority of clocks: while it leads, jobs run late by that time; \
-             check NTP on this node",
-            millis(skew.offset_millis)
-        )
-    })
+/// Warns of clocks that differ from this one, although no majority shows which of the two is wrong.
+fn different_clocks(status: &ClusterStatus) -> Vec<String> {
+    let is_wrong = |node: &Node| node.unfit.as_ref().is_some_and(|unfit| unfit.kind == Cause::Clock.as_str());
+    if status.nodes.iter().any(|node| node.id == status.node.0 && is_wrong(node)) {
+        return Vec::new();
+    }
+    let others = status.nodes.iter().filter(|node| !is_wrong(node));
+    others.filter_map(|node| clock_of(node, status.max_clock_ahead)).collect()
 }
 
 fn clock_of(node: &Node, max: Span) -> Option<String> {
     let offset = node.clock_offset_ms.filter(|offset| millis(*offset) > max)?;
     let side = if offset > 0 { "ahead of" } else { "behind" };
     let (id, offset) = (node.id, millis(offset));
-    Some(format!("the clock of node {id} is {offset} {side} the clock of this node; check NTP on node {id}"))
-}
-
-/// Warns if the log's time is later than `now`.
-pub(crate) fn log_ahead(log: Timestamp, now: Timestamp, max: Span) -> Option<String> {
-    let ahead = log.since(now);
-    (ahead > max).then(|| {
-        format!(
-            "the log's time is {ahead} ahead of the clock of this node and never goes back, so no jobs run \
-             before {}; correct the clock, or, if it is right and you cannot wait, start a new cluster from a backup with \
-             `campanile restore --definitions-only`",
-            Rfc3339(log)
-        )
-    })
+    Some(format!("the clock of node {id} is {offset} {side} the clock of this node; check NTP on both"))
 }
 
 fn wrong_data(node: &Node) -> Option<String> {
@@ -174,6 +133,7 @@ fn millis(offset: i64) -> Span {
 
 #[cfg(test)]
 mod tests {
+    use campanile_api::cluster::UnfitNode;
     use campanile_core::id::{LogIndex, NodeId};
 
     use super::*;
@@ -195,19 +155,18 @@ mod tests {
             term: 1,
             last_log: LogIndex(1),
             nodes: (1..).zip(nodes).map(node).collect(),
-            clock_skew: ClockSkew::default(),
             max_clock_ahead: Span::from_secs(1),
             ..ClusterStatus::default()
         }
     }
 
-    fn starts(status: &ClusterStatus, log: Timestamp) -> Vec<String> {
-        of(status, log, NOW).into_iter().map(|text| text.chars().take(52).collect()).collect()
+    fn starts(status: &ClusterStatus) -> Vec<String> {
+        of(status, NOW).into_iter().map(|text| text.chars().take(52).collect()).collect()
     }
 
     #[test]
     fn a_healthy_cluster_has_no_warnings() {
-        assert_eq!(starts(&status(&[(0, "2026a"), (-1_000, "2026a"), (1_000, "2026a")]), NOW), [""; 0]);
+        assert_eq!(starts(&status(&[(0, "2026a"), (-1_000, "2026a"), (1_000, "2026a")])), [""; 0]);
     }
 
     #[test]
@@ -225,7 +184,7 @@ mod tests {
             )
         };
         assert_eq!(
-            of(&status, NOW, NOW),
+            of(&status, NOW),
             [
                 format!("the certificate of node 2 expires in 12 days (1970-01-13): {}", renew(2)),
                 format!("the certificate of node 3 expires in 1 day (1970-01-02): {}", renew(3)),
@@ -235,7 +194,7 @@ mod tests {
         status.nodes.truncate(1);
         status.api_certificate_expires_at = Some(NOW + Span::from_secs(3_600));
         assert_eq!(
-            of(&status, NOW, NOW),
+            of(&status, NOW),
             [
                 "the certificate of the API of node 1 expires within a day: replace its files; no restart is needed"
             ]
@@ -246,36 +205,18 @@ mod tests {
     /// only a warning.
     #[test]
     fn each_warning_is_one_sentence() {
-        let mixed = status(&[(0, "2026a"), (86_400_000, "2025b"), (-1_001, "2026a")]);
+        let mut mixed = status(&[(0, "2026a"), (86_400_000, "2025b"), (-1_001, "2026a")]);
         assert_eq!(
-            starts(&mixed, NOW + Span::from_secs(90)),
+            starts(&mixed),
             [
                 "the clock of node 2 is 1d ahead of the clock of this",
                 "the clock of node 3 is 1s1ms behind the clock of thi",
-                "the log's time is 1m30s ahead of the clock of this n",
                 "the nodes have different tz data (node 1: 2026a, nod",
             ]
         );
-        let jump = ClockJump { now: NOW, log: NOW - Span::from_secs(900), max: Span::from_secs(600) };
-        assert_eq!(
-            of(&ClusterStatus { jump: Some(jump), ..status(&[]) }, NOW, NOW),
-            [
-                "the clock of this node shows 1970-01-01T00:16:40Z, but the log's time is 1970-01-01T00:01:40Z, more \
-              than cluster.max_clock_jump (10m) earlier: this node runs no jobs; correct the clock, or, if it is right, \
-              run `campanile cluster accept-clock`"
-            ]
-        );
-        let own = |is_ahead, offset_millis| ClusterStatus {
-            clock_skew: ClockSkew { is_too_far_ahead: is_ahead, offset_millis },
-            ..status(&[(0, "2026a"), (-28_800_000, "2026a"), (-28_800_000, "2026a")])
-        };
-        assert_eq!(
-            starts(&own(true, 28_800_000), NOW),
-            ["the clock of this node is 8h ahead of a majority of "]
-        );
-        assert_eq!(
-            starts(&own(false, -5_000), NOW),
-            ["the clock of this node is 5s behind a majority of cl"]
-        );
+        for (wrong, left) in [(1, 2), (0, 1)] {
+            mixed.nodes[wrong].unfit = Some(UnfitNode::new("clock", ""));
+            assert_eq!(starts(&mixed).len(), left, "a clock that is known to be wrong has its own warning");
+        }
     }
 }

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Service;
 use crate::disk_guard::DiskGuard;
+use crate::fitness::NodeFitness;
 use crate::peer::node_report;
 
 /// Time between two measurements.
@@ -90,7 +91,12 @@ impl DiskWatcher {
 
     /// Transfers the leadership to the voter with the most space, if that is enough.
     async fn transfer_leadership(&mut self, limit: u64) {
-        let best = self.others.iter().copied().max_by_key(|(_, free)| *free);
+        let fitness = self.service.cluster.fitness();
+        let able = self
+            .others
+            .iter()
+            .filter(|(node, _)| !fitness.of(*node).is_some_and(NodeFitness::would_stop_jobs));
+        let best = able.copied().max_by_key(|(_, free)| *free);
         let Some((to, free)) = best.filter(|(_, free)| *free >= limit.saturating_add(limit / 10)) else {
             return;
         };

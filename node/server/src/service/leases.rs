@@ -50,7 +50,8 @@ impl Service {
     ///
     /// # Errors
     /// `rate_limited` if too many requests wait on this node; `no_quorum` without a majority; `unknown_outcome` if
-    /// leases may have been granted. A repeated request with the same key then gets the same leases.
+    /// leases may have been granted. A repeated request with the same key then gets the same leases. `not_ready` if this
+    /// node lacks a key for secrets.
     pub async fn lease(
         self: &Arc<Self>,
         caller: &Caller,
@@ -61,6 +62,7 @@ impl Service {
         if order.max == 0 {
             return Ok(Vec::new());
         }
+        self.refuse_without_key()?;
         let until = Instant::now() + Duration::from_millis(order.wait.0.as_millis());
         let take = self.take_of(caller, queue, order, options);
         let place = self.lease_waiters.enter(&self.line_of(&take)).ok_or_else(too_many_waiters)?;
@@ -179,6 +181,7 @@ impl Service {
         if self.available_in(take) != Some(Duration::ZERO) {
             return Ok(Vec::new());
         }
+        self.refuse_without_key()?;
         match self.lease_commands.take(take.clone(), deadline).await {
             Ok(Ok(leased)) => Ok(leased),
             Ok(Err(rejection)) => Err(rejection_error(rejection)),

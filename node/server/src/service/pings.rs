@@ -96,6 +96,7 @@ impl Service {
                     return Ok(name);
                 }
             }
+            self.refuse_without_key()?;
         }
         Err(Problem::not_found(
             "no schedule has this ping URL: get it with `campanile schedule ping-url NAME`",

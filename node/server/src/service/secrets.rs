@@ -7,14 +7,15 @@ use campanile_core::definition::{Definition, Target};
 use campanile_core::format::FormatVersion;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::secret::{Secret as StoredSecret, SecretText};
+use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 
 use super::Service;
 use super::named_resource::{WrittenResource, referencing_schedules};
 use super::write::{Caller, WriteError};
+use crate::fitness::Fitness;
 use crate::history::NamespaceFilter;
-use crate::peer::node_report::{self, NodeReport};
+use crate::peer::node_report;
 use crate::secret_cipher::SecretCipher;
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
@@ -22,14 +23,6 @@ use campanile_api::secret::Secret;
 use campanile_api::sign::SigningKey;
 
 impl Service {
-    /// Returns true if all nodes have the key that encrypts secrets on this one.
-    pub(crate) async fn is_secret_key_shared(&self) -> bool {
-        let Some(key) = self.secret_cipher.key_id() else { return false };
-        let reports = node_report::collect(&**self.cluster_handle()).await;
-        let has_key = |report: &NodeReport| report.secret_keys.iter().any(|known| known == key);
-        reports.iter().all(|(_, report)| report.as_ref().is_some_and(has_key))
-    }
-
     /// Returns a page of secrets, without their texts.
     ///
     /// # Errors
@@ -72,17 +65,15 @@ impl Service {
         }
     }
 
-    /// Returns warnings about secrets that this node cannot read, or that are not encrypted with the first key.
-    pub(super) fn secret_warnings(&self, machine: &Machine) -> Vec<String> {
-        let count = |is_bad: &dyn Fn(&StoredSecret) -> bool| {
-            machine.secrets_after(None).filter(|(_, secret)| is_bad(secret)).count()
-        };
-        let unreadable = count(&|secret| !self.secret_cipher.has_keys_of(secret));
-        let outdated = count(&|secret| !self.secret_cipher.is_current(secret));
+    /// Returns warnings about secrets that no node can read, or that are not encrypted with the first key.
+    pub(super) fn secret_warnings(&self, machine: &Machine, fitness: &Fitness) -> Vec<String> {
+        let unreadable = fitness.secrets_without_key();
+        let outdated =
+            machine.secrets_after(None).filter(|(_, secret)| !self.secret_cipher.is_current(secret)).count();
         let unreadable = (unreadable > 0).then(|| {
             format!(
-                "this node does not have the key of {unreadable} secrets and cannot use them: use the same \
-                 secrets.key_file on all nodes, and restart this node"
+                "no running node has the key of {unreadable} secrets, so their jobs fail: add it to secrets.key_file on \
+                 all nodes and restart them, or set these secrets again"
             )
         });
         let outdated = (outdated > 0).then(|| {
@@ -92,6 +83,15 @@ impl Service {
             )
         });
         unreadable.into_iter().chain(outdated).collect()
+    }
+
+    /// Fails if other nodes could not read what this one encrypts.
+    async fn check_key(&self) -> Result<(), Problem> {
+        let refusal = || self.cluster.fitness().refuses_to_encrypt(self.secret_cipher.key_id());
+        if refusal().is_some() || self.cluster.fitness().has_unknown_voter() {
+            node_report::collect(&*self.cluster).await;
+        }
+        refusal().map_or(Ok(()), |why| Err(Problem::new(Code::NotReady, why)))
     }
 
     /// Rejects a text that cannot sign, while an older node or a schedule expects that it does.
@@ -134,7 +134,7 @@ impl Service {
     /// Creates or replaces a secret.
     ///
     /// # Errors
-    /// As [`Service::write`].
+    /// As [`Service::write`]; `not_ready` if the nodes have different keys.
     pub async fn put_secret(
         self: &Arc<Self>,
         caller: &Caller,
@@ -143,6 +143,7 @@ impl Service {
         (text, keep_previous): (SecretText, Span),
     ) -> Result<WrittenResource<Secret>, WriteError> {
         self.check_text(name, &text).await?;
+        self.check_key().await?;
         let text = self.stored_text(name, &text);
         let command =
             PutSecret { name: name.into(), text, keep_previous, condition, request: caller.request() };

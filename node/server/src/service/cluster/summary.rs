@@ -2,8 +2,7 @@
 
 use campanile_api::cluster::Node;
 
-/// A node that is more log entries behind than this cannot replace another one at once.
-const MAX_LAG: u64 = 10_000;
+use crate::fitness::Cause;
 
 /// Whether a leader commits firings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,8 +32,11 @@ pub(super) fn is_committing(nodes: &[Node], progress: &Progress) -> bool {
 pub(super) fn of(nodes: &[Node], progress: &Progress) -> (u64, String) {
     let voters = voters(nodes);
     let up: Vec<&Node> = voters.iter().copied().filter(|node| node.is_up()).collect();
-    let lagging = up.iter().find(|node| node.lag.is_some_and(|lag| lag > MAX_LAG));
-    let current = up.iter().filter(|node| node.lag.is_none_or(|lag| lag <= MAX_LAG)).count();
+    // With another cause, a node still helps a majority to commit.
+    let is_behind =
+        |node: &Node| node.unfit.as_ref().is_some_and(|unfit| unfit.kind == Cause::Behind.as_str());
+    let lagging = up.iter().find(|node| is_behind(node));
+    let current = up.iter().filter(|node| !is_behind(node)).count();
     let majority = voters.len() / 2 + 1;
     let tolerated = if *progress == Progress::Commits { current.saturating_sub(majority) } else { 0 };
     let recoverable = voters.iter().filter(|node| !node.lacks_its_data()).count();
@@ -81,7 +83,7 @@ fn count(number: usize, one: &'static str, many: &'static str) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use campanile_api::cluster::NodeProblem;
+    use campanile_api::cluster::{NodeProblem, UnfitNode};
 
     use super::*;
 
@@ -102,7 +104,7 @@ mod tests {
             role: if state == 'l' { "learner".into() } else { "follower".into() },
             reachable: Some(state != 'd'),
             problem: problem(state),
-            lag: Some(if state == 'b' { 50_000 } else { 3 }),
+            unfit: (state == 'b').then(|| UnfitNode::new("behind", "")),
             ..Node::default()
         };
         (1..).zip(states.chars()).map(node).collect()

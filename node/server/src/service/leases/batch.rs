@@ -32,7 +32,9 @@ impl Service {
         options: WorkerOptions,
     ) -> Result<SettleBatchResult, WriteError> {
         let served: Namespaces = options.namespaces.clone();
-        let take = batch.lease.as_ref().filter(|order| order.max > 0).map(|order| {
+        // The reports count also on a node that grants no leases.
+        let grants_leases = self.refuse_without_key().is_ok();
+        let take = batch.lease.as_ref().filter(|order| order.max > 0 && grants_leases).map(|order| {
             let mut take = self.take_of(caller, queue, order, options);
             let keep = Span::from_millis(take.ttl.as_millis() + KEPT_BEYOND_TTL.as_millis());
             take.request.key.iter_mut().for_each(|key| key.keep = keep);

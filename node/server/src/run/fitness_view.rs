@@ -1,0 +1,133 @@
+//! Gathers the facts for [`Fitness`]: those of this node from consensus and its clock, the others from their statements.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use campanile_core::id::NodeId;
+use campanile_core::time::Timestamp;
+use campanile_raft::{ClusterStatus, Consensus, Member, runtime};
+use tokio::time::Instant;
+
+use super::clock_skew::ClockSkewMonitor;
+use crate::fitness::{Facts, Fitness, NodeFitness, Statement, Verdict};
+use crate::secret_cipher;
+
+/// How long a result is used again. It counts the keys of up to 10,000 secrets.
+const MAX_AGE: Duration = Duration::from_millis(50);
+/// A node that has not answered for this long is lost. It is asked every second.
+const LOST_AFTER: Duration = Duration::from_secs(5);
+
+/// The source of the [`Fitness`] of a running node.
+pub(super) struct FitnessView {
+    consensus: Consensus,
+    clocks: ClockSkewMonitor,
+    own: Arc<Statement>,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The last statement of each other node, and its time. Without one, the time at which the node was first asked.
+    statements: BTreeMap<NodeId, (Instant, Option<Arc<Statement>>)>,
+    result: Option<(Instant, Arc<Fitness>)>,
+}
+
+impl FitnessView {
+    /// `own` has the keys and the settings of this node.
+    pub(super) fn new(consensus: Consensus, clocks: ClockSkewMonitor, own: Statement) -> Self {
+        Self { consensus, clocks, own: Arc::new(own), known: Mutex::default() }
+    }
+
+    /// Records the answer of a node, or that there was none.
+    pub(super) fn record(&self, node: NodeId, statement: Option<Statement>) {
+        let mut known = self.lock();
+        let last = known.statements.entry(node).or_insert((Instant::now(), None));
+        if let Some(statement) = statement {
+            *last = (Instant::now(), Some(Arc::new(statement)));
+        }
+        known.result = None;
+    }
+
+    pub(super) fn get(&self) -> Arc<Fitness> {
+        let mut known = self.lock();
+        if let Some((_, fitness)) = known.result.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
+            return Arc::clone(fitness);
+        }
+        let status = self.consensus.status();
+        known.statements.retain(|node, _| status.members.iter().any(|member| member.node == *node));
+        let fitness = Arc::new(self.judge(&status, &known));
+        known.result = Some((Instant::now(), Arc::clone(&fitness)));
+        fitness
+    }
+
+    fn judge(&self, status: &ClusterStatus, known: &Known) -> Fitness {
+        let machine = self.consensus.machine();
+        let (own, others): (Vec<&Member>, Vec<&Member>) =
+            status.members.iter().partition(|member| member.node == status.node);
+        let mut fitness = Fitness {
+            own: NodeFitness {
+                id: status.node,
+                is_voter: own.iter().any(|member| member.voter),
+                verdict: Verdict::Fit,
+                statement: Some(Arc::clone(&self.own)),
+            },
+            others: others.iter().map(|member| known.stated(member)).collect(),
+            stored_keys: secret_cipher::keys_in_use(&machine),
+        };
+        let facts = Facts {
+            is_caught_up: status.is_caught_up,
+            lag: status.committed.0.saturating_sub(status.applied.0),
+            snapshot: status.awaited_snapshot.clone(),
+            now: self.clocks.now(),
+            skew: self.clocks.skew(),
+            log_time: machine.clock(),
+        };
+        fitness.own.verdict = fitness.judge(&fitness.own, &facts, self.clocks.guard());
+        for (place, member) in others.iter().enumerate() {
+            let node = &fitness.others[place];
+            if node.statement.as_ref().is_some_and(|statement| statement.verdict.is_none()) {
+                let seen = self.seen_of(member, &others, &fitness, &facts);
+                fitness.others[place].verdict = fitness.judge(node, &seen, self.clocks.guard());
+            }
+        }
+        fitness
+    }
+
+    /// Returns what this node sees of one that does not judge itself. `own` are the facts of this node.
+    fn seen_of(&self, member: &Member, others: &[&Member], fitness: &Fitness, own: &Facts) -> Facts {
+        let offset = member.clock_offset_millis.unwrap_or_default();
+        let third =
+            others.iter().zip(&fitness.others).filter(|(other, _)| other.voter && other.node != member.node);
+        let third = third.map(|(other, node)| other.clock_offset_millis.filter(|_| node.statement.is_some()));
+        let offsets = third.chain(fitness.own.is_voter.then_some(Some(0)));
+        let now = Timestamp::from_millis(own.now.as_millis().saturating_add(offset));
+        Facts {
+            is_caught_up: true,
+            lag: member.lag.unwrap_or_default(),
+            snapshot: None,
+            now,
+            skew: self.clocks.guard().compare(offsets.map(|other| Some(other?.saturating_sub(offset)))),
+            // A node that is behind has an old log time.
+            log_time: if own.is_caught_up { own.log_time } else { now },
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Known {
+    /// Returns a member as it has described itself.
+    fn stated(&self, member: &Member) -> NodeFitness {
+        let (verdict, statement) = match self.statements.get(&member.node) {
+            Some((at, _)) if at.elapsed() >= runtime::poll_interval(LOST_AFTER) => (Verdict::Lost, None),
+            Some((_, Some(statement))) => {
+                (statement.verdict.clone().unwrap_or_default(), Some(Arc::clone(statement)))
+            }
+            Some((_, None)) | None => (Verdict::Unknown, None),
+        };
+        NodeFitness { id: member.node, is_voter: member.voter, verdict, statement }
+    }
+}
