@@ -10,6 +10,7 @@ use crate::definition::{Definition, ScheduleName};
 use crate::format::Since;
 use crate::id::{LogIndex, ScheduleUid};
 use crate::occurrences::SpecError;
+use crate::spec::Spec;
 use crate::staged::{StagedPart, StagedSchedule};
 use crate::state::MachineState;
 use crate::time::Timestamp;
@@ -60,9 +61,13 @@ impl Planner {
     ) -> Result<Operation, (usize, SpecError)> {
         let puts = self.put_all(state, at, puts, &RequestMeta { origin: None, by: "".into(), key: None })?;
         let staged = |put: PutSchedule| StagedSchedule {
+            // A staged schedule begins before its only time, however old. A tick then records that it is too late.
+            next_at: match *put.definition.specs {
+                [Spec::At(only)] if only <= at && put.seen.is_none() => Some(only),
+                _ => put.next_at,
+            },
             name: put.name,
             definition: put.definition,
-            next_at: put.next_at,
         };
         let puts = puts.into_iter().map(staged).collect();
         let part = StagedPart { rules_at: state.rules_at(), puts, prunes, timers: Since::default() };
