@@ -57,6 +57,8 @@ pub(crate) struct Fake {
     silent: AtomicBool,
     /// True if this node was removed from the cluster.
     removed: AtomicBool,
+    /// The state of a node that is behind, until a read barrier.
+    old_state: Mutex<Option<Arc<Machine>>>,
     members: Mutex<BTreeSet<u64>>,
     /// The number of leadership transfers.
     transfers: AtomicUsize,
@@ -72,7 +74,7 @@ impl ClusterHandle for Fake {
     }
 
     fn state(&self) -> Arc<Machine> {
-        self.log.view()
+        self.old_state.lock().unwrap().clone().unwrap_or_else(|| self.log.view())
     }
 
     fn is_leader(&self) -> bool {
@@ -129,6 +131,7 @@ impl ClusterHandle for Fake {
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<LogIndex, NotCommitted>> {
+        self.old_state.lock().unwrap().take();
         let result = match self.disconnected.load(Ordering::SeqCst) {
             true => Err(NotCommitted::NotSent("no leader is known".into())),
             false => Ok(self.state().applied()),
@@ -265,6 +268,7 @@ impl Api {
             disconnected: AtomicBool::new(false),
             silent: AtomicBool::new(false),
             removed: AtomicBool::new(false),
+            old_state: Mutex::new(None),
             members: Mutex::new([1, 2, 3].into()),
             transfers: AtomicUsize::new(0),
         });
@@ -293,6 +297,11 @@ impl Api {
             backup: None,
         });
         Self { log, node, router: router(app.clone()), app }
+    }
+
+    /// Lets this node apply no further entry until it asks the leader.
+    pub(crate) fn fall_behind(&self) {
+        *self.node.old_state.lock().unwrap() = Some(self.log.view());
     }
 
     /// Sets whether this node leads.

@@ -1,6 +1,7 @@
 //! Tests schedules over HTTP: create, read, change, list, commands and delete.
 
 use campanile_core::attempt::AttemptResult;
+use campanile_core::format::FormatVersion;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
@@ -326,6 +327,18 @@ async fn a_timed_pause_ends_an_open_one_only_with_replace() {
     assert_eq!((&kept["note"], &kept["until"]), (&json!("broken"), &json!(null)));
     let replaced = pause(json!({"until": "2030-01-01T00:00:00Z", "replace": true})).await;
     assert_eq!(replaced["until"], "2030-01-01T00:00:00Z");
+}
+
+#[tokio::test]
+async fn a_follower_that_is_behind_names_a_mistyped_field_at_every_format_version() {
+    for version in FormatVersion::OLDEST.0..=FormatVersion::NEWEST.0 {
+        let leader = Api::at_version(version);
+        let follower = Api::follower_of(&leader);
+        follower.fall_behind();
+        leader.put("/v1/schedules/a/b", &minutely()).await;
+        let mistyped = follower.send("PATCH", "/v1/schedules/a/b", &[], r#"{"overlp": "skip"}"#).await;
+        assert_eq!(mistyped.problem(), (422, "unknown_field"), "version {version}");
+    }
 }
 
 #[tokio::test]

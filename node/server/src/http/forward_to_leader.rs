@@ -212,12 +212,19 @@ impl ForwardableWrite {
             Ok(Ok(frame)) => match ForwardedResponse::decode(&frame) {
                 Err(bad) => Err(ForwardFailure::unknown(&bad.to_string())),
                 Ok(ForwardedResponse { head: ResponseHead { undone: Some(undone), .. }, .. }) => Err(undone),
-                Ok(response) if may_be_too_old(service, &response) => {
+                Ok(response) if may_be_too_old(service, &response) && self.catch_up(service).await => {
                     explain_unknown(local(self.request()).await)
                 }
                 Ok(response) => Ok(response_of(response)),
             },
         }
+    }
+
+    /// Waits until this node has what the leader had when it answered. Otherwise its handlers could answer a mistyped
+    /// field with `not_found`. Returns false if that fails.
+    async fn catch_up(&self, service: &Service) -> bool {
+        let within = self.time_left().saturating_sub(RESPONSE_MARGIN);
+        matches!(tokio::time::timeout(within, service.cluster_handle().read_barrier()).await, Ok(Ok(_)))
     }
 
     fn time_left(&self) -> Duration {
@@ -226,6 +233,7 @@ impl ForwardableWrite {
 }
 
 /// Returns true if the leader does not know a field or the route of a request, and may run an older release.
+/// That is so at every version below the newest, because the cluster leaves it once all nodes run this release.
 fn may_be_too_old(service: &Service, response: &ForwardedResponse) -> bool {
     let is_unknown = |problem: Problem| problem.code == Code::UnknownField || is_unknown_route(&problem);
     response.head.status >= StatusCode::BAD_REQUEST.as_u16()
