@@ -8,7 +8,7 @@
 #   make test         run all tests; reports where the time went
 #   make test-all     run the long versions too: more faults and seeds, and builds with a known bug
 #   make sdks         check and test the Python, Go and TypeScript SDKs; skips a language that is not installed
-#   make compat       upgrade a cluster of the released version under load, and run old workers and SDK programs with it
+#   make compat       upgrade a cluster of each release under load, and run its workers and SDK programs; RELEASES=5 selects one
 #   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
 #   make test-deploy  test the packages, image and manifests, and against real servers; says what it skips; parts need root
 #   make test-keycloak  sign in at a real Keycloak, in a browser and on the command line; KEYCLOAK=directory; needs Java

@@ -1,52 +1,81 @@
 #!/usr/bin/env bash
-# Upgrades a running cluster of the released program to this source tree, for `make compat`.
+# Upgrades a running cluster of each release to this source tree, for `make compat`.
 #
-# Builds the release from the history of the repository, with its SDKs, and keeps it in target/compat.
-# RELEASED_BINARY names an existing binary of the release; then only the SDKs are built. SEED repeats a run.
-# Needs git, Python 3.10, Go 1.22 and Node.js 20.
+# Builds the releases from the history of the repository, with their SDKs, and keeps them in target/compat.
+# RELEASES=5 selects releases by their format version. RELEASED_BINARY_5 names an existing binary of one; then only its
+# SDKs are built. SEED repeats a run. Needs git, Python 3.10, Go 1.22 and Node.js 20.6.
 set -euo pipefail
-released_binary=${RELEASED_BINARY:+$(realpath -e "$RELEASED_BINARY")}
-cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-release=ac38a4288b2bdd6e4beb32a7783d3d5b3f577630
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-cache=$target/compat/${release:0:8}
+# The commit of each format version.
+commits=(
+  [4]=ac38a4288b2bdd6e4beb32a7783d3d5b3f577630
+  [5]=cc6b0c45afd369976a94f03e292ed8bb44acc338
+)
+read -r -a versions <<<"${RELEASES:-${!commits[*]}}"
 
+binaries=()
+for version in "${versions[@]}"; do
+  if [[ ! $version =~ ^[0-9]+$ || -z ${commits[version]:-} ]]; then
+    echo "no release has format version $version; RELEASES takes some of: ${!commits[*]}" >&2
+    exit 2
+  fi
+  variable=RELEASED_BINARY_$version
+  binaries[version]=${!variable:+$(realpath -e "${!variable}")}
+done
 for tool in git python3 go node npm; do
   command -v "$tool" >/dev/null || { echo "$tool is not installed; the released SDKs need it" >&2; exit 2; }
 done
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
-if [ ! -d "$cache/source" ]; then
-  if ! git cat-file -e "$release^{commit}" 2>/dev/null; then
-    echo "commit ${release:0:8} is not in this repository; use a full clone, or run: git fetch --unshallow" >&2
+# Prints the sections of a manifest that are profiles (1), or the others (0).
+sections() {
+  awk -v wanted="$1" '/^\[/ { is_profile = /^\[profile\./ } is_profile + 0 == wanted'
+}
+
+unpack() {
+  local commit=$1 cache=$2
+  if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
+    echo "commit ${commit:0:8} is not in this repository; use a full clone, or run: git fetch --unshallow" >&2
     exit 2
   fi
-  mkdir -p "$cache/unpacking"
-  git archive "$release" | tar -x -C "$cache/unpacking"
-  # The release also optimizes procedural macros. Without that, it can use the compiled dependencies of this tree.
-  sed -i '/^\[profile.dev.package."\*"\]/,/^$/{/^opt-level/d}' "$cache/unpacking/Cargo.toml"
-  mv "$cache/unpacking" "$cache/source"
-fi
+  if [ ! -d "$cache/source" ]; then
+    mkdir -p "$cache/unpacking"
+    git archive "$commit" | tar -x -C "$cache/unpacking"
+    # For rust-program.rs. A compiled crate does not know its path otherwise.
+    printf '#[doc(hidden)]\npub const SOURCE: &str = env!("CARGO_MANIFEST_DIR");\n' >>"$cache/unpacking/node/client/src/lib.rs"
+    mv "$cache/unpacking" "$cache/source"
+  fi
+  # With the profiles of this tree, the release can use its compiled dependencies.
+  { git show "$commit:Cargo.toml" | sections 0; sections 1 <Cargo.toml; } >"$cache/source/Cargo.toml"
+}
 
-echo "Building the release (some minutes the first time) ..."
-install -CD cluster-tests/compat/v4/programs/program.rs "$cache/source/node/client/examples/program.rs"
-wanted=(--config=profile.dev.opt-level=2 --example program)
-[ -n "$released_binary" ] || wanted+=(--bin campanile)
-# Both trees have one build folder, so that they share their compiled dependencies. Cargo would take a crate of one tree
-# for that of the other, unless their profiles differ.
-for crate in campanile campanile-{core,storage,raft,api,client,server,cli}; do
-  wanted+=(--config="profile.dev.package.$crate."{codegen-units=15,opt-level=0,debug=false})
-done
-(cd "$cache/source" && CARGO_BUILD_BUILD_DIR=$target CARGO_INCREMENTAL=0 \
-  cargo build --workspace --locked --target-dir "$cache/target" "${wanted[@]}")
-
-programs=("$cache/target/debug/examples/program")
-for language in python go typescript; do
-  cluster-tests/compat/build-program.sh "$language" "$cache/source" "$cache/$language"
-  programs+=("$cache/$language/program")
-done
+# Builds the programs of a release, and its binary unless one is given.
+build() {
+  local version=$1 cache=$2 wanted=(--example program)
+  install -CD -m 644 cluster-tests/compat/rust-program.rs "$cache/source/node/client/examples/program/main.rs"
+  install -C -m 644 "cluster-tests/compat/v$version/programs/program.rs" "$cache/source/node/client/examples/program/"
+  [ -n "${binaries[version]}" ] || wanted+=(--bin campanile)
+  # All trees have one build folder, so that they share their compiled dependencies. Cargo would take a crate of one tree
+  # for that of another, unless their profiles differ.
+  for crate in campanile campanile-{core,storage,raft,api,client,server,cli}; do
+    wanted+=(--config="profile.dev.package.$crate."{"codegen-units=$((20 + version))",opt-level=0,debug=false})
+  done
+  (cd "$cache/source" && CARGO_BUILD_BUILD_DIR=$target CARGO_INCREMENTAL=0 \
+    cargo build --workspace --locked --target-dir "$cache/target" "${wanted[@]}")
+  for language in python go typescript; do
+    cluster-tests/compat/build-program.sh "$version" "$language" "$cache/source" "$cache/$language"
+  done
+}
 
 echo "Building this source tree ..."
 cargo build --workspace --locked --bin campanile --example upgrade
 
-CAMPANILE_BINARY=$target/debug/campanile "$target/debug/examples/upgrade" \
-  "${released_binary:-$cache/target/debug/campanile}" "${programs[@]}"
+for version in "${versions[@]}"; do
+  cache=$target/compat/v$version
+  echo "Building release ${commits[version]:0:8} of format version $version (some minutes the first time) ..."
+  unpack "${commits[version]}" "$cache"
+  build "$version" "$cache"
+  CAMPANILE_BINARY=$target/debug/campanile "$target/debug/examples/upgrade" "$version" \
+    "${binaries[version]:-$cache/target/debug/campanile}" "$cache/source" \
+    "$cache/target/debug/examples/program" "$cache"/{python,go,typescript}/program
+done

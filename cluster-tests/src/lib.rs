@@ -19,6 +19,8 @@ pub mod binary;
 
 pub mod files;
 
+pub mod frozen_program;
+
 pub mod ports;
 
 pub mod process;

@@ -1,18 +1,49 @@
-//! Checks what format version 5 changes: pauses, and the payload of a trigger. Every node must agree on the version.
+//! Checks that every node behaves as the format version of the cluster, whichever binary it runs.
+//!
+//! Version 5 changes pauses, and the payload of a trigger.
 
 use campanile_cluster_tests::api::{Api, ApiResponse};
 use campanile_cluster_tests::cluster::Cluster;
 use campanile_cluster_tests::receiver;
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Span;
+use reqwest::Method;
 use serde_json::{Value, json};
 
 pub(crate) fn tomorrow() -> String {
     timestamp_text(receiver::now() + Span::from_secs(24 * 60 * 60))
 }
 
-/// While an old node is a member, all nodes behave like the release, and refuse the new field.
-pub(crate) async fn check_mixed(cluster: &Cluster, stage: &str, upgraded: &[usize]) {
+pub(crate) async fn check(cluster: &Cluster, stage: &str, version: u16, upgraded: &[usize]) {
+    match version {
+        4 => check_version_4(cluster, stage, upgraded).await,
+        _ => check_since_version_5(cluster, stage).await,
+    }
+    check_mistakes(cluster, stage).await;
+}
+
+/// A field that no release knows is a mistake, and no reason to upgrade. A follower may not have the schedule yet.
+async fn check_mistakes(cluster: &Cluster, stage: &str) {
+    for node in cluster.node_numbers() {
+        let schedule = Schedule::create(cluster.api(node), format!("{stage}-mistyped-{node}")).await;
+        let patch =
+            schedule.api.request(Method::PATCH, &schedule.path("")).json(&json!({ "overlp": "skip" }));
+        let patched = Api::send(patch).await.unwrap();
+        let paused = schedule.api.post(&schedule.path("/pause"), &json!({ "replac": true })).await.unwrap();
+        for refused in [patched, paused] {
+            assert_eq!(
+                (refused.status, refused.code()),
+                (422, "unknown_field"),
+                "node {node}: {}",
+                refused.body
+            );
+        }
+    }
+    println!("every node refuses a mistyped field: 422 unknown_field");
+}
+
+/// While a node of version 4 is a member, all nodes behave like it, and refuse the new field.
+async fn check_version_4(cluster: &Cluster, stage: &str, upgraded: &[usize]) {
     for node in cluster.node_numbers() {
         let schedule = Schedule::create(cluster.api(node), format!("{stage}-{node}")).await;
         schedule.trigger_and_rerun().await;
@@ -35,9 +66,9 @@ pub(crate) async fn check_mixed(cluster: &Cluster, stage: &str, upgraded: &[usiz
     }
 }
 
-pub(crate) async fn check_new(cluster: &Cluster) {
+async fn check_since_version_5(cluster: &Cluster, stage: &str) {
     for node in cluster.node_numbers() {
-        let schedule = Schedule::create(cluster.api(node), format!("upgraded-{node}")).await;
+        let schedule = Schedule::create(cluster.api(node), format!("{stage}-{node}")).await;
         let rerun = schedule.trigger_and_rerun().await;
         let firing =
             schedule.api.get(&format!("/v1/firings/{}", rerun["firing"].as_str().unwrap())).await.unwrap();

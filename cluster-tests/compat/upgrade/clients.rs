@@ -5,6 +5,7 @@ use std::process::Command;
 
 use campanile_cluster_tests::binary::run_to_end;
 use campanile_cluster_tests::cluster::Cluster;
+use campanile_cluster_tests::frozen_program::assert_sdk_is_below;
 use campanile_cluster_tests::receiver::{self, Call};
 use tempfile::TempDir;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -29,15 +30,17 @@ const COMMANDS: [(&str, &str); 15] = [
 ];
 
 pub(crate) struct OldClients {
+    /// The source tree of the release.
+    source: PathBuf,
     programs: Vec<PathBuf>,
     /// The attempts of the programs that have succeeded.
     calls: Vec<Call>,
 }
 
 impl OldClients {
-    pub(crate) fn new(programs: Vec<PathBuf>) -> Self {
+    pub(crate) fn new(source: PathBuf, programs: Vec<PathBuf>) -> Self {
         assert_eq!(programs.len(), 4, "one program for each SDK");
-        Self { programs, calls: Vec::new() }
+        Self { source, programs, calls: Vec::new() }
     }
 
     pub(crate) fn calls(&self) -> Vec<Call> {
@@ -59,14 +62,16 @@ impl OldClients {
         }
         for program in running {
             let printed = program.await.unwrap();
+            assert_sdk_is_below(&self.source, &printed);
             let calls: Vec<Call> = printed.lines().filter_map(call).collect();
             assert!(calls.len() >= 2, "{printed}");
             self.calls.extend(calls);
         }
         println!(
-            "{} commands of the old command line and {} programs with old SDKs work",
+            "{} commands of the old command line and {} programs with the SDKs in {} work",
             COMMANDS.len(),
-            self.programs.len()
+            self.programs.len(),
+            self.source.display()
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Checks the format version: it rises once, when every node reads the new one, and the release is refused after that.
+//! Checks the format version: the upgrade raises it once, when every node reads the new one, and the release is refused after that.
 
 use std::path::Path;
 
@@ -12,9 +12,7 @@ use campanile_storage::log::{LogStore, SledLog};
 
 use crate::WITHIN;
 
-/// The version of the release.
-pub(crate) const OLD: u16 = 4;
-const NEW: u16 = FormatVersion::NEWEST.0;
+pub(crate) const NEW: u16 = FormatVersion::NEWEST.0;
 
 pub(crate) async fn assert_written(cluster: &Cluster, nodes: &[usize], version: u16) {
     for node in nodes {
@@ -25,26 +23,25 @@ pub(crate) async fn assert_written(cluster: &Cluster, nodes: &[usize], version: 
 }
 
 /// Waits until the leader knows which version each node reads.
-pub(crate) async fn wait_for_reports(cluster: &Cluster, leader: usize, upgraded: usize) {
+pub(crate) async fn wait_for_reports(cluster: &Cluster, leader: usize, old: u16, upgraded: usize) {
     wait_for("every node to report its format version", WITHIN, async || {
         let status = cluster.status(leader).await?;
         let members = status["nodes"].as_array()?;
         let reading =
             |version: u16| members.iter().filter(|node| node["max_format_version"] == version).count();
-        (reading(NEW) == upgraded && reading(OLD) == members.len() - upgraded).then_some(())
+        (reading(NEW) == upgraded && reading(old) == members.len() - upgraded).then_some(())
     })
     .await;
 }
 
-pub(crate) async fn wait_for_new(cluster: &Cluster) {
+pub(crate) async fn wait_for_version(cluster: &Cluster, version: u16) {
     for node in cluster.node_numbers() {
-        wait_for("the new format version", WITHIN, async || {
-            (cluster.status(node).await?["format_version"] == NEW).then_some(())
+        wait_for(&format!("format version {version}"), WITHIN, async || {
+            (cluster.status(node).await?["format_version"] == version).then_some(())
         })
         .await;
     }
-    assert_written(cluster, &[1, 2, 3], NEW).await;
-    println!("the cluster has the id {}", cluster.id().await);
+    assert_written(cluster, &[1, 2, 3], version).await;
 }
 
 /// Checks that the other nodes have each row of the first one, with the same hash.
@@ -74,12 +71,12 @@ async fn rows(cluster: &Cluster, node: usize, at_least: usize) -> Vec<Row> {
     ledger.rows
 }
 
-/// Returns the index of the one entry that has raised the version.
-pub(crate) async fn raised_at(cluster: &Cluster) -> u64 {
+/// Returns the index of the one entry that has raised the version above that of the release.
+pub(crate) async fn raised_at(cluster: &Cluster, old: u16) -> u64 {
     let mut raised = rows(cluster, 1, 1).await;
-    raised.retain(|row| row.json["type"] == "format_version_set");
+    raised.retain(|row| row.json["type"] == "format_version_set" && row.json["level"] != old);
     let [row] = &raised[..] else { panic!("{raised:?}") };
-    assert!(row.json["from"] == OLD && row.json["level"] == NEW, "{}", row.json);
+    assert!(row.json["from"] == old && row.json["level"] == NEW, "{}", row.json);
     row.position.index
 }
 
@@ -111,7 +108,7 @@ async fn assert_stops(cluster: &mut Cluster, node: usize, old: &Path, sentence: 
 }
 
 /// Checks the versions of the commands in the log of a stopped node.
-pub(crate) fn assert_log_changes_version_at(data: &Path, raised_at: u64) {
+pub(crate) fn assert_log_changes_version_at(data: &Path, raised_at: u64, old: u16) {
     let log = SledLog::open(&data.join("log")).unwrap();
     let mut written = Vec::new();
     for (index, bytes) in log.reader().read_range(0..u64::MAX, usize::MAX).unwrap() {
@@ -120,9 +117,10 @@ pub(crate) fn assert_log_changes_version_at(data: &Path, raised_at: u64) {
         }
     }
     // Commands that were proposed before the leader applied that entry still have the old version.
-    let first_new = written.iter().find(|(version, _)| *version == NEW).map(|(_, index)| *index);
+    let first_new = written.iter().find(|(version, _)| *version > old);
+    let is_after = first_new.is_some_and(|(version, index)| *version == NEW && *index > raised_at);
     assert!(
-        written.is_sorted() && written[0].0 == OLD && first_new > Some(raised_at),
+        written.is_sorted() && written.contains(&(old, raised_at)) && is_after,
         "{raised_at}: {written:?}"
     );
     println!("entry {raised_at} raised the version; no command before it has version {NEW}");

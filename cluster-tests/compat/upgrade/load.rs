@@ -1,11 +1,12 @@
 //! The load during the upgrade: webhooks and queue work every second, and a client that keeps writing.
+//! If the release has timers, the client sets one in each round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use campanile_cluster_tests::api::Api;
+use campanile_cluster_tests::api::{Api, ApiResponse};
 use campanile_cluster_tests::cluster::Cluster;
 use campanile_cluster_tests::history_checker::History;
 use campanile_cluster_tests::ledger_reader::LedgerEvent;
@@ -22,13 +23,22 @@ use crate::WITHIN;
 
 const WEBHOOKS: usize = 20;
 const QUEUED: usize = 4;
+/// The schedule of the timers.
+const TIMED: &str = "/v1/schedules/writes/timed";
 
 pub(crate) struct Load {
     receiver: Receiver,
     workers: Workers,
-    writer: Option<JoinHandle<Vec<String>>>,
+    writer: Option<JoinHandle<Written>>,
     progress: Arc<Progress>,
     _folder: TempDir,
+}
+
+/// What the cluster has confirmed to the writing client.
+#[derive(Default)]
+pub(crate) struct Written {
+    firings: Vec<String>,
+    timer_keys: Vec<String>,
 }
 
 #[derive(Default)]
@@ -39,7 +49,7 @@ struct Progress {
 
 impl Load {
     /// Starts the load. The workers are those of the binary that the cluster was started with.
-    pub(crate) async fn start(cluster: &Cluster) -> Self {
+    pub(crate) async fn start(cluster: &Cluster, version: u16) -> Self {
         let receiver = Receiver::start().await;
         let url = receiver.url("/");
         let webhooks = (0..WEBHOOKS).map(|n| {
@@ -66,8 +76,8 @@ impl Load {
         };
         let workers = Workers::start_all(cluster, folder.path(), options);
         let progress = Arc::new(Progress::default());
-        let writer =
-            Writer { nodes: cluster.node_numbers().map(|node| cluster.api(node)).collect(), sent: 0 };
+        let nodes = cluster.node_numbers().map(|node| cluster.api(node)).collect();
+        let writer = Writer { nodes, sent: 0, sets_timers: version >= 5 };
         let writer = Some(tokio::spawn(writer.run(url, Arc::clone(&progress))));
         Self { receiver, workers, writer, progress, _folder: folder }
     }
@@ -91,10 +101,16 @@ impl Load {
         .await;
     }
 
-    /// Returns the firings that the cluster has confirmed to the writing client.
-    pub(crate) async fn stop_writing(&mut self) -> Vec<String> {
+    /// Stops the writing client, and waits until its timers have fired.
+    pub(crate) async fn stop_writing(&mut self, api: &Api) -> Written {
         self.progress.must_stop.store(true, Ordering::Relaxed);
-        self.writer.take().unwrap().await.unwrap()
+        let written = self.writer.take().unwrap().await.unwrap();
+        wait_for("the last timers to fire", WITHIN, async || {
+            let schedule = api.get(TIMED).await.ok().filter(ApiResponse::is_success)?;
+            schedule.body["status"]["next_timer_at"].is_null().then_some(())
+        })
+        .await;
+        written
     }
 
     pub(crate) fn calls(&self) -> Vec<Call> {
@@ -102,7 +118,7 @@ impl Load {
     }
 
     /// Checks that each second of each schedule has arrived, and that the writes have fired what was confirmed, once.
-    pub(crate) fn assert_complete(&self, history: &History, written: &[String]) {
+    pub(crate) fn assert_complete(&self, history: &History, written: &Written) {
         let mut arrived: BTreeMap<&str, BTreeSet<i64>> = BTreeMap::new();
         for call in
             history.calls.iter().filter(|call| call.schedule.starts_with("load/") && call.is_delivered())
@@ -118,23 +134,31 @@ impl Load {
         }
 
         let mut uids = BTreeSet::new();
-        let mut fired = Vec::new();
+        let (mut fired, mut timer_keys) = (Vec::new(), Vec::new());
         for row in &history.ledgers[0].1.rows {
             match &row.fact {
                 LedgerEvent::Defined { uid, schedule, .. } if schedule.starts_with("writes/") => {
                     uids.insert(uid);
                 }
                 LedgerEvent::Fired { firing, .. } if uids.contains(&firing.uid) => {
-                    fired.push(firing.firing.clone())
+                    match row.json["timer"].as_str() {
+                        Some(key) => timer_keys.push(key),
+                        None => fired.push(firing.firing.clone()),
+                    }
                 }
                 _ => {}
             }
         }
-        assert_eq!(fired, written, "the ledger does not have exactly the confirmed triggers and re-runs");
+        assert_eq!(
+            fired, written.firings,
+            "the ledger does not have exactly the confirmed triggers and re-runs"
+        );
+        assert_eq!(timer_keys, written.timer_keys, "the ledger does not have exactly the confirmed timers");
         let seconds: usize = arrived.values().map(BTreeSet::len).sum();
         println!(
-            "all {seconds} scheduled times of the load arrived; {} confirmed firings exist once",
-            fired.len()
+            "all {seconds} scheduled times of the load arrived; {} confirmed firings exist once, and {} timers fired once",
+            fired.len(),
+            timer_keys.len()
         );
     }
 }
@@ -143,29 +167,37 @@ impl Load {
 struct Writer {
     nodes: Vec<Api>,
     sent: usize,
+    sets_timers: bool,
 }
 
 impl Writer {
-    /// Repeats the writes whose effect depends on the format version. Returns the firings that it has caused.
-    async fn run(mut self, url: String, progress: Arc<Progress>) -> Vec<String> {
-        let mut firings = Vec::new();
+    /// Repeats the writes whose effect depends on the format version.
+    async fn run(mut self, url: String, progress: Arc<Progress>) -> Written {
+        let mut written = Written::default();
+        let target = json!({ "webhook": { "url": url, "timeout": "5s" } });
+        let definition = json!({ "specs": [], "target": target });
+        self.send(Method::PUT, TIMED, definition.clone()).await;
         while !progress.must_stop.load(Ordering::Relaxed) {
             let round = progress.rounds.load(Ordering::Relaxed);
             let path = format!("/v1/schedules/writes/n{round}");
-            let target = json!({ "webhook": { "url": url, "timeout": "5s" } });
-            self.send(Method::PUT, &path, json!({ "specs": [], "target": target })).await;
+            self.send(Method::PUT, &path, definition.clone()).await;
             let fired =
                 self.send(Method::POST, &format!("{path}/trigger"), json!({ "payload": round })).await;
             let id = fired["id"].as_str().unwrap();
             let again = self.send(Method::POST, &format!("/v1/firings/{id}/rerun"), json!({})).await;
-            firings.extend([id, again["id"].as_str().unwrap()].map(str::to_owned));
+            written.firings.extend([id, again["id"].as_str().unwrap()].map(str::to_owned));
             for pause in [json!({}), json!({ "until": crate::behavior::tomorrow() })] {
                 self.send(Method::POST, &format!("{path}/pause"), pause).await;
+            }
+            if self.sets_timers {
+                let key = format!("round-{round}");
+                self.send(Method::PUT, &format!("{TIMED}/timers/{key}"), json!({ "delay": "3s" })).await;
+                written.timer_keys.push(key);
             }
             progress.rounds.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        firings
+        written
     }
 
     /// Repeats a request with one idempotency key while nodes are down or have no leader. It must not be rejected.

@@ -1,9 +1,9 @@
-//! Upgrades a cluster of the released program under load, one node at a time. `compat/run.sh` builds and starts it.
+//! Upgrades a cluster of a release under load, one node at a time. `compat/run.sh` builds and starts it.
 //!
 //! ```text
 //!   old old old ─▶ new follower ─▶ back ─▶ new follower ─▶ leader killed, new ─▶ last node down ─▶ new new new
 //! ```
-//! Its arguments are the released binary, and the frozen programs with the released SDKs.
+//! Its arguments are the format version of the release, its binary, its source tree, and its frozen programs.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -34,14 +34,19 @@ struct Upgrade {
     load: Load,
     clients: OldClients,
     cluster: Cluster,
+    /// The format version of the release.
+    old_version: u16,
     /// The nodes that run the new binary.
     upgraded: Vec<usize>,
 }
 
 #[tokio::main]
 async fn main() {
-    let mut arguments = std::env::args_os().skip(1).map(PathBuf::from);
-    let old = arguments.next().expect("the released binary is the first argument; run `make compat`");
+    let arguments: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
+    let [old_version, old, source, programs @ ..] = &arguments[..] else {
+        panic!("arguments are missing; run `make compat`")
+    };
+    let old_version: u16 = old_version.to_string_lossy().parse().expect("a format version");
     let new = binary::path();
     // The timeouts allow for unoptimized binaries on a busy machine.
     let options = Options {
@@ -50,10 +55,11 @@ async fn main() {
         ..Options::new(Seed::from_environment())
     };
     let cluster = Cluster::start(options).await;
+    format::wait_for_version(&cluster, old_version).await;
     let ids = ids_of(&cluster).await;
-    let load = Load::start(&cluster).await;
-    let clients = OldClients::new(arguments.collect());
-    let mut upgrade = Upgrade { load, clients, cluster, upgraded: Vec::new() };
+    let load = Load::start(&cluster, old_version).await;
+    let clients = OldClients::new(source.clone(), programs.to_vec());
+    let mut upgrade = Upgrade { load, clients, cluster, old_version, upgraded: Vec::new() };
 
     let leader = upgrade.cluster.leader().await;
     let (first, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -62,7 +68,7 @@ async fn main() {
     upgrade.check_mixed("old-leader", leader).await;
 
     println!("== node {first} goes back to the release, and is upgraded again");
-    upgrade.restart(first, &old).await;
+    upgrade.restart(first, old).await;
     upgrade.restart(first, new).await;
 
     println!("== node {leader} leads, is killed with SIGKILL, and is upgraded");
@@ -74,12 +80,13 @@ async fn main() {
     println!("== node {last}, the last old one, is down");
     assert_eq!(upgrade.cluster.shut_down_node(last).await, Some(0));
     upgrade.load.wait_for_progress().await;
-    format::assert_written(&upgrade.cluster, &upgrade.upgraded, format::OLD).await;
+    format::assert_written(&upgrade.cluster, &upgrade.upgraded, old_version).await;
 
     println!("== all nodes are new");
     upgrade.start(last, new).await;
-    format::wait_for_new(&upgrade.cluster).await;
-    behavior::check_new(&upgrade.cluster).await;
+    format::wait_for_version(&upgrade.cluster, format::NEW).await;
+    println!("the cluster has the id {}", upgrade.cluster.id().await);
+    behavior::check(&upgrade.cluster, "upgraded", format::NEW, &upgrade.upgraded).await;
     upgrade.clients.run(&upgrade.cluster, "upgraded").await;
     clients::check_backup(&upgrade.cluster, false);
     assert_eq!(ids_of(&upgrade.cluster).await, ids, "a node has set its data aside and joined again");
@@ -87,11 +94,11 @@ async fn main() {
 
     let Upgrade { mut cluster, load, .. } = upgrade;
     drop(load);
-    let raised_at = format::raised_at(&cluster).await;
-    format::assert_release_is_refused(&mut cluster, last, &old).await;
+    let raised_at = format::raised_at(&cluster, old_version).await;
+    format::assert_release_is_refused(&mut cluster, last, old).await;
     cluster.kill_all();
-    format::assert_log_changes_version_at(cluster.data(first), raised_at);
-    println!("the upgrade is compatible");
+    format::assert_log_changes_version_at(cluster.data(first), raised_at, old_version);
+    println!("the upgrade from format version {old_version} to {} is compatible", format::NEW);
 }
 
 async fn ids_of(cluster: &Cluster) -> [u64; 3] {
@@ -128,18 +135,18 @@ impl Upgrade {
     async fn check_mixed(&mut self, stage: &str, leader: usize) {
         println!("== {stage}: nodes {:?} are new, node {leader} leads", self.upgraded);
         self.make_leader(leader).await;
-        format::wait_for_reports(&self.cluster, leader, self.upgraded.len()).await;
-        behavior::check_mixed(&self.cluster, stage, &self.upgraded).await;
+        format::wait_for_reports(&self.cluster, leader, self.old_version, self.upgraded.len()).await;
+        behavior::check(&self.cluster, stage, self.old_version, &self.upgraded).await;
         self.clients.run(&self.cluster, stage).await;
         clients::check_backup(&self.cluster, true);
         self.load.wait_for_progress().await;
-        format::assert_written(&self.cluster, &[1, 2, 3], format::OLD).await;
+        format::assert_written(&self.cluster, &[1, 2, 3], self.old_version).await;
         format::assert_equal_hashes(&self.cluster).await;
     }
 
     /// Checks every firing and every write since the start.
     async fn check_history(&mut self, new: &Path) {
-        let written = self.load.stop_writing().await;
+        let written = self.load.stop_writing(&self.cluster.api(1)).await;
         // The release cannot verify an export of the new version.
         self.cluster.use_command_line(new);
         let calls = || [self.load.calls(), self.clients.calls()].concat();

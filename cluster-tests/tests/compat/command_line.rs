@@ -1,4 +1,4 @@
-//! Every command and flag of the release still exists, with its aliases, short form, variable, values and default.
+//! Every command and flag of each release still exists, with its aliases, short form, variable, values and default.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,14 @@ use crate::frozen::{self, List};
 
 #[test]
 fn no_command_or_flag_was_removed_and_none_became_required() {
-    let (released, current) = (frozen::list("command-line.txt"), current());
-    let mut breaks = frozen::removed(&released, &current);
+    let current = current();
+    for release in frozen::releases() {
+        frozen::assert_compatible(&breaks(&release.list("command-line.txt"), &current));
+    }
+}
+
+fn breaks(released: &List, current: &List) -> Vec<String> {
+    let mut breaks = frozen::removed(released, current);
     for (name, properties) in current.iter().filter(|(name, _)| !released.contains_key(*name)) {
         let is_of_old_command =
             name.rsplit_once(' ').is_some_and(|(command, _)| released.contains_key(command));
@@ -15,7 +21,7 @@ fn no_command_or_flag_was_removed_and_none_became_required() {
             breaks.push(format!("`{name}` is new and required"));
         }
     }
-    frozen::assert_compatible(&breaks);
+    breaks
 }
 
 /// Lists the commands and their arguments, including hidden ones. A positional argument is named by its position.

@@ -1,4 +1,4 @@
-//! Every configuration key of the release is still accepted, with the same meaning and the same default.
+//! Every configuration key of each release is still accepted, with the same meaning and the same default.
 
 use std::fs;
 use std::process::Command;
@@ -7,7 +7,7 @@ use campanile_cluster_tests::binary::campanile;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::frozen;
+use crate::frozen::{self, Release};
 
 /// Returns a folder with `ca.pem`, and with `127.0.0.1.pem` and its key. Frozen certificates would expire.
 pub(crate) fn certificates() -> TempDir {
@@ -29,22 +29,23 @@ fn a_file_with_every_key_has_the_same_result() {
         ("secrets.key", "Zmlyc3Qga2V5IG9mIHRoZSB0ZXN0IGZpeHR1cmVzLi4="),
         ("smtp.password", "password-of-the-fixtures"),
         ("slack.url", "http://127.0.0.2/slack-of-the-fixtures"),
+        ("oidc.secret", "client-secret-of-the-fixtures"),
         ("pagerduty.key", "00000000000000000000000000000000"),
     ] {
         fs::write(folder.path().join(name), text).unwrap();
     }
-    assert_prints("every-key", check("every-key", &folder));
+    assert_prints_as_released("every-key", &folder);
 }
 
 #[test]
 fn the_defaults_are_the_same() {
-    assert_prints("no-key", check("no-key", &TempDir::new().unwrap()));
+    assert_prints_as_released("no-key", &TempDir::new().unwrap());
 }
 
 #[test]
 fn variables_of_the_environment_still_set_keys() {
     let folder = TempDir::new().unwrap();
-    let mut command = check("no-key", &folder);
+    let mut command = check(frozen::VERSION_4, "no-key", &folder);
     command.envs([
         ("CAMPANILE_API__RATE_LIMIT", "7"),
         ("CAMPANILE_DATA_DIR", "other"),
@@ -58,15 +59,18 @@ fn variables_of_the_environment_still_set_keys() {
 }
 
 /// Returns the command `config check`, which starts no node and opens no connection.
-fn check(name: &str, folder: &TempDir) -> Command {
+fn check(release: Release, name: &str, folder: &TempDir) -> Command {
     let mut command = campanile(["config", "check"]);
-    command.arg(frozen::path(&format!("{name}.toml"))).current_dir(folder.path());
+    command.arg(release.path(&format!("{name}.toml"))).current_dir(folder.path());
     command
 }
 
-fn assert_prints(name: &str, command: Command) {
-    let released = fs::read_to_string(frozen::path(&format!("{name}.checked.toml"))).unwrap();
-    frozen::assert_compatible(&frozen::changed(name, &parse(&released), &parse(&frozen::succeed(command))));
+fn assert_prints_as_released(name: &str, folder: &TempDir) {
+    for release in frozen::releases() {
+        let released = parse(&release.text(&format!("{name}.checked.toml")));
+        let current = parse(&frozen::succeed(check(release, name, folder)));
+        frozen::assert_compatible(&frozen::changed(name, &released, &current));
+    }
 }
 
 fn parse(text: &str) -> Value {

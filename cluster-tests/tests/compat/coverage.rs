@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use campanile_core::command::Operation;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_raft::encoding::decode_entry;
@@ -12,50 +13,61 @@ use campanile_raft::types::Payload;
 use campanile_storage::log::{LogStore, SledLog};
 use campanile_storage::snapshot::SnapshotDir;
 
-use crate::frozen;
+use crate::frozen::{self, Release};
 use crate::stored_data::DIRECTORIES;
 
-/// The number of commands of the release. Later ones follow them in [`Operation::NAMES`].
-const COMMANDS: usize = 40;
-const REPLIES: usize = 23;
-const EVENTS: usize = 45;
-
 #[test]
-fn the_logs_use_every_command_and_reply_that_the_release_can_write() {
-    let mut commands = BTreeSet::new();
-    let mut replies = BTreeSet::new();
-    for name in DIRECTORIES {
-        let folder = frozen::unpack(&format!("{name}.tar.xz"));
-        for (command, reply) in replay(&folder.path().join("data")) {
-            commands.insert(command);
-            replies.insert(reply);
+fn the_logs_use_every_command_and_reply_that_their_release_can_write() {
+    for release in frozen::releases() {
+        let mut commands = BTreeSet::new();
+        let mut replies = cached_replies(release);
+        for name in DIRECTORIES {
+            let folder = release.unpack(&format!("{name}.tar.xz"));
+            for (command, reply) in replay(&folder.path().join("data")) {
+                commands.insert(command);
+                replies.insert(reply);
+            }
         }
+        println!("{} commands: {commands:?}\n{} replies: {replies:?}", commands.len(), replies.len());
+        let names = Operation::NAMES[..release.commands].iter().copied();
+        let unused: Vec<_> = names.filter(|name| !commands.contains(name)).collect();
+        assert_eq!(unused, Vec::from_iter(knows_one_version(release).then_some("set_format_version")));
+        assert_eq!(replies.len(), release.replies);
     }
-    // This reply exists only for an idempotency key. The release has returned it for a repeated lease request.
-    let recorded = frozen::json("snapshot-and-log.json.xz");
-    let exchanges = recorded["exchanges"].as_array().unwrap();
-    if exchanges.iter().any(|one| one["key"].is_string() && one["response"][0]["lease"].is_string()) {
-        replies.insert("Leased".to_owned());
-    }
-    println!("{} commands: {commands:?}\n{} replies: {replies:?}", commands.len(), replies.len());
-    let unused: Vec<_> =
-        Operation::NAMES[..COMMANDS].iter().filter(|name| !commands.contains(*name)).collect();
-    assert_eq!(unused, [&"set_format_version"], "the release knows one version");
-    assert_eq!(replies.len(), REPLIES);
 }
 
 #[test]
-fn the_ledgers_have_every_event_that_the_release_can_write() {
-    let mut types = BTreeSet::new();
-    for name in DIRECTORIES {
-        let recorded = frozen::json(&format!("{name}.json.xz"));
-        types.extend(recorded["ledger"].as_array().unwrap().iter().map(|row| row["type"].to_string()));
+fn the_ledgers_have_every_event_that_their_release_can_write() {
+    for release in frozen::releases() {
+        let mut types = BTreeSet::new();
+        for name in DIRECTORIES {
+            let recorded = release.json(&format!("{name}.json.xz"));
+            let rows = recorded["ledger"].as_array().unwrap();
+            types.extend(rows.iter().map(|row| row["type"].as_str().unwrap().to_owned()));
+        }
+        println!("{} events: {types:?}", types.len());
+        // A release accepts no schedule that it cannot evaluate.
+        let mut unreachable = vec!["errored"];
+        unreachable.extend(knows_one_version(release).then_some("format_version_set"));
+        assert!(unreachable.iter().all(|name| !types.contains(*name)));
+        assert_eq!(types.len() + unreachable.len(), release.events);
     }
-    println!("{} events: {types:?}", types.len());
-    // The release knows one format version. It accepts no schedule that it cannot evaluate.
-    let unreachable = ["\"format_version_set\"", "\"errored\""];
-    assert!(unreachable.iter().all(|name| !types.contains(*name)));
-    assert_eq!(types.len() + unreachable.len(), EVENTS);
+}
+
+fn knows_one_version(release: Release) -> bool {
+    release.version == FormatVersion::OLDEST.0
+}
+
+/// Returns the replies that are stored only for an idempotency key, if the release has answered such a repeated request.
+fn cached_replies(release: Release) -> BTreeSet<String> {
+    let recorded = release.json("snapshot-and-log.json.xz");
+    let repeated = recorded["exchanges"].as_array().unwrap().iter().filter(|one| one["key"].is_string());
+    let replies = repeated.filter_map(|one| match &one["response"] {
+        leases if leases[0]["lease"].is_string() => Some("Leased"),
+        timers if timers["existed"].is_array() => Some("Timers"),
+        _ => None,
+    });
+    replies.map(str::to_owned).collect()
 }
 
 /// Applies the log after the snapshot, and returns the name of each command and of its reply.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use campanile_cluster_tests::binary::run_to_end;
+use campanile_core::format::FormatVersion;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
@@ -13,36 +14,66 @@ use tempfile::TempDir;
 /// Names with their properties. As a file it has one line for each name: `name: property property`.
 pub(crate) type List = BTreeMap<String, BTreeSet<String>>;
 
-pub(crate) fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/v4").join(name)
+/// A release, which has its frozen files in the folder of its format version.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Release {
+    pub(crate) version: u16,
+    /// The number of its commands. Later ones follow them in `Operation::NAMES`.
+    pub(crate) commands: usize,
+    pub(crate) replies: usize,
+    pub(crate) events: usize,
+    /// The attempts that succeed in each of its programs.
+    pub(crate) program_successes: usize,
 }
 
-/// Unpacks a file with the ending `.tar.xz` into a new folder.
-pub(crate) fn unpack(name: &str) -> TempDir {
-    let folder = TempDir::new().unwrap();
-    let mut tar = Command::new("tar");
-    tar.args(["--no-same-owner", "-xJf"]).arg(path(name)).arg("-C").arg(folder.path());
-    succeed(tar);
-    folder
+pub(crate) const VERSION_4: Release =
+    Release { version: 4, commands: 40, replies: 23, events: 45, program_successes: 2 };
+pub(crate) const VERSION_5: Release =
+    Release { version: 5, commands: 49, replies: 25, events: 51, program_successes: 3 };
+
+/// Returns all releases. Prints each as it is taken, so that a failure names it.
+pub(crate) fn releases() -> impl Iterator<Item = Release> {
+    [VERSION_4, VERSION_5]
+        .into_iter()
+        .inspect(|release| println!("the release of format version {}", release.version))
 }
 
-/// Returns the content of a file with the ending `.xz`.
-pub(crate) fn decompress(name: &str) -> Vec<u8> {
-    let output = Command::new("xz").arg("-dc").arg(path(name)).output().unwrap();
-    assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
-    output.stdout
-}
+impl Release {
+    pub(crate) fn path(self, name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("compat/v{}", self.version)).join(name)
+    }
 
-pub(crate) fn json(name: &str) -> Value {
-    serde_json::from_slice(&decompress(name)).unwrap()
-}
+    pub(crate) fn text(self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
 
-pub(crate) fn list(name: &str) -> List {
-    let entry = |line: &str| {
-        let (name, properties) = line.split_once(':').unwrap();
-        (name.to_owned(), properties.split_whitespace().map(str::to_owned).collect())
-    };
-    fs::read_to_string(path(name)).unwrap().lines().map(entry).collect()
+    /// Unpacks a file with the ending `.tar.xz` into a new folder.
+    pub(crate) fn unpack(self, name: &str) -> TempDir {
+        let folder = TempDir::new().unwrap();
+        let mut tar = Command::new("tar");
+        tar.args(["--no-same-owner", "-xJf"]).arg(self.path(name)).arg("-C").arg(folder.path());
+        succeed(tar);
+        folder
+    }
+
+    /// Returns the content of a file with the ending `.xz`.
+    pub(crate) fn decompress(self, name: &str) -> Vec<u8> {
+        let output = Command::new("xz").arg("-dc").arg(self.path(name)).output().unwrap();
+        assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
+        output.stdout
+    }
+
+    pub(crate) fn json(self, name: &str) -> Value {
+        serde_json::from_slice(&self.decompress(name)).unwrap()
+    }
+
+    pub(crate) fn list(self, name: &str) -> List {
+        let entry = |line: &str| {
+            let (name, properties) = line.split_once(':').unwrap();
+            (name.to_owned(), properties.split_whitespace().map(str::to_owned).collect())
+        };
+        self.text(name).lines().map(entry).collect()
+    }
 }
 
 /// Runs a command that must succeed, and returns its standard output.
@@ -97,17 +128,31 @@ pub(crate) fn assert_compatible(breaks: &[String]) {
 }
 
 #[test]
+fn only_the_newest_format_version_can_be_without_frozen_files() {
+    for version in FormatVersion::OLDEST.0..FormatVersion::NEWEST.0 {
+        let is_frozen = releases().any(|release| release.version == version);
+        assert!(is_frozen, "freeze version {version}; see \"Release\" in CONTRIBUTING.md");
+    }
+}
+
+#[test]
 fn the_frozen_files_are_unchanged() {
-    let sums = fs::read_to_string(path("SHA256SUMS")).unwrap();
+    releases().for_each(assert_unchanged);
+}
+
+fn assert_unchanged(release: Release) {
+    let sums = release.text("SHA256SUMS");
     let listed: BTreeMap<&str, &str> =
         sums.lines().map(|line| line.split_once("  ").unwrap()).map(|(sum, name)| (name, sum)).collect();
     for (name, sum) in &listed {
-        let found = format!("{:x}", Sha256::digest(fs::read(path(name)).unwrap()));
+        let found = format!("{:x}", Sha256::digest(fs::read(release.path(name)).unwrap()));
         assert_eq!(found, *sum, "{name} has changed; restore it from the history");
     }
     for folder in ["", "programs/"] {
-        for file in
-            fs::read_dir(path(folder)).unwrap().map(Result::unwrap).filter(|file| file.path().is_file())
+        for file in fs::read_dir(release.path(folder))
+            .unwrap()
+            .map(Result::unwrap)
+            .filter(|file| file.path().is_file())
         {
             let name = format!("{folder}{}", file.file_name().display());
             let is_known = listed.contains_key(&*name) || ["README.md", "SHA256SUMS"].contains(&&*name);

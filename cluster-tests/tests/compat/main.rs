@@ -1,4 +1,4 @@
-//! Checks that the data and the programs of a release still work. `compat/v4/README.md` describes the frozen files.
+//! Checks that the data and the programs of each release still work. Its folder in `compat/` has a README.
 //!
 //! If one of these tests fails, the product has broken a promise. Change the product, never a frozen file.
 

@@ -1,4 +1,4 @@
-//! Every metric of the release still exists, with its type and its labels.
+//! Every metric of each release still exists, with its type and its labels.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::frozen::{self, List};
 
 #[tokio::test]
 async fn no_metric_or_label_was_removed() {
-    // Some series exist only with a certificate, a schedule, a queue, and a firing that has succeeded.
+    // Some series exist only with a certificate, a schedule, a queue, a firing that has succeeded, and a schedule
+    // for backups.
     let folder = certificates();
     let [cert, key, ca] =
         ["127.0.0.1.pem", "127.0.0.1-key.pem", "ca.pem"].map(|name| folder.path().join(name));
@@ -20,6 +21,10 @@ async fn no_metric_or_label_was_removed() {
     let extra = toml::Table::try_from(tls).unwrap();
     let cluster = Cluster::start(Options { nodes: 1, extra, ..Options::new(Seed::from_environment()) }).await;
     let api = cluster.api(1);
+    // A new cluster begins at the oldest format version, and has an id once it has left that.
+    cluster.id().await;
+    let backups = json!({ "specs": [], "target": { "backup": { "to": folder.path() } } });
+    api.put("/v1/schedules/a/backups", &backups).await.unwrap();
     api.put("/v1/schedules/a/b", &json!({ "specs": [], "target": { "queue": { "name": "q" } } }))
         .await
         .unwrap();
@@ -28,15 +33,17 @@ async fn no_metric_or_label_was_removed() {
     let settle = format!("/v1/leases/{}/settle", leased[0]["lease"].as_str().unwrap());
     api.post(&settle, &json!({ "outcome": "succeeded" })).await.unwrap();
 
-    let released = frozen::list("metrics.txt");
-    let mut breaks = Vec::new();
-    poll_until(Duration::from_secs(10), async || {
-        let page = api.get("/metrics").await.unwrap().body;
-        breaks = frozen::removed(&released, &families(page.as_str().unwrap()));
-        breaks.is_empty().then_some(())
-    })
-    .await;
-    frozen::assert_compatible(&breaks);
+    for release in frozen::releases() {
+        let released = release.list("metrics.txt");
+        let mut breaks = Vec::new();
+        poll_until(Duration::from_secs(10), async || {
+            let page = api.get("/metrics").await.unwrap().body;
+            breaks = frozen::removed(&released, &families(page.as_str().unwrap()));
+            breaks.is_empty().then_some(())
+        })
+        .await;
+        frozen::assert_compatible(&breaks);
+    }
 }
 
 /// Lists the metrics of a page in the text format of Prometheus, in which the series of a metric follow its type.

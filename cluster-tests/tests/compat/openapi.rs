@@ -1,4 +1,4 @@
-//! Every request that the OpenAPI document of the release allows is still allowed, and every response keeps its fields.
+//! Every request that the OpenAPI document of a release allows is still allowed, and every response keeps its fields.
 //!
 //! Both documents become a list of elements: routes, parameters, bodies, statuses, headers and fields.
 
@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::frozen;
 
-const RELEASED: &str = "openapi.json.xz";
 const UPPER_LIMITS: [&str; 4] = ["maximum", "maxLength", "maxItems", "maxProperties"];
 const LOWER_LIMITS: [&str; 4] = ["minimum", "minLength", "minItems", "minProperties"];
 /// Keywords whose value must stay.
@@ -33,7 +32,9 @@ struct Element {
 async fn no_route_or_field_was_removed_and_no_input_became_required() {
     let cluster = Cluster::start(Options { nodes: 1, ..Options::new(Seed::from_environment()) }).await;
     let current = cluster.api(1).get("/v1/openapi.json").await.unwrap().body;
-    frozen::assert_compatible(&breaks(&frozen::json(RELEASED), &current));
+    for release in frozen::releases() {
+        frozen::assert_compatible(&breaks(&release.json("openapi.json.xz"), &current));
+    }
 }
 
 fn breaks(released: &Value, current: &Value) -> Vec<String> {

@@ -1,6 +1,8 @@
-//! The data directories, the backup and the export of the release open whole, and unfinished work continues.
+//! The data directories, the backup and the export of each release open whole, and unfinished work continues.
 //!
 //! The clock of each node is set to the moment at which the release stopped, so the date of the test does not matter.
+
+mod version_5;
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,18 +16,22 @@ use campanile_cluster_tests::receiver::{self, Receiver};
 use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
 use campanile_core::cron::parse_timestamp;
+use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::frozen;
+use crate::frozen::{self, Release};
 
 /// The directory from which the backup and the export were taken.
 const FULL: &str = "snapshot-and-log";
 pub(crate) const DIRECTORIES: [&str; 2] = [FULL, "log-only"];
+/// The namespaces of [`FULL`]: that of the requests before its snapshot, and that of the same requests after it.
+const PARTS: [&str; 2] = ["snapshot", "log"];
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// A node for frozen data, and what the release answered for that data.
 struct Node {
+    release: Release,
     cluster: Cluster,
     recorded: Value,
     files: TempDir,
@@ -33,56 +39,64 @@ struct Node {
 
 #[tokio::test]
 async fn a_directory_without_a_snapshot_opens() {
-    Node::open("log-only").await.assert_answers_as_recorded(|_| true).await;
+    for release in frozen::releases() {
+        Node::open(release, "log-only").await.assert_answers_as_recorded(|_| true).await;
+    }
 }
 
 #[tokio::test]
 async fn a_directory_with_a_snapshot_opens_and_its_work_continues() {
-    let node = Node::open(FULL).await;
-    node.assert_answers_as_recorded(|_| true).await;
-    node.continue_work().await;
+    for release in frozen::releases() {
+        let mut node = Node::open(release, FULL).await;
+        node.assert_answers_as_recorded(|_| true).await;
+        node.continue_work().await;
+    }
 }
 
 #[tokio::test]
 async fn the_backup_restores_and_its_work_continues() {
-    let mut node = Node::prepare(FULL).await;
-    let mut restore = campanile(["restore"]);
-    restore.arg(write(&node.files, "backup.campanile")).arg("--data").arg(node.cluster.data(1));
-    frozen::succeed(restore);
-    node.start().await;
-    // A backup has only the last lines of outputs.
-    node.assert_answers_as_recorded(|path| !path.ends_with("/output")).await;
-    node.continue_work().await;
+    for release in frozen::releases() {
+        let mut node = Node::prepare(release, FULL).await;
+        let mut restore = campanile(["restore"]);
+        restore.arg(write(release, &node.files, "backup.campanile")).arg("--data").arg(node.cluster.data(1));
+        frozen::succeed(restore);
+        node.start().await;
+        // A backup has only the last lines of outputs.
+        node.assert_answers_as_recorded(|path| !path.ends_with("/output")).await;
+        node.continue_work().await;
+    }
 }
 
 #[test]
 fn the_export_verifies_with_the_same_report() {
-    let folder = TempDir::new().unwrap();
-    let mut verify = campanile(["verify", "-o", "json", "ledger.archive"]);
-    write(&folder, "ledger.archive");
-    verify.current_dir(folder.path());
-    let report: Value = serde_json::from_str(&frozen::succeed(verify)).unwrap();
-    let released = serde_json::from_slice(&fs::read(frozen::path("ledger.verified.json")).unwrap()).unwrap();
-    frozen::assert_compatible(&frozen::changed("verify", &released, &report));
+    for release in frozen::releases() {
+        let folder = TempDir::new().unwrap();
+        let mut verify = campanile(["verify", "-o", "json", "ledger.archive"]);
+        write(release, &folder, "ledger.archive");
+        verify.current_dir(folder.path());
+        let report: Value = serde_json::from_str(&frozen::succeed(verify)).unwrap();
+        let released = serde_json::from_str(&release.text("ledger.verified.json")).unwrap();
+        frozen::assert_compatible(&frozen::changed("verify", &released, &report));
+    }
 }
 
 /// Writes a decompressed file into a folder.
-fn write(folder: &TempDir, name: &str) -> PathBuf {
+fn write(release: Release, folder: &TempDir, name: &str) -> PathBuf {
     let file = folder.path().join(name);
-    fs::write(&file, frozen::decompress(&format!("{name}.xz"))).unwrap();
+    fs::write(&file, release.decompress(&format!("{name}.xz"))).unwrap();
     file
 }
 
 impl Node {
-    async fn open(name: &str) -> Self {
-        let mut node = Self::prepare(name).await;
+    async fn open(release: Release, name: &str) -> Self {
+        let mut node = Self::prepare(release, name).await;
         fs::rename(node.files.path().join("data"), node.cluster.data(1)).unwrap();
         node.start().await;
         node
     }
 
-    async fn prepare(name: &str) -> Self {
-        let files = frozen::unpack(&format!("{name}.tar.xz"));
+    async fn prepare(release: Release, name: &str) -> Self {
+        let files = release.unpack(&format!("{name}.tar.xz"));
         // The frozen webhooks have the host 127.0.0.2, which this node must not call.
         let extra = json!({
             "egress": { "allow": ["127.0.0.1/32"] },
@@ -92,16 +106,22 @@ impl Node {
         let options =
             Options { nodes: 1, movable_clocks: true, extra, ..Options::new(Seed::from_environment()) };
         Self {
+            release,
             cluster: Cluster::prepare(options).await,
-            recorded: frozen::json(&format!("{name}.json.xz")),
+            recorded: release.json(&format!("{name}.json.xz")),
             files,
         }
     }
 
     async fn start(&mut self) {
         const DOWN_FOR_MILLIS: i64 = 60_000;
+        self.start_after(DOWN_FOR_MILLIS).await;
+    }
+
+    /// Starts the node with a clock that is this long after the stop of the release.
+    async fn start_after(&mut self, millis: i64) {
         let stopped_at = parse_timestamp(self.recorded["stopped_at"].as_str().unwrap()).unwrap();
-        self.cluster.set_clock(1, stopped_at.as_millis() + DOWN_FOR_MILLIS - receiver::now().as_millis());
+        self.cluster.set_clock(1, stopped_at.as_millis() + millis - receiver::now().as_millis());
         self.cluster.spawn(1);
         self.cluster.wait_ready().await;
     }
@@ -144,40 +164,67 @@ impl Node {
         frozen::assert_compatible(&breaks);
     }
 
+    /// Sends a request that must succeed, and returns the body of its response.
+    async fn send(&self, method: Method, path: &str, body: Option<Value>) -> Value {
+        let mut request = self.cluster.api(1).request(method, path);
+        if let Some(body) = body {
+            request = request.json(&body);
+        }
+        let response = Api::send(request).await.unwrap();
+        assert!(response.is_success(), "{path}: {}", response.body);
+        response.body
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        self.send(Method::GET, path, None).await
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Value {
+        self.send(Method::POST, path, Some(body)).await
+    }
+
+    async fn delete(&self, path: &str) {
+        self.send(Method::DELETE, path, None).await;
+    }
+
+    async fn lease(&self, queue: &str) -> Value {
+        self.post(&format!("/v1/queues/{queue}/lease"), json!({ "worker": "new", "wait": "30s" })).await[0]
+            .take()
+    }
+
+    async fn settle(&self, leased: &Value) {
+        let path = format!("/v1/leases/{}/settle", leased["lease"].as_str().unwrap());
+        assert_eq!(self.post(&path, json!({ "outcome": "succeeded" })).await["state"], "succeeded");
+    }
+
     /// Finishes what the release has left open, in the snapshot and in the log after it.
-    async fn continue_work(&self) {
+    async fn continue_work(&mut self) {
         let api = self.cluster.api(1);
-        let post = async |path: String, body: Value| {
-            let response = api.post(&path, &body).await.unwrap();
-            assert!(response.is_success(), "{path}: {}", response.body);
-            response.body
-        };
-        let lease = async |queue: String| {
-            post(format!("/v1/queues/{queue}/lease"), json!({ "worker": "new", "wait": "30s" })).await[0]
-                .take()
-        };
-        let settle = async |leased: &Value| {
-            let path = format!("/v1/leases/{}/settle", leased["lease"].as_str().unwrap());
-            assert_eq!(post(path, json!({ "outcome": "succeeded" })).await["state"], "succeeded");
-        };
-        settle(&self.recorded["running_lease"]).await;
+        self.settle(&self.recorded["running_lease"]).await;
         let receiver = Receiver::start().await;
-        for (part, calls) in [("snapshot", 1), ("log", 2)] {
-            assert_eq!(lease(format!("{part}-payload")).await["payload"], json!({ "from": "trigger" }));
+        for (part, calls) in PARTS.into_iter().zip(1..) {
+            assert_eq!(self.lease(&format!("{part}-payload")).await["payload"], json!({ "from": "trigger" }));
             // Three firings of backfills wait, so the fourth needs a new step.
             for _ in 0..4 {
-                let leased = lease(format!("{part}-backfill")).await;
+                let leased = self.lease(&format!("{part}-backfill")).await;
                 assert_eq!(leased["kind"], "backfill");
-                settle(&leased).await;
+                self.settle(&leased).await;
             }
             // A webhook is sent only if its secret can be decrypted.
             let path = format!("/v1/schedules/{part}/signed");
             let webhook = json!({ "url": receiver.url("/"), "secret_ref": format!("{part}.hook") });
             api.put(&path, &json!({ "specs": [], "target": { "webhook": webhook } })).await.unwrap();
-            post(format!("{path}/trigger"), json!({})).await;
+            self.post(&format!("{path}/trigger"), json!({})).await;
             wait_for("a signed webhook", WITHIN, async || (receiver.count() >= calls).then_some(())).await;
         }
-        let report = api.get("/v1/verify").await.unwrap().body;
+        if self.release.version >= 5 {
+            version_5::continue_work(self).await;
+        }
+        self.assert_verifies().await;
+    }
+
+    async fn assert_verifies(&self) {
+        let report = self.get("/v1/verify").await;
         assert_eq!(report["clean"], true, "{report}");
     }
 }

@@ -22,7 +22,7 @@ use flate2::read::GzDecoder;
 
 use crate::{RELEASED, data_file, data_text, hex, unhex};
 
-/// The prefix of logs with a state whose snapshot the release cannot load. They replay without a restart.
+/// The prefix of logs with a state whose snapshot the release cannot load. It has hashed them without a restart.
 ///
 /// In most, a ping starts a blocked firing. Version 5 still counts it as blocked, and so decides later overlaps
 /// differently. In the others, a ping starts a firing after its deadline.
@@ -48,8 +48,8 @@ fn logs(release: FormatVersion) -> BTreeMap<String, Log> {
 }
 
 /// Returns the running hashes of the ledger, of the replies, and of snapshots: after each of the first 100
-/// entries, then after every 25th. The replay continues from each snapshot.
-fn hashes(release: FormatVersion, name: &str, log: &Log) -> String {
+/// entries, then after every 25th. With `restarts`, the replay continues from each snapshot.
+fn hashes(release: FormatVersion, log: &Log, restarts: bool) -> String {
     let mut machine = Machine::at_version(log.first_version);
     let [mut ledger, mut replies, mut snapshots] = [Hash::default(); 3];
     for (command, index) in log.commands.iter().zip(1..) {
@@ -65,7 +65,7 @@ fn hashes(release: FormatVersion, name: &str, log: &Log) -> String {
         if machine.format_level() <= release && (index <= 100 || index % 25 == 0) {
             let snapshot = encode_machine(&machine).unwrap();
             extend(&mut snapshots, 0, &snapshot);
-            if !name.starts_with(NO_RESTART) {
+            if restarts {
                 machine = decode_machine(&snapshot).unwrap();
             }
         }
@@ -90,7 +90,9 @@ fn logs_of_each_released_version_replay_to_the_same_hashes() {
         let logs = logs(release);
         assert_eq!(logs.len(), released.len());
         let differences: Vec<String> = (logs.iter())
-            .map(|(name, log)| (name, released[name.as_str()], hashes(release, name, log)))
+            .map(|(name, log)| {
+                (name, released[name.as_str()], hashes(release, log, !name.starts_with(NO_RESTART)))
+            })
             .filter(|(_, released, current)| released != current)
             .map(|(name, released, current)| format!("{name}\n  released: {released}\n   current: {current}"))
             .collect();
@@ -99,6 +101,19 @@ fn logs_of_each_released_version_replay_to_the_same_hashes() {
             "logs of version {release} replay differently; see \"Change what a command does\" in CONTRIBUTING.md\n{}",
             differences.join("\n")
         );
+    }
+}
+
+/// Snapshots are not compared, because a restart can split the pages of timers differently.
+#[test]
+fn a_restart_from_a_snapshot_that_the_release_could_not_load_changes_no_decision() {
+    let release = FormatVersion(5);
+    let mut logs = logs(release);
+    logs.retain(|name, _| name.starts_with(NO_RESTART));
+    assert!(logs.contains_key("no-restart/wrong-counter"));
+    for (name, log) in &logs {
+        let [restarted, steady] = [true, false].map(|restarts| hashes(release, log, restarts));
+        assert_eq!(restarted.split(" snapshots=").next(), steady.split(" snapshots=").next(), "{name}");
     }
 }
 
