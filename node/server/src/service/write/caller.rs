@@ -128,7 +128,7 @@ impl Caller {
         match &self.key {
             RequestKey::Client(text) => (format!("c:{text}"), CLIENT_KEY_KEPT),
             RequestKey::Generated(text) => {
-                let left = self.deadline.saturating_duration_since(Instant::now()).as_secs() + 1;
+                let left = self.deadline.saturating_duration_since(Instant::now()).as_secs();
                 (
                     format!("i:{text}"),
                     Span::from_millis(OWN_KEY_KEPT.as_millis() + left * 1_000).min(SHORT_KEEP),
@@ -180,6 +180,11 @@ mod tests {
         let (client, own) =
             (key(RequestKey::of(Some("abc"), now).unwrap()), key(RequestKey::Generated("abc".into())));
         assert_eq!((client.keep, own.keep), (CLIENT_KEY_KEPT, OWN_KEY_KEPT));
+        let of_large_set = Caller {
+            deadline: Instant::now() + Duration::from_secs(100),
+            ..caller(RequestKey::generate(now))
+        };
+        assert!(of_large_set.request().key.unwrap().keep > Span::from_secs(100));
         assert_ne!(client.text, own.text);
         assert_ne!(RequestKey::of(None, now), RequestKey::of(None, now));
         for bad in ["", "a b", "ä", &"x".repeat(256)] {
