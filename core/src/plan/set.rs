@@ -63,7 +63,7 @@ impl Planner {
         let staged = |put: PutSchedule| StagedSchedule {
             // A staged schedule begins before its only time, however old. A tick then records that it is too late.
             next_at: match *put.definition.specs {
-                [Spec::At(only)] if only <= at && put.seen.is_none() => Some(only),
+                [Spec::At(only)] if only <= at => Some(only),
                 _ => put.next_at,
             },
             name: put.name,
