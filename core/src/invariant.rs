@@ -229,5 +229,8 @@ fn due_index_matches_state(machine: &Machine) -> Result<(), String> {
     if let Some(uid) = machine.success_due.keys().find(|uid| machine.schedule(**uid).is_none()) {
         return Err(format!("a success of schedule {uid} is expected, but it does not exist"));
     }
+    if let Some(uid) = machine.problems.uids().find(|uid| machine.schedule(*uid).is_none()) {
+        return Err(format!("schedule {uid} has a problem, but does not exist"));
+    }
     if due == machine.due { Ok(()) } else { Err("the due index does not match the state".into()) }
 }

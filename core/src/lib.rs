@@ -61,6 +61,8 @@ pub mod join;
 
 pub mod dead_letter;
 
+pub mod problem;
+
 pub mod notice;
 
 pub mod unreported;
@@ -103,6 +105,8 @@ pub mod recreate;
 pub mod plan;
 
 pub mod query;
+
+pub mod health;
 
 pub mod invariant;
 

@@ -43,6 +43,7 @@
 // A new variant must not compile until each rule here has an answer for it.
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
+mod arrears;
 mod backfill;
 mod bulk;
 mod calendar;
@@ -69,6 +70,7 @@ mod notice;
 mod overlap;
 mod phase;
 mod ping;
+mod problem;
 mod queue;
 mod refusal;
 mod release;

@@ -13,12 +13,16 @@ use crate::definition::{NoticeKind, NotifySettings, ScheduleName};
 use crate::firing::FiringId;
 use crate::format::Since;
 use crate::id::{LogIndex, ScheduleUid};
+use crate::problem::Reason;
 use crate::time::Timestamp;
 
 /// The maximum number of notices. Above it, events of further schedules are only counted.
 pub const MAX_NOTICES: usize = 10_000;
 /// The maximum number of workers that one notice names.
 pub const MAX_NAMED_WORKERS: usize = 10;
+
+/// The maximum number of problems of the cluster that one notice describes.
+const MAX_TEXTS: usize = 20;
 
 /// Events of one kind for one schedule that were not reported yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +51,45 @@ pub struct Notice {
     pub in_a_row: Since<5, u32>,
     /// Whether all events were during a silence.
     pub is_silenced: Since<5, bool>,
+    /// The problem that the events begin, continue or end.
+    pub about: Since<6, About>,
+}
+
+/// What a notice says about a problem.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct About {
+    /// The reason of the problem that has begun.
+    pub reason: Option<Reason>,
+    /// What is wrong, or what has ended, for people. Only the cluster has more than one.
+    pub texts: Vec<Box<str>>,
+    /// The events that have reported the problem that has ended.
+    pub ended: Vec<NoticeKind>,
+    /// The lowest number of failures in a row that the problem reaches for the first time. `u32::MAX` if it reaches none,
+    /// and 0 before format version 6, which knows no problems.
+    pub news_from: u32,
+}
+
+impl Notice {
+    /// The schedule of the notices about the cluster. No schedule has this uid.
+    pub const CLUSTER: ScheduleUid = ScheduleUid(0);
+}
+
+impl About {
+    fn merge(self, later: Self) -> Self {
+        let mut texts = if later.reason.is_some() { Vec::new() } else { self.texts };
+        texts.retain(|text| !later.texts.contains(text));
+        texts.extend(later.texts);
+        texts.drain(..texts.len().saturating_sub(MAX_TEXTS));
+        let mut ended = self.ended;
+        ended.retain(|kind| !later.ended.contains(kind));
+        ended.extend(later.ended);
+        Self {
+            reason: later.reason.or(self.reason),
+            texts,
+            ended,
+            news_from: self.news_from.min(later.news_from),
+        }
+    }
 }
 
 /// Identifies a notice, and how many of its events were reported.
@@ -118,7 +161,10 @@ impl Notices {
         let key = (notice.uid, notice.kind);
         if let Some(known) = self.entries.get_mut(&key) {
             let known = Arc::make_mut(known);
-            let (since, first_at) = (known.since, known.first_at);
+            // A new problem is news also for those who have accepted the earlier events.
+            let since = if notice.about.0.reason.is_some() { notice.since } else { known.since };
+            let first_at = known.first_at;
+            let about = Since(std::mem::take(&mut known.about.0).merge(notice.about.0.clone()));
             let mut workers = std::mem::take(&mut known.workers);
             for worker in &notice.workers.0 {
                 if workers.0.len() < MAX_NAMED_WORKERS && !workers.0.contains(worker) {
@@ -128,12 +174,17 @@ impl Notices {
             let count = known.count.saturating_add(notice.count);
             let (in_a_row, is_silenced) =
                 (known.in_a_row.max(notice.in_a_row), known.is_silenced.min(notice.is_silenced));
-            *known = Notice { since, first_at, count, workers, in_a_row, is_silenced, ..notice };
+            *known = Notice { since, first_at, count, workers, in_a_row, is_silenced, about, ..notice };
         } else if self.entries.len() < most {
             self.entries.insert(key, Arc::new(notice));
         } else {
             self.dropped = self.dropped.saturating_add(notice.count);
         }
+    }
+
+    /// Returns true if [`Notices::add`] would keep the events of a notice.
+    pub(crate) fn has_room_for(&self, uid: ScheduleUid, kind: NoticeKind, most: usize) -> bool {
+        self.entries.len() < most || self.entries.contains_key(&(uid, kind))
     }
 
     /// Removes a notice if all its events were reported.
@@ -163,6 +214,7 @@ mod tests {
             workers: Since::default(),
             in_a_row: Since(0),
             is_silenced: Since(false),
+            about: Since::default(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::backfill::Backfill;
-use crate::definition::ScheduleName;
+use crate::definition::{Definition, ScheduleName};
 use crate::due::WorkerRef;
 use crate::firing::{Firing, FiringId};
 use crate::id::{BackfillId, ScheduleUid};
@@ -96,6 +96,33 @@ fn is_served<'a>(
                 state.schedule(id.uid).is_some_and(|schedule| served.includes(schedule.name.namespace()))
             })
     }
+}
+
+/// What keeps workers from leasing the firings of a definition, although they may be there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QueueLimit {
+    /// The queue is paused.
+    Paused,
+    /// It has reached this `max_in_flight`.
+    InFlight(u32),
+    /// Its rate allows the next lease at this time.
+    Rate(Timestamp),
+    /// It runs as many firings with this concurrency key as it allows.
+    Key,
+}
+
+/// Returns the pause or the limit of a queue that holds the firings of a definition.
+#[must_use]
+pub fn queue_limit(state: &MachineState, definition: &Definition, now: Timestamp) -> Option<QueueLimit> {
+    let (name, queued) = (definition.target.queue()?, state.due().queued());
+    let of_settings = state.queue(name).and_then(|queue| {
+        let is_full = |most: &u32| queued.counts(name).leased >= *most;
+        (queue.paused.as_ref().map(|_| QueueLimit::Paused))
+            .or_else(|| queue.settings.max_in_flight.filter(is_full).map(QueueLimit::InFlight))
+            .or_else(|| queue.next_available_at(now).map(QueueLimit::Rate))
+    });
+    let lacks_room = || definition.concurrency_key.as_ref().is_some_and(|key| !queued.has_room(name, key));
+    of_settings.or_else(|| lacks_room().then_some(QueueLimit::Key))
 }
 
 /// The maximum number of firings of a schedule that [`longest_waiting`] reads.

@@ -173,6 +173,8 @@ pub struct TickResult {
     pub stale: u32,
     /// The number of timers that fired.
     pub timers: Since<5, u32>,
+    /// The skipped times for each of [`crate::event::SkipReason::ALL`].
+    pub skipped_by_reason: Since<6, [u64; 10]>,
 }
 
 /// The result of a write to a schedule.

@@ -109,6 +109,15 @@ impl Roster {
         of_queue.filter(serves).map(|(_, name)| name)
     }
 
+    /// Returns since when the last of [`Roster::away_for`] is away.
+    #[must_use]
+    pub fn away_since(&self, schedule: &Schedule) -> Option<Timestamp> {
+        let queue = schedule.definition.target.queue()?;
+        self.away_for(schedule)
+            .filter_map(|name| Some(self.workers.get(&(queue.clone(), name.clone()))?.since))
+            .max()
+    }
+
     /// Returns true if the wait of a schedule for a worker was reported, and has not ended.
     #[must_use]
     pub fn is_reported(&self, uid: ScheduleUid) -> bool {
@@ -121,10 +130,9 @@ impl Roster {
         self.missed.get(&uid).copied()
     }
 
-    /// Returns true if a wait was reported, or a schedule has missed firings.
-    #[must_use]
-    pub fn has_waits(&self) -> bool {
-        !self.reported.is_empty() || !self.missed.is_empty()
+    /// Returns the schedules whose wait was reported, or that have missed firings.
+    pub fn waits(&self) -> impl Iterator<Item = ScheduleUid> {
+        self.reported.iter().chain(self.missed.keys().filter(|uid| !self.reported.contains(*uid))).copied()
     }
 
     /// Returns the workers whose last firing of a schedule has failed, with their failures in a row.

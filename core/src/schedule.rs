@@ -17,6 +17,11 @@ pub const KEPT_OUTCOMES: usize = 20;
 /// The note on a schedule that is paused by its definition, see [`Definition::paused`].
 pub const PAUSED_BY_DEFINITION: &str = "its definition says paused: true";
 
+/// The note on a schedule that is paused because its receiver has answered 410.
+pub(crate) const PAUSED_AS_GONE: &str = "the receiver is gone (410)";
+/// The note on a schedule that `pause_after_failures` has paused contains this, after the number.
+pub(crate) const PAUSED_AFTER_FAILURES: &str = " failed firings in a row";
+
 /// One incarnation of a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
@@ -103,6 +108,14 @@ pub struct RecentFiring {
     pub state: FiringResult,
 }
 
+impl RecentFiring {
+    /// Returns its id, if it belongs to this schedule.
+    #[must_use]
+    pub const fn id(&self, uid: ScheduleUid) -> FiringId {
+        FiringId { uid, scheduled_at: self.scheduled_at, run: self.run }
+    }
+}
+
 /// The version of a schedule that the proposer used for planning. If it has changed when the command is
 /// applied, the command is rejected with [`crate::reply::Rejection::StalePlan`], and the proposer plans
 /// again.
@@ -168,6 +181,14 @@ impl Schedule {
     #[must_use]
     pub fn is_paused(&self) -> bool {
         matches!(self.state, ScheduleState::Paused { .. })
+    }
+
+    /// Returns true if its failures have paused it, and no person has.
+    #[must_use]
+    pub fn is_paused_by_rule(&self) -> bool {
+        let ScheduleState::Paused { note, until: None } = &self.state else { return false };
+        let after_number = note.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        &**note == PAUSED_AS_GONE || after_number.starts_with(PAUSED_AFTER_FAILURES)
     }
 
     /// Returns true if it has a pause that ends later than `until`. `None` is a pause without an end.

@@ -27,6 +27,7 @@ use crate::maintenance::Windows;
 use crate::mutant::{self, Mutant};
 use crate::namespace::{Limits, Recipients};
 use crate::notice::{Notice, Notices};
+use crate::problem::Problems;
 use crate::queue::Queue;
 use crate::roster::{Roster, RosterSnapshot};
 use crate::schedule::Schedule;
@@ -86,6 +87,7 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     limits: Since<5, Vec<(Arc<str>, Limits)>>,
     recipients: Since<5, OrdMap<Option<Arc<str>>, Recipients>>,
     timers: Since<5, TimerLists<KEEPS>>,
+    problems: Since<6, Problems>,
 }
 
 type TimerLists<const KEEPS: bool> = List<(ScheduleUid, Arc<TimerSet>), KEEPS, (ScheduleUid, SkimmedTimers)>;
@@ -167,6 +169,7 @@ impl MachineSnapshot {
             deployments: Since(state.deployments.clone()),
             joins: Since(state.joins.iter().map(|(uid, join)| (uid, join.clone())).collect()),
             windows: Since(state.windows.clone()),
+            problems: Since(state.problems.clone()),
             limits: Since(state.quotas.iter().map(|(name, quota)| (name.clone(), quota.limits)).collect()),
             recipients: Since(state.recipients.clone()),
             timers: Since(state.timers.iter().map(|(uid, set)| (*uid, set.clone())).collect()),
@@ -248,6 +251,7 @@ impl MachineSnapshot {
             identities: self.identities.0,
             deployments: self.deployments.0,
             windows: self.windows.0,
+            problems: self.problems.0,
             ..MachineState::default()
         };
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));

@@ -41,6 +41,7 @@ use crate::join::Joins;
 use crate::maintenance::{Maintenance, MaintenanceKind, Windows};
 use crate::namespace::{Quota, Recipients};
 use crate::notice::Notices;
+use crate::problem::Problems;
 use crate::queue::Queue;
 use crate::roster::Roster;
 use crate::schedule::Schedule;
@@ -107,6 +108,7 @@ pub struct MachineState {
     pub(crate) recipients: OrdMap<Option<Arc<str>>, Recipients>,
     /// Events that were not reported to people yet.
     pub(crate) notices: Notices,
+    pub(crate) problems: Problems,
     /// When schedules with `expect_success_within` must have succeeded. `NEVER` after they were reported.
     pub(crate) success_due: OrdMap<ScheduleUid, Timestamp>,
     /// Sets of schedules that are stored part by part.
@@ -184,6 +186,7 @@ impl Default for MachineState {
             quotas: OrdMap::new(),
             recipients: OrdMap::new(),
             notices: Notices::default(),
+            problems: Problems::default(),
             success_due: OrdMap::new(),
             staged: StagedSets::default(),
             live_workers: OrdMap::new(),

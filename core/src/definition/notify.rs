@@ -33,6 +33,13 @@ pub enum NoticeKind {
     Served(Needs<5>),
     /// An attempt has run for longer than `expect_duration`.
     Slow(Needs<5>),
+    /// The cause of [`NoticeKind::Late`], [`NoticeKind::Skipped`] or [`NoticeKind::WorkerAway`] is gone, and no other notice
+    /// says so. It only ends incidents, and is no news for people.
+    CaughtUp(Needs<6>),
+    /// The cluster itself has a problem.
+    ClusterProblem(Needs<6>),
+    /// A problem of the cluster has ended.
+    ClusterRecovered(Needs<6>),
 }
 
 impl NoticeKind {
@@ -55,6 +62,9 @@ impl NoticeKind {
             Self::WorkerAway(_) => "worker_away",
             Self::Served(_) => "served",
             Self::Slow(_) => "slow",
+            Self::CaughtUp(_) => "caught_up",
+            Self::ClusterProblem(_) => "cluster_problem",
+            Self::ClusterRecovered(_) => "cluster_recovered",
         }
     }
 }
@@ -136,19 +146,39 @@ impl NotifySettings {
         }
     }
 
+    /// Returns true if it names nothing, as `notify: {}` does. That turns messages off.
+    #[must_use]
+    pub fn is_off(&self) -> bool {
+        self.is_silent() && !self.names_events() && self.after_failures.0.is_none()
+    }
+
+    /// Returns true if it has other events than the default ones. Otherwise it inherits them.
+    #[must_use]
+    pub fn names_events(&self) -> bool {
+        *self.on != NoticeKind::DEFAULT
+    }
+
     /// Returns true if a recipient gets messages about this kind of event.
     #[must_use]
     pub fn includes(&self, kind: NoticeKind) -> bool {
+        self.selects(kind) && !self.is_silent()
+    }
+
+    /// Returns true if its events include this kind, whoever gets them.
+    #[must_use]
+    pub fn selects(&self, kind: NoticeKind) -> bool {
         use NoticeKind::{Failed, Late, Missing, Recovered, Skipped};
         let has = |kind| self.on.contains(&kind);
-        let is_selected = match kind {
+        match kind {
             Failed | Recovered | Late | Skipped | Missing => has(kind),
             NoticeKind::TooLate(_) => has(Missing) || has(Skipped),
             NoticeKind::Waiting(_) | NoticeKind::WorkerAway(_) => has(Missing) || has(Late),
             NoticeKind::Served(_) => has(Recovered) && (has(Missing) || has(Late)),
             NoticeKind::Slow(_) => has(kind) || has(Missing),
-        };
-        is_selected && !self.is_silent()
+            NoticeKind::CaughtUp(_) => has(Late) || has(Skipped),
+            NoticeKind::ClusterProblem(_) => has(Failed) || has(Missing),
+            NoticeKind::ClusterRecovered(_) => has(Recovered) && (has(Failed) || has(Missing)),
+        }
     }
 
     /// Returns the approximate size in the log, in bytes.

@@ -99,6 +99,20 @@ pub enum SkipReason {
 }
 
 impl SkipReason {
+    /// The reasons of format version 6, in the order of the variants.
+    pub const ALL: [Self; 10] = [
+        Self::PausedGap,
+        Self::Overlap,
+        Self::TooLate,
+        Self::Coalesced,
+        Self::Superseded,
+        Self::Limit,
+        Self::Backlog,
+        Self::NoWorker,
+        Self::Frozen(Needs),
+        Self::NamespaceLimit(Needs),
+    ];
+
     /// Returns the name in the API, the CLI and the metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

@@ -12,8 +12,8 @@ use strum::{IntoStaticStr, VariantNames};
 use super::context::ApplyContext;
 use super::{
     backfill, bulk, calendar, cancel, deployment, format, identities, leader, lease_ops, maintenance,
-    namespace, notice, ping, queue, rerun, retention, roster, schedule, staged, tick, token, trigger,
-    watermark, workers,
+    namespace, notice, ping, problem, queue, rerun, retention, roster, schedule, staged, tick, token,
+    trigger, watermark, workers,
 };
 use crate::event::LedgerDigest;
 use crate::format::FormatVersion;
@@ -36,6 +36,7 @@ pub use super::maintenance::{DeleteMaintenance, PutMaintenance};
 pub use super::namespace::{SetLimits, SetRecipients};
 pub use super::notice::RemoveNotices;
 pub use super::ping::RecordPing;
+pub use super::problem::{OpenProblem, UpdateProblems};
 pub use super::queue::{
     DeleteQueue, DeleteSecret, DiscardDeadLetters, PauseQueue, PutQueue, PutSecret, ReencryptSecrets,
     ReencryptedSecret, ResumeQueue,
@@ -217,6 +218,8 @@ operations! {
     SetRecipients(SetRecipients) by user => namespace::set_recipients;
     /// Records the start or the end of a job that runs elsewhere.
     RecordPing(RecordPing) by user => ping::record;
+    /// Records which schedules have become unhealthy or healthy, and the problems of the cluster.
+    UpdateProblems(UpdateProblems) by leader => problem::update;
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::arrears;
 use super::context::ApplyContext;
 use super::overlap::Admission;
 use super::start::{self, NewFiring};
@@ -66,7 +67,10 @@ fn start(
     };
     match started {
         Ok(id) => take_time(cx, id),
-        Err(reason) => lifecycle::emit_dropped(cx, follow_up, reason),
+        Err(reason) => {
+            arrears::follow_up_dropped(cx, schedule.uid, reason);
+            lifecycle::emit_dropped(cx, follow_up, reason);
+        }
     }
     Some(started)
 }

@@ -5,6 +5,7 @@
 //! before that.
 
 use super::context::ApplyContext;
+use super::problem;
 use crate::event::Event;
 use crate::format::FormatVersion;
 use crate::reply::Reply;
@@ -22,6 +23,9 @@ pub(super) fn set_level(cx: &mut ApplyContext<'_>, level: &FormatVersion) -> Rep
     }
     if from.0 == 5 {
         cx.state.recount_blocked();
+    }
+    if from.0 < 6 && level.0 >= 6 {
+        problem::adopt_reported(cx);
     }
     cx.state.format_level = level;
     cx.emit(Event::FormatVersionSet { from, level });

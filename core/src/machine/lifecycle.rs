@@ -1,8 +1,9 @@
 //! Pauses and deletes schedules, and ends their backfills and pending follow-ups.
 //!
-//! All other files of the state machine can call this one; it calls none of them.
+//! All other files of the state machine can call this one; it calls only those for notices.
 
 use super::context::ApplyContext;
+use super::{arrears, notice};
 use crate::backfill::BackfillState;
 use crate::definition::AfterCompletion;
 use crate::event::{DropReason, Event};
@@ -15,6 +16,7 @@ use crate::time::Timestamp;
 pub(super) fn pause_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid, note: &str) {
     if cx.state.schedule(uid).is_some_and(|schedule| schedule.is_active()) {
         stop(cx, uid, ScheduleState::Paused { note: note.into(), until: None }, "campanile");
+        notice::paused_by_rule(cx, uid);
     }
 }
 
@@ -22,6 +24,9 @@ pub(super) fn pause_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid, note: &
 pub(super) fn stop(cx: &mut ApplyContext<'_>, uid: ScheduleUid, paused: ScheduleState, by: &str) {
     let ScheduleState::Paused { note, until } = &paused else { return };
     cx.emit(Event::Paused { uid, note: note.clone(), until: *until, by: by.into() });
+    if let Some(next_at) = cx.state.schedule(uid).and_then(|schedule| schedule.next_at) {
+        arrears::held(cx, uid, next_at);
+    }
     let moment = cx.commit;
     cx.state.update(uid, |schedule| {
         schedule.state = paused;
@@ -60,6 +65,7 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
     end_backfills_of(cx, uid);
     drop_follow_ups_of(cx, uid);
     cx.state.dead_letters.remove_schedule(uid);
+    notice::schedule_deleted(cx, uid);
     cx.state.remove(uid);
     cx.emit(Event::Deleted { uid, by: by.into() });
 }

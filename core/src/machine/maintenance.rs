@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::notice;
 use super::phase::{self, Wait};
 use crate::definition::CatchUp;
 use crate::event::Event;
@@ -120,6 +121,9 @@ fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
             .filter(|firing| firing.phase == Phase::Waiting { until: old.until } && !firing.has_own_wait.0);
         for firing in held.cloned().collect::<Vec<_>>() {
             phase::postpone(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at), Wait::Hold);
+        }
+        if cx.since(6) {
+            notice::freeze_ended(cx, old);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Collects notices, which the leader reports to people, and removes them after that.
 //!
-//! A firing that succeeds after a success adds none. Notifications of `on_failure` and `on_success` do not
+//! [`super::problem`] has those that follow the health of a schedule. A firing that succeeds after a success adds none. Notifications of `on_failure` and `on_success` do not
 //! count.
 
 use std::sync::Arc;
@@ -8,13 +8,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::{arrears, problem};
 use crate::definition::NoticeKind;
 use crate::event::SkipReason;
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
 use crate::format::{Needs, Since};
 use crate::id::{RerunNumber, ScheduleUid};
-use crate::maintenance::MaintenanceKind;
+use crate::maintenance::{Maintenance, MaintenanceKind};
 use crate::notice::{Notice, ReportedNotice};
+use crate::problem::{Problem, Reason};
 use crate::reply::Reply;
 use crate::schedule::ScheduleState;
 use crate::time::{Span, Timestamp};
@@ -48,32 +50,70 @@ pub(super) fn firing_ended(
     state: FiringResult,
     failures: u32,
 ) {
-    let (kind, in_a_row) = match state {
+    let uid = firing.uid;
+    match state {
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
-            (NoticeKind::Failed, failures.saturating_add(1))
+            report(cx, (uid, Reason::Failed), Some(firing), worker, (1, failures.saturating_add(1)));
         }
-        FiringResult::Cancelled => return,
+        FiringResult::Cancelled => {}
         FiringResult::Succeeded => {
-            let Some(schedule) = cx.state.schedule(firing.uid) else { return };
+            let Some(schedule) = cx.state.schedule(uid) else { return };
             let is_expected = schedule.definition.policy.expect_success_within.is_some();
-            let was_missing = is_expected && expect_success(cx, firing.uid);
-            if failures == 0 && !was_missing {
-                return;
+            let was_missing = is_expected && expect_success(cx, uid);
+            // Since version 6, the leader closes the problem when the schedule is healthy.
+            if (failures > 0 || was_missing)
+                && !cx.since(6)
+                && let Some(notice) = problem::notice_of(cx, uid, NoticeKind::Recovered)
+            {
+                let in_a_row = Since(if !cx.since(5) {
+                    0
+                } else if was_missing {
+                    u32::MAX
+                } else {
+                    failures
+                });
+                problem::add(
+                    cx,
+                    Notice {
+                        firing: Some(firing),
+                        workers: problem::workers(cx, worker),
+                        in_a_row,
+                        ..notice
+                    },
+                );
             }
-            (NoticeKind::Recovered, if was_missing { u32::MAX } else { failures })
         }
-    };
-    if let Some(notice) = new(cx, firing.uid, kind, Some(firing), worker, 1) {
-        cx.state.notices.add(
-            Notice { in_a_row: Since(if cx.since(5) { in_a_row } else { 0 }), ..notice },
-            cx.state.capacities.notices,
-        );
+    }
+}
+
+/// Reports a pause that no person asked for.
+pub(super) fn paused_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    if cx.since(6) {
+        report(cx, (uid, Reason::PausedByRule), None, None, (1, 0));
+    }
+}
+
+/// Clears the arrears of a schedule after a success, whose attempt `took` this long.
+pub(super) fn caught_up(cx: &mut ApplyContext<'_>, uid: ScheduleUid, took: Span) {
+    if arrears::succeeded(cx, uid, took) {
+        add(cx, uid, NoticeKind::CaughtUp(Needs), None, None, 1);
+    }
+}
+
+/// Ends everything that was reported about a schedule that is about to be deleted.
+pub(super) fn schedule_deleted(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    problem::close(cx, uid, Some("it was deleted"));
+    caught_up(cx, uid, Span::ZERO);
+    arrears::forget(cx, uid);
+    let away = cx.state.schedule(uid).and_then(|schedule| cx.state.roster.away_for(schedule).next().cloned());
+    if away.is_some() && cx.since(6) {
+        add(cx, uid, NoticeKind::CaughtUp(Needs), None, away.as_ref(), 1);
     }
 }
 
 /// Adds a notice for an attempt that runs for longer than expected.
 pub(super) fn firing_is_slow(cx: &mut ApplyContext<'_>, firing: &Firing) {
-    add(cx, firing.id.uid, NoticeKind::Slow(Needs), Some(firing.id), firing.worker.as_deref(), 1);
+    report(cx, (firing.id.uid, Reason::Slow), Some(firing.id), firing.worker.as_deref(), (1, 0));
 }
 
 /// Adds a notice for a firing that is about to start late, unless its wait was reported. Jitter does not count.
@@ -85,8 +125,10 @@ pub(super) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
     let has_time = matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp)
         && firing.definition.target.ping().is_none();
     let is_late = has_time && firing.attempt.0 == 0 && cx.commit.at.since(planned_at) > LATE_AFTER;
-    if is_late && !cx.state.roster.is_reported(firing.id.uid) {
-        add(cx, firing.id.uid, NoticeKind::Late, Some(firing.id), None, 1);
+    let has_waited = |problem: &Problem| problem.events.contains(&NoticeKind::Waiting(Needs));
+    let uid = firing.id.uid;
+    if is_late && !cx.state.roster.is_reported(uid) && !cx.state.problems.of(uid).is_some_and(has_waited) {
+        add(cx, uid, NoticeKind::Late, Some(firing.id), None, 1);
     }
 }
 
@@ -98,20 +140,18 @@ pub(super) fn times_skipped(
     to: Timestamp,
     count: u64,
 ) {
-    let kind = match reason {
-        SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded | SkipReason::Frozen(_) => {
-            return;
-        }
-        SkipReason::TooLate if cx.since(5) => NoticeKind::TooLate(Needs),
+    arrears::times_skipped(cx, uid, reason, count);
+    let last = Some(FiringId { uid, scheduled_at: to, run: RerunNumber(0) });
+    match reason {
+        SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded | SkipReason::Frozen(_) => {}
+        SkipReason::TooLate if cx.since(5) => report(cx, (uid, Reason::TooLate), last, None, (count, 0)),
         SkipReason::Overlap
         | SkipReason::TooLate
         | SkipReason::Limit
         | SkipReason::Backlog
         | SkipReason::NamespaceLimit(_)
-        | SkipReason::NoWorker => NoticeKind::Skipped,
-    };
-    let last = FiringId { uid, scheduled_at: to, run: RerunNumber(0) };
-    add(cx, uid, kind, Some(last), None, count);
+        | SkipReason::NoWorker => add(cx, uid, NoticeKind::Skipped, last, None, count),
+    }
 }
 
 /// Starts the period of `expect_success_within` again. Returns true if the schedule was reported as missing.
@@ -120,6 +160,17 @@ pub(super) fn expect_success(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> boo
     let within = policy.and_then(|policy| policy.expect_success_within);
     let before = cx.state.set_success_due(uid, within.map(|within| cx.commit.at + within));
     before == Some(Timestamp::NEVER)
+}
+
+/// Starts the period of `expect_success_within` again where it was moved behind the planned end of a freeze.
+pub(super) fn freeze_ended(cx: &mut ApplyContext<'_>, freeze: &Maintenance) {
+    for (uid, due) in cx.state.success_due.clone() {
+        if due != Timestamp::NEVER
+            && cx.state.schedule(uid).is_some_and(|schedule| freeze.selector.selects(schedule))
+        {
+            expect_success(cx, uid);
+        }
+    }
 }
 
 /// Adds a notice for each schedule that has not succeeded in time. The next one follows after a success.
@@ -137,12 +188,13 @@ pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
         });
         if resumed_at.is_some() {
             cx.state.set_success_due(uid, resumed_at);
-        } else if matches!(
-            schedule.map(|schedule| &schedule.state),
-            Some(ScheduleState::Active | ScheduleState::Errored { .. })
-        ) {
+        } else if schedule.is_some_and(|schedule| match schedule.state {
+            ScheduleState::Active | ScheduleState::Errored { .. } => true,
+            ScheduleState::Paused { .. } => cx.since(6) && schedule.is_paused_by_rule(),
+            ScheduleState::Finished => false,
+        }) {
             cx.state.set_success_due(uid, Some(Timestamp::NEVER));
-            add(cx, uid, NoticeKind::Missing, None, None, 1);
+            report(cx, (uid, Reason::NoSuccess), None, None, (1, 0));
         } else {
             // A resume or an edit starts a new period.
             cx.state.set_success_due(uid, None);
@@ -150,8 +202,7 @@ pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
     }
 }
 
-/// Adds events to the notice of a schedule, unless its own settings exclude them. The settings of namespaces
-/// and the cluster are not known here.
+/// Adds events to the notice of a schedule.
 pub(super) fn add(
     cx: &mut ApplyContext<'_>,
     uid: ScheduleUid,
@@ -160,36 +211,23 @@ pub(super) fn add(
     worker: Option<&Arc<str>>,
     count: u64,
 ) {
-    if let Some(notice) = new(cx, uid, kind, firing, worker, count) {
-        cx.state.notices.add(notice, cx.state.capacities.notices);
+    let Some(notice) = problem::notice_of(cx, uid, kind) else { return };
+    problem::add(cx, Notice { firing, workers: problem::workers(cx, worker), count, ..notice });
+    if matches!(kind, NoticeKind::Late | NoticeKind::Skipped) {
+        arrears::lapsed(cx, uid);
     }
 }
 
-fn new(
-    cx: &ApplyContext<'_>,
-    uid: ScheduleUid,
-    kind: NoticeKind,
+/// Like [`add`], for something that makes a schedule unhealthy at once. Since version 6, it opens a problem.
+fn report(
+    cx: &mut ApplyContext<'_>,
+    (uid, reason): (ScheduleUid, Reason),
     firing: Option<FiringId>,
     worker: Option<&Arc<str>>,
-    count: u64,
-) -> Option<Notice> {
-    let schedule = cx.state.schedule(uid)?;
-    let notify = schedule.definition.policy.notify.clone();
-    if notify.as_ref().is_some_and(|notify| !notify.includes(kind)) {
-        return None;
-    }
-    Some(Notice {
-        uid,
-        kind,
-        schedule: schedule.name.clone(),
-        notify,
-        since: cx.commit.index,
-        first_at: cx.commit.at,
-        last_at: cx.commit.at,
-        count,
-        firing,
-        workers: Since(worker.filter(|_| cx.since(5)).cloned().into_iter().collect()),
-        in_a_row: Since(0),
-        is_silenced: Since(cx.state.windows.of(MaintenanceKind::Silence, schedule, cx.commit.at).is_some()),
-    })
+    (count, in_a_row): (u64, u32),
+) {
+    let Some(notice) = problem::notice_of(cx, uid, reason.event()) else { return };
+    let in_a_row = Since(if cx.since(5) { in_a_row } else { 0 });
+    let notice = Notice { firing, workers: problem::workers(cx, worker), count, in_a_row, ..notice };
+    if cx.since(6) { problem::open(cx, notice, reason, cx.commit.at) } else { problem::add(cx, notice) }
 }

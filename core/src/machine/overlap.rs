@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::arrears;
 use super::context::ApplyContext;
 use super::release::is_idle;
 use super::{finish, lifecycle};
@@ -10,6 +11,7 @@ use crate::definition::Overlap;
 use crate::event::Event;
 use crate::firing::{ConcurrencyGroup, Firing, FiringResult, Phase};
 use crate::id::ScheduleUid;
+use crate::problem::Reason;
 
 /// What happens to a new firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +74,7 @@ fn terminate(cx: &mut ApplyContext<'_>, uid: ScheduleUid, group: &ConcurrencyGro
 /// Cancels a firing so that one of `uid` can take its place.
 fn cancel_running(cx: &mut ApplyContext<'_>, uid: ScheduleUid, firing: &Firing) {
     cx.emit(Event::Cancelled { firing: firing.id, by: "campanile".into() });
+    arrears::firing_cancelled(cx, firing, Reason::Replaced);
     finish::finish_firing(cx, firing, None, FiringResult::Cancelled);
     if firing.id.uid != uid {
         lifecycle::remove_if_done(cx, firing.id.uid);
@@ -83,6 +86,7 @@ fn request_stop(cx: &mut ApplyContext<'_>, firing: &Firing) {
         let at = cx.commit.at;
         cx.state.change_firing(firing.id, |firing| firing.cancel_requested_at = Some(at));
         cx.emit(Event::CancelRequested { firing: firing.id });
+        arrears::firing_cancelled(cx, firing, Reason::Replaced);
     }
 }
 

@@ -9,7 +9,8 @@ use super::context::ApplyContext;
 use super::{lifecycle, notice};
 use crate::firing::{Firing, FiringId, FiringResult};
 use crate::id::ScheduleUid;
-use crate::schedule::RecentFiring;
+use crate::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
+use crate::time::Span;
 use crate::unreported::LostFiring;
 
 /// Counts the result of a firing that has just ended.
@@ -18,6 +19,9 @@ pub(super) fn count(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringRes
     let worker = firing.worker.as_deref().filter(|_| cx.since(5));
     let before = failures(cx, uid, worker);
     notice::firing_ended(cx, firing.id, worker, state, before);
+    if state == FiringResult::Succeeded {
+        notice::caught_up(cx, uid, firing.lease().map_or(Span::ZERO, |lease| now.since(lease.started_at)));
+    }
     cx.state.count_end(uid, state);
     let outcome = RecentFiring {
         scheduled_at: firing.id.scheduled_at,
@@ -39,7 +43,7 @@ pub(super) fn count(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringRes
     });
     if state.is_failure() && limit.flatten().is_some_and(|limit| after >= limit) {
         let place = worker.map(|worker| format!(" on worker {worker}")).unwrap_or_default();
-        lifecycle::pause_by_rule(cx, uid, &format!("{after} failed firings in a row{place}"));
+        lifecycle::pause_by_rule(cx, uid, &format!("{after}{PAUSED_AFTER_FAILURES}{place}"));
     }
 }
 
@@ -60,6 +64,9 @@ pub(super) fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, state: Firin
         }
     };
     notice::firing_ended(cx, lost.id, worker, state, before);
+    if state == FiringResult::Succeeded {
+        notice::caught_up(cx, uid, Span::ZERO);
+    }
     let highest = recovers.then(|| set_failures(cx, uid, worker, 0));
     cx.state.update_unindexed(uid, |schedule| {
         schedule.correct_result(lost.id, state, now);

@@ -67,7 +67,7 @@ pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -> Reply
         notify(cx, key, &known.profile, NoticeKind::WorkerAway(Needs));
     }
     for key in &command.forgotten {
-        cx.state.roster.forget(key);
+        forget_worker(cx, key);
     }
     for uid in &command.waiting {
         let Some(schedule) = cx.state.schedule(*uid) else { continue };
@@ -85,6 +85,16 @@ pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -> Reply
     Reply::Changed(true)
 }
 
+/// Returns true if the worker was known. An absence that was reported ends with it.
+fn forget_worker(cx: &mut ApplyContext<'_>, key: &WorkerKey) -> bool {
+    if let Some(away) =
+        cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.since(6)).cloned()
+    {
+        notify(cx, key, &away.profile, NoticeKind::CaughtUp(Needs));
+    }
+    cx.state.roster.forget(key)
+}
+
 /// Adds a notice about a worker to each schedule that needs it. Reads all schedules.
 fn notify(cx: &mut ApplyContext<'_>, (queue, name): &WorkerKey, profile: &WorkerProfile, kind: NoticeKind) {
     let of_queue =
@@ -96,7 +106,7 @@ fn notify(cx: &mut ApplyContext<'_>, (queue, name): &WorkerKey, profile: &Worker
 }
 
 pub(super) fn forget(cx: &mut ApplyContext<'_>, command: &ForgetWorker) -> Result<Reply, Rejection> {
-    if !cx.state.roster.forget(&command.worker) {
+    if !forget_worker(cx, &command.worker) {
         return Err(Rejection::NotFound);
     }
     let ((queue, name), by) = (&command.worker, command.request.by.clone());

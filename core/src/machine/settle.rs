@@ -16,6 +16,7 @@ use crate::id::AttemptNumber;
 use crate::mutant::{self, Mutant};
 use crate::reply::{LeaseError, SettleResult};
 use crate::retry::{MAX_RETRY_AFTER, wait_after};
+use crate::schedule::PAUSED_AS_GONE;
 use crate::time::{Span, Timestamp};
 
 /// Reports the result of an attempt.
@@ -112,7 +113,7 @@ pub(super) fn end_attempt(
         Err(state) => {
             end_firing(cx, &firing, report, state);
             if end == AttemptEnd::Reported(AttemptResult::Gone) && !firing.is_notification() {
-                lifecycle::pause_by_rule(cx, id.uid, "the receiver is gone (410)");
+                lifecycle::pause_by_rule(cx, id.uid, PAUSED_AS_GONE);
             }
             SettleResult::End(state)
         }

@@ -10,7 +10,7 @@ use super::context::ApplyContext;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
 use super::{join, lease, lifecycle, schedule, settle, timers};
-use crate::event::Event;
+use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
 use crate::format::Since;
 use crate::id::{AttemptNumber, LogIndex, Revision, ScheduleUid};
@@ -132,7 +132,24 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     }
     join::begin_checks(cx);
     ticked.timers = Since(timers::fire_due(cx, command.timers.0));
+    if ticked.skipped > 0 && cx.since(6) {
+        ticked.skipped_by_reason = Since(SkipReason::ALL.map(|reason| skipped_as(cx, reason)));
+    }
     Reply::TickResult(ticked)
+}
+
+/// Returns the number of times that this log entry has skipped for a reason.
+fn skipped_as(cx: &ApplyContext<'_>, wanted: SkipReason) -> u64 {
+    let count = |event: &Event| {
+        if let Event::Skipped { reason, count, .. } = event
+            && *reason == wanted
+        {
+            *count
+        } else {
+            0
+        }
+    };
+    cx.events.iter().map(count).sum()
 }
 
 /// Fires the next scheduled time of an active schedule.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::arrears;
 use super::context::ApplyContext;
 use super::finish;
 use super::phase::{self, Wait};
@@ -12,6 +13,7 @@ use crate::event::{BY_CATCH_UP, Event};
 use crate::firing::{Firing, FiringResult, Phase};
 use crate::format::Since;
 use crate::id::ScheduleUid;
+use crate::problem::Reason;
 
 /// What a pause does with the firings that wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -49,6 +51,7 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
 /// Releases the firings that a pause holds. The time on hold does not count as waiting.
 pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     let now = cx.commit.at;
+    arrears::resumed(cx, uid);
     for held in idle(cx, uid, |firing| firing.is_on_hold.0) {
         cx.state.change_firing(held.id, |firing| firing.is_on_hold = Since(false));
         if let Some(at) = cx.state.firing(held.id).and_then(|firing| firing.ready_at()) {
@@ -73,6 +76,7 @@ pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 /// Cancels a firing that no worker has taken. The schedule still counts as waiting.
 pub(super) fn cancel_missed(cx: &mut ApplyContext<'_>, firing: &Firing) {
     cx.state.roster.add_missed(firing.id.uid, firing.ready_at().unwrap_or(cx.commit.at));
+    arrears::firing_cancelled(cx, firing, Reason::Waiting);
     cancel(cx, firing, BY_CATCH_UP);
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::MachineState;
 use crate::capacity::{Capacities, Fill};
+use crate::notice::Notice;
 
 impl MachineState {
     /// Returns the fill of every table. Reads all of them.
@@ -22,7 +23,7 @@ impl MachineState {
         fills! {
             replies: self.requests.long_len(),
             short_replies: self.requests.short_len(),
-            notices: self.notices.len(),
+            notices: self.notices.iter().filter(|notice| notice.uid != Notice::CLUSTER).count(),
             dead_letters: self.dead_letters.len(),
             unreported: self.unreported.len(),
             lost: self.lost.0.len(),

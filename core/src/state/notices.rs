@@ -3,6 +3,8 @@
 use super::MachineState;
 use crate::id::ScheduleUid;
 use crate::notice::Notices;
+use crate::problem::Problems;
+use crate::schedule::Schedule;
 use crate::time::Timestamp;
 
 impl MachineState {
@@ -16,6 +18,21 @@ impl MachineState {
     #[must_use]
     pub fn is_missing(&self, uid: ScheduleUid) -> bool {
         self.success_due.get(&uid) == Some(&Timestamp::NEVER)
+    }
+
+    /// Returns when a success was due, if it is missing. A pause that a person asked for ends that.
+    #[must_use]
+    pub fn missing_since(&self, schedule: &Schedule) -> Option<Timestamp> {
+        let within = schedule.definition.policy.expect_success_within?;
+        let from = schedule.last_success_at().map_or(schedule.updated_at, |at| at.max(schedule.updated_at));
+        let is_excused = schedule.is_paused() && !schedule.is_paused_by_rule();
+        (self.is_missing(schedule.uid) && !is_excused).then(|| (from + within).min(self.clock))
+    }
+
+    /// Returns the lost work and the reported problems.
+    #[must_use]
+    pub const fn problems(&self) -> &Problems {
+        &self.problems
     }
 
     /// Sets when a schedule must have succeeded, and returns the previous time. [`Timestamp::NEVER`] means

@@ -22,6 +22,7 @@ pub mod diff;
 pub mod exclusion;
 pub mod explain;
 pub mod firing;
+pub mod health;
 mod label;
 pub mod lane;
 pub mod lease;

@@ -16,7 +16,8 @@ use super::webhook::check_url;
 /// The maximum length of an e-mail address (RFC 5321).
 const MAX_ADDRESS: usize = 254;
 
-/// The recipients of messages about a schedule. Without any recipient, no messages are sent.
+/// The recipients of messages about a schedule, and their events. What it leaves out comes from the namespace or the
+/// cluster. An empty object turns messages off.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Notify {
     /// The events that are reported: `failed`, `recovered`, `late`, `skipped`, `slow` and `missing`, which includes
@@ -84,10 +85,17 @@ pub struct NotifyMessage {
 /// Events of one kind for one schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifyEvent {
-    /// The schedule, `namespace/name`.
+    /// The schedule, `namespace/name`. Events of the cluster have `campanile/cluster`.
     pub schedule: String,
     /// `failed`, `recovered`, `late`, `skipped`, `missing`, `slow`, `waiting`, `worker_away`, or `served` at the end of the last two.
+    /// `cluster_problem` and `cluster_recovered` are about the cluster.
     pub kind: String,
+    /// The `reason` of the schedule's health, if the event begins a problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<String>,
+    /// The kinds of the earlier events whose cause is gone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ends: Vec<String>,
     /// The workers that the event is about, at most 10.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers: Vec<String>,

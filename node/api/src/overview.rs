@@ -1,5 +1,6 @@
 //! The number of schedules by status, for the first page of the dashboard.
 
+use campanile_core::health::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,6 +43,15 @@ pub struct ScheduleCounts {
     /// Schedules that have not succeeded within their `expect_success_within`.
     #[serde(default)]
     pub missing: u64,
+    /// Schedules whose work was due and has not succeeded since: those with the health `unhealthy`.
+    #[serde(default)]
+    pub unhealthy: u64,
+    /// Schedules that do no work because a person asked for that: those with the health `held`.
+    #[serde(default)]
+    pub held: u64,
+    /// Those of `held` that a freeze selects.
+    #[serde(default)]
+    pub frozen: u64,
 }
 
 /// The next scheduled time of all schedules.
@@ -68,14 +78,19 @@ pub enum Condition {
     Waiting,
     /// It has not succeeded within its `expect_success_within`.
     Missing,
+    /// It has this health.
+    Health(State),
 }
 
 /// The values of the parameter `status` of a list of schedules.
-pub const CONDITIONS: [(&str, Condition); 6] = [
+pub const CONDITIONS: [(&str, Condition); 9] = [
     ("failing", Condition::Failing),
     ("late", Condition::Late),
     ("running", Condition::Running),
     ("paused", Condition::Paused),
     ("waiting", Condition::Waiting),
     ("missing", Condition::Missing),
+    ("unhealthy", Condition::Health(State::Unhealthy)),
+    ("held", Condition::Health(State::Held)),
+    ("healthy", Condition::Health(State::Healthy)),
 ];

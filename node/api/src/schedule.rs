@@ -2,6 +2,7 @@
 //!
 //! `campanile_server::service` computes the status.
 
+use crate::health::Health;
 use campanile_core::definition::Definition as CoreDefinition;
 use campanile_core::firing::FiringResult;
 use campanile_core::schedule::{RecentFiring, Schedule as CoreSchedule, ScheduleState};
@@ -44,6 +45,9 @@ pub struct ScheduleStatus {
     /// `active`, `paused`, `errored` or `finished`.
     #[schema(pattern = "^(active|paused|errored|finished)$")]
     pub state: String,
+    /// Whether its work gets done. A node of a release before format version 6 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<Box<Health>>,
     /// The reason for the pause or the error.
     pub note: Option<String>,
     /// When the pause ends automatically.

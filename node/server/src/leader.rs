@@ -14,6 +14,7 @@ pub mod handle;
 mod ledger_maintenance;
 mod live_workers;
 mod notifier;
+mod problems;
 mod refresh;
 mod roster;
 mod secrets;
@@ -42,6 +43,7 @@ pub use ledger_maintenance::{LedgerMaintenance, Retention};
 use live_workers::LiveWorkersTask;
 pub use live_workers::WorkerFinder;
 use notifier::NotificationTask;
+use problems::ProblemTask;
 use refresh::NextRunRefresher;
 use roster::RosterTask;
 use secrets::SecretReencryption;
@@ -138,7 +140,10 @@ impl LeaderTasks {
             duties.retention,
         );
         let raiser = FormatUpgrader::new(leader_handle.clone(), duties.clock);
+        let pace = duties.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
         if let Some(notifier) = &duties.notifier {
+            let task = ProblemTask::new(leader_handle.clone(), duties.clock, pace.patience);
+            runtime::spawn_on(&tasks, guarded("the reports of health", task.run(end.clone())));
             let (notifier, records) = (Arc::clone(notifier), duties.records.clone());
             let metrics = Arc::clone(&duties.metrics);
             let task = NotificationTask::new(leader_handle.clone(), duties.clock, notifier, records, metrics);
@@ -152,7 +157,6 @@ impl LeaderTasks {
         if let Some(finder) = &duties.workers {
             let task = LiveWorkersTask::new(leader_handle.clone(), duties.clock, finder.clone());
             runtime::spawn_on(&tasks, guarded("the list of live workers", task.run(end.clone())));
-            let pace = duties.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
             let task = RosterTask::new(leader_handle.clone(), duties.clock, finder.clone(), pace.patience);
             runtime::spawn_on(&tasks, guarded("the roster of workers", task.run(end.clone())));
         }

@@ -17,6 +17,7 @@ pub mod dispatch;
 pub mod egress;
 pub mod firing_request;
 pub mod fitness;
+mod health;
 pub mod history;
 pub mod http;
 pub mod leader;

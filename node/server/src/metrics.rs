@@ -4,6 +4,7 @@
 //! and each node counts the attempts that it sends. No code depends on these values.
 
 mod format;
+mod health;
 mod notifications;
 mod process;
 mod queues;
@@ -16,7 +17,9 @@ use std::time::Duration;
 
 use campanile_core::attempt::AttemptResult;
 use campanile_core::command::{Fire, Tick};
+use campanile_core::event::SkipReason;
 use campanile_core::firing::FiringKind;
+use campanile_core::format::Since;
 use campanile_core::reply::TickResult;
 use campanile_core::time::{Span, Timestamp};
 use prometheus_client::encoding::EncodeLabelSet;
@@ -27,6 +30,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 pub use format::Format;
+pub use health::register_health;
 pub use notifications::NotificationResult;
 pub use process::register_process;
 pub use queues::register_queues;
@@ -217,15 +221,12 @@ impl Metrics {
         let mut planned = tick.on_time.len() as u64;
         let mut missed = 0;
         tick.on_time.iter().for_each(|item| late(item.scheduled_at));
-        let decisions = tick.decisions.iter().chain(tick.pause_ends.iter().map(|end| &end.decision));
-        for decision in decisions {
+        let decisions = || tick.decisions.iter().chain(tick.pause_ends.iter().map(|end| &end.decision));
+        for decision in decisions() {
             for Fire { scheduled_at, kind, .. } in &decision.fire {
                 late(*scheduled_at);
                 planned += 1;
                 missed += u64::from(*kind == FiringKind::CatchUp);
-            }
-            for skip in &decision.skips {
-                self.skipped.get_or_create(&ByReason { reason: skip.reason.as_str() }).inc_by(skip.count);
             }
         }
         self.tick_instants.observe(planned as f64);
@@ -235,15 +236,24 @@ impl Metrics {
         self.fired.get_or_create(&ByKind { kind: "scheduled" }).inc_by(fired - caught_up);
         self.fired.get_or_create(&ByKind { kind: "catch_up" }).inc_by(caught_up);
         self.fired.get_or_create(&ByKind { kind: "timer" }).inc_by(ticked.timers.0.into());
-        for (reason, count) in [("backlog", ticked.backlog), ("no_worker", ticked.no_worker)] {
-            self.skipped.get_or_create(&ByReason { reason }).inc_by(count);
+        let skip = |reason: SkipReason, count| {
+            _ = self.skipped.get_or_create(&ByReason { reason: reason.as_str() }).inc_by(count)
+        };
+        if ticked.skipped_by_reason != Since::default() {
+            return SkipReason::ALL
+                .into_iter()
+                .zip(ticked.skipped_by_reason.0)
+                .for_each(|(reason, count)| skip(reason, count));
         }
-        // If nothing was stale, `apply` skipped the remaining ones because of the overlap policy.
-        let counted = fired + ticked.backlog + ticked.no_worker;
-        if ticked.stale == 0 && planned > counted {
-            let overlap = planned - counted;
-            self.skipped.get_or_create(&ByReason { reason: "overlap" }).inc_by(overlap);
-        }
+        // Before format version 6, the reply names only two reasons.
+        let planned_skips =
+            || decisions().flat_map(|decision| &decision.skips).filter(|_| ticked.skipped > 0);
+        planned_skips().for_each(|planned| skip(planned.reason, planned.count));
+        skip(SkipReason::Backlog, ticked.backlog);
+        skip(SkipReason::NoWorker, ticked.no_worker);
+        let named =
+            planned_skips().map(|planned| planned.count).sum::<u64>() + ticked.backlog + ticked.no_worker;
+        skip(SkipReason::Overlap, ticked.skipped.saturating_sub(named));
     }
 
     /// Counts firings that a user or a backfill requested. `record_tick` counts all others.

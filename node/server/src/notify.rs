@@ -3,9 +3,10 @@
 //! ```text
 //!   notices in the state ─> leader task: to whom and when ─> message: the text ─> one file for each channel
 //! ```
-//! The nearest settings apply: those of the schedule, of its namespace, or of the cluster. HTTP requests pass
+//! The nearest recipients apply, and the nearest events: of the schedule, its namespace or the cluster. HTTP requests pass
 //! the egress policy, because users choose the URLs. The mail server comes from the configuration.
 
+pub(crate) mod audience;
 mod email;
 mod error;
 pub(crate) mod message;
@@ -115,23 +116,25 @@ impl Notifier {
         self.mailer.is_some()
     }
 
-    /// Returns the settings that apply, and where they are set. `own` are those of the schedule. A namespace or the cluster
+    /// Returns the settings that apply, and where their recipients are set. `own` are those of the schedule. A namespace or the cluster
     /// can have two: from the API, and from the configuration.
-    pub(crate) fn settings<'a>(
-        &'a self,
-        machine: &'a Machine,
+    pub(crate) fn settings(
+        &self,
+        machine: &Machine,
         namespace: Option<&str>,
-        own: Option<&'a NotifySettings>,
-    ) -> Option<(&'static str, Vec<&'a NotifySettings>)> {
-        let level = |source, namespace: Option<&str>| {
+        own: Option<&NotifySettings>,
+    ) -> Option<(&'static str, Vec<NotifySettings>)> {
+        let level = |namespace: Option<&str>| -> Vec<&NotifySettings> {
             let key = namespace.map(Arc::from);
             let stored = machine.recipients().get(&key).map(|stored| &*stored.settings);
-            let all: Vec<&NotifySettings> = stored.into_iter().chain(self.configured.get(&key)).collect();
-            (!all.is_empty()).then_some((source, all))
+            stored.into_iter().chain(self.configured.get(&key)).collect()
         };
-        own.map(|own| ("schedule", vec![own]))
-            .or_else(|| level("namespace", Some(namespace?)))
-            .or_else(|| level("cluster", None))
+        let of_namespace = namespace.map(|namespace| level(Some(namespace))).unwrap_or_default();
+        let levels =
+            [("cluster", level(None)), ("namespace", of_namespace), ("schedule", own.into_iter().collect())];
+        let names_recipients = |all: &[&NotifySettings]| all.iter().any(|it| !it.is_silent() || it.is_off());
+        let (source, _) = levels.iter().rfind(|(_, all)| names_recipients(all))?;
+        Some((source, levels.iter().fold(Vec::new(), |outer, (_, own)| audience::inherit(own, outer))))
     }
 
     /// Returns the recipients of the configuration, without their secret parts.
@@ -169,14 +172,15 @@ impl Notifier {
         recipients
     }
 
-    /// Returns false for e-mail without a mail server.
-    pub(crate) fn can_reach(&self, recipient: &Recipient) -> bool {
-        self.mailer.is_some() || !matches!(recipient, Recipient::Email(_))
-    }
-
-    /// Sends a message. The error says why the recipient has not accepted it, without its URL or key.
-    pub(crate) async fn send(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), SendError> {
-        self.send_to(recipient, message).await.map_err(|error| match recipient {
+    /// Sends a message. The error says why the recipient has not accepted it, without its URL or key. `is_all_clear`
+    /// says that the recipient has no open problem.
+    pub(crate) async fn send(
+        &self,
+        recipient: &Recipient,
+        message: &NotifyMessage,
+        is_all_clear: bool,
+    ) -> Result<(), SendError> {
+        self.send_to(recipient, message, is_all_clear).await.map_err(|error| match recipient {
             Recipient::Slack(address) | Recipient::PagerDuty(address) | Recipient::Webhook(address) => {
                 let url = Url::parse(address).ok();
                 let path = url
@@ -189,7 +193,12 @@ impl Notifier {
         })
     }
 
-    async fn send_to(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), SendError> {
+    async fn send_to(
+        &self,
+        recipient: &Recipient,
+        message: &NotifyMessage,
+        is_all_clear: bool,
+    ) -> Result<(), SendError> {
         match recipient {
             Recipient::Email(address) => match &self.mailer {
                 Some(mailer) => mailer.send(address, message).await,
@@ -201,7 +210,7 @@ impl Notifier {
             Recipient::Webhook(url) => self.post(url, message, &[410]).await,
             Recipient::PagerDuty(key) => {
                 let post = |event| async move { self.post(&self.pagerduty_url, &event, &[400]).await };
-                self.pagerduty.send(key, message, post).await
+                self.pagerduty.send(key, message, is_all_clear, post).await
             }
         }
     }
@@ -210,15 +219,15 @@ impl Notifier {
     pub(crate) async fn test(
         &self,
         machine: &Machine,
-        settings: Option<(&'static str, Vec<&NotifySettings>)>,
+        settings: Option<(&'static str, Vec<NotifySettings>)>,
         subject: &str,
         now: Timestamp,
     ) -> NotifyTestResponse {
         let message = &message::test_message(&self.cluster, subject, now);
         let (source, settings) = settings.unzip();
-        let recipients = self.recipients(machine, settings.unwrap_or_default());
+        let recipients = self.recipients(machine, settings.iter().flatten());
         let sends = recipients.iter().map(|recipient| async move {
-            let sent = timeout(TEST_TIMEOUT, self.send(recipient, message)).await;
+            let sent = timeout(TEST_TIMEOUT, self.send(recipient, message, false)).await;
             let sent = sent
                 .unwrap_or_else(|_| Err(format!("no response within {} s", TEST_TIMEOUT.as_secs()).into()));
             NotifyTestResult {

@@ -39,7 +39,7 @@ async fn an_overview_counts_schedules_by_status() {
         "at": "2026-12-01T01:01:00Z",
         "schedules": {
             "total": 5, "active": 4, "paused": 1, "errored": 0, "finished": 0, "failing": 1, "late": 1, "running": 1,
-            "waiting": 0, "missing": 0,
+            "waiting": 0, "missing": 0, "unhealthy": 1, "held": 1, "frozen": 0,
         },
         "next": {"schedule": "a/fine", "at": "2026-12-01T01:02:00Z"},
     });

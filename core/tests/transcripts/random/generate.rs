@@ -101,7 +101,8 @@ const LINES: &[(u64, &str)] = &[
     (1, "delete-(freeze|freeze|silence) (f|g|h)<condition><request>"),
     (1, "limit (a|b|c)[ schedules=2][ timers=(1|3)][ firings=(1|3)]<request>"),
     (1, "recipients (a|b|c)[ notify=failed[ notify-secret=s]]<condition><request>"),
-    (1, "reported"),
+    (2, "reported"),
+    (4, "problems[ cluster=(|lost|lost,full)][ outage=<earlier>]"),
 ];
 
 /// Templates that several lines use.

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::command::{CancelFiring, Command, Operation, RequestMeta};
 use campanile_core::event::{AfterAttempt, DropReason, Event, EventRow, SkipReason};
-use campanile_core::firing::FiringId;
+use campanile_core::firing::{FiringId, FiringResult};
 use campanile_core::format::{FormatVersion, NeedsUpgrade};
+use campanile_core::health::{self, Judge, LONG_PATIENCE, PATIENCE, Reason};
 use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
@@ -37,6 +38,8 @@ pub struct Audit {
     /// Every firing of the ledger, and whether it has ended.
     fired: BTreeMap<FiringId, bool>,
     unfinished: usize,
+    /// The schedules with a skipped time since their last success.
+    have_lost_work: BTreeSet<ScheduleUid>,
     /// By user and key.
     accepted: BTreeMap<(Box<str>, Box<str>), Accepted>,
 }
@@ -51,6 +54,7 @@ struct Accepted {
 /// Returns all cases that a log can have. The lists come from the types, so a new variant is demanded at once.
 pub fn all_cases() -> BTreeSet<Case> {
     let tables: Vec<&str> = Machine::default().fills().iter().map(|fill| fill.table).collect();
+    let reasons: Vec<&str> = Reason::ALL.iter().map(|reason| reason.as_str()).collect();
     let lists = [
         ("operation", Operation::NAMES),
         ("event", Event::VARIANTS),
@@ -60,6 +64,7 @@ pub fn all_cases() -> BTreeSet<Case> {
         ("skip reason", SkipReason::VARIANTS),
         ("drop reason", DropReason::VARIANTS),
         ("full table", &tables),
+        ("health", &reasons),
     ];
     let all = lists.into_iter().flat_map(|(list, names)| names.iter().map(move |name| (list, *name)));
     // Consensus writes this row, not the state machine.
@@ -92,6 +97,7 @@ impl Audit {
         a_rejection_changes_nothing(entry);
         self.firings_follow_the_ledger(entry);
         self.a_repeated_request_acts_once(entry);
+        self.health_follows_the_results(entry);
         self.tables_have_their_sizes(entry);
         self.note_cases(entry);
     }
@@ -166,6 +172,51 @@ impl Audit {
             ..6 => first.is_of_client && keys.len() < most,
             6.. => !(first.is_of_client && has_half(user)),
         });
+    }
+
+    /// Health is right where the ledger leaves no doubt, and no reported problem ends without a notice.
+    fn health_follows_the_results(&mut self, entry: &Entry<'_>) {
+        let (machine, now) = (entry.after, entry.after.clock());
+        for row in entry.rows {
+            match &row.event {
+                Event::Skipped {
+                    uid,
+                    reason: SkipReason::Overlap | SkipReason::NoWorker | SkipReason::Backlog,
+                    ..
+                }
+                | Event::Skipped {
+                    uid, reason: SkipReason::NamespaceLimit(_) | SkipReason::TooLate, ..
+                } if entry.before.format_level().0 >= 6 => {
+                    self.have_lost_work.insert(*uid);
+                }
+                Event::AttemptEnded {
+                    firing,
+                    outcome: AfterAttempt::End { state: FiringResult::Succeeded, .. },
+                    ..
+                }
+                | Event::ReportedLate { firing, .. } => _ = self.have_lost_work.remove(&firing.uid),
+                _ => {}
+            }
+        }
+        let judge = |now| Judge { state: machine, now, patience: PATIENCE };
+        for schedule in machine.schedules_after(None) {
+            let trouble = health::of(judge(now), schedule);
+            self.cases.extend(trouble.as_ref().map(|trouble| ("health", trouble.reason.as_str())));
+            assert!(schedule.consecutive_failures == 0 || trouble.is_some(), "a failing schedule is healthy");
+            // If nothing else happens, lost work is noticed at the latest after the long patience.
+            let is_noticed =
+                || health::of(judge(now + LONG_PATIENCE + Span::from_secs(1)), schedule).is_some();
+            assert!(
+                !self.have_lost_work.contains(&schedule.uid) || is_noticed(),
+                "lost work stays unnoticed"
+            );
+        }
+        for uid in entry.before.problems().schedules().filter(|uid| machine.problems().of(*uid).is_none()) {
+            let has_notice =
+                machine.notices().iter().any(|notice| notice.uid == uid && !notice.about.0.ended.is_empty());
+            let is_dropped = machine.notices().dropped() > entry.before.notices().dropped();
+            assert!(has_notice || is_dropped, "a problem has ended without a notice");
+        }
     }
 
     fn tables_have_their_sizes(&mut self, entry: &Entry<'_>) {

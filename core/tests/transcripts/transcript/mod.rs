@@ -2,6 +2,7 @@
 
 pub mod audit;
 mod drain;
+pub mod health;
 mod notices;
 mod orders;
 mod past_times;
@@ -127,6 +128,7 @@ impl Runner {
             "timers" => timers::all(&self.machine, &words),
             "dead_letters" => queues::letters(&self.machine),
             "chains" => queues::chains(&self.machine),
+            "health" => health::all(self),
             "notices" => notices::all(&self.machine),
             "periods" => teams::periods(&self.machine, &words),
             "cause" => queues::cause(self, &words),

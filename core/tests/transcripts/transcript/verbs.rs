@@ -104,6 +104,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             let level = words.word(1).parse().expect("a format version");
             Some(Operation::SetFormatVersion(FormatVersion(level)))
         }
+        "problems" => Some(super::health::update(runner, words)),
         "reported" => Some(notices::reported(&runner.machine)),
         _ => queues::plan(runner, words)
             .or_else(|| tokens::plan(words))

@@ -10,7 +10,7 @@ use campanile_core::definition::{Definition, QueueTarget, Target};
 use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::Maintenance;
-use campanile_core::query;
+use campanile_core::query::{self, QueueLimit};
 use campanile_core::schedule::Schedule;
 use campanile_core::time::{Span, Timestamp};
 
@@ -107,19 +107,21 @@ pub(crate) fn schedule_reason(machine: &Machine, schedule: &Schedule, now: Times
 
 /// Describes a pause or a limit that keeps workers from leasing the firings of a definition.
 pub(crate) fn limit_reached(machine: &Machine, definition: &Definition, now: Timestamp) -> Option<String> {
-    let (name, queued) = (definition.target.queue()?, machine.due().queued());
-    let (queue, leased) = (machine.queue(name), queued.counts(name).leased);
-    if queue.is_some_and(|queue| queue.paused.is_some()) {
-        return Some(format!("queue {name:?} is paused"));
-    }
-    if let Some(limit) = queue.and_then(|queue| queue.settings.max_in_flight).filter(|most| leased >= *most) {
-        return Some(format!("queue {name:?} runs {leased} firings, and its limit is {limit}"));
-    }
-    if let Some(at) = queue.and_then(|queue| queue.next_available_at(now)) {
-        return Some(format!("the rate of queue {name:?} allows the next one at {}", timestamp_text(at)));
-    }
-    let key = definition.concurrency_key.as_ref().filter(|key| !queued.has_room(name, key))?;
-    Some(format!("queue {name:?} runs as many firings with the key {key:?} as it allows"))
+    let name = definition.target.queue()?;
+    Some(match query::queue_limit(machine, definition, now)? {
+        QueueLimit::Paused => format!("queue {name:?} is paused"),
+        QueueLimit::InFlight(limit) => {
+            let leased = machine.due().queued().counts(name).leased;
+            format!("queue {name:?} runs {leased} firings, and its limit is {limit}")
+        }
+        QueueLimit::Rate(at) => {
+            format!("the rate of queue {name:?} allows the next one at {}", timestamp_text(at))
+        }
+        QueueLimit::Key => {
+            let key = definition.concurrency_key.as_deref().unwrap_or_default();
+            format!("queue {name:?} runs as many firings with the key {key:?} as it allows")
+        }
+    })
 }
 
 /// Describes what the state knows against a lease: a limit, the namespaces of the queue, or workers that are away.

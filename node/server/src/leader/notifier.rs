@@ -6,12 +6,12 @@
 //! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
 //! in memory. So a new leader can repeat a message, but none is lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{Operation, RemoveNotices};
-use campanile_core::definition::{NoticeKind, NotifySettings};
+use campanile_core::definition::NoticeKind;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
@@ -27,6 +27,7 @@ use crate::clock::Clock;
 use crate::dispatch::response_verdict::not_before;
 use crate::history::HistoryStore;
 use crate::metrics::{Metrics, NotificationResult};
+use crate::notify::audience::{self, Interest};
 use crate::notify::message::{UnsentNotice, compose};
 use crate::notify::{Notifier, Recipient, SendError, silence};
 
@@ -113,6 +114,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 events,
                 "too many schedules have unsent notifications; some events are not reported"
             );
+            self.metrics.record_notification(NotificationResult::GivenUp);
             self.dropped = dropped;
         }
     }
@@ -127,11 +129,14 @@ impl<O: LeaderHandle> NotificationTask<O> {
             });
         }
         let mut outbox = Outbox::default();
-        for notice in notices.iter().filter(|notice| !silence::is_muted(view, notice, now)) {
+        for notice in notices
+            .iter()
+            .filter(|notice| !silence::is_muted(view, notice, now) && !is_overtaken(view, notice))
+        {
             let mut is_done = true;
-            for recipient in self.recipients_of(view, notice) {
+            for (recipient, interest) in self.recipients_of(view, notice) {
                 let accepted = self.recipients.get(&recipient).map_or(0, |state| state.accepted_of(notice));
-                if notice.count > accepted {
+                if notice.count > accepted && (interest == Interest::Each || accepted == 0) {
                     is_done = false;
                     let unsent = UnsentNotice { notice: Arc::clone(notice), count: notice.count - accepted };
                     outbox.unsent.entry(recipient).or_default().push(unsent);
@@ -144,18 +149,29 @@ impl<O: LeaderHandle> NotificationTask<O> {
         outbox
     }
 
-    fn recipients_of(&self, view: &Machine, notice: &Notice) -> BTreeSet<Recipient> {
-        let settings =
-            self.notifier.settings(view, Some(notice.schedule.namespace()), notice.notify.as_deref());
-        let settings =
-            settings.filter(|_| !silence::is_obsolete(view, notice)).into_iter().flat_map(|(_, all)| all);
-        let is_wanted = |settings: &&NotifySettings| {
-            let is_early = |least| (1..least).contains(&notice.in_a_row.0);
-            settings.includes(notice.kind) && !settings.after_failures.0.is_some_and(is_early)
-        };
-        let mut recipients = self.notifier.recipients(view, settings.filter(is_wanted));
-        recipients.retain(|recipient| self.notifier.can_reach(recipient));
-        recipients
+    fn recipients_of(&self, view: &Machine, notice: &Notice) -> BTreeMap<Recipient, Interest> {
+        let namespace = Some(notice.schedule.namespace()).filter(|_| notice.uid != Notice::CLUSTER);
+        let settings = self.notifier.settings(view, namespace, notice.notify.as_deref());
+        let mut all = BTreeMap::new();
+        for settings in
+            settings.filter(|_| !silence::is_obsolete(view, notice)).into_iter().flat_map(|(_, all)| all)
+        {
+            for recipient in self.notifier.recipients(view, [&settings]) {
+                if let Some(interest) = audience::interest(&settings, &recipient, notice) {
+                    all.entry(recipient).and_modify(|most| *most = interest.max(*most)).or_insert(interest);
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns true if no schedule of a recipient has an open problem.
+    fn is_all_clear(&self, view: &Machine, recipient: &Recipient) -> bool {
+        view.problems().schedules().filter_map(|uid| view.schedule(uid)).all(|schedule| {
+            let own = schedule.definition.policy.notify.as_deref();
+            let settings = self.notifier.settings(view, Some(schedule.name.namespace()), own);
+            settings.is_none_or(|(_, all)| !self.notifier.recipients(view, &all).contains(recipient))
+        })
     }
 
     /// Returns the messages to send now. The others wait for more events, or until the recipient's gap ends.
@@ -193,12 +209,13 @@ impl<O: LeaderHandle> NotificationTask<O> {
         recipient: &Recipient,
         unsent: &[UnsentNotice],
     ) -> Result<(), SendError> {
+        let is_all_clear = matches!(recipient, Recipient::PagerDuty(_)) && self.is_all_clear(view, recipient);
         let (notifier, records) = (Arc::clone(&self.notifier), self.records.clone());
         let (view, unsent, max_events) = (Arc::clone(view), unsent.to_vec(), recipient.max_events());
         let composed =
             runtime::blocking(move || compose(&notifier.cluster, unsent, max_events, &records, &view));
         let message = composed.await.map_err(|error| error.to_string())?;
-        let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &message)).await;
+        let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &message, is_all_clear)).await;
         sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
     }
 
@@ -272,6 +289,11 @@ impl RecipientState {
     fn accepted_of(&self, notice: &Notice) -> u64 {
         self.accepted.get(&(notice.uid, notice.kind)).map_or(0, |reported| reported.count)
     }
+}
+
+/// Returns true for the end of a problem if the schedule has a new one. It waits, and is sent with the end of that.
+fn is_overtaken(view: &Machine, notice: &Notice) -> bool {
+    !notice.about.0.ended.is_empty() && view.problems().of(notice.uid).is_some()
 }
 
 fn oldest(unsent: &[UnsentNotice]) -> Option<Timestamp> {

@@ -1,7 +1,6 @@
-//! Notices permanent workers that stop asking for work, and schedules whose firings no worker takes.
+//! Notices permanent workers that stop asking for work, and schedules that have a worker again.
 //!
-//! The state machine records each change and adds the notices. An absence and the waits that it causes are one event:
-//! a wait is not reported while the only workers of its schedule are away.
+//! The state machine records each change and adds the notices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,6 @@ use super::handle::LeaderHandle;
 use super::live_workers::WorkerFinder;
 use super::task::LeaderTask;
 use crate::clock::Clock;
-use crate::history::pending;
 use crate::worker_registry::{MAX_WORKERS, SeenWorker, WorkerQuery};
 
 /// A worker that is away for this long is forgotten.
@@ -30,7 +28,7 @@ const FORGET_AFTER: Span = Span::from_secs(7 * 86_400);
 const CHECKS: u32 = 12;
 /// Maximum number of workers in one log entry. Each has up to 16 labels, and a notice for each of its schedules.
 const WORKERS_AT_ONCE: usize = 10;
-/// Maximum number of schedules of each kind in one log entry.
+/// Maximum number of schedules in one log entry.
 const SCHEDULES_AT_ONCE: usize = 2_000;
 /// Number of schedules that are read directly on an async worker. More take milliseconds.
 const INLINE: usize = 5_000;
@@ -69,7 +67,8 @@ impl<O: LeaderHandle> LeaderTask for RosterTask<O> {
             }
         }
         let state = self.leader_handle.state();
-        let update = run_blocking_if(state.schedule_count() > INLINE, || self.plan_waits(&state, &seen));
+        let update =
+            run_blocking_if(state.roster().waits().nth(INLINE).is_some(), || self.plan_waits(&state, &seen));
         self.propose(update).await;
     }
 }
@@ -140,61 +139,22 @@ impl<O: LeaderHandle> RosterTask<O> {
         update
     }
 
-    /// Returns the schedules that have begun or ended to wait.
+    /// Returns the schedules that have ended to wait.
     fn plan_waits(&self, state: &Machine, seen: &[SeenWorker]) -> UpdateRoster {
         let (roster, now) = (state.roster(), self.clock.now().max(state.clock()));
-        let is_old = |since: Timestamp| now.since(since) >= self.patience;
-        let mut update = UpdateRoster::default();
-        let mut queues = state.due().queued().queues();
-        if !roster.has_waits()
-            && !queues.any(|(name, _)| query::queue_ready_at(state, name).is_some_and(is_old))
-        {
-            return update;
-        }
         let mut present = Present::new();
         for worker in seen {
             present.entry(&worker.queue).or_default().push((worker, worker.profile()));
         }
-        for schedule in state.schedules_after(None) {
-            let (uid, since) = (schedule.uid, query::waiting_since(state, schedule, now));
-            let has_ended = match since {
-                Some(_) if only_missed(state, schedule, &present, now) => true,
-                since => roster.is_reported(uid) && !since.is_some_and(is_old),
-            };
-            if has_ended {
-                update.served.push(uid);
-            } else if since.is_some_and(is_old)
-                && !roster.is_reported(uid)
-                && self.is_news(state, schedule, &present, now)
-            {
-                update.waiting.push(uid);
+        let has_ended = |schedule: &&Arc<Schedule>| match query::waiting_since(state, schedule, now) {
+            Some(_) if only_missed(state, schedule, &present, now) => true,
+            since => {
+                roster.is_reported(schedule.uid) && since.is_none_or(|since| now.since(since) < self.patience)
             }
-        }
-        update.waiting.truncate(SCHEDULES_AT_ONCE);
-        update.served.truncate(SCHEDULES_AT_ONCE);
-        update
-    }
-
-    /// Returns false if the wait of a schedule is intended, follows from a reported absence, or if its workers have had
-    /// no time yet.
-    fn is_news(&self, state: &Machine, schedule: &Schedule, present: &Present<'_>, now: Timestamp) -> bool {
-        let firing = query::longest_waiting(state, schedule, now).map(|(_, firing)| firing);
-        let definition = firing.map_or(&schedule.definition, |firing| &firing.definition);
-        let Some(queue) = definition.target.queue() else { return false };
-        let mut away = state.roster().away_for(schedule);
-        let is_reported = match firing.and_then(|firing| firing.worker.as_deref()) {
-            Some(only) => away.any(|name| name == only),
-            None => away.next().is_some() && serving(schedule, present).next().is_none(),
         };
-        let returned = state
-            .roster()
-            .workers_in(queue)
-            .filter(|(_, worker)| !worker.is_away && worker.profile.serves(schedule));
-        let began =
-            returned.map(|(_, worker)| worker.since).fold(state.current_leader().since, Timestamp::max);
-        !is_reported
-            && now.since(began) >= self.patience
-            && pending::limit_reached(state, definition, now).is_none()
+        let ended = roster.waits().filter_map(|uid| state.schedule(uid)).filter(has_ended);
+        let served = ended.map(|schedule| schedule.uid).take(SCHEDULES_AT_ONCE).collect();
+        UpdateRoster { served, ..UpdateRoster::default() }
     }
 }
 

@@ -11,8 +11,15 @@ fn a_late_tick_is_counted_and_measured_in_fine_buckets() {
     let scheduled_at = Timestamp::from_millis(10_000);
     let item = OnTime { uid: ScheduleUid(1), revision: Revision(1), scheduled_at, next_at: Timestamp::NEVER };
     let tick = Tick { on_time: vec![item; 5], ..Tick::default() };
-    let ticked =
-        TickResult { fired: 1, skipped: 4, backlog: 2, no_worker: 1, stale: 0, timers: Default::default() };
+    let ticked = TickResult {
+        fired: 1,
+        skipped: 4,
+        backlog: 2,
+        no_worker: 1,
+        stale: 0,
+        timers: Default::default(),
+        ..TickResult::default()
+    };
     metrics.record_tick(&tick, ticked, Timestamp::from_millis(10_040));
     metrics.record_http_request("GET", "/v1/schedules", 200);
     let page = metrics.text(&registry(), Format::OpenMetrics);

@@ -10,8 +10,11 @@ use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use campanile_api::time::Rfc3339;
 use campanile_core::cron::local_text;
 use campanile_core::definition::NoticeKind;
+use campanile_core::format::Needs;
+use campanile_core::health::Reason;
 use campanile_core::machine::Machine;
 use campanile_core::notice::{MAX_NAMED_WORKERS, Notice};
+use campanile_core::schedule::ScheduleState;
 use campanile_core::spec::Spec;
 use campanile_core::time::Timestamp;
 use sha2::{Digest, Sha256};
@@ -84,18 +87,21 @@ pub(super) fn test_message(cluster: &ClusterInfo, subject: &str, at: Timestamp) 
     message
 }
 
-/// Returns the position of a kind in a message. Failures come first.
+/// Returns the position of a kind in a message. The cluster can be the cause of everything else.
 const fn rank(kind: NoticeKind) -> u8 {
     match kind {
-        NoticeKind::Failed => 0,
-        NoticeKind::WorkerAway(_) => 1,
-        NoticeKind::Waiting(_) => 2,
-        NoticeKind::Missing => 3,
-        NoticeKind::Skipped | NoticeKind::TooLate(_) => 4,
-        NoticeKind::Slow(_) => 5,
-        NoticeKind::Late => 6,
-        NoticeKind::Recovered => 7,
-        NoticeKind::Served(_) => 8,
+        NoticeKind::ClusterProblem(_) => 0,
+        NoticeKind::Failed => 1,
+        NoticeKind::WorkerAway(_) => 2,
+        NoticeKind::Waiting(_) => 3,
+        NoticeKind::Missing => 4,
+        NoticeKind::Skipped | NoticeKind::TooLate(_) => 5,
+        NoticeKind::Slow(_) => 6,
+        NoticeKind::Late => 7,
+        NoticeKind::ClusterRecovered(_) => 8,
+        NoticeKind::Recovered => 9,
+        NoticeKind::Served(_) => 10,
+        NoticeKind::CaughtUp(_) => 11,
     }
 }
 
@@ -103,7 +109,16 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
     let notice = &unsent.notice;
     let definition = machine.schedule(notice.uid).map(|schedule| &schedule.definition);
     let time_zone = definition.and_then(|definition| definition.specs.first()).map_or("UTC", Spec::time_zone);
+    let about = &notice.about.0;
+    let text = Some(about.texts.join("; ")).filter(|text| !text.is_empty());
     let reason = match notice.kind {
+        NoticeKind::Missing | NoticeKind::Waiting(_) | NoticeKind::Recovered | NoticeKind::Served(_)
+            if text.is_some() =>
+        {
+            text
+        }
+        NoticeKind::ClusterProblem(_) | NoticeKind::ClusterRecovered(_) => text,
+        NoticeKind::Missing if about.reason == Some(Reason::PausedByRule) => paused(machine, notice),
         NoticeKind::Missing => missing(machine, notice, time_zone),
         NoticeKind::Failed => firing.as_ref().and_then(error),
         NoticeKind::Skipped | NoticeKind::TooLate(_) => {
@@ -122,12 +137,24 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
             let expected = definition.and_then(|definition| definition.policy.expect_duration.0);
             expected.map(|expected| format!("a run has taken more than {expected}, and was not stopped"))
         }
-        NoticeKind::Late | NoticeKind::WorkerAway(_) | NoticeKind::Served(_) => None,
+        NoticeKind::Late | NoticeKind::WorkerAway(_) | NoticeKind::Served(_) | NoticeKind::CaughtUp(_) => {
+            None
+        }
     };
+    // After a silence, some of the machines can be back.
+    let is_away = |name: &&Arc<str>| {
+        machine.schedule(notice.uid).is_some_and(|it| machine.roster().away_for(it).any(|away| away == *name))
+    };
+    let only_away = notice.is_silenced.0
+        && notice.kind == NoticeKind::WorkerAway(Needs)
+        && notice.workers.0.iter().any(|name| is_away(&name));
+    let workers = notice.workers.0.iter().filter(|name| !only_away || is_away(name));
     NotifyEvent {
         schedule: notice.schedule.to_string(),
         kind: notice.kind.as_str().into(),
-        workers: notice.workers.0.iter().map(ToString::to_string).collect(),
+        health: about.reason.map(|reason| reason.as_str().into()),
+        ends: ends(machine, notice).into_iter().map(|kind| kind.as_str().into()).collect(),
+        workers: workers.map(ToString::to_string).collect(),
         count: unsent.count,
         in_a_row: Some(notice.in_a_row.0)
             .filter(|all| notice.kind == NoticeKind::Failed && u64::from(*all) > unsent.count),
@@ -137,6 +164,41 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
         time_zone: time_zone.to_owned(),
         firing,
     }
+}
+
+/// Returns the kinds of the earlier events that a notice ends. A wait and an absence end together.
+fn ends(machine: &Machine, notice: &Notice) -> Vec<NoticeKind> {
+    let mut ends = match notice.kind {
+        _ if !notice.about.0.ended.is_empty() => notice.about.0.ended.clone(),
+        NoticeKind::Recovered if machine.roster().failures_of(notice.uid).next().is_none() => {
+            vec![NoticeKind::Failed]
+        }
+        NoticeKind::CaughtUp(_) => vec![NoticeKind::Late, NoticeKind::Skipped],
+        NoticeKind::ClusterRecovered(_) if machine.problems().of_cluster().is_empty() => {
+            vec![NoticeKind::ClusterProblem(Needs)]
+        }
+        NoticeKind::Served(_) if notice.workers.0.is_empty() => vec![NoticeKind::Waiting(Needs)],
+        _ => Vec::new(),
+    };
+    if matches!(notice.kind, NoticeKind::Served(_) | NoticeKind::CaughtUp(_)) && !notice.workers.0.is_empty()
+    {
+        ends.push(NoticeKind::WorkerAway(Needs));
+    }
+    let is_away = machine
+        .schedule(notice.uid)
+        .is_some_and(|schedule| machine.roster().away_for(schedule).next().is_some());
+    let open = machine.problems().of(notice.uid).map_or(&[][..], |problem| &problem.events);
+    let lacks_workers = is_away || open.contains(&NoticeKind::Waiting(Needs));
+    ends.retain(|kind| {
+        !(lacks_workers && matches!(kind, NoticeKind::Waiting(_) | NoticeKind::WorkerAway(_)))
+    });
+    ends
+}
+
+/// Returns why a rule has paused a schedule.
+fn paused(machine: &Machine, notice: &Notice) -> Option<String> {
+    let ScheduleState::Paused { note, .. } = &machine.schedule(notice.uid)?.state else { return None };
+    Some(format!("it was paused, and stays so until it is resumed: {note}"))
 }
 
 /// Returns why a run failed. The response of a webhook can have only a status.
@@ -199,6 +261,12 @@ fn subject(unsent: &[UnsentNotice], events: &[NotifyEvent]) -> String {
                 parts.push(format!("{} back", workers_are(&names)));
                 continue;
             }
+            NoticeKind::ClusterProblem(_) | NoticeKind::ClusterRecovered(_) => {
+                let kind = same[0].notice.kind.as_str();
+                parts.extend(events.iter().find(|event| event.kind == kind).map(headline));
+                continue;
+            }
+            NoticeKind::CaughtUp(_) => "caught up",
             NoticeKind::Failed => "failed",
             NoticeKind::Waiting(_) => "waiting for a worker",
             NoticeKind::Missing => "missing",
@@ -223,6 +291,22 @@ pub(super) fn headline(event: &NotifyEvent) -> String {
     let what = match event.kind.as_str() {
         "worker_away" => return format!("{schedule}: {} away", workers_are(names)),
         "served" if !names.is_empty() => return format!("{schedule}: {} back", workers_are(names)),
+        "cluster_problem" => {
+            return format!(
+                "The cluster needs attention: {}",
+                one_line(event.reason.as_deref().unwrap_or_default())
+            );
+        }
+        "cluster_recovered" => {
+            return format!("This has ended: {}", one_line(event.reason.as_deref().unwrap_or_default()));
+        }
+        "recovered" | "served" if event.firing.is_none() && event.reason.is_some() => {
+            "is no longer a problem".to_owned()
+        }
+        "recovered" if event.firing.is_none() && !event.ends.is_empty() => "is healthy again".to_owned(),
+        "missing" if event.health.as_deref().is_some_and(|reason| reason != "no_success") => {
+            "does not do its work".to_owned()
+        }
         "served" => "no longer waits for a worker".to_owned(),
         "waiting" => "is waiting".to_owned(),
         "failed" if state == "timed_out" => format!("timed out{times}{place}"),
@@ -282,6 +366,11 @@ fn text(message: &NotifyMessage) -> String {
     // Writing to a string cannot fail.
     for event in message.events.iter().take(DETAILED) {
         let _ = writeln!(text, "{}", headline(event));
+        if let Some(all) =
+            event.reason.as_ref().filter(|all| event.kind.starts_with("cluster") && one_line(all) != **all)
+        {
+            let _ = writeln!(text, "  {}", printable(all));
+        }
         if let Some(at) = scheduled_at(event) {
             let _ = writeln!(text, "  scheduled time  {at}");
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use campanile_core::health;
 use campanile_core::time::Span;
 
 /// Divides all durations, so that tests of whole nodes take seconds. This is an environment variable and not
@@ -23,7 +24,7 @@ pub struct Pace {
     pub poll: Duration,
     /// Events are dropped if a recipient has not accepted them for this long.
     pub give_up: Span,
-    /// A permanent worker without a request, and a firing without a worker, are reported after this time.
+    /// A permanent worker without a request is away after this time. It is also the patience of health.
     pub patience: Span,
 }
 
@@ -36,7 +37,7 @@ impl Default for Pace {
             retry: Duration::from_secs(10),
             poll: Duration::from_secs(1),
             give_up: Span::from_secs(24 * 60 * 60),
-            patience: Span::from_secs(60),
+            patience: health::PATIENCE,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Messages as events of the PagerDuty Events API v2.
 //!
-//! Each failing schedule is one incident, which ends when the schedule recovers. Each event is one request, and a service
+//! Each problem is one incident, which the event that `ends` it resolves. Each event is one request, and a service
 //! accepts about 120 a minute. So a message that failed continues with the first event that was not accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,8 +28,17 @@ pub(super) struct PagerDuty(Mutex<BTreeMap<String, Progress>>);
 struct Progress {
     /// The ids of the accepted events, until their whole message is accepted.
     accepted: BTreeSet<String>,
+    incidents: Incidents,
+}
+
+/// The incidents that this node knows to be open.
+#[derive(Clone, Default, PartialEq)]
+struct Incidents {
+    own: BTreeSet<String>,
     /// The keys of the problems in the shared incident.
     shared: BTreeSet<String>,
+    /// Whether a problem has ended that another leader has reported. The shared incident can then have unknown ones.
+    has_foreign: bool,
 }
 
 /// A request to the Events API, with an id that only a repetition of it has.
@@ -41,14 +50,15 @@ impl PagerDuty {
         &self,
         key: &str,
         message: &NotifyMessage,
+        is_all_clear: bool,
         post: impl Fn(Value) -> F,
     ) -> Result<(), SendError>
     where
         F: Future<Output = Result<(), SendError>>,
     {
-        let mut shared = self.with(key, |progress| progress.shared.clone());
+        let mut incidents = self.with(key, |progress| progress.incidents.clone());
         let mut result = Ok(());
-        for (id, event) in requests(key, message, &mut shared) {
+        for (id, event) in requests(key, message, is_all_clear, &mut incidents) {
             if self.with(key, |progress| progress.accepted.contains(&id)) {
                 continue;
             }
@@ -60,7 +70,7 @@ impl PagerDuty {
             self.with(key, |progress| progress.accepted.insert(id));
         }
         if !message.events.is_empty() {
-            self.with(key, |progress| *progress = Progress { accepted: BTreeSet::new(), shared });
+            self.with(key, |progress| *progress = Progress { accepted: BTreeSet::new(), incidents });
         }
         result
     }
@@ -69,15 +79,20 @@ impl PagerDuty {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let progress = all.entry(key.to_owned()).or_default();
         let result = act(progress);
-        if progress.accepted.is_empty() && progress.shared.is_empty() {
+        if progress.accepted.is_empty() && progress.incidents == Incidents::default() {
             all.remove(key);
         }
         result
     }
 }
 
-/// Returns the requests for a message, and updates the problems in the shared incident.
-fn requests(key: &str, message: &NotifyMessage, shared: &mut BTreeSet<String>) -> Vec<Request> {
+/// Returns the requests for a message, and updates the open incidents.
+fn requests(
+    key: &str,
+    message: &NotifyMessage,
+    is_all_clear: bool,
+    incidents: &mut Incidents,
+) -> Vec<Request> {
     let cluster = &message.cluster;
     let of_message = |event: Value| (format!("{} {}", message.id, event["event_action"]), event);
     let of_event = |event: &NotifyEvent| format!("{} {} {}", event.schedule, event.kind, event.last_at);
@@ -88,55 +103,57 @@ fn requests(key: &str, message: &NotifyMessage, shared: &mut BTreeSet<String>) -
             .map(of_message)
             .into();
     }
-    let (ended, open): (Vec<&NotifyEvent>, Vec<&NotifyEvent>) =
-        message.events.iter().partition(|event| matches!(event.kind.as_str(), "recovered" | "served"));
+    let (ended, open): (Vec<&NotifyEvent>, Vec<&NotifyEvent>) = message.events.iter().partition(|event| {
+        matches!(event.kind.as_str(), "recovered" | "served" | "caught_up" | "cluster_recovered")
+    });
+    let key_of = |event: &&NotifyEvent| dedup_key(cluster, &event.schedule, &event.kind);
     let (own, others) = open.split_at(open.len().min(MAX_INCIDENTS));
     let mut requests: Vec<Request> =
         own.iter().map(|event| (of_event(event), incident(key, message, event))).collect();
+    incidents.own.extend(own.iter().map(key_of));
     let shared_key = format!("{cluster}/more");
     if !others.is_empty() {
         let text: String = message.text.chars().take(MAX_DETAILS).collect();
         let payload = payload(message, &message.subject, "error", &json!({ "text": text }));
         requests.push(of_message(trigger(key, message, &shared_key, &payload)));
-        shared.extend(
-            others
-                .iter()
-                .filter(|event| !matches!(event.kind.as_str(), "late" | "skipped" | "slow"))
-                .map(|event| dedup_key(cluster, event)),
-        );
+        incidents.shared.extend(others.iter().map(key_of));
     }
     let mut last_problems = BTreeMap::new();
     for event in &open {
-        let last = last_problems.entry(dedup_key(cluster, event)).or_insert(event.last_at.0);
+        let last = last_problems.entry(key_of(event)).or_insert(event.last_at.0);
         *last = event.last_at.0.max(*last);
     }
-    let was_shared = !shared.is_empty();
-    // The reason of a recovery names the workers on which the schedule still fails.
-    for event in ended.into_iter().filter(|event| event.reason.is_none()) {
-        let dedup_key = dedup_key(cluster, event);
-        if last_problems.get(&dedup_key).is_none_or(|last| *last <= event.last_at.0) {
+    let was_shared = !incidents.shared.is_empty();
+    for event in ended {
+        let keys: BTreeSet<String> =
+            event.ends.iter().map(|kind| dedup_key(cluster, &event.schedule, kind)).collect();
+        for dedup_key in
+            keys.iter().filter(|key| last_problems.get(*key).is_none_or(|last| *last <= event.last_at.0))
+        {
             // Also for a shared problem: an earlier message or leader can have opened its own incident.
-            requests.push((of_event(event), resolve(key, &dedup_key)));
-            shared.remove(&dedup_key);
+            requests.push((format!("{} {dedup_key}", of_event(event)), resolve(key, dedup_key)));
+            let was_known = incidents.own.remove(dedup_key) | incidents.shared.remove(dedup_key);
+            incidents.has_foreign |= !was_known && event.kind != "caught_up";
         }
     }
-    if was_shared && shared.is_empty() {
+    let knows_all = incidents.shared.is_empty() && !incidents.has_foreign;
+    if was_shared && knows_all || is_all_clear && others.is_empty() && incidents.has_foreign {
         requests.push(of_message(resolve(key, &shared_key)));
+        (incidents.shared, incidents.has_foreign) = Default::default();
     }
     requests
 }
 
 /// Returns true if a job did not do its work.
 fn is_failure(event: &NotifyEvent) -> bool {
-    matches!(event.kind.as_str(), "failed" | "missing" | "waiting")
+    matches!(event.kind.as_str(), "failed" | "missing" | "waiting" | "cluster_problem")
 }
 
-/// Returns the same key for an event and for the one that ends it.
-fn dedup_key(cluster: &str, event: &NotifyEvent) -> String {
-    let schedule = &event.schedule;
-    let key = match event.kind.as_str() {
-        "failed" | "missing" | "recovered" => format!("{cluster}/{schedule}"),
-        "waiting" | "worker_away" | "served" => format!("{cluster}/{schedule}/workers"),
+/// Returns the key of the incident for a kind of event.
+fn dedup_key(cluster: &str, schedule: &str, kind: &str) -> String {
+    let key = match kind {
+        "failed" | "missing" => format!("{cluster}/{schedule}"),
+        "waiting" | "worker_away" => format!("{cluster}/{schedule}/workers"),
         kind => format!("{cluster}/{schedule}/{kind}"),
     };
     // Names are ASCII, and the hash has 64 digits.
@@ -152,7 +169,7 @@ fn incident(key: &str, message: &NotifyMessage, event: &NotifyEvent) -> Value {
         "commands": commands(event),
     });
     let payload = payload(message, &headline(event), severity, &details);
-    trigger(key, message, &dedup_key(&message.cluster, event), &payload)
+    trigger(key, message, &dedup_key(&message.cluster, &event.schedule, &event.kind), &payload)
 }
 
 fn payload(message: &NotifyMessage, summary: &str, severity: &str, details: &Value) -> Value {
@@ -205,7 +222,8 @@ mod tests {
             ));
             ready(Ok(()))
         };
-        let _ = to.send("key", message, post).now_or_never();
+        let is_all_clear = message.events.iter().all(|event| event.kind == "recovered");
+        let _ = to.send("key", message, is_all_clear, post).now_or_never();
         accepted.into_inner()
     }
 
@@ -237,6 +255,12 @@ mod tests {
         let recovered = [120, 120].map(|most| actions(&service, &many("recovered"), most)).concat();
         let expected = (0..130).map(|n| format!("resolve c/a/{n}")).chain(["resolve c/more".to_owned()]);
         assert_eq!(recovered, expected.collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_new_leader_resolves_the_shared_incident_when_nothing_is_open() {
+        let recovered = actions(&PagerDuty::default(), &sample([("a/x", "recovered", 1)]), 9);
+        assert_eq!(recovered, ["resolve c/a/x", "resolve c/more"]);
     }
 
     #[test]

@@ -1,4 +1,6 @@
 //! Decides what a silence does to a notice: it waits until the end, and is then sent only if it still matters.
+//!
+//! Problems of health do not open in a silence, so this concerns single events, absent machines, and format version 5.
 
 use campanile_core::definition::NoticeKind;
 use campanile_core::format::Needs;
@@ -16,7 +18,7 @@ pub(crate) fn is_muted(machine: &Machine, notice: &Notice, now: Timestamp) -> bo
 /// Returns true if a notice is about something that began and ended in a silence.
 pub(crate) fn is_obsolete(machine: &Machine, notice: &Notice) -> bool {
     let Some(schedule) = machine.schedule(notice.uid).filter(|_| notice.is_silenced.0) else {
-        return notice.is_silenced.0;
+        return notice.is_silenced.0 && notice.kind != NoticeKind::CaughtUp(Needs);
     };
     let other = |kind| machine.notices().get(notice.uid, kind);
     // If the problem was reported before the silence, its end must be too.
@@ -28,7 +30,9 @@ pub(crate) fn is_obsolete(machine: &Machine, notice: &Notice) -> bool {
     match notice.kind {
         NoticeKind::Failed => schedule.consecutive_failures == 0,
         NoticeKind::Missing => schedule.last_success_at().is_some_and(|at| at >= notice.last_at),
-        NoticeKind::Waiting(_) | NoticeKind::WorkerAway(_) => {
+        NoticeKind::WorkerAway(_) => machine.roster().away_for(schedule).next().is_none(),
+        NoticeKind::CaughtUp(_) | NoticeKind::ClusterProblem(_) | NoticeKind::ClusterRecovered(_) => false,
+        NoticeKind::Waiting(_) => {
             other(NoticeKind::Served(Needs)).is_some_and(|served| served.last_at >= notice.last_at)
         }
         NoticeKind::Recovered => {

@@ -29,9 +29,9 @@ impl Service {
     /// # Errors
     /// `bad_request` if the page token does not belong to this list.
     pub fn list(&self, machine: &Machine, filter: &ScheduleFilter) -> Result<Page<Shown>, Problem> {
-        let now = self.now().max(machine.clock());
+        let judge = self.judge(machine);
         let matches = |schedule: &Schedule| {
-            filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted, now))
+            filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted, judge))
                 && filter.matches_in_namespace(&schedule.name, &schedule.definition, &schedule.state)
         };
         let (found, next_page_token) = match filter.sort {

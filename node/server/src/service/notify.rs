@@ -46,7 +46,7 @@ impl Service {
             (None, Some(namespace)) => (format!("namespace {namespace}"), Some(namespace.as_str()), None),
             (None, None) => ("the whole cluster".to_owned(), None, None),
         };
-        let given = request.notify.as_ref().map(|given| ("request", vec![given]));
+        let given = request.notify.as_ref().map(|given| ("request", vec![given.clone()]));
         Ok(notifier
             .test(
                 &machine,

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::after::PeriodStatus;
+use campanile_api::health::Health;
 use campanile_api::maintenance::Maintenance;
 use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
+use campanile_core::health::{self, Judge};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
@@ -23,6 +25,7 @@ use campanile_core::time::Timestamp;
 use super::diff::local;
 use super::validate::cannot_evaluate;
 use super::{Service, lint};
+use crate::health::detail;
 use crate::history::pending;
 use crate::planners::MAX_SEARCH_UNITS;
 use campanile_api::preview::{Preview, PreviewParams, UpcomingRun, UpcomingRuns};
@@ -86,7 +89,11 @@ impl Service {
         let window = |kind| {
             machine.windows().of(kind, schedule, now).map(|window| Box::new(Maintenance::of(window, now)))
         };
+        let judge = self.judge(machine);
+        let trouble = health::of(judge, schedule);
+        let detail = trouble.as_ref().map(|trouble| detail(machine, judge, schedule, trouble));
         let status = ScheduleStatus {
+            health: Some(Box::new(Health::of(trouble.as_ref(), detail))),
             state: state_name(&schedule.state).into(),
             note: note.filter(|note| !note.is_empty()).map(|note| note.to_string()),
             until: until.map(ShownInstant),
@@ -96,7 +103,7 @@ impl Service {
             last: schedule.newest_outcomes().next().map(|outcome| LastFiring::of(schedule, outcome)),
             recent: Vec::new(),
             last_success_at: schedule.last_success_at().map(ShownInstant),
-            missing_since: missing_since(machine, schedule).map(|at| ShownInstant(at.min(now))),
+            missing_since: machine.missing_since(schedule).map(|at| ShownInstant(at.min(now))),
             fired: schedule.fired,
             running,
             queued: schedule.unfinished.saturating_sub(schedule.held).saturating_sub(running),
@@ -124,6 +131,12 @@ impl Service {
             queue_warnings: Vec::new(),
         };
         Shown::of(schedule, status)
+    }
+
+    /// Returns the state and the time for which this node judges health now.
+    pub fn judge<'a>(&self, machine: &'a Machine) -> Judge<'a> {
+        let patience = self.notifier.as_ref().map_or(health::PATIENCE, |notifier| notifier.pace.patience);
+        Judge { state: machine, now: self.now().max(machine.clock()), patience }
     }
 
     /// Returns the occurrences of a definition with the current calendars.
@@ -206,13 +219,6 @@ pub(crate) fn add_recent(machine: &Machine, shown: &mut Shown) {
         shown.status.recent =
             schedule.newest_outcomes().map(|outcome| LastFiring::of(schedule, outcome)).collect();
     }
-}
-
-/// Returns when a success was due, if it is missing.
-pub(super) fn missing_since(machine: &Machine, schedule: &Schedule) -> Option<Timestamp> {
-    let within = schedule.definition.policy.expect_success_within?;
-    let from = schedule.last_success_at().map_or(schedule.updated_at, |at| at.max(schedule.updated_at));
-    (machine.is_missing(schedule.uid) && !schedule.is_paused()).then(|| from + within)
 }
 
 /// Returns the next scheduled times of an active schedule. The first one is what the cluster decided. The others are from

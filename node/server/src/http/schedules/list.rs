@@ -21,7 +21,7 @@ use campanile_api::schedule::{STATES, Schedule};
         ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
         ("label" = Option<Vec<String>>, Query, description = "Only with this label: `key=value` or `key`. Can be repeated."),
         ("state" = Option<String>, Query, description = "`active`, `paused`, `errored` or `finished`."),
-        ("status" = Option<String>, Query, description = "`failing`, `late`, `running`, `paused`, `waiting` or `missing`. Cannot be combined \
+        ("status" = Option<String>, Query, description = "A health: `unhealthy`, `held` or `healthy`. Or `failing`, `late`, `running`, `paused`, `waiting` or `missing`. Cannot be combined \
             with `as_of`."),
         ("target" = Option<String>, Query, description = "`webhook`, `queue`, `command`, `ping` or `backup`."),
         ("q" = Option<String>, Query, description = "Part of a name, description, label or time zone, in any case. At most 256 characters."),

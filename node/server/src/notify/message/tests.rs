@@ -22,6 +22,7 @@ fn unsent(schedule: &str, kind: NoticeKind, count: u64) -> UnsentNotice {
         workers: Since::default(),
         in_a_row: Since::default(),
         is_silenced: Since::default(),
+        about: Since::default(),
     };
     UnsentNotice { notice: Arc::new(notice), count }
 }
@@ -49,7 +50,8 @@ pub(in crate::notify) fn sample(
     let template = event(&unsent("a/x", NoticeKind::Failed, 1), None, &Machine::default());
     let events = events.into_iter().map(|(schedule, kind, at)| {
         let last_at = Rfc3339(Timestamp::from_millis(at));
-        NotifyEvent { schedule: schedule.into(), kind: kind.into(), last_at, ..template.clone() }
+        let ends = if kind == "recovered" { vec!["failed".into()] } else { Vec::new() };
+        NotifyEvent { schedule: schedule.into(), kind: kind.into(), last_at, ends, ..template.clone() }
     });
     NotifyMessage { events: events.collect(), ..compose_without_runs(&[]) }
 }

@@ -2,13 +2,13 @@
 
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::Phase;
+use campanile_core::health::{self, Judge, Reason, State, Trouble};
 use campanile_core::machine::Machine;
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::time::Timestamp;
 
 use crate::history::{NamespaceFilter, pending};
 use crate::service::Service;
-use crate::service::schedule_view::missing_since;
 use campanile_api::overview::{Condition, NextFiring, Overview, ScheduleCounts};
 use campanile_api::time::Rfc3339;
 
@@ -19,7 +19,7 @@ impl Service {
     /// Returns the number of schedules by status, and the next scheduled time. Reads each schedule once.
     #[must_use]
     pub fn overview(&self, machine: &Machine, namespaces: &NamespaceFilter) -> Overview {
-        let (now, mut counts) = (self.now().max(machine.clock()), ScheduleCounts::default());
+        let (judge, mut counts) = (self.judge(machine), ScheduleCounts::default());
         let mut next: Option<(Timestamp, &ScheduleName)> = None;
         let schedules = machine.schedules_after(None).filter(|schedule| namespaces.includes(&schedule.name));
         for schedule in schedules {
@@ -30,19 +30,23 @@ impl Service {
                 ScheduleState::Errored { .. } => &mut counts.errored,
                 ScheduleState::Finished => &mut counts.finished,
             } += 1;
-            let has = |condition| u64::from(has_condition(machine, schedule, condition, now));
+            let has = |condition| u64::from(has_condition(machine, schedule, condition, judge));
             counts.failing += has(Condition::Failing);
             counts.late += has(Condition::Late);
             counts.running += has(Condition::Running);
             counts.waiting += has(Condition::Waiting);
             counts.missing += has(Condition::Missing);
+            if let Some(Trouble { reason, .. }) = health::of(judge, schedule) {
+                *if reason.is_intended() { &mut counts.held } else { &mut counts.unhealthy } += 1;
+                counts.frozen += u64::from(reason == Reason::Frozen);
+            }
             let own = schedule.next_at.filter(|at| schedule.is_active() && *at != Timestamp::NEVER);
             if let Some(at) = own.filter(|at| next.is_none_or(|(first, _)| *at < first)) {
                 next = Some((at, &schedule.name));
             }
         }
         let next = next.map(|(at, name)| NextFiring { schedule: name.to_string(), at: Rfc3339(at) });
-        Overview { at: Rfc3339(now), schedules: counts, next }
+        Overview { at: Rfc3339(judge.now), schedules: counts, next }
     }
 }
 
@@ -51,7 +55,7 @@ pub(super) fn has_condition(
     machine: &Machine,
     schedule: &Schedule,
     condition: Condition,
-    now: Timestamp,
+    judge: Judge<'_>,
 ) -> bool {
     match condition {
         Condition::Failing => schedule.consecutive_failures > 0,
@@ -63,10 +67,11 @@ pub(super) fn has_condition(
                     .live_firings_of(schedule.uid)
                     .any(|firing| matches!(firing.phase, Phase::Running(_)))
         }
-        Condition::Missing => missing_since(machine, schedule).is_some(),
+        Condition::Missing => machine.missing_since(schedule).is_some(),
+        Condition::Health(state) => State::of(health::of(judge, schedule).as_ref()) == state,
         Condition::Paused => schedule.is_paused(),
         Condition::Waiting => {
-            pending::waiting_since(machine, schedule, now).is_some()
+            pending::waiting_since(machine, schedule, judge.now).is_some()
                 || (schedule.needs_workers() && machine.roster().away_for(schedule).next().is_some())
         }
     }

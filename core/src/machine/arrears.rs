@@ -1,0 +1,100 @@
+//! Records the work that a schedule loses, until its next success. [`crate::health`] judges it.
+
+use super::context::ApplyContext;
+use crate::event::{DropReason, SkipReason};
+use crate::firing::Firing;
+use crate::id::ScheduleUid;
+use crate::problem::{Arrears, Loss, Reason};
+use crate::spec::Spec;
+use crate::time::{Span, Timestamp};
+
+/// Records scheduled times that were skipped.
+pub(super) fn times_skipped(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason: SkipReason, count: u64) {
+    let is_one_off =
+        || cx.state.schedule(uid).is_some_and(|it| matches!(*it.definition.specs, [Spec::At(_)]));
+    let reason = match reason {
+        // A newer time runs in their place, or a user has decided so.
+        SkipReason::Coalesced | SkipReason::Limit | SkipReason::Superseded | SkipReason::PausedGap => return,
+        SkipReason::Frozen(_) if is_one_off() => Reason::Dropped,
+        SkipReason::Frozen(_) => {
+            held(cx, uid, cx.commit.at);
+            return excuse(cx, uid);
+        }
+        SkipReason::Overlap => Reason::Stuck,
+        SkipReason::TooLate => Reason::TooLate,
+        SkipReason::Backlog => Reason::Unsent,
+        SkipReason::NoWorker => Reason::NoWorker,
+        SkipReason::NamespaceLimit(_) => Reason::NamespaceLimit,
+    };
+    lose(cx, uid, Loss { since: cx.commit.at, count, reason });
+}
+
+/// Records that a schedule was to follow another one, and got no firing.
+pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason: DropReason) {
+    let reason = match reason {
+        DropReason::NoSchedule | DropReason::TooOld(_) => return,
+        DropReason::Paused => return held(cx, uid, cx.commit.at),
+        DropReason::Errored => Reason::Errored,
+        DropReason::Overlap => Reason::Stuck,
+        DropReason::NoWorker => Reason::NoWorker,
+        DropReason::NamespaceLimit(_) => Reason::NamespaceLimit,
+    };
+    lose(cx, uid, Loss { since: cx.commit.at, count: 1, reason });
+}
+
+/// Records a firing that a rule has cancelled, and no user.
+pub(super) fn firing_cancelled(cx: &mut ApplyContext<'_>, firing: &Firing, reason: Reason) {
+    lose(cx, firing.id.uid, Loss { since: firing.decided.at, count: 1, reason });
+}
+
+/// Records the first time that a pause or a freeze costs.
+pub(super) fn held(cx: &mut ApplyContext<'_>, uid: ScheduleUid, from: Timestamp) {
+    change(cx, uid, |arrears| arrears.held_from = arrears.held_from.or(Some(from)));
+}
+
+/// Records the end of a pause.
+pub(super) fn resumed(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    change(cx, uid, |arrears| arrears.held_from = None);
+    excuse(cx, uid);
+}
+
+/// Records a notice that the next success must end.
+pub(super) fn lapsed(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    change(cx, uid, |arrears| arrears.has_lapse = true);
+}
+
+/// Clears the arrears of a schedule. `took` is the duration of the attempt. Returns true if it had a lapse.
+pub(super) fn succeeded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, took: Span) -> bool {
+    let Some(before) = cx.state.problems.arrears_of(uid).copied() else { return false };
+    let has_lost_times = before.loss.is_some_and(|loss| loss.reason == Reason::Stuck);
+    // A run that began before a pause does not end it.
+    let held_from = before.held_from.filter(|_| cx.state.schedule(uid).is_some_and(|it| it.is_paused()));
+    let usual = if has_lost_times { took } else { Span::ZERO };
+    change(cx, uid, |arrears| *arrears = Arrears { usual, held_from, ..Arrears::default() });
+    before.has_lapse
+}
+
+pub(super) fn forget(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    change(cx, uid, |arrears| *arrears = Arrears::default());
+}
+
+/// Gives the schedule its whole patience again.
+fn excuse(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    let now = cx.commit.at;
+    change(cx, uid, |arrears| arrears.resumed_at = Some(now));
+}
+
+fn lose(cx: &mut ApplyContext<'_>, uid: ScheduleUid, new: Loss) {
+    let with = |old: Loss| Loss {
+        since: old.since.min(new.since),
+        count: old.count.saturating_add(new.count),
+        ..new
+    };
+    change(cx, uid, |arrears| arrears.loss = Some(arrears.loss.map_or(new, with)));
+}
+
+fn change(cx: &mut ApplyContext<'_>, uid: ScheduleUid, change: impl FnOnce(&mut Arrears)) {
+    if cx.since(6) && cx.state.schedule(uid).is_some() {
+        cx.state.problems.change_arrears(uid, change);
+    }
+}

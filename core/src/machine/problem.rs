@@ -1,0 +1,221 @@
+//! Opens and closes the problems of schedules and of the cluster. Each start and each end adds one notice.
+//!
+//! The leader compares [`crate::health`] with the open problems, and commits the differences. What is unhealthy at once,
+//! such as a failure, also opens its problem in the log entry itself. So it is reported even if a success follows at once.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::context::ApplyContext;
+use crate::definition::{NoticeKind, ScheduleName};
+use crate::event::Event;
+use crate::firing::{FiringId, FiringResult};
+use crate::format::{Needs, Since};
+use crate::id::{LogIndex, ScheduleUid};
+use crate::maintenance::MaintenanceKind;
+use crate::notice::{About, Notice};
+use crate::problem::{ClusterProblem, Problem, Reason};
+use crate::reply::Reply;
+use crate::time::Timestamp;
+
+/// The changes of health that the leader has found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateProblems {
+    /// Problems that are new, have a new event, or outlast a silence.
+    pub opened: Vec<OpenProblem>,
+    /// Schedules that are healthy again, each with [`Problem::confirmed`] at planning. If it differs, the problem stays.
+    pub closed: Vec<(ScheduleUid, LogIndex)>,
+    /// Schedules with a problem that a silence has begun to select.
+    pub muted: Vec<ScheduleUid>,
+    /// All problems of the cluster, if one has begun or ended.
+    pub cluster: Option<Vec<ClusterProblem>>,
+    /// Since when no job could start, if that has just ended.
+    pub outage_from: Option<Timestamp>,
+    /// The format version that has this command.
+    pub needs: Needs<6>,
+}
+
+/// A schedule that is unhealthy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenProblem {
+    /// The schedule.
+    pub uid: ScheduleUid,
+    /// The reason.
+    pub reason: Reason,
+    /// Since when.
+    pub since: Timestamp,
+    /// The firing to look at.
+    pub firing: Option<FiringId>,
+    /// What is wrong, for people.
+    pub text: Box<str>,
+}
+
+pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateProblems) -> Reply {
+    for OpenProblem { uid, reason, since, firing, text } in &command.opened {
+        let Some(notice) = notice_of(cx, *uid, reason.event()) else { continue };
+        let failures = cx.state.schedule(*uid).map_or(0, |schedule| schedule.consecutive_failures);
+        let in_a_row = if *reason == Reason::Failed { failures } else { 0 };
+        // Failures in a silence have their notice already.
+        let count =
+            if cx.state.notices.get(*uid, notice.kind).is_some() { 1 } else { in_a_row.max(1).into() };
+        let about = Since(About { texts: vec![text.clone()], ..About::default() });
+        open(
+            cx,
+            Notice { firing: *firing, count, in_a_row: Since(in_a_row), about, ..notice },
+            *reason,
+            *since,
+        );
+    }
+    for (uid, confirmed) in &command.closed {
+        if cx.state.problems.of(*uid).is_some_and(|problem| problem.confirmed == *confirmed) {
+            close(cx, *uid, None);
+        }
+    }
+    for uid in &command.muted {
+        cx.state.problems.reported.get_mut(uid).into_iter().for_each(|problem| problem.is_muted = true);
+    }
+    if let Some(problems) = &command.cluster {
+        update_cluster(cx, problems);
+    }
+    if let Some(from) = command.outage_from.filter(|from| *from < cx.commit.at) {
+        cx.emit(Event::Outage { from, to: cx.commit.at });
+    }
+    Reply::Changed(true)
+}
+
+/// Returns a notice with one event of a schedule.
+pub(super) fn notice_of(cx: &ApplyContext<'_>, uid: ScheduleUid, kind: NoticeKind) -> Option<Notice> {
+    let schedule = cx.state.schedule(uid)?;
+    let is_silenced = cx.state.windows.of(MaintenanceKind::Silence, schedule, cx.commit.at).is_some();
+    let notify = schedule.definition.policy.notify.clone();
+    Some(Notice { notify, is_silenced: Since(is_silenced), ..blank(cx, uid, schedule.name.clone(), kind) })
+}
+
+fn blank(cx: &ApplyContext<'_>, uid: ScheduleUid, schedule: ScheduleName, kind: NoticeKind) -> Notice {
+    Notice {
+        uid,
+        kind,
+        schedule,
+        notify: None,
+        since: cx.commit.index,
+        first_at: cx.commit.at,
+        last_at: cx.commit.at,
+        count: 1,
+        firing: None,
+        workers: Since::default(),
+        in_a_row: Since(0),
+        is_silenced: Since(false),
+        about: Since::default(),
+    }
+}
+
+/// Adds a notice unless the settings of its schedule exclude it. Which recipients want it is not known here.
+pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
+    let is_end =
+        matches!(notice.kind, NoticeKind::Recovered | NoticeKind::Served(_) | NoticeKind::CaughtUp(_));
+    let is_wanted = match notice.notify.as_deref() {
+        // An end also resolves incidents, and settings without events inherit them.
+        Some(own) if cx.since(6) => {
+            !own.is_off() && (is_end || !own.names_events() || own.selects(notice.kind))
+        }
+        own => own.is_none_or(|own| own.includes(notice.kind)),
+    };
+    if is_wanted {
+        cx.state.notices.add(notice, cx.state.capacities.notices);
+    }
+}
+
+/// Reports that a schedule is unhealthy, unless its problem already has this event. Failures are counted in any case.
+///
+/// In a silence, and while the table of notices is full, the problem does not open. The leader finds it afterwards.
+pub(super) fn open(cx: &mut ApplyContext<'_>, mut notice: Notice, reason: Reason, since: Timestamp) {
+    let (uid, kind, index) = (notice.uid, notice.kind, cx.commit.index);
+    let can_report =
+        !notice.is_silenced.0 && cx.state.notices.has_room_for(uid, kind, cx.state.capacities.notices);
+    let known = cx.state.problems.of(uid).cloned();
+    let is_new = known.as_ref().is_none_or(|problem| problem.is_muted || !problem.events.contains(&kind));
+    let reported_in_a_row = known.as_ref().filter(|_| !is_new).map_or(0, |problem| problem.in_a_row);
+    let has_more = can_report && notice.in_a_row.0 > reported_in_a_row;
+    notice.about.0.news_from = if has_more { reported_in_a_row + 1 } else { u32::MAX };
+    notice.about.0.reason = (is_new && can_report).then_some(reason);
+    let new = Problem { since, events: Vec::new(), in_a_row: 0, is_muted: false, confirmed: index };
+    if let Some(mut problem) = known.or(can_report.then_some(new)) {
+        if can_report {
+            problem.events.retain(|other| *other != kind);
+            problem.events.push(kind);
+            (problem.in_a_row, problem.is_muted) = (problem.in_a_row.max(notice.in_a_row.0), false);
+        }
+        cx.state.problems.reported.insert(uid, Problem { confirmed: index, ..problem });
+    }
+    if is_new && can_report || kind == NoticeKind::Failed {
+        add(cx, notice);
+    }
+}
+
+/// Reports the end of the problem of a schedule. `text` says why, if it was no success. While the table of notices is full,
+/// the problem stays.
+pub(super) fn close(cx: &mut ApplyContext<'_>, uid: ScheduleUid, text: Option<&str>) {
+    let Some(problem) = cx.state.problems.of(uid).cloned() else { return };
+    let only_waited = problem.events == [NoticeKind::Waiting(Needs)];
+    let kind = if only_waited { NoticeKind::Served(Needs) } else { NoticeKind::Recovered };
+    if text.is_none() && !cx.state.notices.has_room_for(uid, kind, cx.state.capacities.notices) {
+        return;
+    }
+    cx.state.problems.reported.remove(&uid);
+    let (Some(notice), Some(schedule)) = (notice_of(cx, uid, kind), cx.state.schedule(uid)) else { return };
+    let has_succeeded =
+        text.is_none() && !only_waited && schedule.last_success_at().is_some_and(|at| at >= problem.since);
+    let success =
+        schedule.newest_outcomes().find(|past| has_succeeded && past.state == FiringResult::Succeeded);
+    let about =
+        About { texts: text.map(Box::from).into_iter().collect(), ended: problem.events, ..About::default() };
+    // People know of the problem, so its end is sent also after a silence.
+    let (firing, in_a_row, is_silenced) =
+        (success.map(|past| past.id(uid)), Since(problem.in_a_row), Since(false));
+    add(cx, Notice { firing, in_a_row, is_silenced, about: Since(about), ..notice });
+}
+
+/// Opens the problems that format version 5 has reported, so that their ends are too. Reads all schedules.
+pub(super) fn adopt_reported(cx: &mut ApplyContext<'_>) {
+    for schedule in cx.state.schedules.clone().values() {
+        let (uid, in_a_row) = (schedule.uid, schedule.consecutive_failures);
+        let reported = [
+            (in_a_row > 0).then_some(NoticeKind::Failed),
+            cx.state.is_missing(uid).then_some(NoticeKind::Missing),
+            cx.state.roster.set_reported(uid, false).then_some(NoticeKind::Waiting(Needs)),
+        ];
+        let events: Vec<NoticeKind> = reported.into_iter().flatten().collect();
+        if !events.is_empty() {
+            let problem = Problem {
+                since: cx.commit.at,
+                events,
+                in_a_row,
+                is_muted: false,
+                confirmed: cx.commit.index,
+            };
+            cx.state.problems.reported.insert(uid, problem);
+        }
+    }
+}
+
+fn update_cluster(cx: &mut ApplyContext<'_>, problems: &[ClusterProblem]) {
+    let before = std::mem::replace(&mut cx.state.problems.of_cluster, problems.to_vec());
+    let changes = [
+        (NoticeKind::ClusterProblem(Needs), problems, &*before),
+        (NoticeKind::ClusterRecovered(Needs), &*before, problems),
+    ];
+    for (kind, these, those) in changes {
+        for problem in these.iter().filter(|problem| those.iter().all(|other| other.key != problem.key)) {
+            let name = ScheduleName::parse("campanile/cluster").expect("a valid name");
+            let about = Since(About { texts: vec![problem.text.clone()], ..About::default() });
+            // These two notices have room also in a full table.
+            cx.state.notices.add(Notice { about, ..blank(cx, Notice::CLUSTER, name, kind) }, usize::MAX);
+        }
+    }
+}
+
+/// Returns the names of workers for a notice.
+pub(super) fn workers(cx: &ApplyContext<'_>, worker: Option<&Arc<str>>) -> Since<5, Vec<Arc<str>>> {
+    Since(worker.filter(|_| cx.since(5)).cloned().into_iter().collect())
+}

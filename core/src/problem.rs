@@ -1,0 +1,202 @@
+//! What the state remembers for [`crate::health`] and for messages: work that was lost, and problems that were reported.
+//!
+//! A schedule whose work succeeds has no entry. Format versions 4 and 5 have none at all.
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
+
+use crate::definition::NoticeKind;
+use crate::format::Needs;
+use crate::id::{LogIndex, ScheduleUid};
+use crate::time::{Span, Timestamp};
+
+/// Why the work of a schedule does not get done. It is stored, so new variants go at the end.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "snake_case")]
+pub enum Reason {
+    /// A user or the definition has paused it.
+    Paused,
+    /// A freeze selects it.
+    Frozen,
+    /// Its queue is paused.
+    QueuePaused,
+    /// It has passed its `end_at` or its `max_firings`.
+    Ended,
+    /// A firing has failed.
+    Failed,
+    /// `pause_after_failures`, or the status 410 of its receiver, has paused it.
+    PausedByRule,
+    /// Its definition cannot be evaluated.
+    Errored,
+    /// A run has taken longer than `expect_duration`.
+    Slow,
+    /// Nothing has succeeded within `expect_success_within`.
+    NoSuccess,
+    /// A run does not end, and later times are lost or pile up.
+    Stuck,
+    /// Attempts fail again and again.
+    Retrying,
+    /// Another job holds its concurrency key.
+    KeyHeld,
+    /// Each run is cancelled by the next one.
+    Replaced,
+    /// No worker takes its firings.
+    Waiting,
+    /// A machine that it needs has stopped asking for work.
+    WorkerAway,
+    /// It runs on every worker, and there is none.
+    NoWorker,
+    /// No node sends its webhooks.
+    Unsent,
+    /// A limit of its queue keeps its firings waiting.
+    QueueLimit,
+    /// Its namespace has reached its limit of firings.
+    NamespaceLimit,
+    /// Scheduled times were too old to run.
+    TooLate,
+    /// Its only time was in a freeze.
+    Dropped,
+    /// A scheduled time has come, and the cluster does not decide it.
+    Undecided,
+    /// Timers are due, and do not fire.
+    TimersOverdue,
+    /// A schedule that it runs after does not succeed.
+    Upstream,
+    /// A schedule that it runs after does not exist.
+    UpstreamMissing,
+    /// A schedule in its `on_success` or `on_failure` does not exist.
+    FollowUpMissing,
+}
+
+impl Reason {
+    /// All reasons.
+    pub const ALL: &[Self] = Self::VARIANTS;
+
+    /// Returns the name in the API and the metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// Returns true if a person asked for it.
+    #[must_use]
+    pub const fn is_intended(self) -> bool {
+        matches!(self, Self::Paused | Self::Frozen | Self::QueuePaused | Self::Ended)
+    }
+
+    /// Returns the event that reports it. Whatever has none of its own is `missing`.
+    #[must_use]
+    pub const fn event(self) -> NoticeKind {
+        match self {
+            Self::Failed => NoticeKind::Failed,
+            Self::Slow => NoticeKind::Slow(Needs),
+            Self::Waiting | Self::WorkerAway => NoticeKind::Waiting(Needs),
+            Self::TooLate => NoticeKind::TooLate(Needs),
+            _ => NoticeKind::Missing,
+        }
+    }
+}
+
+/// What a schedule has not done since its last success. Its unfinished firings and its failures are not repeated here.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrears {
+    /// Work that was skipped or cancelled, although nobody asked for that.
+    pub loss: Option<Loss>,
+    /// The duration of the last successful attempt, if it was so long that it lost times.
+    pub usual: Span,
+    /// The first time that a pause or a freeze costs. It can be in the future.
+    pub held_from: Option<Timestamp>,
+    /// When a pause ended, or a freeze last skipped a time.
+    pub resumed_at: Option<Timestamp>,
+    /// Whether a late start or a skipped time has a notice, which the next success ends.
+    pub has_lapse: bool,
+}
+
+/// Work that was lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    /// When the first of it was decided.
+    pub since: Timestamp,
+    /// The number of times and firings.
+    pub count: u64,
+    /// The reason for the last one.
+    pub reason: Reason,
+}
+
+/// A problem of a schedule that has a notice. Its end gets one too.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// When it began.
+    pub since: Timestamp,
+    /// The events that have reported it. Each does so once.
+    pub events: Vec<NoticeKind>,
+    /// The most failures in a row that have a notice.
+    pub in_a_row: u32,
+    /// Whether a silence has begun since. It is reported again after that.
+    pub is_muted: bool,
+    /// The log entry that last confirmed it.
+    pub confirmed: LogIndex,
+}
+
+/// A problem of the cluster itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterProblem {
+    /// The same text for as long as the problem lasts, such as `node_lost/3`.
+    pub key: Box<str>,
+    /// When it began.
+    pub since: Timestamp,
+    /// What is wrong, for people.
+    pub text: Box<str>,
+}
+
+/// The arrears and the reported problems of all schedules, and those of the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problems {
+    arrears: OrdMap<ScheduleUid, Arrears>,
+    pub(crate) reported: OrdMap<ScheduleUid, Problem>,
+    pub(crate) of_cluster: Vec<ClusterProblem>,
+}
+
+impl Problems {
+    /// Returns what a schedule has not done since its last success.
+    #[must_use]
+    pub fn arrears_of(&self, uid: ScheduleUid) -> Option<&Arrears> {
+        self.arrears.get(&uid)
+    }
+
+    /// Returns the reported problem of a schedule.
+    #[must_use]
+    pub fn of(&self, uid: ScheduleUid) -> Option<&Problem> {
+        self.reported.get(&uid)
+    }
+
+    /// Returns the schedules with a reported problem.
+    pub fn schedules(&self) -> impl Iterator<Item = ScheduleUid> {
+        self.reported.keys().copied()
+    }
+
+    /// Returns the reported problems of the cluster.
+    #[must_use]
+    pub fn of_cluster(&self) -> &[ClusterProblem] {
+        &self.of_cluster
+    }
+
+    /// Returns every schedule that has an entry.
+    pub(crate) fn uids(&self) -> impl Iterator<Item = ScheduleUid> {
+        self.arrears.keys().copied().chain(self.schedules())
+    }
+
+    pub(crate) fn change_arrears(&mut self, uid: ScheduleUid, change: impl FnOnce(&mut Arrears)) {
+        let before = self.arrears.get(&uid).copied().unwrap_or_default();
+        let mut after = before;
+        change(&mut after);
+        match (after == before, after == Arrears::default()) {
+            (true, _) => {}
+            (false, true) => _ = self.arrears.remove(&uid),
+            (false, false) => _ = self.arrears.insert(uid, after),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The health of a schedule: whether its work gets done.
+
+use campanile_core::health::{State, Trouble};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::time::Rfc3339;
+
+/// Whether the work of a schedule gets done. Lists, the overview, metrics and messages all show this value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Health {
+    /// `healthy`; `unhealthy` if work was due and has not succeeded since; `held` if a person asked for that.
+    pub state: String,
+    /// Whether a person asked for it, as with a pause or a freeze.
+    pub intended: bool,
+    /// Why it is not healthy, such as `failed`, `stuck` or `frozen`. The manual lists the reasons.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The reason for people, in one line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+    /// Since when it is not healthy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Rfc3339>,
+    /// The id of the firing to look at. It can belong to `cause`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub firing: Option<String>,
+    /// Another schedule that is the cause, `namespace/name`: the first upstream with trouble, the holder of a concurrency
+    /// key, or one that does not exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+}
+
+impl Health {
+    /// Returns the health for the result of [`campanile_core::health::of`].
+    #[must_use]
+    pub fn of(trouble: Option<&Trouble>, detail: Option<String>) -> Self {
+        let state = State::of(trouble);
+        Self {
+            state: state.as_str().into(),
+            intended: state == State::Held,
+            reason: trouble.map(|trouble| trouble.reason.as_str().into()),
+            detail,
+            since: trouble.map(|trouble| Rfc3339(trouble.since)),
+            firing: trouble.and_then(|trouble| trouble.firing).map(|id| id.to_string()),
+            cause: trouble.and_then(|trouble| trouble.cause.as_ref()).map(ToString::to_string),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Describes the health of a schedule for people. [`campanile_core::health`] decides it.
+
+use campanile_core::firing::Firing;
+use campanile_core::health::{Judge, Reason, Trouble};
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::schedule::{Schedule, ScheduleState};
+use campanile_core::time::{Span, Timestamp};
+
+use crate::history::pending;
+
+/// Returns why a schedule is not healthy, in one line.
+pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, trouble: &Trouble) -> String {
+    let (now, policy) = (judge.now, &schedule.definition.policy);
+    let firing = trouble.firing.and_then(|id| machine.firing(id));
+    let cause = trouble.cause.as_ref().map_or("another job", |name| name.as_str());
+    let lost = machine
+        .problems()
+        .arrears_of(schedule.uid)
+        .and_then(|arrears| arrears.loss)
+        .map_or(0, |loss| loss.count);
+    let skipped = if lost == 0 { String::new() } else { format!("; skipped {}", times(lost)) };
+    let note = match &schedule.state {
+        ScheduleState::Paused { note, .. } | ScheduleState::Errored { reason: note } => &**note,
+        ScheduleState::Active | ScheduleState::Finished => "",
+    };
+    let span = |span: Option<Span>| span.unwrap_or_default();
+    match trouble.reason {
+        Reason::Paused => with_note("paused", note),
+        Reason::Frozen => {
+            let freeze = machine.windows().of(MaintenanceKind::Freeze, schedule, now);
+            freeze.map_or_else(String::new, |freeze| {
+                with_note(&format!("frozen by {}", freeze.name), &freeze.note)
+            })
+        }
+        Reason::QueuePaused | Reason::QueueLimit => {
+            let definition = firing.map_or(&schedule.definition, |firing| &firing.definition);
+            pending::limit_reached(machine, definition, now).unwrap_or_default() + &skipped
+        }
+        Reason::Ended => "it has no further scheduled times".into(),
+        Reason::Failed if schedule.consecutive_failures == 1 => "a run has failed".into(),
+        Reason::Failed => format!("{} runs in a row have failed", schedule.consecutive_failures),
+        Reason::PausedByRule => format!("it was paused, and stays so until it is resumed: {note}"),
+        Reason::Errored => with_note("it cannot be evaluated", note),
+        Reason::Slow => {
+            format!("a run has taken more than {}, and was not stopped", span(policy.expect_duration.0))
+        }
+        Reason::NoSuccess => format!("no success within {}", span(policy.expect_success_within)),
+        Reason::Stuck => stuck(firing.map(|firing| &**firing), now) + &skipped,
+        Reason::Retrying => {
+            let failed = firing.map_or(0, |firing| firing.attempt.0 - u32::from(firing.lease().is_some()));
+            format!("a run has failed {}, and is tried again{skipped}", times(failed.into()))
+        }
+        Reason::KeyHeld => {
+            let key = schedule.definition.concurrency_key.as_deref().unwrap_or_default();
+            format!("{cause} holds the concurrency key {key:?}{skipped}")
+        }
+        Reason::Replaced => format!("a newer run has cancelled it {}, and none has ended", times(lost)),
+        Reason::Waiting | Reason::WorkerAway => {
+            let away = || Some(format!("worker {} is away", machine.roster().away_for(schedule).next()?));
+            let waits = firing.is_some() || trouble.reason == Reason::Waiting;
+            waits
+                .then(|| pending::schedule_reason(machine, schedule, now))
+                .flatten()
+                .or_else(away)
+                .unwrap_or_else(|| "no worker takes it".into())
+        }
+        Reason::NoWorker => format!("it runs on every worker, and none matches{skipped}"),
+        Reason::Unsent => {
+            format!("no node sends it; its host does not respond, or all places are taken{skipped}")
+        }
+        Reason::NamespaceLimit => {
+            format!("the namespace {} has reached its limit of firings{skipped}", schedule.name.namespace())
+        }
+        Reason::TooLate => format!("its time was too old to run{skipped}"),
+        Reason::Dropped => "its only time was in a freeze, and was skipped".into(),
+        Reason::Undecided => {
+            format!("it has been due for {}, and the cluster has not started it", age(trouble.since, now))
+        }
+        Reason::TimersOverdue => {
+            format!("a timer has been due for {}, and has not fired", age(trouble.since, now))
+        }
+        Reason::Upstream => format!("it waits for {cause}, {}", upstream(machine, judge, trouble)),
+        Reason::UpstreamMissing => format!("it waits for {cause}, which does not exist"),
+        Reason::FollowUpMissing => format!("its follow-up {cause} does not exist"),
+    }
+}
+
+fn stuck(firing: Option<&Firing>, now: Timestamp) -> String {
+    match firing.and_then(Firing::lease) {
+        Some(lease) => format!("a run has not ended for {}", age(lease.started_at, now)),
+        None if firing.is_some() => "a run waits, and holds up the later ones".into(),
+        None => "it waited for an earlier run, and has not succeeded since".into(),
+    }
+}
+
+fn upstream(machine: &Machine, judge: Judge<'_>, trouble: &Trouble) -> &'static str {
+    let upstream = trouble.cause.as_ref().and_then(|name| machine.named(name));
+    match upstream
+        .and_then(|upstream| campanile_core::health::of(judge, upstream))
+        .map(|trouble| trouble.reason)
+    {
+        Some(Reason::Paused | Reason::PausedByRule) => "which is paused",
+        Some(Reason::Frozen) => "which is frozen",
+        Some(Reason::QueuePaused) => "whose queue is paused",
+        Some(Reason::Failed) => "which has failed",
+        _ => "which does not succeed",
+    }
+}
+
+fn with_note(text: &str, note: &str) -> String {
+    if note.is_empty() { text.to_owned() } else { format!("{text}: {note}") }
+}
+
+fn times(count: u64) -> String {
+    if count == 1 { "once".into() } else { format!("{count} times") }
+}
+
+/// Returns a duration in whole seconds, or in whole minutes if it is long.
+fn age(since: Timestamp, now: Timestamp) -> Span {
+    let seconds = now.since(since).as_millis() / 1_000;
+    Span::from_secs(if seconds < 600 { seconds } else { seconds - seconds % 60 })
+}

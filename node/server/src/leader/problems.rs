@@ -1,0 +1,155 @@
+//! Compares the health of all schedules with the problems that were reported, and commits the differences.
+//!
+//! The state machine turns each difference into one notice. So a problem is reported once, also across a failover.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use campanile_core::command::{OpenProblem, Operation, UpdateProblems, UpdateRoster};
+use campanile_core::definition::NoticeKind;
+use campanile_core::format::Needs;
+use campanile_core::health::{self, Judge, Reason, Trouble};
+use campanile_core::id::ScheduleUid;
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::schedule::Schedule;
+use campanile_core::time::Span;
+use campanile_raft::runtime::run_blocking_if;
+use tokio::time::sleep;
+
+use super::handle::LeaderHandle;
+use super::task::LeaderTask;
+use crate::clock::Clock;
+use crate::health::detail;
+
+/// The number of checks within the patience.
+const CHECKS: u64 = 12;
+/// The most problems that one log entry opens. Each has a text.
+const OPENED_AT_ONCE: usize = 200;
+/// The most problems that one log entry closes, and the most that it mutes.
+const CLOSED_AT_ONCE: usize = 1_000;
+/// Number of schedules that are read directly on an async worker. More take milliseconds.
+const INLINE: usize = 5_000;
+
+/// Opens and closes problems while this node leads.
+#[derive(Debug)]
+pub(super) struct ProblemTask<O> {
+    leader_handle: O,
+    clock: Clock,
+    patience: Span,
+    /// The schedules that the last check found unhealthy without a report. A single check can fall between two steps of
+    /// normal work, such as a report and the next lease.
+    suspects: BTreeSet<ScheduleUid>,
+}
+
+impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
+    async fn step(&mut self) {
+        sleep(Duration::from_millis(self.patience.as_millis() / CHECKS)).await;
+        let state = self.leader_handle.state();
+        let update = run_blocking_if(state.schedule_count() > INLINE, || self.plan(&state));
+        for body in commands(&state, update) {
+            if let Err(why) = self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await {
+                return tracing::debug!(%why, "cannot record changes of health; retrying");
+            }
+        }
+    }
+}
+
+impl<O: LeaderHandle> ProblemTask<O> {
+    /// Creates the task for one term as leader.
+    pub(super) const fn new(leader_handle: O, clock: Clock, patience: Span) -> Self {
+        Self { leader_handle, clock, patience, suspects: BTreeSet::new() }
+    }
+
+    fn plan(&mut self, state: &Machine) -> UpdateProblems {
+        let judge = Judge { state, now: self.clock.now().max(state.clock()), patience: self.patience };
+        // After an outage, workers and catch-up need time.
+        let has_settled = judge.now.since(state.current_leader().since) >= self.patience;
+        let (mut update, earlier) = (UpdateProblems::default(), std::mem::take(&mut self.suspects));
+        for schedule in state.schedules_after(None) {
+            let (uid, trouble) = (schedule.uid, health::of(judge, schedule));
+            let problem = state.problems().of(uid);
+            let is_silenced = || state.windows().of(MaintenanceKind::Silence, schedule, judge.now).is_some();
+            if let Some(ended) = problem.filter(|problem| health::ends(problem, schedule, trouble.as_ref())) {
+                update.closed.push((uid, ended.confirmed));
+                continue;
+            }
+            match trouble {
+                None => {}
+                Some(_) if is_silenced() => {
+                    update.muted.extend(problem.filter(|it| !it.is_muted).map(|_| uid))
+                }
+                Some(trouble) if trouble.reason.is_intended() || is_reported(state, schedule, &trouble) => {}
+                Some(trouble) => {
+                    self.suspects.insert(uid);
+                    if earlier.contains(&uid) && is_due(judge, &trouble, has_settled) {
+                        let (Trouble { reason, since, firing, .. }, text) =
+                            (&trouble, detail(state, judge, schedule, &trouble));
+                        update.opened.push(OpenProblem {
+                            uid,
+                            reason: *reason,
+                            since: *since,
+                            firing: *firing,
+                            text: text.into(),
+                        });
+                    }
+                }
+            }
+        }
+        update
+    }
+}
+
+/// Returns true if trouble is old enough for a message. What is certain at once was in a silence or a full table.
+fn is_due(judge: Judge<'_>, trouble: &Trouble, has_settled: bool) -> bool {
+    let is_certain = matches!(
+        trouble.reason,
+        Reason::Failed
+            | Reason::PausedByRule
+            | Reason::Slow
+            | Reason::NoSuccess
+            | Reason::TooLate
+            | Reason::Dropped
+    );
+    is_certain || has_settled && judge.now.since(trouble.since) >= judge.patience
+}
+
+fn is_reported(state: &Machine, schedule: &Schedule, trouble: &Trouble) -> bool {
+    // The absence of a machine was reported to the schedules that needed it then.
+    let knows_of_absence =
+        || state.roster().away_since(schedule).is_some_and(|since| since >= schedule.updated_at);
+    match state.problems().of(schedule.uid) {
+        _ if trouble.reason == Reason::WorkerAway && knows_of_absence() => true,
+        // The failed firing of an `after` schedule says that it waits.
+        Some(problem) if trouble.reason == Reason::Upstream => !problem.is_muted,
+        Some(problem) => !problem.is_muted && problem.events.contains(&trouble.reason.event()),
+        None => state.roster().is_reported(schedule.uid),
+    }
+}
+
+/// Splits an update into log entries. Format version 5 can report only the wait for a worker, and version 4 nothing.
+fn commands(state: &Machine, update: UpdateProblems) -> Vec<Operation> {
+    let UpdateProblems { opened, closed, muted, .. } = update;
+    let opened = opened.chunks(OPENED_AT_ONCE);
+    match state.format_level().0 {
+        ..5 => Vec::new(),
+        5 => {
+            let waits = |problem: &&OpenProblem| problem.reason.event() == NoticeKind::Waiting(Needs);
+            let waiting =
+                opened.map(|part| part.iter().filter(waits).map(|problem| problem.uid).collect::<Vec<_>>());
+            let updates = waiting
+                .filter(|part| !part.is_empty())
+                .map(|waiting| UpdateRoster { waiting, ..UpdateRoster::default() });
+            updates.map(Operation::UpdateRoster).collect()
+        }
+        6.. => {
+            let none = UpdateProblems::default;
+            let opened = opened.map(|part| UpdateProblems { opened: part.to_vec(), ..none() });
+            let closed =
+                closed.chunks(CLOSED_AT_ONCE).map(|part| UpdateProblems { closed: part.to_vec(), ..none() });
+            let muted =
+                muted.chunks(CLOSED_AT_ONCE).map(|part| UpdateProblems { muted: part.to_vec(), ..none() });
+            closed.chain(opened).chain(muted).map(Operation::UpdateProblems).collect()
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Decides who gets a notice: which settings apply to a schedule, and whether they ask for it.
+
+use campanile_core::definition::{NoticeKind, NotifySettings};
+use campanile_core::format::{Needs, Since};
+use campanile_core::notice::Notice;
+
+use super::Recipient;
+
+/// Returns the settings that apply if `own` are nearer to a schedule than `outer`. Recipients and events are inherited
+/// separately, and settings that name neither turn messages off.
+pub(super) fn inherit(own: &[&NotifySettings], outer: Vec<NotifySettings>) -> Vec<NotifySettings> {
+    if own.is_empty() {
+        return outer;
+    }
+    let with_events = |who: &NotifySettings, own: &NotifySettings, outer: &NotifySettings| NotifySettings {
+        on: if own.names_events() { own.on.clone() } else { outer.on.clone() },
+        after_failures: Since(own.after_failures.0.or(outer.after_failures.0)),
+        ..who.clone()
+    };
+    let of_one = |own: &&NotifySettings| match outer.first() {
+        None => vec![(*own).clone()],
+        Some(_) if own.is_silent() => outer.iter().map(|outer| with_events(outer, own, outer)).collect(),
+        Some(first) => vec![with_events(own, own, first)],
+    };
+    own.iter().filter(|own| !own.is_off()).flat_map(of_one).collect()
+}
+
+/// How much of a notice a recipient gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Interest {
+    /// One message, however many events follow.
+    Once,
+    /// All its events.
+    Each,
+}
+
+/// Returns what a recipient with these settings gets of a notice.
+pub(crate) fn interest(
+    settings: &NotifySettings,
+    recipient: &Recipient,
+    notice: &Notice,
+) -> Option<Interest> {
+    let (about, least) = (&notice.about.0, settings.after_failures.0.unwrap_or(1));
+    let has_enough_failures = !(1..least).contains(&notice.in_a_row.0);
+    // An incident must end, also if nobody wants to read about that.
+    let has_incidents = matches!(recipient, Recipient::PagerDuty(_));
+    let ends = |starts: &[NoticeKind]| {
+        let was_sent = |kind: &NoticeKind| {
+            settings.selects(*kind) && (*kind != NoticeKind::Failed || has_enough_failures)
+        };
+        (has_incidents || settings.selects(NoticeKind::Recovered)) && starts.iter().any(was_sent)
+    };
+    let is_wanted = match notice.kind {
+        // Those who get no recovery need each failure, to know that a job still fails.
+        NoticeKind::Failed if about.news_from > 0 && settings.selects(NoticeKind::Recovered) => {
+            let is_news = (about.news_from..=notice.in_a_row.0).contains(&least);
+            return (is_news && settings.selects(NoticeKind::Failed)).then_some(Interest::Once);
+        }
+        NoticeKind::Recovered | NoticeKind::Served(_) if !about.ended.is_empty() => ends(&about.ended),
+        NoticeKind::Recovered => has_enough_failures && (has_incidents || settings.selects(notice.kind)),
+        NoticeKind::Served(_) => ends(&[NoticeKind::WorkerAway(Needs)]),
+        NoticeKind::ClusterRecovered(_) => ends(&[NoticeKind::ClusterProblem(Needs)]),
+        NoticeKind::CaughtUp(_) => {
+            let is_about_absence = !notice.workers.0.is_empty() && ends(&[NoticeKind::WorkerAway(Needs)]);
+            has_incidents && (settings.selects(notice.kind) || is_about_absence)
+        }
+        NoticeKind::Failed => has_enough_failures && settings.selects(notice.kind),
+        NoticeKind::Late
+        | NoticeKind::Skipped
+        | NoticeKind::Missing
+        | NoticeKind::TooLate(_)
+        | NoticeKind::Waiting(_)
+        | NoticeKind::WorkerAway(_)
+        | NoticeKind::Slow(_)
+        | NoticeKind::ClusterProblem(_) => settings.selects(notice.kind),
+    };
+    is_wanted.then_some(Interest::Each)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(email: &[&str], on: &[NoticeKind], after_failures: Option<u32>) -> NotifySettings {
+        NotifySettings {
+            email: email.iter().map(|address| Box::from(*address)).collect(),
+            on: if on.is_empty() { NoticeKind::DEFAULT.into() } else { on.into() },
+            after_failures: Since(after_failures),
+            ..NotifySettings::default()
+        }
+    }
+
+    #[test]
+    fn recipients_and_events_are_inherited_separately() {
+        let (late, failed) = ([NoticeKind::Late], [NoticeKind::Failed]);
+        let outer = || vec![settings(&["ops"], &late, Some(3))];
+        let cases = [
+            (settings(&[], &[], Some(2)), vec![settings(&["ops"], &late, Some(2))]),
+            (settings(&[], &failed, None), vec![settings(&["ops"], &failed, Some(3))]),
+            (settings(&["dba"], &[], None), vec![settings(&["dba"], &late, Some(3))]),
+            (settings(&["dba"], &failed, Some(1)), vec![settings(&["dba"], &failed, Some(1))]),
+            (settings(&[], &[], None), vec![]),
+        ];
+        for (own, expected) in cases {
+            assert_eq!(inherit(&[&own], outer()), expected, "{own:?}");
+        }
+        assert_eq!(inherit(&[], outer()), outer());
+    }
+}
