@@ -94,6 +94,13 @@ where
     }
 }
 
+/// Returns the size of a channel that [`blocking`] work writes to. Equals `size`, except in a simulated process: there the
+/// work ends before the reader runs, so it must never wait for room.
+#[must_use]
+pub fn blocking_channel_size(size: usize) -> usize {
+    SimProcess::current().map_or(size, |_| tokio::sync::Semaphore::MAX_PERMITS)
+}
+
 /// Runs `work` on this thread. If it takes `long`, the other tasks of the thread continue on another one, so that
 /// heartbeats are not delayed. A single-threaded runtime only runs it.
 pub fn run_blocking_if<T>(long: bool, work: impl FnOnce() -> T) -> T {

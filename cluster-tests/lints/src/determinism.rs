@@ -7,6 +7,8 @@ use crate::tree::Tree;
 const FOLDERS: &[&str] = &[
     "core/src/",
     "raft/src/",
+    "node/server/src/backup.rs",
+    "node/server/src/notify",
     "node/server/src/clock",
     "node/server/src/leader",
     "node/server/src/dispatch",

@@ -61,7 +61,7 @@ impl BackupService {
         let image = self.consensus.snapshot_now().await;
         let image = image.map_err(|error| Problem::new(Code::NotReady, error.to_string()))?;
         let note = self.note(&image);
-        let (chunks, received) = mpsc::channel(IN_FLIGHT);
+        let (chunks, received) = mpsc::channel(runtime::blocking_channel_size(IN_FLIGHT));
         let head = serde_json::to_vec(&note).unwrap_or_default();
         runtime::blocking(move || {
             // Released when the copy ends or the client disconnects.
@@ -102,7 +102,8 @@ struct ChunkWriter(mpsc::Sender<io::Result<Bytes>>);
 
 impl ChunkWriter {
     fn send(&self, chunk: io::Result<Bytes>) -> io::Result<()> {
-        let sent = tokio::time::timeout(CHUNK_TIMEOUT, self.0.send(chunk));
+        let Err(full) = self.0.try_send(chunk) else { return Ok(()) };
+        let sent = tokio::time::timeout(CHUNK_TIMEOUT, self.0.send(full.into_inner()));
         match tokio::runtime::Handle::current().block_on(sent) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),

@@ -110,6 +110,12 @@ impl Notifier {
         })
     }
 
+    /// Sends at this pace.
+    #[must_use]
+    pub fn with_pace(self, pace: Pace) -> Self {
+        Self { pace, ..self }
+    }
+
     /// Returns true if e-mail can be sent.
     #[must_use]
     pub fn has_mail_server(&self) -> bool {

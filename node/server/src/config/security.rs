@@ -49,6 +49,12 @@ pub struct Secrets {
 #[derive(Clone)]
 pub struct EncryptionKey(pub(crate) [u8; KEY_BYTES]);
 
+impl From<[u8; KEY_BYTES]> for EncryptionKey {
+    fn from(bytes: [u8; KEY_BYTES]) -> Self {
+        Self(bytes)
+    }
+}
+
 impl fmt::Debug for EncryptionKey {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("EncryptionKey(…)")

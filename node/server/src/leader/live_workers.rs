@@ -130,7 +130,7 @@ impl<O: LeaderHandle> LiveWorkersTask<O> {
         let permanent =
             state.roster().workers_in(&group.0).filter(|(_, worker)| group.1.matches(&worker.profile.labels));
         let all: BTreeSet<&Arc<str>> = seen.chain(permanent.map(|(name, _)| name)).collect();
-        let live: BTreeSet<&Arc<str>> = all.into_iter().take(MAX_LIVE_WORKERS).collect();
+        let live: BTreeSet<&Arc<str>> = all.into_iter().take(state.capacities().live_workers).collect();
         let mut bytes = 0;
         let mut fits = |name: &&Arc<str>| {
             bytes += name.len() + 8;

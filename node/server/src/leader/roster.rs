@@ -10,7 +10,7 @@ use campanile_core::command::{Operation, UpdateRoster};
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::reply::Reply;
-use campanile_core::roster::{MAX_PERMANENT_WORKERS, WorkerKey, WorkerProfile};
+use campanile_core::roster::{WorkerKey, WorkerProfile};
 use campanile_core::schedule::Schedule;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::run_blocking_if;
@@ -118,7 +118,7 @@ impl<O: LeaderHandle> RosterTask<O> {
             let (key, profile) = (worker.key(), worker.profile());
             let is_news = match known.get(&key) {
                 Some(known) => known.is_away || known.profile != profile,
-                None => known.len() < MAX_PERMANENT_WORKERS,
+                None => known.len() < state.capacities().permanent_workers,
             };
             if !worker.said.is_permanent {
                 update.forgotten.extend(known.contains_key(&key).then_some(key));
