@@ -116,7 +116,7 @@ test: test-setup ui
 		| sort -rn | head -10
 
 test-all:
-	@FAILOVER_SECONDS=90 FAILOVER_KILLS=5 SAME_SEEDS=10 FIXED_SEEDS=6 FRESH_SEEDS=20 $(MAKE) test LONG="--features campanile-cluster-tests/long"
+	@FAILOVER_SECONDS=90 FAILOVER_KILLS=5 SAME_SEEDS=10 FRESH_SEEDS=20 $(MAKE) test LONG="--features campanile-cluster-tests/long"
 
 # With CI=true, a missing language is an error.
 sdks: target/debug/campanile

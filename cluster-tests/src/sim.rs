@@ -2,8 +2,10 @@
 //! one thread, with a simulated network, disks and clocks. See `docs/development/simulation.md`.
 
 pub mod api_network;
+pub mod backup;
 pub mod checker;
 pub mod clock;
+mod cluster;
 pub mod coverage;
 pub mod disk;
 mod entry;

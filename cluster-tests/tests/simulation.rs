@@ -8,10 +8,10 @@ use campanile_cluster_tests::sim::run::{RunConfig, RunReport, run};
 
 /// Number of seeds that run twice to compare their traces. `make determinism` runs ten.
 const SAME_SEEDS: u64 = 2;
-/// Number of seeds from 11 on that are checked in every test run. `make test-all` runs more.
-const FIXED: u64 = 2;
+/// Number of seeds from 11 on that are checked in every test run.
+const FIXED: u64 = 10;
 /// Number of additional seeds that change with every test run. `make test-all` runs more.
-const FRESH: u64 = 2;
+const FRESH: u64 = 10;
 /// Duration of these runs in virtual minutes.
 const MINUTES: u64 = 3;
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 use axum::http::Request;
 use serde_json::Value;
 
-use super::history::{Call, CallResult, Condition, History, SimMillis};
+use super::backup::OpenedBackup;
+use super::history::{Backup, Call, CallResult, Condition, History, SimMillis};
 use super::node::SimNode;
 use super::trace::Trace;
 use crate::seed::Rng;
@@ -35,7 +36,7 @@ pub struct ApiCall {
     pub path: String,
     /// The idempotency key.
     pub key: Option<String>,
-    /// The body.
+    /// The body. A string is sent as plain text.
     pub body: Option<Value>,
     /// How long the client waits.
     pub within: Duration,
@@ -83,6 +84,26 @@ impl ApiNetwork {
         (outcome, tag)
     }
 
+    /// Downloads a backup of a node, and adds it to the history.
+    ///
+    /// # Errors
+    /// Returns why the node has given none.
+    pub async fn take_backup(&self, node: usize, within: Duration) -> Result<(), String> {
+        let running = self.sim_nodes[node].running().ok_or("it does not run")?;
+        let request = Request::get("/v1/backup").body(String::new()).expect("a valid request");
+        let response = tokio::time::timeout(within, running.port.send(request)).await;
+        let response = response.ok().flatten().ok_or("no response")?;
+        if response.status != 200 {
+            return Err(String::from_utf8_lossy(&response.body).into_owned());
+        }
+        let (file, taken_at) = (response.body, self.moment());
+        let opened = OpenedBackup::open(&file);
+        let index = opened.as_ref().map_or(0, OpenedBackup::index);
+        self.trace.note("backup", &[node as u64, index], || format!("machine {node} up to entry {index}"));
+        self.history().backups.push(Backup { node, taken_at, file, opened });
+        Ok(())
+    }
+
     fn begin(&self, call: &ApiCall) -> usize {
         let mut history = self.history();
         let place = history.calls.len();
@@ -125,8 +146,11 @@ impl ApiNetwork {
             Some(Condition::Absent) => request.header("if-none-match", "*"),
             None => request,
         };
-        let body = call.body.as_ref().map_or_else(String::new, Value::to_string);
-        let request = request.header("content-type", "application/json").body(body);
+        let (media_type, body) = match call.body {
+            Some(Value::String(text)) => ("text/plain", text),
+            body => ("application/json", body.as_ref().map_or_else(String::new, Value::to_string)),
+        };
+        let request = request.header("content-type", media_type).body(body);
         let request = request.expect("a workload sends valid requests");
         // A client that times out closes its connection, and the node drops the handler.
         let response = tokio::time::timeout(call.within, running.port.send(request)).await.ok().flatten();

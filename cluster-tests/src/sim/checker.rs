@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use campanile_core::capacity::Capacities;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
@@ -18,7 +19,7 @@ use super::clock::SimTime;
 use super::disk::LogChange;
 use super::entry::{self, Content, Entry};
 use super::history::CommittedEntry;
-use super::invariants::{Findings, Invariant};
+use super::invariants::{self, Findings, Invariant};
 use super::node::SimNode;
 use super::trace::{Trace, digest};
 
@@ -60,20 +61,20 @@ const TAIL: u64 = 2_000;
 const PURGED_WITHIN: u64 = 50_000;
 
 impl LogChecker {
-    /// Creates a checker for this number of nodes.
+    /// Creates a checker for this number of nodes with tables of these sizes.
     #[must_use]
-    pub fn new(machines: usize, time: SimTime, trace: Trace, invariants: Vec<Box<dyn Invariant>>) -> Self {
+    pub fn new(machines: usize, capacities: Capacities, time: SimTime, trace: Trace) -> Self {
         Self {
             time,
             trace,
-            machine: Machine::default(),
+            machine: Machine::default().with_capacities(capacities),
             recent: VecDeque::new(),
             committed: BTreeMap::new(),
             logs: vec![BTreeMap::new(); machines],
             compared: vec![0; machines],
             differs: vec![None; machines],
             payloads: BTreeMap::new(),
-            invariants,
+            invariants: invariants::all(),
             rows: Vec::new(),
             found: Findings::default(),
             steps: 0,
@@ -93,7 +94,7 @@ impl LogChecker {
         self.steps
     }
 
-    /// Returns the branches of the product that the log shows.
+    /// Returns the operations, the full tables and the branches of the product that the log shows.
     #[must_use]
     pub fn met(&self) -> &super::coverage::Reached {
         &self.met
@@ -130,9 +131,13 @@ impl LogChecker {
             let Some(running) = sim_node.running() else { continue };
             let view = running.consensus.machine();
             let own = self.recent.iter().find(|own| own.applied() == view.applied());
-            if own.is_some_and(|own| *own != *view) {
+            if let Some(own) = own.filter(|own| **own != *view) {
                 self.found.add(EQUAL_MACHINES, || {
-                    format!("machine {} differs at entry {}", sim_node.place(), view.applied())
+                    let (place, index) = (sim_node.place(), view.applied());
+                    format!(
+                        "machine {place} differs at entry {index}: {}",
+                        invariants::difference(&view, own)
+                    )
                 });
             }
         }
@@ -238,6 +243,11 @@ impl LogChecker {
                         _ => "refused",
                     };
                     *self.met.entry(name).or_default() += 1;
+                } else {
+                    *self.met.entry(command.body.name()).or_default() += 1;
+                }
+                for fill in self.machine.fills().into_iter().filter(|fill| fill.len >= fill.capacity) {
+                    *self.met.entry(fill.table).or_default() += 1;
                 }
                 let step = CommittedEntry {
                     index,

@@ -1,8 +1,12 @@
-//! Checks that a sweep has reached every kind of fault and all important branches of the product.
+//! Checks that a sweep has reached every kind of fault, every operation of the log and all important branches of the
+//! product, and has filled every table.
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::{Event, EventRow};
+use campanile_core::command::Operation;
+use campanile_core::event::{Event, EventRow, SkipReason};
+
+use campanile_core::machine::Machine;
 
 use super::fault::FaultKind;
 use super::history::{CallResult, History};
@@ -29,7 +33,10 @@ pub fn reached(rows: &[(u64, EventRow)], history: &History, met: &Reached) -> Re
             Event::Joined { missing, firing: Some(_), .. } => {
                 note(if missing.is_empty() { "started after others" } else { "missing upstream reported" });
             }
+            Event::Skipped { reason: SkipReason::Frozen(_), .. } => note("skipped in a freeze"),
+            Event::Skipped { reason: SkipReason::NamespaceLimit(_), .. } => note("skipped at a limit"),
             Event::Skipped { .. } => note("skipped"),
+            Event::WorkerAssigned { .. } => note("fired for one of all workers"),
             Event::AttemptEnded { report: None, .. } => note("lease expired"),
             Event::Outage { .. } => note("outage recorded"),
             Event::LeaderEpoch { .. } => note("leader elected"),
@@ -48,6 +55,17 @@ pub fn reached(rows: &[(u64, EventRow)], history: &History, met: &Reached) -> Re
             _ => {}
         }
     }
+    for message in &history.messages {
+        note(if message.answered == Some(200) { "message accepted" } else { "message not accepted" });
+        for event in message.body["events"].as_array().into_iter().flatten() {
+            match event["kind"].as_str() {
+                Some("missing") => note("missing success reported"),
+                Some("worker_away") => note("absent worker reported"),
+                _ => {}
+            }
+        }
+    }
+    history.backups.iter().for_each(|_| note("backup taken"));
     super::workload::coverage::met(history).into_iter().for_each(note);
     reached
 }
@@ -94,6 +112,15 @@ pub const WANTED: &[&str] = &[
     "snapshot installed",
     "stale leader rejected",
     "torn ledger tail",
+    "skipped in a freeze",
+    "skipped at a limit",
+    "fired for one of all workers",
+    "message accepted",
+    "message not accepted",
+    "missing success reported",
+    "absent worker reported",
+    "backup taken",
+    "cluster restored",
 ];
 
 /// Returns the faults and branches that a sweep with these kinds of faults has not reached.
@@ -104,7 +131,8 @@ pub fn missing(
     kinds: &[FaultKind],
 ) -> Vec<&'static str> {
     let absent = kinds.iter().filter(|kind| !faults.contains_key(kind));
-    let wanted = WANTED.iter().chain(super::workload::WANTED);
+    let tables: Vec<&str> = Machine::default().fills().iter().map(|fill| fill.table).collect();
+    let wanted = WANTED.iter().chain(Operation::NAMES).chain(&tables).chain(super::workload::WANTED);
     let unmet = wanted.filter(|branch| reached.get(*branch).is_none_or(|count| *count == 0));
     absent.map(|kind| kind.name()).chain(unmet.copied()).collect()
 }

@@ -133,8 +133,7 @@ kinds! {
     Leave "remove node",
     /// The leader is killed during a membership change.
     HalfChange "kill leader during membership change",
-    /// A node runs the previous version and is upgraded later. It lacks a time zone, and supports one format level less
-    /// if this build knows two (`make sim` builds it so).
+    /// A node runs an earlier release and is upgraded later. It lacks a time zone and the newer format versions.
     Older "older version",
 }
 

@@ -78,7 +78,7 @@ impl FromStr for FaultSchedule {
     }
 }
 
-/// In half of the runs, one or two nodes start with the previous version and are upgraded later.
+/// In half of the runs, one or two nodes start with an earlier release and are upgraded later.
 fn older(rng: &mut Rng, until: u64) -> Vec<Fault> {
     let count = [0, 0, 1, 2][rng.below(4) as usize];
     let first = rng.below(FOUNDERS as u64) as usize;

@@ -17,6 +17,8 @@ use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use serde_json::Value;
 
+use super::backup::OpenedBackup;
+
 /// Virtual milliseconds since the start of the run.
 pub type SimMillis = u64;
 
@@ -56,7 +58,7 @@ pub struct Call {
     pub path: String,
     /// The idempotency key, if any. A retry uses the same one.
     pub key: Option<String>,
-    /// The request body.
+    /// The request body. A string is sent as plain text.
     pub body: Option<Value>,
     /// When the call was sent.
     pub sent_at: SimMillis,
@@ -94,6 +96,34 @@ pub struct WebhookRequest {
     pub arrived: Option<SimMillis>,
     /// The status that the receiver returned, even if the response was lost.
     pub answered: Option<u16>,
+}
+
+/// A message to people that a node sent.
+#[derive(Debug, Clone)]
+pub struct Message {
+    /// The URL of the recipient.
+    pub url: String,
+    /// The body: a `NotifyMessage`, or what Slack or PagerDuty expects.
+    pub body: Value,
+    /// When it was sent.
+    pub sent: SimMillis,
+    /// When it reached the recipient; `None` if it was lost.
+    pub arrived: Option<SimMillis>,
+    /// The status that the recipient returned, even if the response was lost.
+    pub answered: Option<u16>,
+}
+
+/// A backup that a node has returned.
+#[derive(Debug, Clone)]
+pub struct Backup {
+    /// The number of the node, from 0.
+    pub node: usize,
+    /// When it was received.
+    pub taken_at: SimMillis,
+    /// The file.
+    pub file: Vec<u8>,
+    /// Its content, or why it does not open.
+    pub opened: Result<OpenedBackup, String>,
 }
 
 /// The condition of a write.
@@ -179,6 +209,10 @@ pub struct History {
     pub leases: Vec<LeaseHistory>,
     /// All webhook requests, in the order in which they were sent.
     pub sends: Vec<WebhookRequest>,
+    /// All messages to people, in the order in which they were sent.
+    pub messages: Vec<Message>,
+    /// All backups, in the order in which they were received.
+    pub backups: Vec<Backup>,
     /// Periods without a working majority of voters: from, to.
     pub outages: Vec<(SimMillis, SimMillis)>,
     /// Periods in which a process was stopped: its Raft id, from, to.

@@ -53,6 +53,16 @@ mod after_starts_once;
 
 mod timers_fire_once;
 
+mod freezes_hold;
+
+mod namespace_limits;
+
+mod worker_selection;
+
+mod dropped_keys;
+
+mod effect_once;
+
 mod replies_by_key;
 
 mod idempotency_keys;
@@ -67,18 +77,26 @@ mod ledgers_match;
 
 mod verify_agrees;
 
+mod backups_open;
+
+mod restore_continues;
+
 #[cfg(test)]
 mod detects_violations;
 #[cfg(test)]
 mod history_builder;
 
+use campanile_core::definition::Definition;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::{FiringId, FiringKind};
 use campanile_core::id::{Revision, ScheduleUid};
+use campanile_core::machine::Machine;
 use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::{Span, Timestamp};
 
 use super::history::{CommittedEntry, FinalState, SimMillis};
+pub use backups_open::BACKUPS_OPEN;
+pub use restore_continues::{RESTORE_CONTINUES, Restore, check_restore};
 
 /// An invariant. It sees every committed entry in order, then the final state.
 pub trait Invariant {
@@ -191,13 +209,28 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(chained_firings::ChainedFirings::default()),
         Box::new(after_starts_once::AfterStartsOnce::default()),
         Box::new(timers_fire_once::TimersFireOnce::new(bounds)),
+        Box::new(freezes_hold::FreezesHold),
+        Box::new(namespace_limits::NamespaceLimits::default()),
+        Box::new(worker_selection::WorkerSelection),
+        Box::new(effect_once::EffectOnce::default()),
         Box::new(idempotency_keys::IdempotencyKeys::default()),
         Box::new(durable_writes::DurableWrites::new(bounds)),
         Box::new(durable_settles::DurableSettles::new(bounds)),
         Box::new(linearizability::Linearizability::new(bounds)),
         Box::new(ledgers_match::LedgersMatch),
         Box::new(verify_agrees::VerifyAgrees),
+        Box::new(backups_open::BackupsOpen::default()),
     ]
+}
+
+/// Describes where two states begin to differ.
+#[must_use]
+pub fn difference(found: &Machine, expected: &Machine) -> String {
+    let [found, expected] = [found, expected].map(|machine| format!("{machine:?}"));
+    let equal = found.chars().zip(expected.chars()).take_while(|(one, other)| one == other).count();
+    let [found, expected] = [found, expected]
+        .map(|text| text.chars().skip(equal.saturating_sub(100)).take(150).collect::<String>());
+    format!("…{found}… instead of …{expected}…")
 }
 
 /// Invariants that read the whole state run only if the log index is a multiple of this.
@@ -218,6 +251,28 @@ fn by_plan(row: &EventRow) -> Option<(FiringId, Revision, FiringKind)> {
         } if firing.run.0 == 0 => Some((firing, revision, kind)),
         _ => None,
     }
+}
+
+/// Returns the definition that a firing of this entry runs with. Only a notification has another one than its schedule,
+/// and none begins and ends in one entry.
+fn definition_of<'a>(step: &CommittedEntry<'a>, id: FiringId) -> Option<&'a Definition> {
+    let firing = step.before.firing(id).or_else(|| step.after.firing(id));
+    firing.map(|firing| &*firing.definition).or_else(|| Some(&*step.before.schedule(id.uid)?.definition))
+}
+
+/// Returns whether a firing waits for a ping.
+fn expects_ping(step: &CommittedEntry<'_>, id: FiringId) -> bool {
+    definition_of(step, id).is_some_and(|definition| definition.target.ping().is_some())
+}
+
+/// Returns whether a firing is one of those for each worker, and not the first of its time in this entry.
+fn is_for_further_worker(step: &CommittedEntry<'_>, id: FiringId) -> bool {
+    let mut assigned = step.rows.iter().filter_map(|row| match row.event {
+        Event::WorkerAssigned { firing, .. } => Some(firing),
+        _ => None,
+    });
+    let first = assigned.find(|other| (other.uid, other.scheduled_at) == (id.uid, id.scheduled_at));
+    first.is_some_and(|first| first != id) && assigned.any(|other| other == id)
 }
 
 /// Returns whether the entry ended a pause of a schedule.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::http::Request;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::NodeId;
 
 use super::fault::{Fault, FaultKind, Target};
@@ -94,7 +95,7 @@ impl Nemesis {
             FaultKind::Join => self.join(),
             FaultKind::Leave => self.leave(&sim_node).await,
             FaultKind::HalfChange => self.half_change(&sim_node, lasts).await,
-            FaultKind::Older => older(&sim_node, lasts).await,
+            FaultKind::Older => self.older(&sim_node, lasts).await,
             FaultKind::Flapping => self.flap(&sim_node, lasts).await,
             FaultKind::ClockAhead | FaultKind::ClockBack | FaultKind::ClockDrift => {
                 self.clock(fault.kind, &sim_node, lasts).await
@@ -271,6 +272,18 @@ impl Nemesis {
         }
     }
 
+    /// Runs a random earlier release on a node, then the current one again.
+    async fn older(&self, sim_node: &SimNode, lasts: Duration) {
+        let (oldest, newest) = (FormatVersion::OLDEST.0, FormatVersion::NEWEST.0);
+        sim_node.kill();
+        sim_node.be_older(Some(FormatVersion(oldest + self.roll(u64::from(newest - oldest)) as u16)));
+        sim_node.start();
+        tokio::time::sleep(lasts).await;
+        sim_node.kill();
+        sim_node.be_older(None);
+        sim_node.start();
+    }
+
     async fn flap(&self, sim_node: &SimNode, lasts: Duration) {
         let ends = tokio::time::Instant::now() + lasts;
         while tokio::time::Instant::now() < ends {
@@ -325,17 +338,6 @@ impl Nemesis {
         tokio::time::sleep(lasts).await;
         changed.into_iter().for_each(|(from, to)| self.net.set(from, to, fair));
     }
-}
-
-/// Runs the previous version on a node, then the current one again.
-async fn older(sim_node: &SimNode, lasts: Duration) {
-    sim_node.kill();
-    sim_node.be_older(true);
-    sim_node.start();
-    tokio::time::sleep(lasts).await;
-    sim_node.kill();
-    sim_node.be_older(false);
-    sim_node.start();
 }
 
 async fn disk(kind: FaultKind, sim_node: &SimNode, lasts: Duration) {

@@ -5,6 +5,7 @@
 //!   kill, power cut, freeze: the process, at once         fatal: the process exits by itself and is started again
 //! ```
 
+mod configuration;
 mod disk_contents;
 mod environment;
 mod wrong_disks;
@@ -17,12 +18,15 @@ use campanile_core::id::NodeId;
 use campanile_core::plan;
 use campanile_raft::runtime::{SimProcess, watch};
 use campanile_raft::{Consensus, Options};
+use campanile_server::backup::BackupService;
 use campanile_server::clock::Clock;
 use campanile_server::clock::skew::ClockSkewPolicy;
 use campanile_server::dispatch::{DispatchLimits, webhook};
 use campanile_server::egress::{EgressPolicy, EgressRules};
 use campanile_server::history::{HISTORY_KEYS, HistoryStore};
+use campanile_server::http::BackupServices;
 use campanile_server::run::services::{self, NodeDependencies, NodeServices};
+use campanile_server::service::restore::RestoreService;
 use campanile_storage::ledger::{MaintenanceMode, Options as LedgerOptions};
 
 use self::disk_contents::DiskContents;
@@ -62,8 +66,8 @@ struct NodeState {
     applied: Option<u64>,
     /// No process is started on this node anymore.
     given_up: bool,
-    /// Whether it runs the previous version.
-    is_older: bool,
+    /// The newest format version of the earlier release that it runs.
+    older: Option<FormatVersion>,
     /// The disk of another cluster that it runs with. The checker and the clients do not see such a process.
     foreign_disk: Option<Disk>,
     /// The id whose disk was replaced by an old copy. The cluster may remove it at any time.
@@ -170,7 +174,7 @@ impl SimNode {
         if state.process.is_some() || state.given_up {
             return;
         }
-        let seed = self.0.rng.lock().unwrap_or_else(PoisonError::into_inner).next_u64();
+        let seed = self.rng().next_u64();
         let process = SimProcess::seeded(seed).with_poll_slowdown(self.0.environment.settings.leisure);
         state.starts += 1;
         state.process = Some(process.clone());
@@ -215,10 +219,10 @@ impl SimNode {
         self.state().given_up = true;
     }
 
-    /// Selects the version from the next start on. The previous version supports only the oldest format level and lacks
-    /// a time zone.
-    pub fn be_older(&self, is_older: bool) {
-        self.state().is_older = is_older;
+    /// Selects the release from the next start on: an earlier one by its newest format version, or the current one. An
+    /// earlier release also lacks a time zone.
+    pub fn be_older(&self, older: Option<FormatVersion>) {
+        self.state().older = older;
     }
 
     /// Stops the process.
@@ -307,7 +311,10 @@ impl SimNode {
         let guard = ClockSkewPolicy { max_ahead: settings.max_ahead, max_jump: settings.max_jump };
         let listener = self.0.environment.net.listener(&self.0.address, process);
         let consensus = Consensus::start(self.options(clock, guard), listener).await?;
-        let lacks_zone = self.state().is_older.then_some(super::node_settings::NEW_ZONE);
+        let lacks_zone = self.state().older.map(|_| super::node_settings::NEW_ZONE);
+        let (notifier, secrets) = self.configured();
+        let data = self.0.disk.folder().to_owned();
+        let backups = BackupService::new(consensus.clone(), "simulated".into(), clock, data.clone());
         let setting = NodeDependencies {
             cluster: "simulated".into(),
             clock,
@@ -323,12 +330,12 @@ impl SimNode {
             gate: None,
             sign_in: None,
             api_certificate: None,
-            keeping: None,
+            keeping: Some(BackupServices { backups, restores: RestoreService::new(data) }),
             outputs: None,
-            notifier: None,
+            notifier,
             disk: Default::default(),
-            secrets: Default::default(),
             shared_settings: Default::default(),
+            secrets,
         };
         Ok(NodeServices::start(consensus, setting))
     }
@@ -353,9 +360,14 @@ impl SimNode {
             open_log: disk.opener(),
             start_log: disk.starter(),
             network: Some(environment.net.from(&self.0.address)),
-            speaks: if self.state().is_older { FormatVersion::OLDEST } else { FormatVersion::NEWEST },
+            speaks: self.state().older.unwrap_or(FormatVersion::NEWEST),
+            capacities: environment.settings.capacities,
             ..defaults
         }
+    }
+
+    fn rng(&self) -> MutexGuard<'_, Rng> {
+        self.0.rng.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn state(&self) -> MutexGuard<'_, NodeState> {

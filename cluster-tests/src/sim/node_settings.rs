@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use campanile_core::capacity::Capacities;
 use campanile_core::time::Span;
 use campanile_server::leader::Retention;
+use campanile_server::notify::Pace;
 
-/// A time zone of tz data 2025b, which the previous version lacks.
+use crate::seed::Rng;
+
+/// A time zone of tz data 2025b, which earlier releases lack.
 pub const NEW_ZONE: &str = "America/Coyhaique";
 
 /// See the module documentation.
@@ -33,6 +37,12 @@ pub struct NodeSettings {
     pub election_min: Duration,
     /// Maximum election timeout.
     pub election_max: Duration,
+    /// How long notices are collected, and how often a recipient gets a message.
+    pub pace: Pace,
+    /// The sizes of the tables.
+    pub capacities: Capacities,
+    /// Whether secrets are encrypted.
+    pub has_secret_keys: bool,
 }
 
 impl Default for NodeSettings {
@@ -55,6 +65,102 @@ impl Default for NodeSettings {
             heartbeat: Duration::from_millis(50),
             election_min: Duration::from_millis(150),
             election_max: Duration::from_millis(300),
+            pace: Pace {
+                quiet: Span::from_secs(2),
+                longest: Span::from_secs(12),
+                gap: Duration::from_secs(15),
+                retry: Duration::from_secs(2),
+                give_up: Span::from_secs(120),
+                patience: Span::from_secs(15),
+                ..Pace::default()
+            },
+            capacities: Capacities::default(),
+            has_secret_keys: false,
         }
     }
+}
+
+impl NodeSettings {
+    /// Draws the settings of a run. Half of the runs have tables that are often full, and a third encrypt their secrets.
+    #[must_use]
+    pub fn drawn(rng: &mut Rng) -> Self {
+        let capacities = if rng.percent(50) { tiny_capacities(rng) } else { Capacities::default() };
+        Self { capacities, has_secret_keys: rng.percent(33), ..Self::default() }
+    }
+}
+
+/// Returns sizes that a run reaches. Only some tables are small, because a full one refuses what would fill others. The
+/// table of idempotency keys always is: a busy cluster has a full one.
+fn tiny_capacities(rng: &mut Rng) -> Capacities {
+    let mut capacities = Capacities { replies: 1 + rng.below(40) as usize, ..Capacities::default() };
+    let Capacities {
+        replies: _,
+        short_replies,
+        notices,
+        dead_letters,
+        unreported,
+        lost,
+        permanent_workers,
+        live_workers,
+        worker_selections,
+        running_backfills,
+        ended_backfills,
+        calendars,
+        queues,
+        secrets,
+        tokens,
+        namespaces,
+        counted_namespaces,
+        windows,
+        windows_per_namespace,
+        ended_windows,
+        periods,
+        dependents,
+        unfinished,
+        applications,
+        deployments,
+        staged_sets,
+        checkpoints,
+        leases_per_entry,
+    } = &mut capacities;
+    let tables = [
+        notices,
+        dead_letters,
+        unreported,
+        lost,
+        permanent_workers,
+        live_workers,
+        worker_selections,
+        running_backfills,
+        ended_backfills,
+        calendars,
+        queues,
+        secrets,
+        tokens,
+        namespaces,
+        counted_namespaces,
+        windows,
+        windows_per_namespace,
+        ended_windows,
+        periods,
+        dependents,
+        applications,
+        deployments,
+        staged_sets,
+        checkpoints,
+        leases_per_entry,
+    ];
+    for size in tables {
+        if rng.percent(50) {
+            *size = 1 + rng.below(3) as usize;
+        }
+    }
+    if rng.percent(25) {
+        // A full one refuses leases and writes without a key. This size lets most of them pass.
+        *short_replies = 60 + rng.below(120) as usize;
+    }
+    if rng.percent(50) {
+        *unfinished = 1 + rng.below(6) as u32;
+    }
+    capacities
 }

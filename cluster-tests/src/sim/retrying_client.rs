@@ -78,7 +78,8 @@ impl RetryingClient {
     /// Returns a new idempotency key.
     pub fn key(&mut self) -> String {
         self.keys += 1;
-        format!("party-{}-{}", self.number, self.keys)
+        // A restored cluster knows the keys of earlier clients with the same numbers.
+        format!("party-{}-{}-{}", self.number, self.keys, self.api_network.moment())
     }
 
     /// Waits for a random time between `least` and `most` milliseconds.

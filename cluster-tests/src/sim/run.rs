@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   cluster forms ── 8 s ── faults, clients, workers ── faults end ── permanent fault only ── no writes ── final checks
+//!   ── a new cluster is restored from one of the backups
 //! ```
 //! Everything runs on one thread in an order that the seed decides. Time is virtual and advances when no task can run.
 
@@ -18,25 +19,25 @@ use tokio::sync::Notify;
 
 use super::api_network::ApiNetwork;
 use super::checker::LogChecker;
-use super::clock::{NodeClock, SimTime};
-use super::disk::{Disk, folder};
+use super::clock::SimTime;
+use super::cluster::SimCluster;
 use super::fault::FaultKind;
 use super::fault_schedule::{FOUNDERS, FaultSchedule, MACHINES, healed_at};
 use super::history::History;
-use super::invariants::{self, Findings};
+use super::invariants::{BACKUPS_OPEN, Findings};
 use super::log_capture;
 use super::nemesis::Nemesis;
-use super::network::SimNetwork;
-use super::node::{Environment, SimNode};
+use super::node::SimNode;
 use super::node_settings::NodeSettings;
 use super::permanent_fault::PermanentFault;
 use super::trace::Trace;
-use super::webhook_receivers::Receivers;
+
 use super::workload;
 use crate::seed::Seed;
 
 mod liveness;
 mod report;
+mod restore;
 mod secret_erasure;
 
 /// Configuration of a run.
@@ -115,6 +116,7 @@ pub fn run(config: &RunConfig) -> RunReport {
 
 struct SimRun {
     config: RunConfig,
+    settings: NodeSettings,
     trace: Trace,
     time: SimTime,
     sim_nodes: Arc<Vec<SimNode>>,
@@ -141,32 +143,9 @@ impl SimRun {
         // A random time in 2031, so that runs cover different minutes, hours and days.
         let base = 1_924_992_000_000 + (seed.rng("base").below(365 * 86_400) * 1_000) as i64;
         let time = SimTime::begin(Timestamp::from_millis(base));
-        let folder = folder();
-        let history = Arc::new(Mutex::new(History::default()));
-        let net = SimNetwork::new(seed.rng("net"), trace.clone());
-        let receivers = Receivers::new(seed.rng("receivers"), Arc::clone(&history), trace.clone());
-        let addresses: Vec<String> = (1..=MACHINES).map(|n| format!("machine-{n}:7400")).collect();
-        let on_applied = Arc::new(Notify::new());
-        let sim_nodes = addresses.iter().enumerate().map(|(place, address)| {
-            // Founders know the founders. Other nodes know the founders and themselves.
-            let mut peers = addresses[..FOUNDERS].to_vec();
-            if place >= FOUNDERS {
-                peers.push(address.clone());
-            }
-            let environment = Environment {
-                net: net.clone(),
-                exit: receivers.exit(),
-                trace: trace.clone(),
-                peers: Arc::new(peers),
-                settings: NodeSettings::default(),
-                on_applied: Arc::clone(&on_applied),
-            };
-            let data = folder.path().join(format!("machine-{place}"));
-            let disk = Disk::new(place as u64, &data, seed.rng(&format!("disk {place}")), trace.clone());
-            let clock = NodeClock::right(time);
-            SimNode::new(place, address, disk, clock, environment, seed.rng(&format!("machine {place}")))
-        });
-        let sim_nodes: Arc<Vec<SimNode>> = Arc::new(sim_nodes.collect());
+        let settings = NodeSettings::drawn(&mut seed.rng("settings"));
+        let SimCluster { sim_nodes, net, api_network, history, on_applied, folder } =
+            SimCluster::new(seed, MACHINES, settings, time, &trace);
         let nemesis = Nemesis {
             sim_nodes: Arc::clone(&sim_nodes),
             founders: FOUNDERS,
@@ -175,13 +154,12 @@ impl SimRun {
             rng: Arc::new(Mutex::new(seed.rng("strike"))),
             happened: Arc::default(),
         };
-        let api_network =
-            ApiNetwork::of(Arc::clone(&sim_nodes), Arc::clone(&history), trace.clone(), seed.rng("doors"));
         let plan = config.faults();
         let permanent = plan.permanent;
-        let checker = LogChecker::new(MACHINES, time, trace.clone(), invariants::all());
+        let checker = LogChecker::new(MACHINES, settings.capacities, time, trace.clone());
         Self {
             config: config.clone(),
+            settings,
             trace,
             time,
             sim_nodes,
@@ -211,7 +189,12 @@ impl SimRun {
         while self.time.moment() < ends {
             let moment = self.time.moment();
             while let Some(fault) = plan.next_if(|fault| fault.at <= moment) {
-                tokio::spawn(self.nemesis.clone().inject(fault));
+                parties.announce_fault();
+                let nemesis = self.nemesis.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(workload::FAULT_ANNOUNCED).await;
+                    nemesis.inject(fault).await;
+                });
             }
             if !is_healed && moment >= healed {
                 is_healed = true;
@@ -240,15 +223,21 @@ impl SimRun {
                 }
             }
         }
-        let mut ending = std::pin::pin!(parties.end());
+        self.observe_during(parties.end()).await;
+        self.take_last_backup().await;
+        self.report().await
+    }
+
+    /// Checks the log until some work has ended.
+    async fn observe_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
                 biased;
-                () = &mut ending => break,
+                result = &mut work => return result,
                 () = self.on_applied.notified() => self.checker.observe_nodes(&self.sim_nodes),
             }
         }
-        self.report()
     }
 
     /// Ends all faults. Faults that last longer have no effect afterwards.
@@ -286,12 +275,17 @@ impl SimRun {
         }
     }
 
-    /// Records the branches that the logs show.
+    /// Records the branches that the logs show, and snapshots that do not load.
     fn watch_logs(&mut self) {
         for sim_node in self.sim_nodes.iter() {
             let Some(running) = sim_node.running() else { continue };
             let status = running.consensus.status();
             self.term = self.term.max(status.term.0);
+            if let Some(why) = running.consensus.unsound_snapshot() {
+                self.checker
+                    .found
+                    .add(BACKUPS_OPEN, || format!("a snapshot of machine {}: {why}", sim_node.place()));
+            }
             let seen = [("snapshot taken", status.log.image), ("log purged", status.log.purged)];
             for (name, index) in seen {
                 if index.is_some() && self.logs.insert((sim_node.place(), name), index) != Some(index) {

@@ -123,6 +123,7 @@ impl Soak {
             let environment = Environment {
                 net: net.clone(),
                 exit: Arc::new(receivers.clone()),
+                messages: None,
                 trace: trace.clone(),
                 peers: Arc::clone(&peers),
                 settings: settings::settings(config.heartbeat),

@@ -1,4 +1,4 @@
-//! Simulated webhook receivers that answer with success, with errors, late or never.
+//! Simulated receivers of webhooks and of messages to people. They answer with success, with errors, late or never.
 //!
 //! The URL decides the behavior: `http://receiver-3.example/flaky`. Every request that a node sends is recorded in the
 //! history, with its result.
@@ -11,12 +11,16 @@ use campanile_server::dispatch::response_verdict::RequestFailure;
 use campanile_server::dispatch::transport::{
     OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
 };
+use campanile_server::notify::PostJson;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use super::history::{History, WebhookRequest};
-use super::trace::Trace;
+use super::history::{History, Message, WebhookRequest};
+use super::trace::{Trace, digest};
 use crate::seed::Rng;
+
+/// How long a node waits for the response to a message.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// All receivers of a run. Clones share the same state.
 #[derive(Clone)]
@@ -50,6 +54,16 @@ impl Receivers {
     #[must_use]
     pub fn exit(&self) -> Arc<dyn WebhookTransport> {
         Arc::new(Way(self.clone()))
+    }
+
+    /// Returns the connection from a node to the recipients of messages.
+    #[must_use]
+    pub fn messages(&self) -> PostJson {
+        let receivers = self.clone();
+        Arc::new(move |url, body| {
+            let receivers = receivers.clone();
+            async move { receivers.serve_message(url.as_str(), url.path(), &body).await }.boxed()
+        })
     }
 
     fn reaction(&self, path: &str) -> Reaction {
@@ -101,26 +115,62 @@ impl Receivers {
 
     async fn serve(self, parcel: OutgoingRequest) -> Result<WebhookResponse, TransportError> {
         let place = self.begin(&parcel);
-        let reaction = self.reaction(parcel.url.path());
+        let record = |history: &mut History, arrived, answered| {
+            let send = &mut history.sends[place];
+            (send.arrived, send.answered) = (Some(arrived), answered);
+        };
+        let (status, retry_after) = self.react(parcel.url.path(), parcel.timeout, record).await?;
+        Ok(WebhookResponse::from_bytes(status, retry_after, Bytes::from_static(b"seen")))
+    }
+
+    async fn serve_message(
+        &self,
+        url: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<(u16, Option<String>, String), String> {
+        self.trace.note("message", &[digest(body)], || format!("{url}: {}", String::from_utf8_lossy(body)));
+        let body = serde_json::from_slice(body).expect("a message is JSON");
+        let place = self.history().messages.len();
+        let message =
+            Message { url: url.to_owned(), body, sent: self.trace.moment(), arrived: None, answered: None };
+        self.history().messages.push(message);
+        let record = |history: &mut History, arrived, answered| {
+            let message = &mut history.messages[place];
+            (message.arrived, message.answered) = (Some(arrived), answered);
+        };
+        let response = self.react(path, MESSAGE_TIMEOUT, record).await;
+        let (status, retry_after) = response.map_err(|error| format!("{error:?}"))?;
+        Ok((status, retry_after, "seen".to_owned()))
+    }
+
+    /// Returns the status and `Retry-After` for a request. Calls `record` with its arrival, and again with the status.
+    async fn react(
+        &self,
+        path: &str,
+        timeout: Duration,
+        record: impl Fn(&mut History, u64, Option<u16>),
+    ) -> Result<(u16, Option<String>), TransportError> {
+        let reaction = self.reaction(path);
         if reaction == Reaction::Refuse {
             tokio::time::sleep(Duration::from_millis(1)).await;
             return Err(TransportError::new(RequestFailure::NotConnected, "connection refused"));
         }
         tokio::time::sleep(Duration::from_micros(500)).await;
-        self.history().sends[place].arrived = Some(self.trace.moment());
+        let arrived = self.trace.moment();
+        record(&mut self.history(), arrived, None);
         match reaction {
-            Reaction::Respond(status, after) if after < parcel.timeout => {
+            Reaction::Respond(status, after) if after < timeout => {
                 tokio::time::sleep(after).await;
-                self.history().sends[place].answered = Some(status);
-                let retry_after = (status == 429).then(|| "2".to_owned());
-                Ok(WebhookResponse::from_bytes(status, retry_after, Bytes::from_static(b"seen")))
+                record(&mut self.history(), arrived, Some(status));
+                Ok((status, (status == 429).then(|| "2".to_owned())))
             }
             Reaction::Break(after) => {
                 tokio::time::sleep(after).await;
                 Err(TransportError::new(RequestFailure::Broken, "connection reset by peer"))
             }
             Reaction::Respond(..) | Reaction::Hang | Reaction::Refuse => {
-                tokio::time::sleep(parcel.timeout).await;
+                tokio::time::sleep(timeout).await;
                 Err(TransportError::new(RequestFailure::TimedOut, "no answer in time"))
             }
         }

@@ -6,6 +6,9 @@
 //! Workers behave as badly as real programs: they report late, twice or in parallel, and disappear and return. Others
 //! follow the rules of a supervisor while they are killed, frozen or cut off. At the
 //! end of a run they behave well, so that the queues are drained.
+//!
+//! Every second worker is permanent, and has a label. A queue has one worker that takes all namespaces and handlers; its
+//! second one may take only some.
 
 mod lease;
 
@@ -17,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::history::{CallResult, LeaseHistory, SimMillis};
 use super::retrying_client::{Request, RetryingClient, is_final};
-use super::workload::Phases;
+use super::workload::{Phases, names};
 use lease::LeaseTask;
 pub use lease::WorkerBehavior;
 
@@ -42,6 +45,9 @@ impl Worker {
     pub async fn run(mut self) {
         self.client.pause(1_000, 5_000).await;
         while !self.phases.is_over() {
+            if self.client.rng.below(120) == 0 {
+                self.stay_away().await;
+            }
             let jobs = self.lease().await;
             if jobs.is_empty() {
                 self.client.pause(20, 600).await;
@@ -50,17 +56,47 @@ impl Worker {
         }
     }
 
+    /// Stops asking for work for a while, with or without signing off. It is back before the run becomes quiet.
+    async fn stay_away(&mut self) {
+        let lasts = 5_000 + self.client.rng.below(40_000);
+        if self.phases.time.moment() + lasts >= self.phases.quiet_from {
+            return;
+        }
+        if self.client.rng.percent(50) {
+            let path = format!("/v1/queues/{}/workers/{}", self.queue, names::worker(self.client.number));
+            self.client.send(&Request::bare("DELETE", path), None, Duration::from_secs(1)).await;
+        }
+        tokio::time::sleep(Duration::from_millis(lasts)).await;
+    }
+
+    /// Returns a request for leases, and how long it waits for them in seconds. The route that settles does not wait.
+    fn lease_request(&mut self, ttl: u64) -> (Request, u64) {
+        let (number, rng) = (self.client.number, &mut self.client.rng);
+        let mut body =
+            json!({ "worker": names::worker(number), "max": 1 + rng.below(5), "ttl": format!("{ttl}s") });
+        let mut query = Vec::new();
+        if number.is_multiple_of(2) {
+            body["labels"] = json!({ "size": "large" });
+            query.push("permanent=true".to_owned());
+        }
+        match number {
+            7 => query.extend([names::HANDLERS[0], "sim/job-1"].map(|name| format!("handler={name}"))),
+            9 => query.push("namespace=sim".to_owned()),
+            _ => {}
+        }
+        let path = |route: &str| format!("/v1/queues/{}/{route}?{}", self.queue, query.join("&"));
+        if rng.percent(10) {
+            return (Request::with("POST", path("settle"), json!({ "lease": body })), 0);
+        }
+        let wait = rng.below(3);
+        body["wait"] = format!("{wait}s").into();
+        (Request::with("POST", path("lease"), body), wait)
+    }
+
     /// Requests leases, and retries with the same key if the result is unknown.
     async fn lease(&mut self) -> Vec<LeaseTask> {
-        let (ttl, wait) = (1 + self.client.rng.below(6), self.client.rng.below(3));
-        let body = json!({
-            "worker": format!("worker-{}", self.client.number),
-            "max": 1 + self.client.rng.below(5),
-            "ttl": format!("{ttl}s"),
-            "wait": format!("{wait}s"),
-        });
-        let query = if self.client.number.is_multiple_of(2) { "?permanent=true" } else { "" };
-        let request = Request::with("POST", format!("/v1/queues/{}/lease{query}", self.queue), body);
+        let ttl = 1 + self.client.rng.below(6);
+        let (request, wait) = self.lease_request(ttl);
         let asked_at = self.client.api_network().moment();
         let key = self.client.key();
         let ttl = Duration::from_secs(ttl);
@@ -94,7 +130,7 @@ impl Worker {
     /// Records new leases and chooses how to treat them. Leases that the worker already has are skipped.
     fn take(&mut self, response: &CallResult, ttl: Duration, asked_at: SimMillis) -> Vec<LeaseTask> {
         let CallResult::Ok(_, body) = response else { return Vec::new() };
-        let leases = body.as_array().into_iter().flatten();
+        let leases = body.as_array().or(body["leases"].as_array()).into_iter().flatten();
         leases.filter_map(|lease| self.hold(lease, ttl, asked_at)).collect()
     }
 

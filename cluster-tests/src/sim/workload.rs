@@ -3,34 +3,43 @@
 //! ```text
 //!   clients: create resources ── operations, one after another ── resume queues ── only reads
 //!   workers: lease ── work ── report a result …              at the end of the run without errors
+//!   racers:  wait for a fault ── send a request in the milliseconds before it
+//!   backups: of a random node, now and then
 //! ```
-//! [`names`] has the names of all resources, [`generators`] creates definitions, `operations` chooses the requests, and
-//! [`coverage`] lists what a sweep must reach.
+//! [`names`] has the names of all resources, [`generators`] creates definitions, `operations`, `administration` and
+//! `pings` choose the requests, and [`coverage`] lists what a sweep must reach.
 
+mod administration;
 mod client;
 pub mod coverage;
 pub mod generators;
 pub mod names;
 mod operations;
+mod pings;
+mod racer;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::api_network::ApiNetwork;
 use super::clock::SimTime;
 use super::retrying_client::RetryingClient;
 use super::worker::Worker;
-use crate::seed::Seed;
+use crate::seed::{Rng, Seed};
 use client::Client;
 pub use coverage::WANTED;
+pub use racer::FAULT_ANNOUNCED;
+use racer::Racer;
 
 /// All clients and workers of a run.
 pub struct Workload {
     tasks: JoinSet<()>,
     over: Arc<AtomicBool>,
+    fault_nears: Arc<Notify>,
 }
 
 /// The phases of a run, as clients and workers see them.
@@ -47,6 +56,8 @@ pub struct Phases {
 const CLIENTS: usize = 3;
 /// Number of workers. There are more workers than queues, so that some compete.
 const WORKERS: usize = 7;
+/// Number of clients whose requests race with faults.
+const RACERS: usize = 3;
 /// How long clients and workers may take to finish when the run ends.
 const LAST: Duration = Duration::from_secs(10);
 
@@ -65,10 +76,33 @@ pub fn start(seed: Seed, api_network: &ApiNetwork, time: SimTime, quiet_from: u6
         let queue = names::QUEUES[number % names::QUEUES.len()];
         tasks.spawn(Worker::new(client(number, "worker"), queue, phases.clone()).run());
     }
-    Workload { tasks, over }
+    let fault_nears = Arc::new(Notify::new());
+    for number in CLIENTS + WORKERS..CLIENTS + WORKERS + RACERS {
+        tasks.spawn(Racer::new(client(number, "racer"), phases.clone(), Arc::clone(&fault_nears)).run());
+    }
+    tasks.spawn(take_backups(seed.rng("backups"), api_network.clone(), phases));
+    Workload { tasks, over, fault_nears }
+}
+
+/// Takes a backup of a random node about once a minute. A node may refuse because of a fault.
+async fn take_backups(mut rng: Rng, api_network: ApiNetwork, phases: Phases) {
+    loop {
+        let at = phases.time.moment() + 5_000 + rng.below(100_000);
+        if at >= phases.quiet_from {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(at - phases.time.moment())).await;
+        let node = rng.below(api_network.count() as u64) as usize;
+        let _ = api_network.take_backup(node, LAST).await;
+    }
 }
 
 impl Workload {
+    /// Tells the racers that a fault begins after [`FAULT_ANNOUNCED`].
+    pub fn announce_fault(&self) {
+        self.fault_nears.notify_waiters();
+    }
+
     /// Waits until their current requests have ended, then aborts them.
     pub async fn end(mut self) {
         self.over.store(true, Ordering::Relaxed);

@@ -13,7 +13,7 @@ use campanile_core::schedule::Schedule;
 use campanile_core::spec::Spec;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, is_for_further_worker};
 use crate::sim::history::{CommittedEntry, FinalState};
 
 #[derive(Debug, Default)]
@@ -84,7 +84,9 @@ impl Invariant for AfterStartsOnce {
                 }
                 Event::Fired { firing, kind, .. } if kind.cause().is_some() => {
                     self.caused.insert(*firing, *kind);
-                    fired.extend(step.before.schedule(firing.uid).filter(is_dependent).map(|_| *firing));
+                    if !is_for_further_worker(step, *firing) {
+                        fired.extend(step.before.schedule(firing.uid).filter(is_dependent).map(|_| *firing));
+                    }
                 }
                 Event::FollowUpDropped { cause, to: Some(to), .. } => {
                     refused.extend(

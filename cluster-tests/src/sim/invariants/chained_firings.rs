@@ -1,43 +1,54 @@
-//! The follow-up of a firing (`on_failure`, `on_success`) is decided once: it fires, is dropped with a reason, or still
+//! Each follow-up of a firing (`on_failure`, `on_success`) is decided once: it fires, is dropped with a reason, or still
 //! waits. No other follow-up occurs, except `on_success` after a late report has corrected a failure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use campanile_core::definition::{Action, Definition, ScheduleName};
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::follow_up::{FollowUp, FollowUpAction};
 use campanile_core::format::Since;
 use campanile_core::schedule::Schedule;
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, definition_of, is_for_further_worker};
 use crate::sim::history::{CommittedEntry, FinalState};
 
-/// Firings that have ended and whose follow-up is not decided yet.
+/// The firing that has ended, and the schedule that follows it; `None` for a notification.
+type Chain = (FiringId, Option<ScheduleName>);
+
+/// Follow-ups that are not decided yet.
 #[derive(Debug, Default)]
 pub(super) struct ChainedFirings {
-    open: BTreeSet<FiringId>,
-    /// Those that a late success gave another follow-up.
-    corrected: BTreeSet<FiringId>,
+    /// A list can have the same one twice.
+    open: Vec<Chain>,
     /// Notifications, which have no follow-ups.
     notifications: BTreeSet<FiringId>,
 }
 
-/// Returns whether the definition has a follow-up for this final state. A firing that ended in its first entry was
-/// cancelled.
-fn asks_for_more(step: &CommittedEntry<'_>, id: FiringId, state: FiringResult) -> bool {
-    let Some(firing) = step.before.firing(id).filter(|firing| !firing.is_notification()) else {
-        return false;
-    };
-    let action = match state {
-        FiringResult::Succeeded => &firing.definition.on_success,
-        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
-            &firing.definition.on_failure
-        }
-        FiringResult::Cancelled => return false,
-    };
-    // A deleted schedule has no follow-ups.
-    action.is_some() && step.before.schedule(id.uid).is_some()
+impl ChainedFirings {
+    /// Adds the follow-ups that a definition has for this final state. A deleted schedule has none.
+    fn expect(
+        &mut self,
+        step: &CommittedEntry<'_>,
+        id: FiringId,
+        definition: &Definition,
+        state: FiringResult,
+    ) {
+        let action = match state {
+            _ if self.notifications.contains(&id) || step.before.schedule(id.uid).is_none() => return,
+            FiringResult::Succeeded => &definition.on_success,
+            FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => &definition.on_failure,
+            FiringResult::Cancelled => return,
+        };
+        let actions = action.as_deref().into_iter().flat_map(Action::items);
+        self.open.extend(actions.map(|action| (id, action.schedule().cloned())));
+    }
+
+    /// Removes a follow-up. Returns whether it was open.
+    fn close(&mut self, chain: &Chain) -> bool {
+        self.open.iter().position(|open| open == chain).map(|place| self.open.swap_remove(place)).is_some()
+    }
 }
 
 /// Returns a test for the firings and refusals that `after` causes in this entry. They have their own invariant.
@@ -70,40 +81,40 @@ impl Invariant for ChainedFirings {
             if of_joins(&row.event) {
                 continue;
             }
-            let cause = match &row.event {
-                Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
-                    if asks_for_more(step, *firing, *state) {
-                        self.open.insert(*firing);
+            let chain = match &row.event {
+                Event::AttemptEnded { firing, report, outcome: AfterAttempt::End { state, .. }, .. } => {
+                    // A firing for a worker that is away ends in its first entry, and only records that.
+                    let is_absence = report.is_none() && step.before.firing(*firing).is_none();
+                    if let Some(definition) = definition_of(step, *firing).filter(|_| !is_absence) {
+                        self.expect(step, *firing, definition, *state);
                     }
                     continue;
                 }
                 Event::ReportedLate { firing, correction: Since(Some(correction)), .. } => {
                     let schedule = step.before.schedule(firing.uid);
-                    if correction.to == FiringResult::Succeeded
-                        && schedule.is_some_and(|schedule| schedule.definition.on_success.is_some())
-                        && !self.notifications.contains(firing)
-                    {
-                        self.corrected.insert(*firing);
+                    if let Some(schedule) = schedule.filter(|_| correction.to == FiringResult::Succeeded) {
+                        self.expect(step, *firing, &schedule.definition, correction.to);
                     }
                     continue;
                 }
-                Event::Fired { firing, kind, .. } => {
-                    if matches!(kind, FiringKind::Notification(_)) {
-                        self.notifications.insert(*firing);
-                    }
-                    kind.cause()
+                Event::Fired { firing, kind: FiringKind::Notification(cause), .. } => {
+                    self.notifications.insert(*firing);
+                    (*cause, None)
                 }
-                Event::FollowUpDropped { cause, .. } => Some(*cause),
-                _ => None,
+                Event::Fired { firing, kind: FiringKind::FollowUp(cause), .. }
+                    if !is_for_further_worker(step, *firing) =>
+                {
+                    (*cause, step.before.schedule(firing.uid).map(|schedule| schedule.name.clone()))
+                }
+                Event::FollowUpDropped { cause, to, .. } => (*cause, to.clone()),
+                _ => continue,
             };
-            if let Some(cause) = cause
-                && !self.open.remove(&cause)
-                && !self.corrected.remove(&cause)
-            {
+            if !self.close(&chain) {
                 found.add(self.name(), || {
+                    let (index, cause) = (step.index, chain.0);
                     format!(
-                        "entry {}: {:?} follows {cause:?}, which has no further follow-up",
-                        step.index, row.event
+                        "entry {index}: {:?} follows {cause:?}, which has no further follow-up",
+                        row.event
                     )
                 });
             }
@@ -111,19 +122,18 @@ impl Invariant for ChainedFirings {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        let chains =
-            end.machine.follow_ups().filter(|chain| !matches!(chain.next, FollowUpAction::Join { .. }));
-        let waiting: BTreeSet<FiringId> = chains.map(|chain| chain.cause.firing).collect();
-        self.open.append(&mut self.corrected);
-        for firing in self.open.symmetric_difference(&waiting) {
-            found.add(self.name(), || {
-                let known = if waiting.contains(firing) {
-                    "waits to be followed, and should not"
-                } else {
-                    "has not been followed, and nothing waits"
-                };
-                format!("{firing:?} {known}")
-            });
+        for follow_up in end.machine.follow_ups() {
+            let chain = match &follow_up.next {
+                FollowUpAction::Trigger(name) => (follow_up.cause.firing, Some(name.clone())),
+                FollowUpAction::Notify { .. } => (follow_up.cause.firing, None),
+                FollowUpAction::Join { .. } => continue,
+            };
+            if !self.close(&chain) {
+                found.add(self.name(), || format!("{chain:?} waits to be followed, and should not"));
+            }
+        }
+        for chain in &self.open {
+            found.add(self.name(), || format!("{chain:?} has not been followed, and nothing waits"));
         }
     }
 }

@@ -18,3 +18,13 @@ mod workers;
 mod timers;
 
 mod after;
+
+mod requests;
+
+mod backups;
+
+mod holds;
+
+mod pings;
+
+mod selection;

@@ -1,7 +1,7 @@
 //! An acknowledged write is in the committed log with that effect, not later than its response. A rejected write has no
 //! effect.
 //!
-//! This covers writes to schedules with an idempotency key, and leases, because the log identifies them.
+//! This covers leases, and writes with an idempotency key to schedules, windows, limits and recipients, because the log identifies them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,13 +63,18 @@ impl DurableWrites {
     fn wrong(&self, key: &str, call: &Call, body: &Value, ended: SimMillis) -> Option<String> {
         let first = self.replies.of(key).min_by_key(|logged| logged.index);
         let Some(first) = first else { return Some("is not in the log".into()) };
-        if first.seen > ended + self.bounds.watch.as_millis() {
+        let by = ended + self.bounds.watch.as_millis();
+        if first.seen > by {
             return Some(format!(
                 "was answered before entry {} was committed at {}",
                 first.index, first.seen
             ));
         }
-        (!matches_reply(call, body, first)).then(|| format!("is {:?} in entry {}", first.reply, first.index))
+        // If the key was dropped or has expired, the request has another reply.
+        let is_new = |logged: &LoggedReply| logged.may_be_new || logged.at >= first.at + first.keep;
+        let later = self.replies.of(key).filter(|logged| is_new(logged) && logged.seen <= by);
+        let is_logged = later.chain([first]).any(|logged| matches_reply(call, body, logged));
+        (!is_logged).then(|| format!("is {:?} in entry {}", first.reply, first.index))
     }
 }
 
@@ -83,9 +88,18 @@ fn requires_entry(call: &Call, body: &Value) -> bool {
     let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
     let is_dry = query.contains("dry_run=true")
         || call.body.as_ref().is_some_and(|body| body["dry_run"] == Value::Bool(true));
-    let is_lease = path.starts_with("/v1/queues/") && path.contains("/lease");
-    let has_leases = body.as_array().is_some_and(|leases| !leases.is_empty());
-    call.method != "GET" && !is_dry && (path.starts_with("/v1/schedules/") || (is_lease && has_leases))
+    let resources = ["schedules", "freezes", "silences", "namespaces", "recipients"];
+    let is_write =
+        resources.iter().any(|name| path.split('/').nth(2) == Some(name)) && !path.ends_with("/ping_url");
+    call.method != "GET" && !is_dry && (is_write || (asks_for_leases(call) && !leases_in(body).is_empty()))
+}
+
+fn asks_for_leases(call: &Call) -> bool {
+    call.path.starts_with("/v1/queues/") && (call.path.contains("/lease") || call.path.contains("/settle"))
+}
+
+fn leases_in(body: &Value) -> &[Value] {
+    body.as_array().or(body["leases"].as_array()).map_or(&[], Vec::as_slice)
 }
 
 /// Returns whether the response matches the reply in the log.
@@ -98,6 +112,7 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
                 && body["revision"].as_u64().is_some_and(|revision| revision >= u64::from(written.revision.0))
         }
         Reply::Deleted(_) => call.method == "DELETE",
+        Reply::Setting(..) => !call.path.starts_with("/v1/schedules/"),
         Reply::Timers(changed) => match call.method {
             "POST" => {
                 body["existed"].as_array().map(Vec::len)
@@ -111,8 +126,8 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
         Reply::Fired(firing) => body["id"].as_str() == Some(&firing.id.to_string()),
         Reply::Leased(leased) => {
             let got: BTreeSet<FiringId> = leased.iter().map(|lease| lease.firing).collect();
-            let shown = body.as_array().into_iter().flatten();
-            let mut shown = shown.map(|lease| lease["firing"].as_str().and_then(|id| id.parse().ok()));
+            let mut shown =
+                leases_in(body).iter().map(|lease| lease["firing"].as_str().and_then(|id| id.parse().ok()));
             shown.all(|firing| firing.is_some_and(|firing| got.contains(&firing)))
         }
         _ => false,
@@ -127,9 +142,7 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
 fn was_not_applied(call: &Call) -> bool {
     match &call.ended {
         Some((_, CallResult::Fail(status, code))) => {
-            (*status < 500 || *status == 503)
-                && code != "not_found"
-                && !(call.path.starts_with("/v1/queues/") && call.path.contains("/lease"))
+            (*status < 500 || *status == 503) && code != "not_found" && !asks_for_leases(call)
         }
         _ => false,
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
+use campanile_core::capacity::Capacities;
 use campanile_core::command::{
     BeginAttempt, Command, IdempotencyKey, LeaderEpoch, LeaseFromQueue, LeaseOps, Operation, Precondition,
     PutQueue, RequestMeta, SettleAttempt,
@@ -16,7 +17,7 @@ use campanile_core::definition::{
 };
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::FiringId;
-use campanile_core::format::Since;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
 use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
@@ -26,7 +27,7 @@ use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
 
 use super::{Findings, Invariant};
-use crate::sim::history::{CommittedEntry, FinalState, History, SimMillis, WebhookRequest};
+use crate::sim::history::{Call, CallResult, CommittedEntry, FinalState, History, SimMillis, WebhookRequest};
 
 /// The true time at the start of a history: 2026-01-01.
 pub(super) const BEGIN: i64 = 1_767_225_600_000;
@@ -95,8 +96,26 @@ pub(super) fn wanted(schedule: &str, key: Option<&str>) -> WriteTarget {
 impl HistoryBuilder {
     /// Creates a cluster with node 1 as the leader.
     pub(super) fn new() -> Self {
+        Self::with_capacities(Capacities::default())
+    }
+
+    /// Creates a cluster that writes this format version.
+    pub(super) fn at_version(version: FormatVersion, capacities: Capacities) -> Self {
+        let mut new = Self::with_capacities(capacities);
+        new.commit(Operation::SetFormatVersion(version));
+        new
+    }
+
+    /// Creates a cluster with the newest format version and the schedule `n/a`.
+    pub(super) fn newest_with(definition: Definition) -> Self {
+        let mut new = Self::at_version(FormatVersion::NEWEST, Capacities::default());
+        new.put("n/a", definition, None);
+        new
+    }
+
+    fn with_capacities(capacities: Capacities) -> Self {
         let mut new = Self {
-            machine: Machine::default(),
+            machine: Machine::default().with_capacities(capacities),
             planner: Planner::new(PlannerOptions::default()),
             entries: Vec::new(),
             history: History::default(),
@@ -304,6 +323,20 @@ impl HistoryBuilder {
         }
     }
 
+    /// Adds a call that has just ended.
+    pub(super) fn post(&mut self, path: &str, body: serde_json::Value, result: CallResult) {
+        self.history.calls.push(Call {
+            client: 1,
+            node: 0,
+            method: "POST",
+            path: path.into(),
+            key: None,
+            body: Some(body),
+            sent_at: self.moment,
+            ended: Some((self.moment, result)),
+        });
+    }
+
     /// Returns the first entry with such an event, and the position of its row.
     pub(super) fn find(&mut self, is_it: impl Fn(&Event) -> bool) -> (&mut BuiltEntry, usize) {
         let position = |entry: &BuiltEntry| entry.rows.iter().position(|row| is_it(&row.event));
@@ -337,6 +370,15 @@ impl HistoryBuilder {
         let rows =
             self.entries.iter().flat_map(|entry| entry.rows.iter().map(|row| (entry.index, row.clone())));
         rows.collect()
+    }
+
+    /// Asserts that no invariant finds a violation.
+    #[track_caller]
+    pub(super) fn assert_clean(&self) {
+        for mut invariant in super::all() {
+            let found = self.check(&mut *invariant);
+            assert!(found.is_clean(), "{}: {found:#?}", invariant.name());
+        }
     }
 
     /// Asserts that the invariant with this name finds a violation with this text.

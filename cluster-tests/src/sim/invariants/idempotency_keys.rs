@@ -1,5 +1,6 @@
 //! A request is applied once, however often it is sent with the same key. Each attempt gets the first response, even
-//! after a failover.
+//! after a failover. That holds for the keys of clients, of workers and of nodes, unless [`super::dropped_keys`] excuses
+//! one.
 
 use super::replies_by_key::{LoggedReplies, LoggedReply};
 use super::{Findings, Invariant};
@@ -26,7 +27,7 @@ impl Invariant for IdempotencyKeys {
             for logged in replies {
                 match first {
                     // After the retention time, the key can be used for another request.
-                    Some(first) if logged.at < first.at + first.keep => {
+                    Some(first) if logged.at < first.at + first.keep && !logged.may_be_new => {
                         if logged.has_rows || logged.reply != first.reply {
                             found.add(self.name(), || {
                                 let (old, new) = (&first.reply, &logged.reply);

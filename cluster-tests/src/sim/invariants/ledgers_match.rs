@@ -18,17 +18,34 @@ impl Invariant for LedgersMatch {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        let kept_from = end.rows.iter().filter_map(|(_, row)| match row.event {
-            Event::LedgerTruncated { before } => Some(before.0),
-            _ => None,
-        });
-        let kept_from = kept_from.max().unwrap_or(0);
+        let kept_from = kept_from(end.rows);
         for (node, rows) in end.ledgers {
             if let Some(wrong) = wrong(rows, end.rows, kept_from) {
                 found.add(self.name(), || format!("node {node} {wrong}"));
             }
         }
     }
+}
+
+/// Returns the first entry whose rows retention has kept.
+pub(super) fn kept_from(rows: &[(u64, EventRow)]) -> u64 {
+    let truncated = rows.iter().filter_map(|(_, row)| match row.event {
+        Event::LedgerTruncated { before } => Some(before.0),
+        _ => None,
+    });
+    truncated.max().unwrap_or(0)
+}
+
+/// Like [`wrong`], for rows that must also have the end of the log.
+pub(super) fn wrong_up_to_end(
+    rows: &[(u64, EventRow)],
+    log: &[(u64, EventRow)],
+    kept_from: u64,
+) -> Option<String> {
+    let [last, wanted] =
+        [rows, log].map(|rows| rows.last().map(|(index, _)| *index).filter(|index| *index >= kept_from));
+    wrong(rows, log, kept_from)
+        .or_else(|| (last != wanted).then(|| format!("ends at entry {last:?}, and the log at {wanted:?}")))
 }
 
 /// Returns the first difference between the rows of a node and the log.

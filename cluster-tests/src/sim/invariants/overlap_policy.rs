@@ -2,7 +2,7 @@
 //! only if a firing is running, and as `backlog` only if the queue limit is reached.
 //!
 //! Only ticks are checked, because manual firings and backfills may have another policy. Schedules that share a
-//! concurrency key are checked separately.
+//! concurrency key are checked separately. With `deliver: every_worker`, the policy counts for each worker.
 
 use campanile_core::command::Operation;
 use campanile_core::definition::{Definition, Overlap, Target};
@@ -29,10 +29,12 @@ impl Invariant for OverlapPolicy {
             return;
         }
         for row in step.rows {
-            let wrong = match (by_plan(row), &row.event) {
-                (Some((firing, ..)), _) => wrong_firing(step, firing),
-                (_, Event::Skipped { uid, reason: SkipReason::Overlap, .. }) => wrong_skip(step, *uid),
-                (_, Event::Skipped { uid, reason: SkipReason::Backlog, .. }) => wrong_backlog(step, *uid),
+            let wrong = match row.event {
+                Event::Fired { firing, kind: FiringKind::Scheduled | FiringKind::CatchUp, .. } => {
+                    wrong_firing(step, firing)
+                }
+                Event::Skipped { uid, reason: SkipReason::Overlap, .. } => wrong_skip(step, uid),
+                Event::Skipped { uid, reason: SkipReason::Backlog, .. } => wrong_backlog(step, uid),
                 _ => None,
             };
             if let Some(wrong) = wrong {

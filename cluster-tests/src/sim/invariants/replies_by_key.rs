@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::{IdempotencyKey, Operation, RequestMeta};
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 
-use super::is_admitted;
+use super::dropped_keys::{CLIENT_PREFIX, DroppedKeys, KeyedReply, keyed_replies};
 use crate::sim::history::{CommittedEntry, SimMillis};
 
 /// A reply in the log.
@@ -26,65 +25,48 @@ pub(super) struct LoggedReply {
     /// Whether the entry created rows. Always false for leases, results and timers, whose rows cannot be assigned to one
     /// request.
     pub(super) has_rows: bool,
+    /// Whether a full table may have dropped the key by this entry.
+    pub(super) may_be_new: bool,
 }
 
 /// The replies by key. A request that needs several commands has one part for each.
 #[derive(Debug, Default)]
 pub(super) struct LoggedReplies {
     by_key: BTreeMap<Box<str>, BTreeMap<Box<str>, Vec<LoggedReply>>>,
+    dropped: DroppedKeys,
 }
 
 impl LoggedReplies {
-    /// Adds an entry. Rejections are not remembered; a retry is evaluated again.
+    /// Adds an entry.
     pub(super) fn observe(&mut self, step: &CommittedEntry<'_>) {
-        if !is_admitted(step) {
-            return;
-        }
-        if let (Operation::LeaseOps(work), Reply::LeaseOpsResult(worked)) = (&step.command.body, step.reply) {
-            for (take, taken) in work.takes.iter().zip(&worked.taken) {
-                // An empty lease response is not remembered either.
-                if let Ok(leased) = taken
-                    && !leased.is_empty()
-                {
-                    self.enter(step, &take.request, Reply::Leased(leased.clone()), false);
-                }
-            }
-            for (change, changed) in work.timers.0.iter().zip(&worked.timers.0) {
-                if let Ok(changed) = changed {
-                    self.enter(step, &change.request, Reply::Timers(changed.clone()), false);
-                }
-            }
-        } else if let Some(request) = step.command.body.request()
-            && !matches!(step.reply, Reply::Rejected(_))
-        {
-            self.enter(step, request, step.reply.clone(), !step.rows.is_empty());
+        self.dropped.observe(step);
+        for KeyedReply { key, reply, has_rows, .. } in keyed_replies(step) {
+            let (whole, part) = key.text.split_once('\n').unwrap_or((&key.text, ""));
+            let logged = LoggedReply {
+                index: step.index,
+                seen: step.seen,
+                at: step.command.at,
+                keep: key.keep,
+                reply,
+                has_rows,
+                may_be_new: self.dropped.may_have_dropped(&key.text),
+            };
+            let parts = self.by_key.entry(whole.into()).or_default();
+            parts.entry(part.into()).or_default().push(logged);
         }
     }
 
-    fn enter(&mut self, step: &CommittedEntry<'_>, request: &RequestMeta, reply: Reply, has_rows: bool) {
-        // Keys from clients have a prefix, so that they never match keys that nodes generate.
-        let Some(IdempotencyKey { text, keep, .. }) = &request.key else { return };
-        let Some(text) = text.strip_prefix("c:") else { return };
-        let (whole, part) = text.split_once('\n').unwrap_or((text, ""));
-        let logged = LoggedReply {
-            index: step.index,
-            seen: step.seen,
-            at: step.command.at,
-            keep: *keep,
-            reply,
-            has_rows,
-        };
-        let parts = self.by_key.entry(whole.into()).or_default();
-        parts.entry(part.into()).or_default().push(logged);
+    /// Returns the replies for the key of a client, and for its parts.
+    pub(super) fn of<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a LoggedReply> + use<'a> {
+        let parts = self.by_key.get(format!("{CLIENT_PREFIX}{key}").as_str());
+        parts.into_iter().flat_map(|parts| parts.values().flatten())
     }
 
-    /// Returns the replies for a key and its parts.
-    pub(super) fn of<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a LoggedReply> {
-        self.by_key.get(key).into_iter().flat_map(|parts| parts.values().flatten())
-    }
-
-    /// Returns each key, each part, and its replies, in the order of the log.
+    /// Returns each key of a client or a node, each part, and its replies, in the order of the log.
     pub(super) fn each(&self) -> impl Iterator<Item = (&str, &[LoggedReply])> {
-        self.by_key.iter().flat_map(|(key, parts)| parts.values().map(move |replies| (&**key, &**replies)))
+        self.by_key.iter().flat_map(|(key, parts)| {
+            let key = key.strip_prefix(CLIENT_PREFIX).unwrap_or(key);
+            parts.values().map(move |replies| (key, &**replies))
+        })
     }
 }

@@ -1,8 +1,9 @@
 //! Only the last attempt can report a result, a lease does not end before its time, and a firing is not retried
-//! before its delay has passed.
+//! before its delay has passed. A job that runs elsewhere ends by a ping, or when its grace is over.
 
 use std::collections::BTreeMap;
 
+use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::Operation;
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::{FiringId, FiringResult};
@@ -11,7 +12,7 @@ use campanile_core::id::AttemptNumber;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, definition_of, expects_ping};
 use crate::sim::history::CommittedEntry;
 
 /// Firings that wait for a retry: the last attempt, and the time of the next one.
@@ -52,6 +53,7 @@ impl SettleFencing {
                     {
                         None
                     }
+                    (Some(report), _) if expects_ping(step, *firing) => pinged(step, *firing, report, row.at),
                     (Some(_), _) => reported(step, *firing, *attempt),
                     (None, AfterAttempt::Retry { .. }) => ended(step, *firing, row.at, true),
                     // A user, a newer firing or the deletion of the schedule cancelled it.
@@ -117,8 +119,23 @@ fn reported(step: &CommittedEntry<'_>, firing: FiringId, attempt: AttemptNumber)
         .then(|| format!("attempt {attempt} of {firing:?} was ended by a report of {senders:?}"))
 }
 
+/// Returns what is wrong with the result of a job that runs elsewhere.
+fn pinged(step: &CommittedEntry<'_>, id: FiringId, report: &AttemptReport, at: Timestamp) -> Option<String> {
+    if let Operation::RecordPing(ping) = &step.command.body {
+        let is_own =
+            ping.uid == id.uid && ping.report.as_ref().is_some_and(|own| own.result == report.result);
+        return (!is_own).then(|| format!("{id:?} was ended as {:?} by {ping:?}", report.result));
+    }
+    let (grace, firing) = (definition_of(step, id)?.target.ping()?.grace, step.before.firing(id)?);
+    let since = firing.lease().map_or(firing.decided.at, |lease| lease.started_at);
+    let over = (since + grace).min(firing.deadline());
+    (report.result == AttemptResult::Succeeded || at < over).then(|| {
+        format!("{id:?} was ended as {:?} at {at:?} without a ping, and had until {over:?}", report.result)
+    })
+}
+
 /// Returns true if this entry has created the firing only to report that a schedule of `after` did not succeed.
-fn reports_missing_upstream(step: &CommittedEntry<'_>, id: FiringId) -> bool {
+pub(super) fn reports_missing_upstream(step: &CommittedEntry<'_>, id: FiringId) -> bool {
     step.before.firing(id).is_none() && step.rows.iter().any(|row| {
         matches!(&row.event, Event::Joined { firing, missing, .. } if *firing == Some(id) && !missing.is_empty())
     })

@@ -1,19 +1,16 @@
-//! Everything has a maximum size or number: ticks, leases, payloads, outputs, dead letters, remembered replies, and
-//! waiting firings.
+//! Everything has a maximum size or number: ticks, leases, payloads, outputs, waiting firings, and each table
+//! of the state.
 
 use campanile_core::attempt::MAX_OUTPUT;
+use campanile_core::capacity::Fill;
 use campanile_core::command::{LeaseOps, Operation, Tick};
-use campanile_core::dead_letter::MAX_DEAD_LETTERS;
 use campanile_core::definition::{MAX_DEFINITION, MAX_PAYLOAD, MAX_QUEUE};
 use campanile_core::event::Event;
 use campanile_core::id::MAX_LEASES_PER_ENTRY;
-use campanile_core::idempotency::MAX_CACHED_REPLIES;
 use campanile_core::machine::Machine;
-use campanile_core::queue::{MAX_LEASES, MAX_QUEUES};
+use campanile_core::queue::MAX_LEASES;
 use campanile_core::reply::Reply;
 use campanile_core::schedule::KEPT_OUTCOMES;
-use campanile_core::secret::MAX_SECRETS;
-use campanile_core::token::MAX_TOKENS;
 
 use super::{Bounds, Findings, Invariant, SAMPLE};
 use crate::sim::history::{CommittedEntry, FinalState};
@@ -44,12 +41,11 @@ impl SizeLimits {
 
     fn check_machine(&self, machine: &Machine, found: &mut Findings) {
         let index = machine.applied().0;
-        // Each command deletes only some of those above the limit.
-        self.check("remembered answers", machine.requests().len(), MAX_CACHED_REPLIES + 64, index, found);
-        self.check("letters", machine.dead_letters().len(), MAX_DEAD_LETTERS, index, found);
-        self.check("queues", machine.queues().count(), MAX_QUEUES, index, found);
-        self.check("secrets", machine.secrets_after(None).count(), MAX_SECRETS, index, found);
-        self.check("tokens", machine.tokens().len(), MAX_TOKENS, index, found);
+        for Fill { table, len, capacity } in machine.fills() {
+            // A command deletes the replies above the limit before it adds its own.
+            let added = if table == "replies" { 64 } else { 0 };
+            self.check(table, len, capacity + added, index, found);
+        }
         for schedule in machine.schedules_after(None) {
             let outcomes = schedule.newest_outcomes().count();
             self.check("kept outcomes", outcomes, KEPT_OUTCOMES, index, found);

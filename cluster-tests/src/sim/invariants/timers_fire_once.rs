@@ -1,8 +1,9 @@
-//! Each timer fires once, with its last time and payload, or is cancelled. A repeated request sets it only once.
+//! Each timer fires once, with its last time and payload, or is cancelled. A request that gets the answer of an earlier
+//! one sets nothing.
 //!
 //! The timers that must wait follow from the accepted commands, not from the rows or the state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use campanile_core::command::{ChangeTimers, Operation, TimerChange};
 use campanile_core::event::Event;
@@ -24,17 +25,21 @@ pub(super) struct TimersFireOnce {
     /// The time and the payload of each.
     waiting: BTreeMap<TimerId, (Timestamp, Box<str>)>,
     staged: BTreeMap<LogIndex, Vec<TimerChange>>,
-    applied_keys: BTreeSet<Box<str>>,
+    /// The time in the last answer to each key.
+    answered: BTreeMap<Box<str>, Timestamp>,
 }
 
 impl TimersFireOnce {
     pub(super) const fn new(bounds: Bounds) -> Self {
-        Self { bounds, waiting: BTreeMap::new(), staged: BTreeMap::new(), applied_keys: BTreeSet::new() }
+        Self { bounds, waiting: BTreeMap::new(), staged: BTreeMap::new(), answered: BTreeMap::new() }
     }
 
-    fn accept(&mut self, step: &CommittedEntry<'_>, command: &ChangeTimers) {
-        let is_repeated =
-            command.request.key.as_ref().is_some_and(|key| !self.applied_keys.insert(key.text.clone()));
+    fn accept(&mut self, step: &CommittedEntry<'_>, command: &ChangeTimers, at: Timestamp) {
+        let is_repeated = command
+            .request
+            .key
+            .as_ref()
+            .is_some_and(|key| self.answered.insert(key.text.clone(), at) == Some(at));
         let staged = command.staged.and_then(|set| self.staged.remove(&set)).unwrap_or_default();
         let Some(schedule) = step.before.named(&command.name).filter(|_| !is_repeated) else { return };
         for TimerChange { key, set } in staged.iter().chain(&*command.changes) {
@@ -61,8 +66,9 @@ impl Invariant for TimersFireOnce {
                 self.staged.entry(*set).or_default().extend_from_slice(&stage.part.timers.0);
             }
             (Operation::LeaseOps(work), Reply::LeaseOpsResult(worked)) => {
-                let accepted = work.timers.0.iter().zip(&worked.timers.0).filter(|(_, reply)| reply.is_ok());
-                accepted.for_each(|(command, _)| self.accept(step, command));
+                for (command, reply) in work.timers.0.iter().zip(&worked.timers.0) {
+                    reply.iter().for_each(|changed| self.accept(step, command, changed.at));
+                }
             }
             _ => {}
         }
@@ -95,7 +101,8 @@ impl Invariant for TimersFireOnce {
                 continue;
             };
             let can_fire_from = (*at).max(schedule.updated_at).max(machine.current_leader().since);
-            if !schedule.is_paused() && can_fire_from + self.bounds.lateness < machine.clock() {
+            let has_room = schedule.unfinished < machine.capacities().unfinished;
+            if !schedule.is_paused() && has_room && can_fire_from + self.bounds.lateness < machine.clock() {
                 found.add(self.name(), || format!("the timer {key} of {uid} has not fired at {at:?}"));
             }
         }

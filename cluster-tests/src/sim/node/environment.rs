@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use campanile_server::dispatch::transport::WebhookTransport;
+use campanile_server::notify::PostJson;
 use tokio::sync::Notify;
 
 use super::super::network::SimNetwork;
@@ -16,6 +17,8 @@ pub struct Environment {
     pub net: SimNetwork,
     /// The connection to the webhook receivers.
     pub exit: Arc<dyn WebhookTransport>,
+    /// The connection to the recipients of messages. Without it, the nodes have no notifier.
+    pub messages: Option<PostJson>,
     /// The trace.
     pub trace: Trace,
     /// The peer addresses of all nodes that may take part.

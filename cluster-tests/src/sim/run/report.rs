@@ -6,7 +6,7 @@ use std::sync::PoisonError;
 use campanile_core::event::EventRow;
 use campanile_server::history::read_row;
 
-use super::super::history::FinalState;
+use super::super::history::{FinalState, History};
 use super::super::node::SimNode;
 use super::{RunReport, SimRun};
 
@@ -14,7 +14,7 @@ use super::{RunReport, SimRun};
 const DEFECT: &str = "no internal server error";
 
 impl SimRun {
-    pub(super) fn report(mut self) -> RunReport {
+    pub(super) async fn report(mut self) -> RunReport {
         self.checker.observe_nodes(&self.sim_nodes);
         self.checker.compare_machines(&self.sim_nodes);
         self.is_alive();
@@ -23,10 +23,7 @@ impl SimRun {
         let rows = std::mem::take(&mut self.checker.rows);
         let machine = self.checker.machine().clone();
         let history = std::mem::take(&mut *self.history());
-        for (place, defect) in &history.defects {
-            let call = &history.calls[*place];
-            self.checker.found.add(DEFECT, || format!("{} {}: {defect}", call.method, call.path));
-        }
+        self.note_defects(&history);
         let end = FinalState {
             history: &history,
             machine: &machine,
@@ -36,6 +33,11 @@ impl SimRun {
             moment: self.time.moment(),
         };
         self.checker.end(&end);
+        self.sim_nodes.iter().for_each(SimNode::kill);
+        // After a violation, the trace must end with the events of this cluster.
+        if self.checker.found.is_clean() {
+            self.restore(&history, &rows).await;
+        }
         if !self.checker.found.is_clean() {
             self.trace.mark();
         }
@@ -46,7 +48,6 @@ impl SimRun {
         let lost = self.term.saturating_sub(self.checker.terms());
         *reached.entry("election lost").or_default() += lost;
         let counts = [self.checker.steps(), history.calls.len() as u64, history.sends.len() as u64];
-        self.sim_nodes.iter().for_each(SimNode::kill);
         RunReport {
             found: self.checker.found,
             plan: self.plan,
@@ -56,6 +57,13 @@ impl SimRun {
             faults,
             reached,
             counts,
+        }
+    }
+
+    pub(super) fn note_defects(&mut self, history: &History) {
+        for (place, defect) in &history.defects {
+            let call = &history.calls[*place];
+            self.checker.found.add(DEFECT, || format!("{} {}: {defect}", call.method, call.path));
         }
     }
 

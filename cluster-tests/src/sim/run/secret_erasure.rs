@@ -10,8 +10,9 @@ use super::SimRun;
 
 /// Name of the violations that this file finds.
 const ERASED: &str = "removed secrets are erased";
-/// The prefix and the length of a secret; see `workload/operations.rs`.
-const PREFIX: &[u8] = b"whsec_";
+/// The prefixes of a plain and of an encrypted secret.
+const PREFIXES: [&[u8]; 2] = [b"whsec_", b"enc1:"];
+/// The length of a plain secret; see `workload/operations.rs`. That much also identifies an encrypted one.
 const LENGTH: usize = 38;
 
 impl SimRun {
@@ -38,11 +39,13 @@ impl SimRun {
 
 fn texts_of(machine: &Machine) -> BTreeSet<String> {
     let secrets = machine.secrets_after(None).map(|(_, secret)| secret);
-    let texts = secrets.flat_map(|secret| {
+    let stored = secrets.flat_map(|secret| {
         let previous = secret.previous.as_ref().map(|(text, _)| text);
         std::iter::once(&secret.current).chain(previous)
     });
-    texts.map(|text| text.expose().to_owned()).collect()
+    let mut found = BTreeSet::new();
+    stored.for_each(|text| texts(text.expose().as_bytes(), &mut found));
+    found
 }
 
 fn texts_below(folder: &Path, found: &mut BTreeSet<String>) {
@@ -55,8 +58,8 @@ fn texts_below(folder: &Path, found: &mut BTreeSet<String>) {
 }
 
 fn texts(bytes: &[u8], found: &mut BTreeSet<String>) {
-    let begins = bytes.windows(PREFIX.len()).enumerate().filter(|(_, window)| *window == PREFIX);
-    let whole = begins.filter_map(|(at, _)| bytes.get(at..at + LENGTH));
+    let whole =
+        bytes.windows(LENGTH).filter(|window| PREFIXES.iter().any(|prefix| window.starts_with(prefix)));
     found.extend(whole.map(|text| String::from_utf8_lossy(text).into_owned()));
 }
 
@@ -66,7 +69,7 @@ mod tests {
 
     #[test]
     fn secrets_are_found_at_any_offset() {
-        let (one, other) = ("whsec_".to_owned() + &"a".repeat(32), "whsec_".to_owned() + &"b".repeat(32));
+        let (one, other) = ("whsec_".to_owned() + &"a".repeat(32), "enc1:".to_owned() + &"b".repeat(33));
         let mut found = BTreeSet::new();
         texts(format!("..{one}{other}. whsec_short").as_bytes(), &mut found);
         assert_eq!(found, BTreeSet::from([one, other]));

@@ -24,7 +24,7 @@ pub(super) fn settings(heartbeat: Duration) -> NodeSettings {
         image_every: 5_000,
         keep_entries: 1_000,
         erase_every: Duration::from_secs(60),
-        max_jump: NodeSettings::default().max_jump,
+
         max_ahead: Span::from_secs(1),
         retention: Retention {
             age: Span::from_secs(5 * 24 * 3_600),
@@ -36,5 +36,6 @@ pub(super) fn settings(heartbeat: Duration) -> NodeSettings {
         heartbeat,
         election_min: 3 * heartbeat,
         election_max: 6 * heartbeat,
+        ..NodeSettings::default()
     }
 }

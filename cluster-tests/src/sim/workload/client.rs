@@ -84,8 +84,8 @@ impl Client {
             let (outcome, tag) = self.client.send(&request, None, within).await;
             return self.known.learn(&request.path, &outcome, tag);
         }
-        // A write without a key is allowed, but never retried.
-        if self.client.rng.percent(5) {
+        // A write without a key is allowed, but never retried. The secret URL of a ping takes no key.
+        if self.client.rng.percent(5) || request.path.starts_with("/ping/") {
             let within = self.client.patience();
             let (outcome, tag) = self.client.send(&request, None, within).await;
             return self.known.learn(&request.path, &outcome, tag);

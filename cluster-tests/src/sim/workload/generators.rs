@@ -10,7 +10,7 @@ use super::super::node_settings::NEW_ZONE;
 use super::names;
 use crate::seed::Rng;
 
-/// The previous version lacks the last one.
+/// Earlier releases lack the last one.
 const ZONES: [&str; 6] =
     ["UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", NEW_ZONE];
 /// Paths of the receivers. At most of them, requests succeed in time.
@@ -33,9 +33,32 @@ pub fn draw(rng: &mut Rng, now: Timestamp) -> Value {
     Value::Object(body)
 }
 
+/// Generates a definition for this job. Any job can expect pings or run on every worker, and some mostly do.
+pub fn of_job(name: &str, rng: &mut Rng, now: Timestamp) -> Value {
+    let mut body = draw(rng, now);
+    if rng.percent(if names::WATCHED.contains(&name) { 80 } else { 2 }) {
+        body["target"] = json!({ "ping": { "grace": seconds(1 + rng.below(15)) } });
+        (body["overlap"], body["concurrency_key"]) = (Value::Null, Value::Null);
+    } else if rng.percent(if names::ON_EVERY_WORKER.contains(&name) { 70 } else { 2 }) {
+        run_on_every_worker(&mut body, rng);
+    }
+    body
+}
+
 /// Generates a definition without times and follow-ups.
 pub fn manual(rng: &mut Rng) -> Value {
-    json!({ "specs": [], "target": target(rng), "retry": retry(rng), "overlap": overlap(rng) })
+    let mut body =
+        json!({ "specs": [], "target": target(rng), "retry": retry(rng), "overlap": overlap(rng) });
+    if rng.percent(10) {
+        run_on_every_worker(&mut body, rng);
+    }
+    body
+}
+
+fn run_on_every_worker(body: &mut Value, rng: &mut Rng) {
+    body["target"] = queue(rng);
+    body["target"]["queue"]["deliver"] = "every_worker".into();
+    body["overlap"] = rng.pick(&["allow", "skip"]).into();
 }
 
 /// Generates a merge patch for a schedule.
@@ -56,7 +79,7 @@ pub fn overlap(rng: &mut Rng) -> Value {
 type Draw = fn(&mut Rng, Timestamp) -> Value;
 
 /// Optional fields: the probability in percent, and the generator.
-const FIELDS: [(&str, u64, Draw); 18] = [
+const FIELDS: [(&str, u64, Draw); 21] = [
     ("overlap", 70, |rng, _| overlap(rng)),
     ("queue_limit", 80, |rng, _| json!(1 + rng.below(12))),
     ("catch_up", 50, |rng, _| catch_up(rng)),
@@ -71,11 +94,36 @@ const FIELDS: [(&str, u64, Draw); 18] = [
     ("pause_after_failures", 8, |rng, _| json!(2 + rng.below(6))),
     ("concurrency_key", 10, |rng, _| rng.pick(&["red", "green"]).into()),
     ("payload", 30, |rng, _| json!({ "part": rng.below(1_000), "text": "ü\u{1f514}" })),
-    ("labels", 30, |rng, _| json!({ "team": rng.pick(&["red", "green"]) })),
+    ("labels", 30, |rng, _| labels(rng)),
     ("description", 10, |rng, _| format!("edit {}", rng.below(1_000)).into()),
-    ("on_failure", 12, |rng, _| action(rng)),
-    ("on_success", 12, |rng, _| action(rng)),
+    ("on_failure", 12, |rng, _| follow_ups(rng)),
+    ("on_success", 12, |rng, _| follow_ups(rng)),
+    ("notify", 15, |rng, _| notify(rng)),
+    ("expect_success_within", 12, |rng, _| seconds(5 + rng.below(40))),
+    ("expect_duration", 5, |rng, _| seconds(1 + rng.below(3))),
 ];
+
+/// Generates the labels of a schedule, or those that a window selects.
+pub fn labels(rng: &mut Rng) -> Value {
+    json!({ "team": rng.pick(&["red", "green"]) })
+}
+
+/// Generates recipients.
+pub fn notify(rng: &mut Rng) -> Value {
+    let mut notify = match rng.below(8) {
+        0 => json!({}),
+        1 => json!({ "pagerduty": "0123456789abcdef0123456789abcdef" }),
+        2 => json!({ "slack": "https://slack.example/ok" }),
+        _ => json!({ "webhook": format!("http://team-{}.example/{}", rng.below(2), rng.pick(&PLACES)) }),
+    };
+    if rng.percent(25) {
+        notify["on"] = json!(["failed", "recovered", "missing", "late", "skipped"]);
+    }
+    if rng.percent(15) {
+        notify["after_failures"] = json!(2 + rng.below(3));
+    }
+    notify
+}
 
 fn spec(rng: &mut Rng, now: Timestamp) -> Value {
     let zone = rng.pick(&ZONES);
@@ -109,6 +157,12 @@ fn queue(rng: &mut Rng) -> Value {
     if rng.percent(30) {
         queue["priority"] = json!(rng.below(7) as i64 - 3);
     }
+    if rng.percent(15) {
+        queue["handler"] = rng.pick(&names::HANDLERS).into();
+    }
+    if rng.percent(8) {
+        queue["worker_labels"] = json!({ "size": "large" });
+    }
     json!({ "queue": queue })
 }
 
@@ -129,6 +183,11 @@ fn webhook(rng: &mut Rng) -> Value {
         webhook["cloud_events"] = json!(true);
     }
     json!({ "webhook": webhook })
+}
+
+/// Generates one follow-up, or a list.
+fn follow_ups(rng: &mut Rng) -> Value {
+    if rng.percent(30) { (0..2 + rng.below(2)).map(|_| action(rng)).collect() } else { action(rng) }
 }
 
 fn action(rng: &mut Rng) -> Value {

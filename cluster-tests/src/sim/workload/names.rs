@@ -15,6 +15,34 @@ pub const SECRETS: [&str; 2] = ["hook", "other-hook"];
 /// A secret that no schedule uses, so that it can be deleted.
 pub const UNUSED_SECRET: &str = "unused";
 
+/// The namespaces of the jobs and of the set.
+pub const NAMESPACES: [&str; 3] = ["sim", "other", "sets"];
+/// The jobs that mostly expect pings. Some also have timers and dependents.
+pub const WATCHED: [&str; 3] = ["sim/job-5", "sim/job-9", "other/job-23"];
+/// The jobs that mostly run on every worker.
+pub const ON_EVERY_WORKER: [&str; 3] = ["sim/job-2", "sim/job-10", "other/job-22"];
+/// The handlers of queue targets.
+pub const HANDLERS: [&str; 2] = ["render", "deliver"];
+/// The freezes, and the silences.
+pub const WINDOWS: [&str; 3] = ["upgrade", "move", "audit"];
+/// The tokens.
+pub const TOKENS: [&str; 3] = ["ci", "shop", "monitor"];
+/// The deployments of the application that declares the set.
+pub const DEPLOYMENTS: [&str; 3] = ["a1", "b2", "c3"];
+/// How each mark begins.
+pub const MARK: &str = "mark-";
+
+/// Returns a text that only one request has, as a payload, the key of a timer or an output.
+pub fn mark(rng: &mut Rng) -> String {
+    format!("{MARK}{:016x}", rng.next_u64())
+}
+
+/// Returns the name of the worker with this number.
+#[must_use]
+pub fn worker(number: usize) -> String {
+    format!("worker-{number}")
+}
+
 /// Returns a random schedule, `namespace/name`.
 pub fn job(rng: &mut Rng) -> String {
     let number = rng.below(JOBS);

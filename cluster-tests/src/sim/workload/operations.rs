@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::generators::{self, later};
 use super::names::{self, job};
+use super::{administration, pings};
 use crate::seed::Rng;
 use crate::sim::history::{CallResult, Condition};
 use crate::sim::retrying_client::Request;
@@ -26,6 +27,8 @@ pub(super) struct Known {
     tags: BTreeMap<String, String>,
     firings: VecDeque<String>,
     backfills: VecDeque<String>,
+    /// The secret paths for pings.
+    pings: VecDeque<String>,
 }
 
 /// Maximum number of ids that a client remembers.
@@ -39,6 +42,10 @@ impl Known {
         let CallResult::Ok(_, answer) = outcome else { return };
         if let Some(tag) = tag {
             self.tags.insert(path.to_owned(), tag);
+        }
+        if let Some(secret) = answer["path"].as_str().filter(|_| path.ends_with("/ping_url")) {
+            self.pings.push_front(secret.to_owned());
+            self.pings.truncate(names::WATCHED.len());
         }
         for one in std::iter::once(answer).chain(answer["items"].as_array().into_iter().flatten()) {
             self.meet(&one["id"]);
@@ -70,6 +77,11 @@ impl Known {
         Some(Request::with("POST", path, json!({})))
     }
 
+    /// Returns the secret path of a watched job, which may have been deleted since.
+    pub(super) fn ping_path(&self, rng: &mut Rng) -> Option<String> {
+        pick(&self.pings, rng)
+    }
+
     fn backfill(&self, rng: &mut Rng) -> String {
         pick(&self.backfills, rng).unwrap_or_else(|| "bkf_1".into())
     }
@@ -99,7 +111,12 @@ pub(super) fn draw(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Operatio
     if rng.percent(4) {
         return vec![Operation::Ask(dependent(rng))];
     }
-    requests(rng, known, now).into_iter().map(Operation::Ask).collect()
+    let requests = match rng.below(100) {
+        0..9 => vec![administration::draw(rng, now)],
+        9..18 => pings::draw(rng, known),
+        _ => requests(rng, known, now),
+    };
+    requests.into_iter().map(Operation::Ask).collect()
 }
 
 /// Creates, pauses, resumes or deletes a schedule that runs after two jobs. Its jobs and its period follow from its name.
@@ -156,10 +173,11 @@ fn timers(rng: &mut Rng, now: Timestamp) -> Request {
 }
 
 fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
-    let path = format!("/v1/schedules/{}", job(rng));
+    let name = job(rng);
+    let path = format!("/v1/schedules/{name}");
     let post = |what: &str, body: Value| vec![Request::with("POST", format!("{path}/{what}"), body)];
     match rng.below(100) {
-        0..24 => vec![put(&path, rng, known, now)],
+        0..24 => vec![put(&name, rng, known, now)],
         24..30 => {
             let condition = known.condition(&path, rng).filter(|condition| *condition != Condition::Absent);
             let body = generators::patch(rng, now);
@@ -170,7 +188,7 @@ fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
             vec![Request::bare("DELETE", path).provided(condition)]
         }
         34..38 => {
-            let again = generators::draw(rng, now);
+            let again = generators::of_job(&name, rng, now);
             vec![Request::bare("DELETE", path.clone()), Request::with("PUT", path, again)]
         }
         38..48 => post("trigger", trigger(rng, now)),
@@ -190,15 +208,19 @@ fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
     }
 }
 
-fn put(path: &str, rng: &mut Rng, known: &Known, now: Timestamp) -> Request {
-    let condition = known.condition(path, rng);
-    let body = generators::draw(rng, now);
+fn put(name: &str, rng: &mut Rng, known: &Known, now: Timestamp) -> Request {
+    let path = format!("/v1/schedules/{name}");
+    let condition = known.condition(&path, rng);
+    let body = generators::of_job(name, rng, now);
     let query = if rng.percent(4) { "?dry_run=true" } else { "" };
     Request::with("PUT", format!("{path}{query}"), body).provided(condition)
 }
 
 fn trigger(rng: &mut Rng, now: Timestamp) -> Value {
     let mut body = instead(rng);
+    if rng.percent(60) {
+        body["payload"] = names::mark(rng).into();
+    }
     if rng.percent(20) {
         body["scheduled_at"] = earlier(now, rng);
     }
@@ -294,12 +316,20 @@ pub(super) fn secret(rng: &mut Rng) -> Value {
 /// Applies a set of schedules. Schedules with the same label that are not in the set are deleted.
 fn apply(rng: &mut Rng, now: Timestamp) -> Request {
     let chosen: Vec<u64> = (0..names::SETS).filter(|_| rng.percent(50)).collect();
-    let schedules: Vec<Value> = chosen.into_iter().map(|number| member(number, rng, now)).collect();
+    let mut schedules: Vec<Value> = chosen.into_iter().map(|number| member(number, rng, now)).collect();
+    if rng.percent(10) {
+        // Three of these do not fit into one log entry.
+        schedules.iter_mut().for_each(|schedule| schedule["payload"] = json!("x".repeat(36_000)));
+    }
     let mut body = json!({ "schedules": schedules, "dry_run": rng.percent(10) });
     if rng.percent(60) {
         body["prune_label"] = json!("set=one");
     }
-    Request::with("POST", "/v1/apply".into(), body)
+    let query = match rng.percent(30) {
+        true => format!("?deployment=sets/shop/{}", rng.pick(&names::DEPLOYMENTS)),
+        false => String::new(),
+    };
+    Request::with("POST", format!("/v1/apply{query}"), body)
 }
 
 fn member(number: u64, rng: &mut Rng, now: Timestamp) -> Value {
@@ -337,7 +367,7 @@ pub(super) fn otherwise(mut request: Request) -> Request {
 pub(super) fn read(rng: &mut Rng, known: &Known) -> Request {
     let name = job(rng);
     let schedule = format!("/v1/schedules/{name}");
-    let mut path = match rng.below(24) {
+    let mut path = match rng.below(26) {
         0..7 => schedule,
         7 => "/v1/schedules".into(),
         8 => "/v1/schedules?sort=next&limit=5".into(),
@@ -352,6 +382,8 @@ pub(super) fn read(rng: &mut Rng, known: &Known) -> Request {
         20 => format!("{schedule}/revisions"),
         21 => "/v1/dead_letters?limit=20".into(),
         22 => "/v1/calendars".into(),
+        23 => "/v1/overview".into(),
+        24 => rng.pick(&["/v1/freezes", "/v1/silences", "/v1/namespaces"]).into(),
         _ => "/v1/ledger?limit=50".into(),
     };
     let asks_as_it_likes = !path.starts_with("/v1/cluster") && !path.starts_with("/v1/ledger");

@@ -16,17 +16,9 @@ use campanile_core::time::{Span, Timestamp};
 use super::super::all;
 use super::super::history_builder::{HistoryBuilder, every, instant, queued, request, wanted};
 
-#[track_caller]
-fn assert_all_silent(builder: &HistoryBuilder) {
-    for mut invariant in all() {
-        let found = builder.check(&mut *invariant);
-        assert!(found.is_clean(), "{}: {found:#?}", invariant.name());
-    }
-}
-
 #[test]
 fn a_minute_without_faults_has_no_violation() {
-    assert_all_silent(&HistoryBuilder::plain());
+    HistoryBuilder::plain().assert_clean();
 }
 
 #[test]
@@ -62,7 +54,7 @@ fn edits_pauses_and_deletions_are_no_violation() {
     builder.put("n/a", every(10, Policy::default()), None);
     builder.tick_at(240_000);
     builder.deliver();
-    assert_all_silent(&builder);
+    builder.assert_clean();
 }
 
 #[test]
@@ -87,7 +79,7 @@ fn a_failover_and_an_outage_are_no_violation() {
     builder.moment = 700_000;
     builder.tick_at(700_000);
     builder.deliver();
-    assert_all_silent(&builder);
+    builder.assert_clean();
 }
 
 #[test]
@@ -115,7 +107,7 @@ fn retries_and_at_most_once_deliveries_are_no_violation() {
         builder.tick_at(builder.moment + 5_000);
     }
     assert_eq!(builder.machine.live_count(), 0);
-    assert_all_silent(&builder);
+    builder.assert_clean();
 }
 
 #[test]
@@ -141,7 +133,7 @@ fn no_overlap_policy_is_a_violation() {
         builder.moment += 1;
         builder.trigger("n/queue_all", None);
     }
-    assert_all_silent(&builder);
+    builder.assert_clean();
 }
 
 #[test]
@@ -157,7 +149,7 @@ fn queue_leases_and_repeated_keys_are_no_violation() {
     builder.moment += 5;
     assert_eq!(builder.trigger("n/a", Some("k")), first);
     builder.tick_at(80_000);
-    assert_all_silent(&builder);
+    builder.assert_clean();
 }
 
 struct Nothing;
@@ -209,7 +201,7 @@ fn backfills_reruns_and_watermark_changes_are_no_violation() {
     builder.commit(ahead);
     builder.tick_at(100_000);
     builder.deliver();
-    assert_all_silent(&builder);
+    builder.assert_clean();
 }
 
 struct Fired(Vec<FiringId>);
@@ -239,5 +231,5 @@ fn a_schedule_with_a_maximum_of_firings_is_no_violation() {
     }
     let clone = Arc::clone(builder.machine.named(&super::super::history_builder::name("n/few")).unwrap());
     assert_eq!(clone.fired, 2);
-    assert_all_silent(&builder);
+    builder.assert_clean();
 }

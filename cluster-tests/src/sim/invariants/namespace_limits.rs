@@ -1,0 +1,118 @@
+//! A namespace gets no schedule, timer or firing beyond its limits, and nothing is skipped for a limit that it has not
+//! reached.
+//!
+//! Limits and usage are counted from the rows. Backfills, timers that are set, notifications and reports of a missing
+//! upstream fire in any case, and one time fires for all its workers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use campanile_core::event::{AfterAttempt, DropReason, Event, SkipReason};
+use campanile_core::firing::{FiringId, FiringKind};
+use campanile_core::id::ScheduleUid;
+use campanile_core::namespace::Limits;
+
+use super::settle_fencing::reports_missing_upstream;
+use super::{Findings, Invariant, is_for_further_worker};
+use crate::sim::history::CommittedEntry;
+
+/// The namespaces, and that of each schedule that exists.
+#[derive(Debug, Default)]
+pub(super) struct NamespaceLimits {
+    namespaces: BTreeMap<String, Namespace>,
+    names: BTreeMap<ScheduleUid, String>,
+}
+
+#[derive(Debug, Default)]
+struct Namespace {
+    limits: Limits,
+    schedules: BTreeSet<ScheduleUid>,
+    timers: BTreeSet<(ScheduleUid, Box<str>)>,
+    firings: BTreeSet<FiringId>,
+}
+
+impl Namespace {
+    fn has_all_firings(&self) -> bool {
+        self.limits.firings.is_some_and(|most| self.firings.len() as u64 >= most)
+    }
+}
+
+impl Invariant for NamespaceLimits {
+    fn name(&self) -> &'static str {
+        "namespace limits hold"
+    }
+
+    fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
+        for row in step.rows {
+            if let Some(wrong) = self.observe(step, &row.event) {
+                found.add(self.name(), || format!("entry {}: {:?} {wrong}", step.index, row.event));
+            }
+        }
+    }
+}
+
+impl NamespaceLimits {
+    fn of(&mut self, uid: ScheduleUid) -> Option<&mut Namespace> {
+        self.namespaces.get_mut(self.names.get(&uid)?)
+    }
+
+    /// Counts an event, and returns what is wrong with it.
+    fn observe(&mut self, step: &CommittedEntry<'_>, event: &Event) -> Option<&'static str> {
+        let exceeds = |count: usize, most: Option<u64>| most.is_some_and(|most| count as u64 > most);
+        match event {
+            Event::LimitsSet { namespace, limits, .. } => {
+                self.namespaces.entry(namespace.to_string()).or_default().limits = *limits;
+                None
+            }
+            Event::Defined { uid, name, .. } => {
+                self.names.insert(*uid, name.namespace().to_owned());
+                let Namespace { limits, schedules, .. } =
+                    self.namespaces.entry(name.namespace().to_owned()).or_default();
+                (schedules.insert(*uid) && exceeds(schedules.len(), limits.schedules))
+                    .then_some("exceeds the schedules")
+            }
+            Event::Deleted { uid, .. } => {
+                let namespace = self.namespaces.get_mut(&self.names.remove(uid)?)?;
+                namespace.schedules.remove(uid);
+                namespace.timers.retain(|(of, _)| of != uid);
+                namespace.firings.retain(|firing| firing.uid != *uid);
+                None
+            }
+            Event::TimersChanged { uid, set, cancelled, .. } => {
+                let Namespace { limits, timers, .. } = self.of(*uid)?;
+                let before = timers.len();
+                cancelled.iter().for_each(|key| _ = timers.remove(&(*uid, key.clone())));
+                timers.extend(set.iter().map(|(key, _)| (*uid, key.clone())));
+                (timers.len() > before && exceeds(timers.len(), limits.timers))
+                    .then_some("exceeds the timers")
+            }
+            Event::Fired { firing, kind, timer, .. } => {
+                let namespace = self.of(firing.uid)?;
+                let was_full = namespace.has_all_firings();
+                namespace.firings.insert(*firing);
+                if let (FiringKind::Timer(_), Some(key)) = (kind, &timer.0) {
+                    namespace.timers.remove(&(firing.uid, key.clone()));
+                }
+                let is_free = matches!(
+                    kind,
+                    FiringKind::Backfill(_) | FiringKind::Timer(_) | FiringKind::Notification(_)
+                );
+                (was_full
+                    && !is_free
+                    && !is_for_further_worker(step, *firing)
+                    && !reports_missing_upstream(step, *firing))
+                .then_some("exceeds the firings")
+            }
+            Event::AttemptEnded { firing, outcome: AfterAttempt::End { .. }, .. } => {
+                self.of(firing.uid)?.firings.remove(firing);
+                None
+            }
+            Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => {
+                (!self.of(*uid)?.has_all_firings()).then_some("is below the limit")
+            }
+            Event::FollowUpDropped { to: Some(to), reason: DropReason::NamespaceLimit(_), .. } => {
+                (!self.namespaces.get(to.namespace())?.has_all_firings()).then_some("is below the limit")
+            }
+            _ => None,
+        }
+    }
+}
