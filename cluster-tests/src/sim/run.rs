@@ -109,7 +109,7 @@ pub fn run(config: &RunConfig) -> RunReport {
         .start_paused(true)
         .build()
         .expect("a runtime on one thread");
-    let report = runtime.block_on(async { SimRun::begin(config).run().await });
+    let report = runtime.block_on(async { Box::pin(SimRun::begin(config).run()).await });
     drop(runtime);
     report
 }
