@@ -84,40 +84,6 @@ pub fn path() -> &'static Path {
     })
 }
 
-/// Builds a binary with a known bug: it accepts duplicates, and a new leader repeats the last run of every schedule.
-///
-/// # Panics
-/// If the build fails.
-#[must_use]
-pub fn with_duplicate_firings_bug() -> PathBuf {
-    with_feature("plant-duplicates")
-}
-
-/// Builds a binary with a feature. All such binaries share one target folder, because their dependencies are the same.
-/// It is not the usual one, so that no test uses them by mistake. Each build replaces the last binary there, so it is
-/// copied.
-fn with_feature(feature: &str) -> PathBuf {
-    let target = profile_folder().parent().expect("the target folder is the parent").join("planted");
-    let copy = target.join(format!("campanile-with-{feature}"));
-    if is_stale(&copy) {
-        let arguments = [&["--features", feature], QUICKLY].concat();
-        let built = target.join("debug/campanile");
-        build(&target, &arguments);
-        fs::copy(&built, &copy).unwrap_or_else(|error| panic!("{}: {error}", built.display()));
-    }
-    copy
-}
-
-/// Options for a fast build. The speed of these binaries does not matter.
-const QUICKLY: &[&str] = &[
-    "--config",
-    "profile.dev.opt-level=0",
-    "--config",
-    "profile.dev.debug=false",
-    "--config",
-    "profile.dev.package.\"*\".opt-level=0",
-];
-
 /// Returns `target/debug` or `target/release`, where this test was built.
 fn profile_folder() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the test is known");

@@ -6,13 +6,13 @@
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
-    clippy::disallowed_types,
     clippy::print_stdout,
     reason = "a test that measures reads the clock"
 )]
 
+mod stopwatch;
+
 use std::sync::Arc;
-use std::time::Instant;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{
@@ -30,6 +30,8 @@ use campanile_core::query;
 use campanile_core::reply::Reply;
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
+
+use crate::stopwatch::Stopwatch;
 
 /// 100,000 firings wait: 10 for each of these schedules.
 const SCHEDULES: usize = 10_000;
@@ -82,7 +84,7 @@ impl Backlog {
     fn drain(&mut self, queue: &str) -> (f64, f64) {
         let mut took = Vec::new();
         loop {
-            let started = Instant::now();
+            let started = Stopwatch::start();
             let request = RequestMeta { origin: None, by: "w".into(), key: None };
             let (worker, ttl) = (Arc::from("w"), Span::from_secs(60));
             let labels = WorkerLabels::new();
@@ -125,7 +127,7 @@ impl Backlog {
             let begin = LeaseOps::begin(Holder::Node(NodeId(1)), ids.iter().copied().map(item).collect());
             let settle = |firing| SettleAttempt { firing, attempt, report: report(self.now) };
             let settles = LeaseOps::settle(ids.iter().copied().map(settle).collect());
-            let started = Instant::now();
+            let started = Stopwatch::start();
             self.commit(Operation::LeaseOps(begin));
             self.commit(Operation::LeaseOps(settles));
             took.push(started.elapsed().as_secs_f64() * 1e6 / ids.len() as f64);

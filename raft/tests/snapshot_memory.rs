@@ -49,13 +49,11 @@ fn status(name: &str) -> Option<u64> {
 
 #[test]
 fn a_snapshot_needs_less_than_a_quarter_of_the_memory_of_the_state() {
-    let Some(empty) = status("VmRSS:") else { return };
+    let empty = status("VmRSS:").unwrap();
     let machine = machine();
     let state = status("VmRSS:").unwrap() - empty;
     // Writing 5 resets the peak memory of this process (see `clear_refs` in proc(5)).
-    if fs::write("/proc/self/clear_refs", "5").is_err() {
-        return;
-    }
+    fs::write("/proc/self/clear_refs", "5").unwrap();
     let dir = tempfile::tempdir().unwrap();
     let images = SnapshotDir::open(dir.path()).unwrap();
     let covered = SnapshotHeader { last: None, membership: Default::default(), ledger: Default::default() };

@@ -102,8 +102,8 @@ fn a_restart_of_a_worker_unit_leaves_its_commands_running() {
 #[test]
 fn systemd_accepts_the_units() {
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        println!("SKIPPED: systemd-analyze is not installed, so the units are NOT verified here");
-        return;
+        assert!(std::env::var_os("CI").is_none(), "systemd-analyze is not installed");
+        return println!("NOT TESTED: systemd-analyze is not installed");
     }
     for name in ["campanile.service", "campanile-worker@.service", "campanile-cron@.service"] {
         let folder = tempfile::tempdir().unwrap();

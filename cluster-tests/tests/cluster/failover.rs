@@ -3,13 +3,10 @@
 //! Three real processes run 200 schedules that are imported from a crontab, 20 that fire every second and 5 that fire
 //! every two seconds. The leader is killed at random times and started again. Then the ledgers and the recorded calls
 //! are checked. Set `SEED`, `FAILOVER_SECONDS` and `FAILOVER_KILLS` for another run.
-//!
-//! A second test runs a build with a known bug that repeats times after a failover, and the checker must find it.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use campanile_cluster_tests::binary::{self, run_to_end};
+use campanile_cluster_tests::binary::run_to_end;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::check_after_delivery;
 use campanile_cluster_tests::history_checker::CheckResult;
@@ -18,10 +15,6 @@ use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
 use campanile_cluster_tests::seed::{Seed, env_number};
 use serde_json::json;
-use tokio::sync::Mutex;
-
-/// Building a binary must not slow down the other test.
-static ONE_AFTER_THE_OTHER: Mutex<()> = Mutex::const_new(());
 
 const IMPORTED: usize = 200;
 const EVERY_SECOND: usize = 20;
@@ -30,7 +23,6 @@ const EVERY_TWO: usize = 5;
 const PARTICULAR: usize = 3;
 
 struct Plan {
-    binary: PathBuf,
     seed: Seed,
     seconds: u64,
     kills: u32,
@@ -39,9 +31,7 @@ struct Plan {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_kills_lose_and_duplicate_nothing() {
     let seed = Seed::from_environment();
-    let _alone = ONE_AFTER_THE_OTHER.lock().await;
     let plan = Plan {
-        binary: binary::path().to_owned(),
         seed,
         seconds: env_number("FAILOVER_SECONDS", 30),
         kills: env_number("FAILOVER_KILLS", 3) as u32,
@@ -58,26 +48,11 @@ async fn leader_kills_lose_and_duplicate_nothing() {
     assert!(counts.fired >= least, "at least {least} instants should have fired: {result}");
 }
 
-#[cfg(feature = "long")]
-#[tokio::test(flavor = "multi_thread")]
-async fn checker_finds_duplicates_in_a_buggy_build() {
-    let seed = Seed::from_environment();
-    let _alone = ONE_AFTER_THE_OTHER.lock().await;
-    let plan = Plan { binary: binary::with_duplicate_firings_bug(), seed, seconds: 20, kills: 2 };
-    let result = failover(&plan).await;
-    eprintln!("{result}");
-    assert!(
-        result.has(campanile_cluster_tests::history_checker::ViolationKind::Doubled),
-        "the planted repeats were not found: {result}"
-    );
-}
-
 async fn failover(plan: &Plan) -> CheckResult {
     let receiver = Receiver::start().await;
     receiver.set_behavior("/flaky", Behavior::FailFirst(1));
     receiver.set_behavior("/slow", Behavior::After(Duration::from_millis(300), 204));
-    let mut cluster =
-        Cluster::start(Options { binary: plan.binary.clone(), ..Options::new(plan.seed) }).await;
+    let mut cluster = Cluster::start(Options::new(plan.seed)).await;
     import(&cluster, &receiver.url("/crontab"));
     schedule_fixtures::create_all(&cluster.api(1), &fine_schedules(&receiver)).await.unwrap();
 

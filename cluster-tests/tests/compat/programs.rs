@@ -49,6 +49,9 @@ async fn the_go_programs_work() {
 
 #[tokio::test]
 async fn the_typescript_programs_work() {
+    // `make sdks` builds in the same folder, and takes the same lock.
+    let sdk = std::fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/sdk/typescript")).unwrap();
+    sdk.lock().unwrap();
     build_and_run("typescript", "npm").await;
 }
 
@@ -63,7 +66,7 @@ async fn node() -> Cluster {
 async fn build_and_run(language: &str, tool: &str) {
     if Command::new(tool).arg("--help").output().is_err() {
         assert!(std::env::var_os("CI").is_none(), "{tool} is not installed");
-        return eprintln!("{tool} is not installed: the frozen programs for {language} are NOT tested");
+        return eprintln!("NOT TESTED: the frozen programs for {language} need {tool}");
     }
     let (tests, cluster) = (Path::new(env!("CARGO_MANIFEST_DIR")), node().await);
     for release in frozen::releases() {

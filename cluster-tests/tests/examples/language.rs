@@ -108,7 +108,7 @@ fn fetch_compiler(typescript: &Language) -> bool {
 /// In CI every language must be tested. Elsewhere a missing language or network is accepted.
 fn not_tried(language: &str, why: &str) -> Option<Language> {
     assert!(std::env::var_os("CI").is_none(), "{why}: CI must try the examples in {language}");
-    eprintln!("{why}: the examples in {language} are NOT tried");
+    eprintln!("NOT TESTED: the examples in {language}: {why}");
     None
 }
 

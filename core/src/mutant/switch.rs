@@ -18,11 +18,10 @@ thread_local! {
     static PROPOSED: RefCell<BTreeMap<ScheduleUid, Timestamp>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Returns true if this bug is active in this thread. The feature `plant-duplicates` activates one in all
-/// threads, for tests with real processes.
+/// Returns true if this bug is active in this thread.
 #[must_use]
 pub fn is_on(mutant: Mutant) -> bool {
-    ON.get() == Some(mutant) || cfg!(feature = "plant-duplicates") && mutant == Mutant::NoDuplicateRefusal
+    ON.get() == Some(mutant)
 }
 
 /// Activates a bug in this thread, or none. Called at the start of a simulation.

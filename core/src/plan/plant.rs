@@ -1,5 +1,5 @@
 //! The planner's part of [`Mutant::NoDuplicateRefusal`]: a new leader repeats the last decision of the
-//! previous one. The failover test and the simulation must detect this bug.
+//! previous one. The simulation must detect this bug.
 
 use super::Planner;
 use crate::command::OnTime;

@@ -1,14 +1,15 @@
-//! Time limits for queries on cron specs. The limits are wide, for busy machines; `--nocapture` prints the measured
+//! Limits of processor time for queries on cron specs. The limits are wide, for slow machines; `--nocapture` prints the measured
 //! times.
 #![allow(clippy::expect_used, clippy::print_stderr)]
-#![allow(clippy::disallowed_types, reason = "a measurement needs a clock; no decision depends on it")]
 
 use std::hint::black_box;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
 use campanile_core::occurrences::ParseCache;
 use campanile_core::time::{Span, Timestamp};
+
+use crate::stopwatch::Stopwatch;
 
 const YEAR: Span = Span::from_secs(365 * 86_400);
 
@@ -28,7 +29,7 @@ fn start() -> Timestamp {
 
 /// Returns the average duration of one of `times` runs.
 fn each(times: u32, mut run: impl FnMut()) -> Duration {
-    let started = Instant::now();
+    let started = Stopwatch::start();
     (0..times).for_each(|_| run());
     started.elapsed() / times
 }

@@ -1,4 +1,6 @@
-//! Time limits for the search of scheduled times. They are apart from other tests, which would slow them down.
+//! Limits of processor time for the search of scheduled times.
 
 mod cron;
 mod recurrence_rules;
+#[path = "../stopwatch/mod.rs"]
+mod stopwatch;

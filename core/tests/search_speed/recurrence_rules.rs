@@ -1,11 +1,10 @@
-//! Time limits for queries on recurrence rules. The limits are wide, for busy machines; `--nocapture` prints the
+//! Limits of processor time for queries on recurrence rules. The limits are wide, for slow machines; `--nocapture` prints the
 //! measured times.
 #![allow(clippy::expect_used, clippy::print_stderr)]
-#![allow(clippy::disallowed_types, reason = "a measurement needs a clock; no decision depends on it")]
 
 use std::hint::black_box;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_core::calendar::Calendar;
 use campanile_core::cron::{DstGap, DstOverlap, parse_timestamp};
@@ -14,6 +13,8 @@ use campanile_core::occurrences::{CalendarLookup, Occurrences, ParseCache};
 use campanile_core::rrule::Rule;
 use campanile_core::spec::{Exclusion, RRuleSpec, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
+
+use crate::stopwatch::Stopwatch;
 
 fn spec(rule: &str) -> RRuleSpec {
     RRuleSpec {
@@ -26,7 +27,7 @@ fn spec(rule: &str) -> RRuleSpec {
 }
 
 fn took(run: impl FnOnce()) -> Duration {
-    let started = Instant::now();
+    let started = Stopwatch::start();
     run();
     started.elapsed()
 }

@@ -14,6 +14,8 @@ mod planted;
 mod sample_ledger;
 mod sound;
 mod speed;
+#[path = "../stopwatch/mod.rs"]
+mod stopwatch;
 mod wide;
 #[path = "../world/mod.rs"]
 mod world;

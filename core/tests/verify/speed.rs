@@ -3,10 +3,6 @@
 //!
 //! `FIRINGS=10000000 cargo test -p campanile-core --release --test verify speed -- --nocapture` measures a long ledger.
 
-#![allow(clippy::disallowed_types, reason = "a test that measures reads the clock")]
-
-use std::time::Instant;
-
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::{AfterAttempt, Event, EventRow};
@@ -17,6 +13,8 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{RowPosition, Scope, Verifier};
 
 use crate::sample_ledger::{every, s};
+
+use crate::stopwatch::Stopwatch;
 
 /// Number of schedules. Each fires every second.
 const SCHEDULES: usize = 2_000;
@@ -42,7 +40,7 @@ fn verify_millis(seconds: u64) -> u128 {
         mark: s(0),
         by: "ann".into(),
     });
-    let started_at = Instant::now();
+    let started_at = Stopwatch::start();
     for second in 1..=seconds {
         let scheduled_at = s(second);
         let id = |uid| FiringId { uid, scheduled_at, run: RerunNumber(0) };

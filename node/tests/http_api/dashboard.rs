@@ -55,7 +55,7 @@ async fn a_browser_downloads_a_file_of_the_dashboard_only_if_it_has_changed() {
 async fn the_dashboard_is_compressed_for_browsers_that_accept_it() {
     let api = Api::leader();
     if api.get("/app.js").await.status != 200 {
-        return;
+        return assert!(std::env::var_os("CI").is_none(), "the dashboard is not built: run `make ui`");
     }
     for path in FILES {
         let (headers, plain) = download(&api, path, "br, gzip;q=0").await;

@@ -91,7 +91,7 @@ fn a_worker_whose_output_nobody_reads_delays_and_cuts_nothing_and_marks_dropped_
 #[test]
 fn another_user_can_open_the_streams_by_their_names() {
     if !is_root() {
-        return eprintln!("skipped: needs root");
+        return eprintln!("NOT TESTED: needs root");
     }
     let line = "cat /dev/stdin; echo err > /dev/stderr; echo out > /dev/stdout";
     let fields = json!({"command": {"run": line, "user": "nobody", "stdin": "in\n"}});
@@ -113,7 +113,7 @@ fn a_worker_that_is_process_1_leaves_no_zombies() {
     const UNSHARE: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
     if !Command::new("unshare").args(UNSHARE).arg("true").output().is_ok_and(|output| output.status.success())
     {
-        return eprintln!("skipped: needs unshare, and root");
+        return eprintln!("NOT TESTED: needs unshare, and root");
     }
     let (held, queue) = (Held::new(), Queue::default());
     queue.push_fields(command(&format!("({}) > /dev/null 2>&1 &", held.line())));

@@ -87,13 +87,17 @@ impl Drop for Delegated {
 
 #[test]
 fn limits_also_work_in_a_cgroup() {
-    let Some(cgroup) = Delegated::new("limits") else { return eprintln!("skipped: needs a writable cgroup") };
+    let Some(cgroup) = Delegated::new("limits") else {
+        return eprintln!("NOT TESTED: needs a writable cgroup");
+    };
     check_limits(|worker| cgroup.start(&worker));
 }
 
 #[test]
 fn a_cgroup_has_only_its_command_and_is_removed_with_it() {
-    let Some(cgroup) = Delegated::new("tree") else { return eprintln!("skipped: needs a writable cgroup") };
+    let Some(cgroup) = Delegated::new("tree") else {
+        return eprintln!("NOT TESTED: needs a writable cgroup");
+    };
     let (held, queue) = (Held::new(), Queue::default());
     let node = Node::start(&queue);
     let mut process = cgroup.start(&worker(&[&node], &[], &[]));

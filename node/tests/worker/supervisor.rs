@@ -31,17 +31,23 @@ fn a_worker_that_detaches_leaves_its_command_and_the_next_one_counts_it() {
 
 #[test]
 fn sighup_drains_unless_it_was_ignored() {
-    let held = Held::new();
-    let (queue, node, process) = run_one(&[], json!({"command": {"run": held.line()}}));
+    let (held, queue) = (Held::new(), Queue::default());
+    queue.push_fields(json!({"command": {"run": held.line()}}));
+    let node = Node::start(&queue);
+    // A process inherits an ignored signal, so the test sets both cases itself.
+    let start = |signals: &str, command: &[&str]| {
+        let (inner, mut line) = (worker(&[&node], &[], command), Command::new("env"));
+        line.arg(signals).arg(inner.get_program()).args(inner.get_args());
+        Process::start(line)
+    };
+    let process = start("--default-signal=HUP", &[]);
     held.started(1);
     process.signal("HUP");
     held.release();
     assert_eq!(process.ended().code, Some(0));
     assert_eq!(queue.settled(1)[0].result().0, "succeeded");
 
-    let (inner, mut line) = (worker(&[&node], &[], &["true"]), Command::new("nohup"));
-    line.arg(inner.get_program()).args(inner.get_args());
-    let process = Process::start(line);
+    let process = start("--ignore-signal=HUP", &["true"]);
     for count in 2..5 {
         queue.push(json!(null));
         queue.settled(count);

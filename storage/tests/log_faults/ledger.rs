@@ -21,7 +21,7 @@ fn rows(index: u64) -> Vec<Vec<u8>> {
 fn a_full_disk_rejects_rows_and_appends_continue_when_there_is_space() {
     let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(why) = rig::missing() {
-        return print_line(&format!("SKIPPED, NOTHING WAS TESTED: a full disk ({why})"));
+        return print_line(&format!("NOT TESTED: a full disk ({why})"));
     }
     let disk = SmallDisk::new();
     let dir = disk.log().with_file_name("ledger");

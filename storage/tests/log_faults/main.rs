@@ -119,7 +119,7 @@ fn the_power_cut_test_detects_a_missing_fdatasync() {
 fn a_full_disk_stops_the_log_and_loses_nothing_acknowledged() {
     let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(why) = rig::missing() {
-        return print_line(&format!("SKIPPED, NOTHING WAS TESTED: a full disk ({why})"));
+        return print_line(&format!("NOT TESTED: a full disk ({why})"));
     }
     let (disk, seed) = (SmallDisk::new(), seed());
     let mut history = History::new(seed);
@@ -149,7 +149,7 @@ fn a_full_disk_stops_the_log_and_loses_nothing_acknowledged() {
 fn power_cuts(sync: Sync, cuts: u64, until_lost: u64) -> Option<Vec<String>> {
     let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(why) = rig::missing() {
-        print_line(&format!("SKIPPED, NOTHING WAS TESTED: power cuts ({why})"));
+        print_line(&format!("NOT TESTED: power cuts ({why})"));
         return None;
     }
     let seed = seed();

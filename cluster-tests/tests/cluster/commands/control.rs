@@ -89,7 +89,7 @@ async fn a_rotated_token_stops_neither_a_command_nor_its_worker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_root_worker_runs_the_command_of_a_limited_token_only_if_it_names_the_namespace() {
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("skipped: needs root");
+        return eprintln!("NOT TESTED: needs root");
     }
     let site = Site::start(1).await;
     let token =

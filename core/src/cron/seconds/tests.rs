@@ -2,8 +2,12 @@
 //!
 //! proptest prints the seed and the smallest failing case. Set PROPTEST_CASES=20000 for a longer run.
 
+#[path = "../../../tests/stopwatch/mod.rs"]
+mod stopwatch;
+
 use proptest::prelude::*;
 
+use self::stopwatch::Stopwatch;
 use super::SecondSet;
 use crate::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
 use crate::time::Timestamp;
@@ -192,14 +196,14 @@ fn instants_outside_the_calendar_are_not_covered() {
     }
 }
 
-/// The limits are wide, for a busy machine. `--nocapture` prints the measured times.
+/// The limits are wide, for a slow machine. `--nocapture` prints the measured times.
 #[test]
-#[allow(clippy::print_stderr, clippy::disallowed_types, reason = "a measurement needs a clock")]
+#[allow(clippy::print_stderr)]
 fn a_year_of_blocks_is_filled_within_200_milliseconds() {
     let start = second_of("2026-01-01T00:00:00Z");
     for text in ["* * * * * *", "* * * * *", "30 2 * * *", "0 0 29 2 *"] {
         let cron = cron(text, "Europe/Berlin", USUAL).expect(text);
-        let started = std::time::Instant::now();
+        let started = Stopwatch::start();
         let mut total = 0;
         for day in 0..365 {
             let mut block = SecondSet::new(start + day * 86_400, SecondSet::MAX_LEN);
@@ -214,7 +218,7 @@ fn a_year_of_blocks_is_filled_within_200_milliseconds() {
     let always = cron("* * * * *", "Africa/Casablanca", USUAL).expect("parses");
     let rare = cron("* * 1-28,30,31 * SUN,MON,TUE,WED,THU,FRI", "Europe/Berlin", USUAL).expect("parses");
     for cron in [always, rare] {
-        let started = std::time::Instant::now();
+        let started = Stopwatch::start();
         let found = cron.uncovered_from(second(start));
         eprintln!("the end of {cron:?}: {:?} {found:?}", started.elapsed());
         assert!(started.elapsed() < std::time::Duration::from_millis(200));

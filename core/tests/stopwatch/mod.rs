@@ -1,0 +1,21 @@
+//! Measures the processor time of this thread. Unlike the wall clock, it stands still while other processes run.
+
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+pub(crate) struct Stopwatch(Duration);
+
+impl Stopwatch {
+    pub(crate) fn start() -> Self {
+        Self(used())
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        used() - self.0
+    }
+}
+
+fn used() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().expect("processor time is not negative")
+}
