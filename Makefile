@@ -6,7 +6,7 @@
 #   make check        format, lints of all languages, links, docs and licences; changes no source file
 #   make fix          fix what `check` can fix by itself
 #   make test         run all tests; reports where the time went
-#   make test-all     run the long versions too: more faults and seeds, and builds with a known bug
+#   make test-all     run the long versions too: more faults and seeds
 #   make sdks         check and test the Python, Go and TypeScript SDKs; skips a language that is not installed
 #   make compat       upgrade a cluster of each release under load, and run its workers and SDK programs; RELEASES=5 selects one
 #   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
@@ -32,10 +32,11 @@ SHELL       := bash
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help demo ui check fix test test-all sdks compat dist test-deploy test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: test-waiting test-computing test-docs test-dashboard
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
-# .ci/setup installs cargo-deny into target/tools. The tests of power cuts need programs from sbin.
+# .ci/setup installs cargo-deny and cargo-nextest into target/tools. The tests of power cuts need programs from sbin.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH):/usr/sbin:/sbin
 
 # Sizes of the long runs. `make test` always uses its own, smaller ones.
@@ -80,10 +81,11 @@ $(UI): $(shell find node/ui -maxdepth 1 -type f; find node/ui/src -type f ! -nam
 		[ "$(MAKECMDGOALS)" != ui ] && [ "$${CI:-}" != true ]; \
 	fi
 
+# Tests can run beside it, and come first.
+check: CARGO := nice $(CARGO)
 check: tools
-	@mkdir -p target; : > $(TIMES)
 	$(call timed,format,$(CARGO) fmt --all --check)
-	$(call timed,scripts and dashboard,.ci/lint)
+	$(call timed,scripts and dashboard,nice .ci/lint)
 	$(call timed,lints,$(CARGO) clippy --workspace --all-targets --locked -- -D warnings)
 	$(call timed,source tree,$(CARGO) test --locked --quiet -p campanile-lints)
 	$(call timed,docs,RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --quiet)
@@ -98,25 +100,33 @@ fix: tools
 
 HAS_BROWSER := [ -f $(UI) ] && command -v chromium >/dev/null
 
-# Maximum number of tests of one binary that run in parallel. Tests with real clusters mostly wait.
-THREADS ?= 4
+# The steps of `test` use the programs that it has listed, so none waits for the lock of Cargo.
+NEXTEST := $(CARGO) nextest run --binaries-metadata target/tests.json --cargo-metadata target/packages.json
 
-# The output also goes to a file. The slowest test binaries are taken from it, because cargo prints the duration of each.
+# WITH="check sdks" runs these targets too, beside the tests.
 test: test-setup ui
 	@mkdir -p target; : > $(TIMES)
-	$(call timed,building the tests,$(CARGO) test --workspace --no-run --locked $(LONG))
-	$(call timed,tests,RUST_TEST_THREADS=$(THREADS) $(CARGO) test --workspace --locked $(LONG) 2>&1 | tee target/test.log)
+	$(call timed,building the tests,$(CARGO) nextest list --workspace --tests --locked --list-type binaries-only \
+		--message-format json > target/tests.json)
+	@$(CARGO) metadata --locked --format-version 1 --no-deps > target/packages.json
+	@.ci/steps test-waiting test-computing "test-dashboard $(filter sdks,$(WITH))" "test-docs $(filter-out sdks,$(WITH))"
+
+test-waiting:
+	$(call timed,tests that wait,$(NEXTEST) --profile waiting)
+
+test-computing:
+	$(call timed,tests that compute,nice $(NEXTEST) --profile computing)
+
+test-docs:
+	$(call timed,examples in comments,nice $(CARGO) test --workspace --doc --locked --quiet)
+
+test-dashboard:
 	$(call timed,dashboard,if $(HAS_BROWSER); \
-		then node --test --test-concurrency=2 --test-reporter=spec node/ui/test/dashboard.test.js node/ui/test/sign-in.test.js; \
+		then node --test --test-concurrency=1 --test-reporter=spec node/ui/test/*.test.js; \
 		else echo "npm or Chromium is not installed: the dashboard is NOT tested"; [ "$${CI:-}" != true ]; fi)
-	@echo; echo "Where the time went:"; cat $(TIMES)
-	@echo "The slowest test binaries:"
-	@awk '/^ *(Running|Doc-tests) /{name=$$2=="unittests" ? $$3 " " $$4 : $$2; if ($$1=="Doc-tests") name="docs of " $$2} \
-		/^test result: .*finished in /{sub(/s$$/, "", $$NF); printf "%8.1f s  %s\n", $$NF, name}' target/test.log \
-		| sort -rn | head -10
 
 test-all:
-	@FAILOVER_SECONDS=90 FAILOVER_KILLS=5 SAME_SEEDS=10 FRESH_SEEDS=20 $(MAKE) test LONG="--features campanile-cluster-tests/long"
+	@FAILOVER_SECONDS=90 FAILOVER_KILLS=5 SAME_SEEDS=10 FRESH_SEEDS=20 $(MAKE) test
 
 # With CI=true, a missing language is an error.
 sdks: target/debug/campanile
@@ -235,7 +245,7 @@ demo-setup:
 	@.ci/setup cc node npm
 
 test-setup:
-	@.ci/setup cc node npm chromium python3 mkfs.ext4 losetup xz
+	@.ci/setup cc node npm chromium python3 mkfs.ext4 losetup xz cargo-nextest
 
 tools:
 	@$(CARGO) fmt --version >/dev/null 2>&1 || rustup component add rustfmt
