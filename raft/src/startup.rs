@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use campanile_core::id::NodeId;
+use futures_util::future::BoxFuture;
 use openraft::Raft;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -86,11 +87,23 @@ impl Consensus {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(options: Options, listener: impl Listener) -> Result<Self, StartError> {
+        Self::start_boxed(options, Box::new(listener)).await
+    }
+
+    /// A future is compiled in each crate that awaits it. This one contains all of openraft, and the box keeps it here.
+    #[inline(never)]
+    fn start_boxed(
+        options: Options,
+        listener: Box<dyn Listener>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::start_or_fail(options, listener))
+    }
+
+    async fn start_or_fail(options: Options, listener: Box<dyn Listener>) -> Result<Self, StartError> {
         let fatal = Fatal::default();
         let mut failed = fatal.watch();
         let pace = Pace::new(options.heartbeat, options.election_max, options.adapts_timeouts);
-        let starting = Self::begin(options, Box::new(listener), fatal.clone(), pace.clone());
-        // Boxed, because openraft's start is a future of 16 KiB, which callers should not have to carry.
+        let starting = Self::begin(options, listener, fatal.clone(), pace.clone());
         let mut starting = Box::pin(runtime::in_node(CurrentNode { fatal, pace }, starting));
         tokio::select! {
             biased;
