@@ -59,6 +59,12 @@ mod namespace_limits;
 
 mod worker_selection;
 
+mod undone_work;
+
+mod trouble_is_reported;
+
+mod no_false_alarm;
+
 mod dropped_keys;
 
 mod effect_once;
@@ -95,6 +101,7 @@ use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::{Span, Timestamp};
 
 use super::history::{CommittedEntry, FinalState, SimMillis};
+use super::node_settings::NodeSettings;
 pub use backups_open::BACKUPS_OPEN;
 pub use restore_continues::{RESTORE_CONTINUES, Restore, check_restore};
 
@@ -157,6 +164,8 @@ pub struct Bounds {
     pub max_catch_up: usize,
     /// Setting of the cluster: about how many times fit into a tick.
     pub instants_per_tick: usize,
+    /// Setting of the cluster: how long due work can wait before its schedule is unhealthy.
+    pub patience: Span,
 }
 
 impl Default for Bounds {
@@ -170,6 +179,7 @@ impl Default for Bounds {
             failover_grace: Span::from_secs(30),
             max_catch_up: 1_000,
             instants_per_tick: 3_000,
+            patience: NodeSettings::default().pace.patience,
         }
     }
 }
@@ -212,6 +222,8 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(freezes_hold::FreezesHold),
         Box::new(namespace_limits::NamespaceLimits::default()),
         Box::new(worker_selection::WorkerSelection),
+        Box::new(trouble_is_reported::TroubleIsReported::new(bounds)),
+        Box::new(no_false_alarm::NoFalseAlarm::new(bounds)),
         Box::new(effect_once::EffectOnce::default()),
         Box::new(idempotency_keys::IdempotencyKeys::default()),
         Box::new(durable_writes::DurableWrites::new(bounds)),

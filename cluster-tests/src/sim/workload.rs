@@ -17,6 +17,7 @@ pub mod names;
 mod operations;
 mod pings;
 mod racer;
+mod sentinels;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -80,6 +81,7 @@ pub fn start(seed: Seed, api_network: &ApiNetwork, time: SimTime, quiet_from: u6
     for number in CLIENTS + WORKERS..CLIENTS + WORKERS + RACERS {
         tasks.spawn(Racer::new(client(number, "racer"), phases.clone(), Arc::clone(&fault_nears)).run());
     }
+    tasks.spawn(sentinels::create(client(CLIENTS + WORKERS + RACERS, "sentinels"), phases.clone()));
     tasks.spawn(take_backups(seed.rng("backups"), api_network.clone(), phases));
     Workload { tasks, over, fault_nears }
 }

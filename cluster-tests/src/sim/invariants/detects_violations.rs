@@ -28,3 +28,5 @@ mod holds;
 mod pings;
 
 mod selection;
+
+mod health;

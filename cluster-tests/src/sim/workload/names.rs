@@ -29,6 +29,12 @@ pub const WINDOWS: [&str; 3] = ["upgrade", "move", "audit"];
 pub const TOKENS: [&str; 3] = ["ci", "shop", "monitor"];
 /// The deployments of the application that declares the set.
 pub const DEPLOYMENTS: [&str; 3] = ["a1", "b2", "c3"];
+/// The namespace of the schedules whose messages are checked, the one of them that always works, and their recipient.
+pub const SENTINELS: &str = "sentinels";
+/// See [`SENTINELS`].
+pub const STEADY: &str = "sentinels/steady";
+/// See [`SENTINELS`].
+pub const SENTINEL_RECIPIENT: &str = "http://sentinels.example/ok";
 /// How each mark begins.
 pub const MARK: &str = "mark-";
 

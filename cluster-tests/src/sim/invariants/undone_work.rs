@@ -1,0 +1,148 @@
+//! Works out from the ledger alone which schedules must be unhealthy, by the rules in `docs/guides/health.md`.
+//!
+//! Where the ledger leaves a doubt, it demands nothing: an edit, a pause or a freeze gives a schedule a new start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use campanile_core::definition::{Definition, Jitter, Overlap, ScheduleName};
+use campanile_core::event::{AfterAttempt, Event, EventRow, SkipReason};
+use campanile_core::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::id::ScheduleUid;
+use campanile_core::maintenance::{Maintenance, MaintenanceKind};
+use campanile_core::time::{Span, Timestamp};
+
+/// What the rows so far say.
+#[derive(Debug, Default)]
+pub(super) struct UndoneWork {
+    pub(super) jobs: BTreeMap<ScheduleUid, Job>,
+    /// Whether the format version has health.
+    pub(super) has_health: bool,
+    /// Each version of each window, until it ends as planned.
+    windows: Vec<Arc<Maintenance>>,
+    /// Queues that have had limits or a pause.
+    managed: BTreeSet<Arc<str>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) name: ScheduleName,
+    definition: Arc<Definition>,
+    has_failed: bool,
+    /// When times were lost since the last success.
+    lost: Vec<Timestamp>,
+    /// The longest successful attempt.
+    longest: Span,
+    /// Unfinished firings, each with the start of its last attempt.
+    unfinished: BTreeMap<FiringId, Option<Timestamp>>,
+    /// Firings that nothing keeps from starting, each with the time of its decision.
+    free: BTreeMap<FiringId, Timestamp>,
+}
+
+impl UndoneWork {
+    pub(super) fn read(&mut self, row: &EventRow) {
+        match &row.event {
+            Event::FormatVersionSet { level, .. } => self.has_health = level.0 >= 6,
+            Event::MaintenancePut { window, .. } => self.windows.push(window.clone()),
+            Event::QueuePut { name, .. } | Event::QueuePaused { name, .. } => {
+                _ = self.managed.insert(name.clone())
+            }
+            Event::Deleted { uid, .. } => _ = self.jobs.remove(uid),
+            Event::Defined { uid, name, definition, .. } => {
+                let (longest, unfinished) =
+                    self.jobs.remove(uid).map(|old| (old.longest, old.unfinished)).unwrap_or_default();
+                let (name, definition, lost, free) =
+                    (name.clone(), definition.clone(), Vec::new(), BTreeMap::new());
+                self.jobs.insert(
+                    *uid,
+                    Job { name, definition, has_failed: false, lost, longest, unfinished, free },
+                );
+            }
+            event => event
+                .uid()
+                .and_then(|uid| self.jobs.get_mut(&uid))
+                .map_or((), |job| job.read(row, self.has_health)),
+        }
+    }
+
+    /// Returns the end of the last window of a kind that has begun for a job, whatever its labels were.
+    pub(super) fn window_end(&self, kind: MaintenanceKind, job: &Job, now: Timestamp) -> Timestamp {
+        let begun = self.windows.iter().filter(|window| window.kind == kind && window.from <= now);
+        let own =
+            begun.filter(|it| it.selector.namespace.as_deref().is_none_or(|own| own == job.name.namespace()));
+        own.map(|window| window.until).max().unwrap_or(Timestamp::EPOCH)
+    }
+
+    /// Returns why a job cannot be healthy now.
+    pub(super) fn trouble(&self, job: &Job, now: Timestamp, patience: Span) -> Option<&'static str> {
+        let thawed = self.window_end(MaintenanceKind::Freeze, job, now);
+        let is_managed = job.definition.target.queue().is_some_and(|queue| self.managed.contains(queue));
+        let is_older = |since: &Timestamp, age: Span| !is_managed && now.since(thawed.max(*since)) > age;
+        let expected = job.definition.policy.expect_duration.0.unwrap_or_default();
+        let for_setbacks = patience.max(expected).max(Span::from_millis(2 * job.longest.as_millis()));
+        if job.has_failed {
+            Some("has failed")
+        } else if job.lost.len() >= 3 && is_older(&job.lost[0], for_setbacks) {
+            Some("has lost three times")
+        } else {
+            job.free.values().any(|since| is_older(since, patience)).then_some("does not start")
+        }
+    }
+}
+
+impl Job {
+    fn read(&mut self, EventRow { at, event }: &EventRow, has_health: bool) {
+        match event {
+            Event::Fired { kind: FiringKind::Notification(_), .. } => {}
+            Event::Fired { firing, kind, .. } => {
+                self.unfinished.insert(*firing, None);
+                let Definition { policy, concurrency_key, target, .. } = &*self.definition;
+                let is_alone = policy.overlap == Overlap::Allow && concurrency_key.is_none();
+                if kind.has_own_time()
+                    && is_alone
+                    && policy.jitter == Jitter::default()
+                    && target.ping().is_none()
+                {
+                    self.free.insert(*firing, *at);
+                }
+            }
+            Event::AttemptStarted { firing, .. } => {
+                self.free.remove(firing);
+                self.unfinished.entry(*firing).and_modify(|started| *started = Some(*at));
+            }
+            Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
+                self.end(*firing, *state, *at)
+            }
+            Event::Cancelled { firing, .. } => self.end(*firing, FiringResult::Cancelled, *at),
+            Event::ReportedLate { correction, .. } if correction.0.is_some() => {
+                (self.has_failed, self.lost) = Default::default()
+            }
+            Event::Paused { .. }
+            | Event::Resumed { .. }
+            | Event::Skipped { reason: SkipReason::Frozen(_), .. } => {
+                (self.has_failed, self.lost, self.free) = Default::default();
+            }
+            Event::Skipped {
+                reason:
+                    SkipReason::Overlap
+                    | SkipReason::Backlog
+                    | SkipReason::NoWorker
+                    | SkipReason::NamespaceLimit(_)
+                    | SkipReason::TooLate,
+                ..
+            } if has_health => self.lost.push(*at),
+            _ => {}
+        }
+    }
+
+    fn end(&mut self, firing: FiringId, result: FiringResult, at: Timestamp) {
+        self.free.remove(&firing);
+        let Some(started) = self.unfinished.remove(&firing) else { return };
+        if result == FiringResult::Succeeded {
+            (self.has_failed, self.lost) = Default::default();
+            self.longest = self.longest.max(at.since(started.unwrap_or(at)));
+        }
+        // The failure of one machine ends with that machine.
+        self.has_failed |= result.is_failure() && !self.definition.target.is_for_every_worker();
+    }
+}
