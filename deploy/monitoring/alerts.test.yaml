@@ -19,13 +19,10 @@ tests:
       - {series: 'campanile_certificate_expiry_timestamp_seconds{instance="node1", certificate="peer"}', values: 60000000x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="0.1"}', values: 0+600x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="+Inf"}', values: 0+600x2000}
-      - {series: 'campanile_firings_ended_total{instance="node1", namespace="shop", state="succeeded"}', values: 0+600x2000}
-      - {series: 'campanile_schedule_consecutive_failures{instance="node1", namespace="shop", schedule="sync"}', values: 0x2000}
-      - {series: 'campanile_skipped_total{instance="node1", reason="paused"}', values: 0+60x2000}
+      - {series: 'campanile_schedule_health{instance="node1", namespace="shop", schedule="sync", state="held"}', values: 1x2000}
       - {series: 'campanile_dead_letters{instance="node1"}', values: 7x2000}
       - {series: 'campanile_queue_oldest_seconds{instance="node1", queue="default"}', values: 2x2000}
       - {series: 'campanile_queue_depth{instance="node1", queue="default"}', values: 10x2000}
-      - {series: 'campanile_schedules_waiting{instance="node1"}', values: 0x2000}
       - {series: 'campanile_workers_away{instance="node1", queue="default"}', values: 0x2000}
       - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="1"}', values: 0+60x2000}
       - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="+Inf"}', values: 0+60x2000}
@@ -50,13 +47,10 @@ tests:
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="0.1"}', values: 0x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="10"}', values: 0+60x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="+Inf"}', values: 0+60x2000}
-      - {series: 'campanile_firings_ended_total{instance="node1", namespace="shop", state="failed"}', values: 0+1x2000}
-      - {series: 'campanile_schedule_consecutive_failures{instance="node1", namespace="shop", schedule="sync"}', values: 5x2000}
-      - {series: 'campanile_skipped_total{instance="node1", reason="backlog"}', values: 0+1x2000}
+      - {series: 'campanile_schedule_health{instance="node2", namespace="shop", schedule="sync", state="unhealthy"}', values: 1x2000}
       - {series: 'campanile_dead_letters{instance="node1"}', values: 0+1x2000}
       - {series: 'campanile_queue_oldest_seconds{instance="node1", queue="default"}', values: 700x2000}
       - {series: 'campanile_queue_depth{instance="node1", queue="default"}', values: 1001x2000}
-      - {series: 'campanile_schedules_waiting{instance="node1"}', values: 1x2000}
       - {series: 'campanile_workers_away{instance="node1", queue="default"}', values: 1x2000}
       - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="300"}', values: 0x2000}
       - {series: 'campanile_firing_start_delay_seconds_bucket{instance="node1", le="900"}', values: 0+1x2000}
@@ -75,9 +69,7 @@ tests:
           - {labels: '{alertname="CampanileDiskGuard"}', value: 1}
           - {labels: '{alertname="CampanileDiskSlow"}', value: 1}
           - {labels: '{alertname="CampanileHostDoesNotAnswer"}', value: 1}
-          - {labels: '{alertname="CampanileJobsFailed"}', value: 1}
           - {labels: '{alertname="CampanileJobsLate"}', value: 1}
-          - {labels: '{alertname="CampanileJobsSkipped"}', value: 1}
           - {labels: '{alertname="CampanileJobsStartLate"}', value: 1}
           - {labels: '{alertname="CampanileLeaderChanges"}', value: 1}
           - {labels: '{alertname="CampanileNoLeader"}', value: 1}
@@ -85,8 +77,7 @@ tests:
           - {labels: '{alertname="CampanileNotificationsFail"}', value: 1}
           - {labels: '{alertname="CampanileQueueLong"}', value: 1}
           - {labels: '{alertname="CampanileQueueWaits"}', value: 1}
-          - {labels: '{alertname="CampanileScheduleWithoutSuccess"}', value: 1}
-          - {labels: '{alertname="CampanileSchedulesWait"}', value: 1}
+          - {labels: '{alertname="CampanileScheduleUnhealthy"}', value: 1}
           - {labels: '{alertname="CampanileWorkerAway"}', value: 1}
 
   - name: a worker that is away causes one alert, although every node reports it, and only while it lasts
@@ -95,8 +86,6 @@ tests:
       - {series: 'campanile_workers_away{instance="node1", queue="gpu"}', values: 1x10 0x10}
       - {series: 'campanile_workers_away{instance="node2", queue="gpu"}', values: 1x10 0x10}
       - {series: 'campanile_workers_away{instance="node1", queue="default"}', values: 0x20}
-      - {series: 'campanile_schedules_waiting{instance="node1"}', values: 2x10 0x10}
-      - {series: 'campanile_schedules_waiting{instance="node2"}', values: 2x10 0x10}
     alert_rule_test:
       - {alertname: CampanileWorkerAway, eval_time: 4m, exp_alerts: []}
       - alertname: CampanileWorkerAway
@@ -109,15 +98,19 @@ tests:
                 `campanile worker ls` names them. Start the worker again. If its machine is gone for good, run
                 `campanile worker forget NAME`.
       - {alertname: CampanileWorkerAway, eval_time: 12m, exp_alerts: []}
-      - alertname: CampanileSchedulesWait
-        eval_time: 6m
-        exp_alerts:
-          - exp_labels: {severity: ticket}
-            exp_annotations:
-              summary: "Schedules with a firing that waits for a worker: 2."
-              description: >-
-                The dashboard lists them first, each with the reason. Start a worker for the queue, or give it a higher concurrency.
-      - {alertname: CampanileSchedulesWait, eval_time: 12m, exp_alerts: []}
+
+  - name: an unhealthy schedule has one alert for all its reasons, and none from a node that is cut off
+    interval: 1m
+    input_series:
+      - {series: 'campanile_schedule_health{instance="node1", schedule="a", state="unhealthy", reason="stuck"}', values: 1x4 stale}
+      - {series: 'campanile_schedule_health{instance="node1", schedule="a", state="unhealthy", reason="failed"}', values: _x5 1x4 stale}
+      - {series: 'campanile_schedule_health{instance="node2", schedule="a", state="unhealthy", reason="undecided"}', values: 1x20}
+      - {series: 'campanile_has_quorum{instance="node2"}', values: 0x20}
+    promql_expr_test:
+      - expr: count by (alertstate) (ALERTS{alertname="CampanileScheduleUnhealthy"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertstate="firing"}', value: 1}]
+      - {expr: 'ALERTS{alertname="CampanileScheduleUnhealthy"}', eval_time: 11m, exp_samples: []}
 
   - name: timers near their limit cause one alert for all nodes
     interval: 1m

@@ -12,40 +12,18 @@ groups:
           summary: "The leader decides firings {{ $value | humanizeDuration }} late."
           description: >-
             Check the CPU load and the disk of the leader, which `campanile cluster status` names.
-            `campanile outage ls` lists times without a leader.
+            `campanile outage ls` lists times in which no job could start.
 
-      - alert: CampanileJobsFailed
-        # Every node counts the runs of the whole cluster, so take the maximum and not the sum.
+      - alert: CampanileScheduleUnhealthy
+        # Without the reason, which can change while the problem lasts. A node without a majority has old data.
         expr: >-
-          max by (namespace) (sum by (namespace, instance)
-          (increase(campanile_firings_ended_total{state=~"failed|timed_out|unknown"}[15m]))) > 0
+          max by (namespace, schedule)
+          (campanile_schedule_health{state="unhealthy"} unless on (instance) campanile_has_quorum == 0) > 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Failed runs in namespace {{ $labels.namespace }} in the last 15 minutes: {{ $value | printf \"%.0f\" }}."
-          description: >-
-            `campanile dead-letter ls` lists the runs with their errors, and `campanile dead-letter rerun` runs them again.
-
-      - alert: CampanileScheduleWithoutSuccess
-        expr: >-
-          max by (namespace, schedule) (campanile_schedule_consecutive_failures) > 0
-          unless time() - max by (namespace, schedule) (campanile_schedule_last_success_timestamp_seconds) < 86400
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.schedule }} fails, and has not succeeded for a day."
-          description: >-
-            `campanile logs {{ $labels.namespace }}/{{ $labels.schedule }}` shows the output of the last run.
-            Pause the schedule if it is no longer needed.
-
-      - alert: CampanileJobsSkipped
-        expr: sum by (reason) (increase(campanile_skipped_total{reason=~"too_late|limit|backlog"}[15m])) > 0
-        for: 1m
-        labels: {severity: ticket}
-        annotations:
-          summary: "Skipped runs in the last 15 minutes: {{ $value | printf \"%.0f\" }}. The reason is {{ $labels.reason }}."
-          description: >-
-            `campanile ledger tail --type skipped` names the schedules. The reference of schedules explains each reason.
+          summary: "{{ $labels.namespace }}/{{ $labels.schedule }} does not do its work."
+          description: "`campanile status` has the reason and the next step."
 
       - alert: CampanileDeadLettersGrow
         expr: max(delta(campanile_dead_letters[1h])) > 20
@@ -65,15 +43,6 @@ groups:
           summary: "No worker has taken the next run of queue {{ $labels.queue }} for {{ $value | humanizeDuration }}."
           description: >-
             Start a worker for this queue, or more of them. `campanile queue ls` shows if the queue is paused or at its limit.
-
-      - alert: CampanileSchedulesWait
-        expr: max(campanile_schedules_waiting) > 0
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: "Schedules with a firing that waits for a worker: {{ $value }}."
-          description: >-
-            The dashboard lists them first, each with the reason. Start a worker for the queue, or give it a higher concurrency.
 
       - alert: CampanileWorkerAway
         expr: max by (queue) (campanile_workers_away) > 0
