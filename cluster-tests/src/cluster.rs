@@ -75,6 +75,8 @@ pub struct Options {
     pub movable_clocks: bool,
     /// Maximum size of a ledger segment in bytes. The default of the product is more than a test writes.
     pub segment_bytes: Option<u32>,
+    /// Whether problems are reported after seconds, not after minutes.
+    pub reports_early: bool,
     /// Maximum number of open files of each node; default: the limit of this process.
     pub open_files: Option<u32>,
 }
@@ -93,6 +95,7 @@ impl Options {
             extra: toml::Table::new(),
             movable_clocks: false,
             segment_bytes: None,
+            reports_early: false,
             open_files: None,
         }
     }
@@ -254,6 +257,9 @@ impl Cluster {
         command.args(["serve", "--config"]).arg(&place.configuration);
         if let Some(bytes) = self.options.segment_bytes {
             command.env("CAMPANILE_TEST_SEGMENT_BYTES", bytes.to_string());
+        }
+        if self.options.reports_early {
+            command.env("CAMPANILE_TEST_NOTIFY_SPEEDUP", "100");
         }
         if self.options.movable_clocks {
             command.env("CAMPANILE_TEST_CLOCK_FILE", &place.clock);

@@ -26,6 +26,7 @@ mod node_replacement;
 mod paused_leader;
 mod preferred_leader;
 mod retry_durability;
+mod self_reports;
 mod stalled_worker;
 mod teams;
 mod timers;

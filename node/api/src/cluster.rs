@@ -58,6 +58,34 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Problems that an operator should look at. Empty if there are none.
     pub warnings: Vec<String>,
+    /// What is wrong with the cluster itself, the gravest first. The recipients of the cluster get those that last.
+    #[serde(default)]
+    pub problems: Vec<ClusterProblem>,
+}
+
+/// Something that is wrong with the cluster itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterProblem {
+    /// `jobs_stopped`, `node_lost`, `node_unfit`, `disk_low`, `backup` (the node cannot write one), `certificate` or
+    /// `api_certificate`.
+    pub kind: String,
+    /// The id of the node that has it. `null` for `jobs_stopped`.
+    pub node: Option<u64>,
+    /// The reason and the remedy, for people.
+    pub detail: String,
+}
+
+impl ClusterProblem {
+    /// The kind for a cluster in which no job can start.
+    pub const JOBS_STOPPED: &str = "jobs_stopped";
+    /// The kind for a node that is not up.
+    pub const NODE_LOST: &str = "node_lost";
+
+    /// Returns a problem of one node.
+    #[must_use]
+    pub fn of_node(kind: &str, node: u64, detail: String) -> Self {
+        Self { kind: kind.into(), node: Some(node), detail }
+    }
 }
 
 /// The end of a ledger, and where it starts.

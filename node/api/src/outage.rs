@@ -1,4 +1,4 @@
-//! Outages as JSON: times without a leader, and their effect on schedules.
+//! Outages as JSON: times in which no job could start, and their effect on schedules.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::time::Rfc3339;
 
-/// A time of more than a second without a leader.
+/// A time of more than a second without a leader. So is one in which the leader could start no job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Outage {
     /// The id of the outage: the position of its row in the ledger, `index.n`.

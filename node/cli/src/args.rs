@@ -81,6 +81,8 @@ pub(super) struct Given {
     pub(super) endpoints: bool,
     /// True if the flag has named the context, and not the variable.
     pub(super) context_flag: bool,
+    /// True if the flag has set the time limit.
+    pub(super) timeout: bool,
 }
 
 impl FromArgMatches for Given {
@@ -88,6 +90,7 @@ impl FromArgMatches for Given {
         Ok(Self {
             endpoints: matches.value_source("endpoints") != Some(ValueSource::DefaultValue),
             context_flag: matches.value_source("context") == Some(ValueSource::CommandLine),
+            timeout: matches.value_source("timeout") == Some(ValueSource::CommandLine),
         })
     }
 

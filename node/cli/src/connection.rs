@@ -8,6 +8,7 @@ use std::time::Duration;
 use campanile_core::definition::ScheduleName;
 use campanile_core::text::NotText;
 use campanile_core::time::Span;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::args::{Connect, Format};
@@ -77,6 +78,13 @@ pub(super) fn name_of(schedule: &Value) -> String {
 /// Returns true if a node refused the request with this code.
 pub(super) fn has_code(error: &Error, code: Code) -> bool {
     matches!(error, Error::Problem(problem) if problem.code == code.as_str())
+}
+
+/// Reads a response as a type of the API.
+pub(super) fn typed<T: DeserializeOwned>(body: Value) -> Result<T, CliError> {
+    serde_json::from_value(body).map_err(|error| {
+        CliError::failed(format!("cannot read the response: {error}"), "use the same release as the nodes")
+    })
 }
 
 /// Requests and prints a list, page by page.

@@ -5,7 +5,7 @@ mod args;
 use campanile_core::definition::{DeliverTo, ScheduleName};
 
 use super::Io;
-use super::args::Format;
+use super::args::{Connect, Format};
 use super::connection::{payload, print_one, print_warnings};
 use super::error::{CliError, ExitStatus};
 use super::ordered;
@@ -23,6 +23,7 @@ use campanile_api::time::DurationText;
 use campanile_api::webhook::Webhook;
 use campanile_client::draft::NewSchedule;
 use campanile_client::{ApiRequest, Client, Error, Precondition};
+use campanile_core::time::Span;
 use serde_json::json;
 
 pub(super) use args::CreateArgs;
@@ -106,6 +107,19 @@ fn draft(args: &CreateArgs, io: &mut Io<'_>) -> Result<NewSchedule, CliError> {
         ..ScheduleDefinition::default()
     };
     Ok(NewSchedule { name: args.name.clone(), definition })
+}
+
+/// Returns the time limit of the request. Refuses `--timeout` where a reader would take it for the limit of the job.
+pub(super) fn request_timeout(args: &CreateArgs, connect: &Connect) -> Result<Span, CliError> {
+    let limit = connect.timeout;
+    if connect.given.timeout && args.target.attempt_timeout.is_none() {
+        let Target { queue, ping, .. } = target(&args.target);
+        let flag = if queue.is_some() || ping.is_some() { "--deadline" } else { "--attempt-timeout" };
+        let hint =
+            format!("limit the job with {flag} {limit}, or this request with --request-timeout {limit}");
+        return Err(CliError::usage("--timeout does not limit the job", hint));
+    }
+    Ok(args.request_timeout.unwrap_or(limit))
 }
 
 fn target(args: &TargetArgs) -> Target {

@@ -29,6 +29,8 @@ pub enum ExitStatus {
     TimedOut = 7,
     /// With `--wait`: the firing failed.
     FiringFailed = 8,
+    /// Jobs run, but a schedule or a node needs attention.
+    NeedsAttention = 9,
 }
 
 impl From<ExitStatus> for ExitCode {

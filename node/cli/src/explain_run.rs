@@ -78,7 +78,7 @@ fn table(io: &mut Io<'_>, explanation: &Value) -> Result<(), CliError> {
     let rows = [
         ("Schedule", field(explanation, "/schedule")),
         ("At", field(explanation, "/at")),
-        ("Local", field(explanation, "/local")),
+        ("In its zone {text}", field(explanation, "/local")),
         ("Verdict", field(explanation, "/verdict")),
         ("Revision", field(explanation, "/definition/revision")),
         ("Watermark before", field(explanation, "/watermark")),

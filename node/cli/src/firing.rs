@@ -88,7 +88,7 @@ pub(super) static FIRINGS: TableSpec = TableSpec {
         Column { title: "LATE", format: lateness },
         Column { title: "ATTEMPTS", format: |firing| attempts(firing).len().to_string() },
         Column { title: "FIRING", format: |firing| field(firing, "/id") },
-        Column { title: "REASON", format: |firing| field(firing, "/reason") },
+        Column { title: "REASON", format: reason },
     ],
     name: |firing| field(firing, "/id"),
 };
@@ -343,6 +343,16 @@ pub(super) fn attempt_result(attempt: &Value) -> String {
 
 fn attempts(firing: &Value) -> &[Value] {
     firing.get("attempts").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+}
+
+/// Returns why a firing has not succeeded. The response of a webhook can have only a status.
+fn reason(firing: &Value) -> String {
+    match attempts(firing).last().and_then(|last| last["status"].as_u64()) {
+        Some(status) if firing["reason"].is_null() && firing["state"] != "succeeded" => {
+            format!("HTTP status {status}")
+        }
+        _ => field(firing, "/reason"),
+    }
 }
 
 /// Returns the state. For a row of skipped times it includes their number.

@@ -55,6 +55,7 @@ mod restore;
 mod revisions;
 mod schedule;
 mod secret;
+mod status;
 mod table;
 mod time_args;
 mod timer;
@@ -88,7 +89,7 @@ use campanile_server::config::{ConfigCheckArgs, ServeArgs};
     about = "A highly available cron: a majority of the nodes stores every run before it starts"
 )]
 #[command(after_help = "Exit codes: 0 success, 1 failed, 2 usage, 3 not found, 4 conflict, 5 not allowed, \
-    6 no node or no majority reachable, 7 timed out, 8 a run failed (with --wait).")]
+    6 no node or no majority reachable, 7 timed out, 8 a run failed (with --wait), 9 something needs attention (status).")]
 struct Cli {
     /// Read and print times in UTC instead of the local time zone. A TIME is 08:07, -1h, +30m, now, tomorrow,
     /// 2026-12-24, '2026-12-24 08:07' or RFC 3339
@@ -126,6 +127,8 @@ enum Command {
         #[command(subcommand)]
         command: context::ContextCommand,
     },
+    /// Show whether jobs run and what needs attention; exit code 6 if none run, 9 if something needs attention
+    Status(status::StatusArgs),
     /// Manage schedules: list, show, create, pause, trigger
     Schedule(RemoteArgs<schedule::ScheduleCommand>),
     /// Manage timers: delayed triggers of a schedule, each with a key
@@ -176,7 +179,7 @@ enum Command {
     Restore(restore::RestoreArgs),
     /// Explain why a schedule ran or did not run, or what a cron pattern or recurrence rule means
     Explain(explain_cron::ExplainArgs),
-    /// Show outages: times without a leader, and the firings that were late or skipped
+    /// Show outages: times in which no job could start, and the firings that were late or skipped
     Outage(RemoteArgs<outage::OutageCommand>),
     /// Convert crontabs and other schedulers' jobs to schedules
     Import(import::ImportArgs),
@@ -276,6 +279,7 @@ fn client_command(command: Command, io: &mut Io<'_>) -> Result<(), CliError> {
         Command::Logout(args) => runtime.block_on(login::logout(args, io)),
         Command::Whoami(args) => runtime.block_on(login::whoami(args, io)),
         Command::Context { command } => runtime.block_on(context::run(command, io)),
+        Command::Status(args) => runtime.block_on(status::run(args, io)),
         Command::Schedule(args) => runtime.block_on(schedule::run(args, io)),
         Command::Timer(args) => runtime.block_on(timer::run(args, io)),
         Command::Agenda(args) => runtime.block_on(agenda::run(args, io)),

@@ -1,4 +1,4 @@
-//! `campanile outage`: times without a leader, and the firings that were late or skipped because of them.
+//! `campanile outage`: times in which no job could start, and the firings that were late or skipped because of them.
 
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Timestamp;
@@ -16,7 +16,7 @@ use campanile_client::{ApiRequest, Client};
 /// Subcommands of `campanile outage`.
 #[derive(Debug, Subcommand)]
 pub(super) enum OutageCommand {
-    /// List times without a leader, newest first
+    /// List times in which no job could start, newest first
     #[command(visible_alias = "list")]
     Ls {
         /// Only outages that ended after this time, such as -1h or yesterday. 08:07 is the last one

@@ -5,6 +5,7 @@ mod remove;
 
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::ScheduleName;
+use campanile_core::health::State;
 use campanile_core::time::Timestamp;
 use clap::ValueEnum;
 use serde_json::{Value, json};
@@ -35,7 +36,10 @@ static SCHEDULES: TableSpec = TableSpec {
 pub(super) use args::ScheduleCommand;
 use args::{ScheduleState, Sort};
 
-pub(super) async fn run(args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
+pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
+    if let ScheduleCommand::Create(create) = &args.command {
+        args.connect.timeout = create::request_timeout(create, &args.connect)?;
+    }
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
@@ -150,6 +154,9 @@ fn overview(schedule: &Value, etag: Option<&str>) -> Vec<(&'static str, String)>
     let rows = [
         ("Name", name_of(schedule)),
         ("State", field(schedule, "/status/state")),
+        ("Health", health(schedule).unwrap_or_default()),
+        ("Since", field(schedule, "/status/health/since")),
+        ("Look at", field(schedule, "/status/health/firing")),
         ("Note", field(schedule, "/status/note")),
         ("Until", field(schedule, "/status/until")),
         ("Freeze", crate::maintenance::describe(&schedule["status"]["freeze"])),
@@ -261,23 +268,26 @@ fn when(schedule: &Value) -> String {
     field(schedule, "/status/text") + &handler.unwrap_or_default()
 }
 
-/// Returns the result of the last firing, counts timers and unfinished firings, and says what is wrong with the workers.
+/// Returns the state of the health with its reason. `None` from a node of an earlier release.
+fn health(schedule: &Value) -> Option<String> {
+    let state = format::text(schedule.pointer("/status/health/state")?);
+    let detail =
+        schedule.pointer("/status/health/detail").map(|detail| format!(": {}", format::text(detail)));
+    Some(state + &detail.unwrap_or_default())
+}
+
+/// Returns the health, or the last result of a healthy schedule. Counts timers and unfinished firings.
 fn result(schedule: &Value) -> String {
-    let workers =
-        |list| Some(format::joined(&schedule["status"], list, "")).filter(|names| !names.is_empty());
-    let failing = workers("failing_workers").map(|names| format!("failed on {names}"));
-    let ended = failing.or_else(|| schedule.pointer("/status/last/state").map(format::text));
-    let away = || workers("away_workers").map(|names| format!("{names} away"));
-    let trouble = schedule.pointer("/status/waiting_reason").map(format::text).or_else(away);
+    let trouble = health(schedule).filter(|health| health != State::Healthy.as_str());
+    let ended = trouble.or_else(|| schedule.pointer("/status/last/state").map(format::text));
     let count = |count: u64, word: &str| (count > 0).then(|| format!("{count} {word}"));
     let running = schedule.pointer("/status/running").and_then(Value::as_u64).unwrap_or_default();
     let timers = schedule.pointer("/status/timers").and_then(Value::as_u64).unwrap_or_default();
     let timers = count(timers, if timers == 1 { "timer" } else { "timers" });
-    let parts: Vec<String> =
-        [ended, count(running, "running"), count(waiting(schedule), "waiting"), timers, trouble]
-            .into_iter()
-            .flatten()
-            .collect();
+    let parts: Vec<String> = [ended, count(running, "running"), count(waiting(schedule), "waiting"), timers]
+        .into_iter()
+        .flatten()
+        .collect();
     if parts.is_empty() { format::NOTHING.to_owned() } else { parts.join(", ") }
 }
 

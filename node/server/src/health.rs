@@ -4,6 +4,7 @@ use campanile_core::firing::Firing;
 use campanile_core::health::{Judge, Reason, Trouble};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::notice::MAX_NAMED_WORKERS;
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::time::{Span, Timestamp};
 
@@ -25,6 +26,8 @@ pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, t
         ScheduleState::Active | ScheduleState::Finished => "",
     };
     let span = |span: Option<Span>| span.unwrap_or_default();
+    let failing = machine.roster().failures_of(schedule.uid).take(MAX_NAMED_WORKERS);
+    let failing: Vec<&str> = failing.map(|(name, _)| &**name).collect();
     match trouble.reason {
         Reason::Paused => with_note("paused", note),
         Reason::Frozen => {
@@ -38,6 +41,7 @@ pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, t
             pending::limit_reached(machine, definition, now).unwrap_or_default() + &skipped
         }
         Reason::Ended => "it has no further scheduled times".into(),
+        Reason::Failed if !failing.is_empty() => format!("failed on {}", failing.join(", ")),
         Reason::Failed if schedule.consecutive_failures == 1 => "a run has failed".into(),
         Reason::Failed => format!("{} runs in a row have failed", schedule.consecutive_failures),
         Reason::PausedByRule => format!("it was paused, and stays so until it is resumed: {note}"),

@@ -9,6 +9,7 @@
 //! exist. The log rejects proposals of a task that outlives its term.
 
 mod backfills;
+mod cluster_problems;
 mod format_upgrade;
 pub mod handle;
 mod ledger_maintenance;
@@ -37,6 +38,8 @@ use crate::metrics::Metrics;
 use crate::notify::{Notifier, Pace};
 use crate::secret_cipher::SecretCipher;
 pub use backfills::BackfillTask;
+use cluster_problems::ClusterProblemTask;
+pub use cluster_problems::ProblemFinder;
 use format_upgrade::FormatUpgrader;
 use handle::LeaderHandle;
 pub use ledger_maintenance::{LedgerMaintenance, Retention};
@@ -68,6 +71,8 @@ pub struct LeaderContext {
     pub notifier: Option<Arc<Notifier>>,
     /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay undecided.
     pub workers: Option<WorkerFinder>,
+    /// Finds the problems of the cluster itself. With `None`, none is reported.
+    pub problems: Option<ProblemFinder>,
     /// Pauses the ticker and the backfills while the disk has too little space.
     pub disk: DiskGuard,
     /// The keys for secrets. `None` if there are none.
@@ -148,6 +153,11 @@ impl LeaderTasks {
             let metrics = Arc::clone(&duties.metrics);
             let task = NotificationTask::new(leader_handle.clone(), duties.clock, notifier, records, metrics);
             runtime::spawn_on(&tasks, guarded("the notifications", task.run(end.clone())));
+        }
+        if let Some(finder) = &duties.problems {
+            let task =
+                ClusterProblemTask::new(leader_handle.clone(), duties.clock, finder.clone(), pace.patience);
+            runtime::spawn_on(&tasks, guarded("the reports of the cluster", task.run(end.clone())));
         }
         if let Some(cipher) = &duties.secrets {
             let (cipher, fitness) = (cipher.clone(), duties.fitness.clone());

@@ -303,3 +303,21 @@ fn a_closed_output_ends_the_command_without_an_error() {
         exit_of(&["schedule", "ls", "--endpoint", &node.url()], &mut Closed, &mut err, &mut io::empty());
     assert_eq!((exit, err.as_slice(), node.requests().len()), (ExitStatus::Done, b"".as_slice(), 1));
 }
+
+#[test]
+fn create_refuses_a_timeout_that_would_not_limit_the_job() {
+    let node = Node::start(|_| json_response(201, json!({})));
+    let create = |flags: &str| {
+        let line = format!("schedule create j --every 1h --endpoint {} {flags}", node.url());
+        crate::cli_support::cli(&line.split(' ').collect::<Vec<_>>())
+    };
+    for (target, flag) in [("--command true", "--attempt-timeout 2h"), ("--queue q", "--deadline 2h")] {
+        let refused = create(&format!("--timeout 2h {target}"));
+        assert!(refused.err.contains(flag) && node.requests().is_empty(), "{}", refused.err);
+    }
+    create("--command true --timeout 9s --attempt-timeout 2h");
+    create("--command true --request-timeout 9s");
+    let limits: Vec<_> =
+        node.requests().iter().map(|it| it.body["target"]["command"]["timeout"].clone()).collect();
+    assert_eq!(limits, [json!("2h"), json!(null)]);
+}

@@ -128,6 +128,7 @@ impl TestCluster {
             metrics,
             notifier: None,
             workers: None,
+            problems: None,
             disk: DiskGuard::default(),
             secrets: None,
             fitness: Default::default(),

@@ -127,7 +127,7 @@ async fn the_command_line_shows_outages_and_explanations() {
     assert_eq!(explanation.exit, ExitStatus::Done, "{}", explanation.err);
     assert!(explanation.out.contains("It was scheduled: node 2 (term 2)"), "{}", explanation.out);
     assert!(
-        explanation.out.contains("STEP") && explanation.out.contains("there was no leader"),
+        explanation.out.contains("STEP") && explanation.out.contains("there was no working leader"),
         "{}",
         explanation.out
     );

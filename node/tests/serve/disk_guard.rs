@@ -28,12 +28,12 @@ fn a_node_with_too_little_disk_space_is_not_ready_and_refuses_writes_but_not_del
     {
         assert!(node.0.try_wait().unwrap().is_none(), "the node ended");
         assert!(Instant::now() < deadline, "the node does not check its disk: {}", get(api, "/readyz"));
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(50));
     }
     // Workers can still report their results.
     while get(api, "/readyz?for=clients") != "ok\n" {
         assert!(Instant::now() < deadline, "{}", get(api, "/readyz?for=clients"));
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(50));
     }
     let schedule = json!({
         "specs": [{"cron": "0 0 1 1 *"}],

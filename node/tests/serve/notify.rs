@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod configuration;
+mod health;
 mod mail_server;
 mod services;
 mod workers;
@@ -34,6 +35,7 @@ impl Setting {
         let (dir, mail, api) = (TempDir::new().unwrap(), MailServer::start(), free_port());
         let receiver = Receiver::start(|request| match request.path.as_str() {
             "/slack" => json_response(200, json!("ok")),
+            "/gone" => json_response(410, json!("gone")),
             _ => json_response(400, json!("no such table")),
         });
         let config = config(dir.path(), &dir.path().join("data"), api, free_port());

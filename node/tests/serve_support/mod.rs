@@ -113,7 +113,7 @@ impl Running {
         while !is_ready(api) {
             assert!(node.0.try_wait().unwrap().is_none(), "the node ended");
             assert!(Instant::now() < deadline, "the node is not ready in time");
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(50));
         }
         node
     }

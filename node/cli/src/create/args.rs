@@ -25,6 +25,9 @@ pub(crate) struct CreateArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME", value_parser = name)]
     pub(super) name: ScheduleName,
+    /// Time limit for this request; the job has --attempt-timeout [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = span, help_heading = crate::args::GLOBAL)]
+    pub(super) request_timeout: Option<Span>,
     /// Cron pattern with five fields, or six with seconds first; repeat it for several
     #[arg(long, value_name = "PATTERN")]
     pub(super) cron: Vec<String>,

@@ -33,7 +33,7 @@ pub(crate) enum ScheduleCommand {
         /// Only schedules in this state
         #[arg(long, value_enum)]
         state: Option<ScheduleState>,
-        /// Only schedules with this condition. `waiting`: no worker takes its firings, or one of its workers is away
+        /// Only schedules with this condition. `unhealthy`: its work does not get done. `waiting`: no worker takes its firings, or one of its workers is away
         #[arg(long, value_name = "CONDITION", value_parser = CONDITIONS.map(|(name, _)| name), conflicts_with = "as_of")]
         status: Option<String>,
         /// Only schedules whose name contains this text

@@ -1,4 +1,4 @@
-//! `/v1/outages`: times without a leader.
+//! `/v1/outages`: times in which no job could start.
 
 use axum::Extension;
 use axum::extract::{Path, State};
@@ -14,7 +14,7 @@ use campanile_api::page::Page;
 
 /// List outages, newest first.
 ///
-/// An outage is a time of more than a second without a leader. The response shows its effect on schedules.
+/// An outage is a time of more than a second without a leader. So is one in which the leader could start no job. The response shows its effect on schedules.
 #[utoipa::path(
     get, path = "/v1/outages", operation_id = "list_outages", tag = "cluster",
     params(

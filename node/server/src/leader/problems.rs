@@ -23,7 +23,7 @@ use crate::clock::Clock;
 use crate::health::detail;
 
 /// The number of checks within the patience.
-const CHECKS: u64 = 12;
+pub(super) const CHECKS: u64 = 12;
 /// The most problems that one log entry opens. Each has a text.
 const OPENED_AT_ONCE: usize = 200;
 /// The most problems that one log entry closes, and the most that it mutes.

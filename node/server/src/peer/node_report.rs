@@ -8,6 +8,7 @@
 //! See `peer::request` for the frames. A release ignores the fields that it does not know.
 
 use bytes::Bytes;
+use campanile_api::cluster::ClusterProblem;
 use campanile_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,9 @@ pub(crate) struct NodeReport {
     /// Whether it is fit. `None` from the releases with the format versions 4 and 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fitness: Option<FitnessReport>,
+    /// What is wrong with its disk, its snapshots and its certificates.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) problems: Vec<ClusterProblem>,
 }
 
 /// The verdict of a node about itself, and its settings.

@@ -1,4 +1,4 @@
-//! Reads outages, the times without a leader, from the ledger.
+//! Reads outages, the times in which no job could start, from the ledger.
 
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;

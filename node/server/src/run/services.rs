@@ -37,7 +37,7 @@ use crate::egress::EgressPolicy;
 use crate::fitness::{FitnessSource, SharedSettings, Statement};
 use crate::history::HistoryStore;
 use crate::http::{self, App, AppState, BackupServices};
-use crate::leader::{self, LeaderContext, Retention, Shutdown, WorkerFinder};
+use crate::leader::{self, LeaderContext, ProblemFinder, Retention, Shutdown, WorkerFinder};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
@@ -187,6 +187,11 @@ impl NodeServices {
             let service = Arc::clone(&service);
             async move { service.find_workers(&query).await }.boxed()
         });
+        let service = Arc::clone(&app.service);
+        let problems = Some(ProblemFinder(Arc::new(move || {
+            let service = Arc::clone(&service);
+            async move { service.cluster_problems().await }.boxed()
+        })));
         let secrets = Some(setting.secrets).filter(|cipher| cipher.key_id().is_some());
         let fitness = FitnessSource::new({
             let cluster = Arc::clone(&cluster);
@@ -201,6 +206,7 @@ impl NodeServices {
             metrics,
             notifier,
             workers,
+            problems,
             disk,
             secrets,
             fitness,

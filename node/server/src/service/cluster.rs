@@ -1,6 +1,7 @@
 //! Returns the cluster status, and changes leadership and membership.
 
 mod preferred_leader;
+mod problems;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -18,7 +19,9 @@ use super::{Service, cluster_warnings};
 use crate::cluster_handle::{ClusterStatus, MembershipChangeError, detached};
 use crate::fitness::{self, Fitness};
 use crate::peer::node_report::{self, FitnessReport, LeaderReport, NodeReport};
-use campanile_api::cluster::{AcceptClockRequest, Cluster, LedgerHead, TransferLeadershipRequest, UnfitNode};
+use campanile_api::cluster::{
+    AcceptClockRequest, Cluster, ClusterProblem, LedgerHead, TransferLeadershipRequest, UnfitNode,
+};
 use campanile_api::ledger::hex;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
@@ -26,6 +29,15 @@ use campanile_api::time::Rfc3339;
 /// Maximum difference between the time that an operator accepts and the clock. A larger one means that the clock has
 /// jumped again.
 const SEEN_WITHIN: Span = Span::from_secs(10 * 60);
+
+/// What all nodes say about themselves and each other.
+struct Survey {
+    status: ClusterStatus,
+    reports: BTreeMap<u64, NodeReport>,
+    progress: Progress,
+    /// The warnings about fitness and settings.
+    warnings: Vec<String>,
+}
 
 impl Service {
     /// Returns what this node reports about itself to the others.
@@ -54,20 +66,33 @@ impl Service {
                 && unfit.is_none()
                 && obstacle().is_none(),
             fitness: Some(FitnessReport { unfit: unfit.cloned(), settings }),
+            problems: problems::of_this_node(&status, &self.disk, self.now()),
         }
     }
 
-    /// Returns the members, the leader, and the progress of each node. It asks the other nodes, because only the leader
-    /// knows who follows it.
-    pub async fn cluster(&self, machine: &Machine) -> Cluster {
+    /// Asks the other nodes, because only the leader knows who follows it.
+    async fn survey(&self) -> Survey {
         let cluster = self.cluster_handle();
         let (mut status, others) = tokio::join!(cluster.probed_status(), node_report::collect(&**cluster));
         let others = others.into_iter().filter_map(|(node, report)| Some((node.0, report?)));
         let reports: BTreeMap<u64, NodeReport> =
             others.chain([(status.node.0, self.node_report())]).collect();
-        let (progress, now) = (add_reports(&mut status, &reports), self.now());
-        let fitness = cluster.fitness();
-        let mut warnings = add_fitness(&mut status, &fitness);
+        let progress = add_reports(&mut status, &reports);
+        let warnings = add_fitness(&mut status, &cluster.fitness());
+        Survey { status, reports, progress, warnings }
+    }
+
+    /// Returns what is wrong with the cluster itself.
+    pub(crate) async fn cluster_problems(&self) -> Vec<ClusterProblem> {
+        problems::of_cluster(&self.survey().await)
+    }
+
+    /// Returns the members, the leader, and the progress of each node.
+    pub async fn cluster(&self, machine: &Machine) -> Cluster {
+        let survey = self.survey().await;
+        let problems = problems::of_cluster(&survey);
+        let Survey { status, progress, mut warnings, .. } = survey;
+        let (fitness, now) = (self.cluster_handle().fitness(), self.now());
         let (tolerates_failures, summary) = summary::of(&status.nodes, &progress);
         warnings.extend(cluster_warnings::of(&status, now));
         warnings.extend(self.secret_warnings(machine, &fitness));
@@ -102,6 +127,7 @@ impl Service {
             },
             nodes: status.nodes,
             warnings,
+            problems,
         }
     }
 

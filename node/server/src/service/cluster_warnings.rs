@@ -5,7 +5,7 @@ use campanile_core::time::{Span, Timestamp};
 
 use crate::cluster_handle::ClusterStatus;
 use crate::fitness::Cause;
-use campanile_api::cluster::Node;
+use campanile_api::cluster::{ClusterProblem, Node};
 use campanile_api::time::Rfc3339;
 
 const DAY: Span = Span::from_secs(24 * 60 * 60);
@@ -16,17 +16,18 @@ const EXPIRES_SOON: Span = Span::from_secs(30 * 24 * 60 * 60);
 pub(super) fn of(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
     let mut warnings = different_clocks(status);
     warnings.extend(status.nodes.iter().filter_map(wrong_data));
-    warnings.extend(status.unsound_snapshot.as_deref().map(unsound_snapshot));
+    warnings.extend(status.unsound_snapshot.as_deref().map(|why| unsound_snapshot(status, why)));
     warnings.extend(too_far(status));
     warnings.extend(mixed_tz(status));
     warnings.extend(old_tz(status, now));
-    warnings.extend(certificates(status, now));
+    warnings.extend(certificates(status, now).into_iter().map(|problem| problem.detail));
     warnings
 }
 
-fn unsound_snapshot(why: &str) -> String {
+pub(super) fn unsound_snapshot(status: &ClusterStatus, why: &str) -> String {
+    let node = status.node;
     format!(
-        "a new snapshot of this node could not be loaded ({why}): jobs run, but the log grows and backups fail; report this bug"
+        "a new snapshot of node {node} could not be loaded ({why}): jobs run, but the log grows and backups fail; report this bug"
     )
 }
 
@@ -94,7 +95,7 @@ fn old_tz(status: &ClusterStatus, now: Timestamp) -> Option<String> {
 }
 
 /// Warns about certificates that have expired, or expire soon.
-fn certificates(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
+pub(super) fn certificates(status: &ClusterStatus, now: Timestamp) -> Vec<ClusterProblem> {
     let expiry = |at: Timestamp| {
         let days = at.since(now).as_millis() / DAY.as_millis();
         let date = Rfc3339(at).to_string().chars().take("2027-01-04".len()).collect::<String>();
@@ -108,21 +109,23 @@ fn certificates(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
     let of_node = |node: &Node| {
         let when = expiry(node.certificate_expires_at?.0)?;
         let host = node.peer_address.rsplit_once(':').map_or("HOST", |(host, _)| host);
-        Some(format!(
+        let detail = format!(
             "the certificate of node {} {when}: make a new one with `campanile cert node {host} --force`, and copy it to \
              the node; no restart is needed",
             node.id
-        ))
+        );
+        Some(ClusterProblem::of_node("certificate", node.id, detail))
     };
     // The API often has the same certificate as the peer port.
     let own = status.nodes.iter().find(|node| node.id == status.node.0);
     let own = own.and_then(|node| node.certificate_expires_at).map(|at| at.0);
     let api = status.api_certificate_expires_at.filter(|at| own != Some(*at)).and_then(expiry);
     let api = api.map(|when| {
-        format!(
+        let detail = format!(
             "the certificate of the API of node {} {when}: replace its files; no restart is needed",
             status.node
-        )
+        );
+        ClusterProblem::of_node("api_certificate", status.node.0, detail)
     });
     status.nodes.iter().filter_map(of_node).chain(api).collect()
 }

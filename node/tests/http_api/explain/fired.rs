@@ -130,7 +130,7 @@ async fn a_firing_delayed_by_an_outage_names_the_outage() {
         "fired",
         &[
             "It was scheduled: node 2 (term 2) decided it 10s after it was due.",
-            "10s passed until it was decided: there was no leader from 2026-12-01T00:00:50Z to 2026-12-01T00:01:10Z.",
+            "10s passed until it was decided: there was no working leader from 2026-12-01T00:00:50Z to 2026-12-01T00:01:10Z.",
         ],
     )
     .await;

@@ -15,7 +15,7 @@ async fn a_time_skipped_as_too_late_names_the_catch_up_window_and_the_outage() {
         "skipped",
         &[
             "a/b did not run at 2026-12-01T00:07:00Z: it was skipped (too_late).",
-            "It was decided 53m late, because there was no leader from 2026-12-01T00:00:30Z to 2026-12-01T01:00:00Z, \
+            "It was decided 53m late, because there was no working leader from 2026-12-01T00:00:30Z to 2026-12-01T01:00:00Z, \
              and the catch-up window is 1m.",
             "Node 2 (term 2) decided that at 2026-12-01T01:00:00Z, in entry ",
             ", with 58 scheduled times from 2026-12-01T00:01:00Z to 2026-12-01T00:58:00Z.",
@@ -100,7 +100,7 @@ async fn a_time_decided_late_and_skipped_by_overlap_names_both_reasons() {
     change_leader(&api, Span::from_secs(150));
     pass(&api, Span::ZERO);
     let by_then = [
-        "skipped (overlap). It was decided 1m late, because there was no leader from 2026-12-01T00:00:30Z to \
+        "skipped (overlap). It was decided 1m late, because there was no working leader from 2026-12-01T00:00:30Z to \
          2026-12-01T00:03:00Z, and by then its firing for 2026-12-01T00:01:00Z (",
         ") was still running: overlap is skip.",
     ];

@@ -13,7 +13,7 @@ const SPEEDUP: u32 = 100;
 /// Longer than a check of the leader, and than the gap between two messages.
 const SILENCE: Duration = Duration::from_secs(5);
 
-struct Worker(Child, #[expect(dead_code, reason = "removes the spool")] TempDir);
+pub(super) struct Worker(Child, #[expect(dead_code, reason = "removes the spool")] TempDir);
 
 impl Drop for Worker {
     fn drop(&mut self) {
@@ -23,21 +23,26 @@ impl Drop for Worker {
 
 impl Setting {
     fn worker(&self, name: &str) -> Worker {
+        self.worker_with(name, &[])
+    }
+
+    pub(super) fn worker_with(&self, name: &str, flags: &[&str]) -> Worker {
         let (endpoint, spool) = (format!("http://127.0.0.1:{}", self.api), TempDir::new().unwrap());
         let mut worker = campanile();
         worker
             .args(["worker", "--name", name, "--ttl", "3s", "--endpoint", &endpoint, "--spool"])
-            .arg(spool.path());
+            .arg(spool.path())
+            .args(flags);
         Worker(worker.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), spool)
     }
 
-    fn text(&self, arguments: &[&str]) -> String {
+    pub(super) fn text(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
-    fn json_lines(&self, arguments: &[&str]) -> Vec<Value> {
+    pub(super) fn json_lines(&self, arguments: &[&str]) -> Vec<Value> {
         let text = self.text(&[arguments, &["-o", "jsonl"]].concat());
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }

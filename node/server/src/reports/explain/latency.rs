@@ -69,7 +69,7 @@ fn why_decided_late(account: &OccurrenceRecord, firing: &Firing) -> Option<Strin
     }
     if let Some(gap) = account.gap {
         return Some(format!(
-            "there was no leader from {} to {}",
+            "there was no working leader from {} to {}",
             format_time(gap.from),
             format_time(gap.to)
         ));
@@ -85,6 +85,9 @@ fn why_decided_late(account: &OccurrenceRecord, firing: &Firing) -> Option<Strin
 
 fn late_start_reason(account: &OccurrenceRecord, attempt: &Attempt) -> Option<String> {
     let definition = &account.definition.as_ref()?.definition;
+    if definition.target.ping().is_some() {
+        return Some("it waited for a ping of the job".into());
+    }
     if let Some((other, at)) = account.held_by
         && matches!(definition.policy.overlap, Overlap::QueueOne | Overlap::QueueAll | Overlap::Replace)
     {

@@ -122,11 +122,15 @@ fn too_late(case: &ExplainContext<'_>, late: &str) -> String {
     format!("It was decided {late} late{}, and {rule}.", because(case))
 }
 
-/// Returns `, because there was no leader from … to …`, or an empty text if the reason is not known.
+/// Returns `, because there was no working leader from … to …`, or an empty text if the reason is not known.
 fn because(case: &ExplainContext<'_>) -> String {
     match (case.account.gap, case.account.new_leader) {
         (Some(gap), _) => {
-            format!(", because there was no leader from {} to {}", format_time(gap.from), format_time(gap.to))
+            format!(
+                ", because there was no working leader from {} to {}",
+                format_time(gap.from),
+                format_time(gap.to)
+            )
         }
         (None, Some((at, node))) => {
             format!(", because node {node} became leader only at {}", format_time(at))

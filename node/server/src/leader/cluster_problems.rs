@@ -1,0 +1,177 @@
+//! Commits the start and the end of each lasting problem of the cluster itself, and each time in which no job could start.
+//!
+//! The state machine turns them into notices, so a failover neither repeats nor forgets one.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use campanile_api::cluster::ClusterProblem as Found;
+use campanile_core::command::{Operation, UpdateProblems};
+use campanile_core::problem::ClusterProblem;
+use campanile_core::time::{Span, Timestamp};
+use futures_util::future::BoxFuture;
+use tokio::time::sleep;
+
+use super::handle::LeaderHandle;
+use super::problems::CHECKS;
+use super::task::LeaderTask;
+use crate::clock::Clock;
+
+/// A problem has ended when so many checks in a row have not found it. A node that has just started knows little.
+const CHECKS_TO_END: u64 = 3;
+
+/// Asks all nodes what is wrong.
+#[derive(Clone)]
+pub struct ProblemFinder(pub(crate) Arc<dyn Fn() -> BoxFuture<'static, Vec<Found>> + Send + Sync>);
+
+impl fmt::Debug for ProblemFinder {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("ProblemFinder")
+    }
+}
+
+/// Watches the cluster while this node leads.
+#[derive(Debug)]
+pub(super) struct ClusterProblemTask<O> {
+    leader_handle: O,
+    clock: Clock,
+    finder: ProblemFinder,
+    patience: Span,
+    watch: Watch,
+}
+
+impl<O: LeaderHandle> ClusterProblemTask<O> {
+    /// Creates the task for one term as leader.
+    pub(super) fn new(leader_handle: O, clock: Clock, finder: ProblemFinder, patience: Span) -> Self {
+        let watch = Watch::continuing(leader_handle.state().problems().of_cluster());
+        Self { leader_handle, clock, finder, patience, watch }
+    }
+}
+
+impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
+    async fn step(&mut self) {
+        sleep(Duration::from_millis(self.patience.as_millis() / CHECKS)).await;
+        if self.leader_handle.state().format_level().0 < 6 {
+            return;
+        }
+        let found = (self.finder.0)().await;
+        let (state, now) = (self.leader_handle.state(), self.clock.now());
+        // The clock can be the problem.
+        let at =
+            if self.leader_handle.clock_is_trusted(now) { now.max(state.clock()) } else { state.clock() };
+        let mut watch = self.watch.clone();
+        let outage_from = watch.check(&found, at);
+        let cluster = Some(watch.lasting()).filter(|lasting| lasting != state.problems().of_cluster());
+        if cluster.is_some() || outage_from.is_some() {
+            let body = Operation::UpdateProblems(UpdateProblems {
+                cluster,
+                outage_from,
+                ..UpdateProblems::default()
+            });
+            if let Err(why) = self.leader_handle.propose(now, move |_, _| Some(body)).await {
+                return tracing::debug!(%why, "cannot record the problems of the cluster; retrying");
+            }
+        }
+        self.watch = watch;
+    }
+}
+
+/// The problems that the last checks have found, by their keys. It counts checks, and so needs no right clock.
+#[derive(Debug, Clone, Default)]
+struct Watch(BTreeMap<Box<str>, Watched>);
+
+#[derive(Debug, Clone)]
+struct Watched {
+    problem: ClusterProblem,
+    /// The checks that have found it, and those since the last of them.
+    hits: u64,
+    misses: u64,
+}
+
+impl Watch {
+    fn continuing(reported: &[ClusterProblem]) -> Self {
+        let watched =
+            |problem: &ClusterProblem| Watched { problem: problem.clone(), hits: CHECKS, misses: 0 };
+        Self(reported.iter().map(|problem| (problem.key.clone(), watched(problem))).collect())
+    }
+
+    /// Counts one check. Returns since when no job could start, if that has just ended.
+    fn check(&mut self, found: &[Found], now: Timestamp) -> Option<Timestamp> {
+        // A lost node says nothing about its other problems.
+        let lost = found.iter().filter(|problem| problem.kind == Found::NODE_LOST);
+        let unknown: Vec<String> = lost.map(|problem| key("", problem.node)).collect();
+        for (key, watched) in &mut self.0 {
+            watched.misses += u64::from(!unknown.iter().any(|node| key.ends_with(node)));
+        }
+        for Found { kind, node, detail } in found {
+            let problem =
+                ClusterProblem { key: key(kind, *node).into(), since: now, text: detail.as_str().into() };
+            let watched =
+                self.0.entry(problem.key.clone()).or_insert(Watched { problem, hits: 0, misses: 0 });
+            if watched.hits < CHECKS {
+                watched.problem.text = detail.as_str().into();
+            }
+            (watched.hits, watched.misses) = (watched.hits + 1, 0);
+        }
+        self.0.retain(|_, watched| watched.misses < CHECKS_TO_END);
+        // The outage must end when the jobs start again. A single check can fall into a change of the leader.
+        self.0.get(Found::JOBS_STOPPED).filter(|stop| stop.misses > 0)?;
+        self.0.remove(Found::JOBS_STOPPED).filter(|stop| stop.hits > 1).map(|stop| stop.problem.since)
+    }
+
+    /// Returns the problems that have outlasted the patience. A restart of a node takes less.
+    fn lasting(&self) -> Vec<ClusterProblem> {
+        self.0
+            .values()
+            .filter(|watched| watched.hits >= CHECKS)
+            .map(|watched| watched.problem.clone())
+            .collect()
+    }
+}
+
+fn key(kind: &str, node: Option<u64>) -> String {
+    node.map_or_else(|| kind.to_owned(), |node| format!("{kind}/{node}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const AT: Timestamp = Timestamp::from_millis(5_000);
+
+    /// Returns the keys of the lasting problems after some checks that find these kinds on node 2.
+    fn after(watch: &mut Watch, checks: u64, kinds: &[&str]) -> Vec<String> {
+        let found: Vec<Found> = kinds.iter().map(|kind| Found::of_node(kind, 2, String::new())).collect();
+        (0..checks).for_each(|_| assert_eq!(watch.check(&found, AT), None));
+        watch.lasting().into_iter().map(|problem| problem.key.into()).collect()
+    }
+
+    #[test]
+    fn restarts_of_a_node_are_no_problem() {
+        let mut watch = Watch::default();
+        for _ in 0..3 {
+            assert!(after(&mut watch, CHECKS - 1, &["node_lost"]).is_empty());
+            assert!(after(&mut watch, CHECKS_TO_END, &[]).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_problem_outlasts_a_failover_and_the_loss_of_its_node() {
+        let mut watch = Watch::default();
+        assert_eq!(after(&mut watch, CHECKS, &["disk_low"]), ["disk_low/2"]);
+        let mut watch = Watch::continuing(&watch.lasting());
+        assert_eq!(after(&mut watch, 1, &[]), ["disk_low/2"]);
+        assert_eq!(after(&mut watch, CHECKS, &["node_lost"]), ["disk_low/2", "node_lost/2"]);
+        assert!(after(&mut watch, CHECKS_TO_END, &[]).is_empty());
+    }
+
+    #[test]
+    fn a_stop_that_is_too_short_for_a_message_is_still_an_outage() {
+        let stop = [Found { kind: Found::JOBS_STOPPED.into(), node: None, detail: String::new() }];
+        let (mut watch, later) = (Watch::default(), AT + Span::from_secs(5));
+        assert_eq!([watch.check(&stop, AT), watch.check(&stop, later)], [None, None]);
+        assert_eq!([watch.check(&[], later), watch.check(&[], later)], [Some(AT), None]);
+    }
+}
