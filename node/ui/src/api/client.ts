@@ -56,10 +56,20 @@ export interface PageOf<T> {
 }
 
 /** Loads the pages of a list until `isEnough` or the last page, at most `max` pages. */
-export async function getPages<T>(path: string, query: Query, signal: AbortSignal, max: number, isEnough = (_: T[]) => false): Promise<PageOf<T>> {
+export async function getPages<T>(
+  path: string,
+  query: Query,
+  signal: AbortSignal,
+  max: number,
+  isEnough = (_: T[]) => false,
+): Promise<PageOf<T>> {
   const all: PageOf<T> = { items: [] };
   for (let page = 0; page < max; page++) {
-    const { items, next_page_token } = await get<PageOf<T>>(path, { limit: 1_000, ...query, page_token: all.next_page_token }, signal);
+    const { items, next_page_token } = await get<PageOf<T>>(
+      path,
+      { limit: 1_000, ...query, page_token: all.next_page_token },
+      signal,
+    );
     all.items.push(...items);
     all.next_page_token = next_page_token;
     if (!next_page_token || isEnough(all.items)) break;
@@ -96,7 +106,11 @@ let renewal: Promise<void> | undefined;
 let wasSignedIn = false;
 
 /** A request that also returns the response headers, for entity tags. Renews an expired session, and tries again. */
-export async function requestWithHeaders<T>(method: string, path: string, options: Options = {}): Promise<[T, Headers]> {
+export async function requestWithHeaders<T>(
+  method: string,
+  path: string,
+  options: Options = {},
+): Promise<[T, Headers]> {
   const once = () => exchange<T>(method, path, options);
   try {
     const result = await (path.startsWith("/v1/session") ? withCookies(once) : withRenewal(once));
@@ -119,7 +133,12 @@ async function withRenewal<T>(once: () => Promise<T>): Promise<T> {
   const before = renewals;
   const result = await once().catch(async (rejected) => {
     if (!(rejected instanceof ApiError) || rejected.status !== 401) throw rejected;
-    if (renewals === before) await (renewal ??= renew(rejected).finally(() => (renewal = undefined)));
+    if (renewals === before) {
+      renewal ??= renew(rejected).finally(() => {
+        renewal = undefined;
+      });
+      await renewal;
+    }
     return once();
   });
   wasSignedIn = true;
@@ -142,7 +161,8 @@ async function renew(rejected: ApiError): Promise<void> {
 async function exchange<T>(method: string, path: string, options: Options): Promise<[T, Headers]> {
   const { query, body, signal, keepalive } = options;
   const headers: Record<string, string> = { Accept: "application/json", ...options.headers };
-  if (body !== undefined) headers["Content-Type"] ??= method === "PATCH" ? "application/merge-patch+json" : "application/json";
+  if (body !== undefined)
+    headers["Content-Type"] ??= method === "PATCH" ? "application/merge-patch+json" : "application/json";
   let response: Response;
   try {
     response = await fetch(urlOf(path) + queryText(query), {

@@ -2,15 +2,27 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { type Api, get, type PageOf, send } from "../api/client";
-import { qualified } from "../api/names";
 import { subscribe } from "../api/live";
+import { qualified } from "../api/names";
 import { curl } from "../copy-as";
 import { dateTime, duration, moment, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, go, href, scheduleHref } from "../router";
 import { now } from "../state";
 import { Button, Choices, copyText } from "../ui/controls";
-import { awaitsStart, type Firing, firingLabel, firingStatus, holderOf, isActive, isLate, KINDS, resultOf, RunTime, startDelay } from "../ui/firing-table";
+import {
+  awaitsStart,
+  type Firing,
+  firingLabel,
+  firingStatus,
+  holderOf,
+  isActive,
+  isLate,
+  KINDS,
+  RunTime,
+  resultOf,
+  startDelay,
+} from "../ui/firing-table";
 import { attemptStatus, FiringTimeline, outcomeOf } from "../ui/firing-timeline";
 import { Icon } from "../ui/icons";
 import { Ago, Card, Facts, Page, Show } from "../ui/layout";
@@ -39,7 +51,8 @@ async function loadSurroundings(firing: Firing, signal: AbortSignal): Promise<Su
   const { schedule, scheduled_at: at } = firing;
   if (!schedule) return { followUps: [] };
   const maybe = <T,>(request: Promise<T>) => request.catch(() => undefined);
-  const firings = async (query: Record<string, string | number>) => (await maybe(get<PageOf<Firing>>("/v1/firings", { schedule, ...query }, signal)))?.items ?? [];
+  const firings = async (query: Record<string, string | number>) =>
+    (await maybe(get<PageOf<Firing>>("/v1/firings", { schedule, ...query }, signal)))?.items ?? [];
 
   const [explanation, revisions, [previous]] = await Promise.all([
     // The time of a timer is not one of the schedule, and thousands of others can have it too.
@@ -51,12 +64,24 @@ async function loadSurroundings(firing: Firing, signal: AbortSignal): Promise<Su
   const after = explanation?.nearest.after;
   const ended = firing.attempts.at(-1)?.settled_at;
   // Follow-ups start right after the end. Those that trigger no schedule are firings of the same one.
-  const triggered = [...actionsOf(definition?.on_success), ...actionsOf(definition?.on_failure)].map((action) => qualified(action.schedule ?? schedule, schedule.split("/")[0]));
+  const triggered = [...actionsOf(definition?.on_success), ...actionsOf(definition?.on_failure)].map((action) =>
+    qualified(action.schedule ?? schedule, schedule.split("/")[0]),
+  );
   const [later, ...candidates] = await Promise.all([
     firings({ after: at, limit: 100, ...(after && { before: shift(after, 1) }) }),
-    ...(ended ? [...new Set(triggered)].map((schedule) => firings({ schedule, after: shift(ended, -1_000), before: shift(ended, 60_000) })) : []),
+    ...(ended
+      ? [...new Set(triggered)].map((schedule) =>
+          firings({ schedule, after: shift(ended, -1_000), before: shift(ended, 60_000) }),
+        )
+      : []),
   ]);
-  return { explanation, definition, previous, next: later.at(-1), followUps: candidates.flat().filter(({ cause }) => cause === firing.id) };
+  return {
+    explanation,
+    definition,
+    previous,
+    next: later.at(-1),
+    followUps: candidates.flat().filter(({ cause }) => cause === firing.id),
+  };
 }
 
 export function FiringPage({ id }: { id: string }) {
@@ -65,12 +90,18 @@ export function FiringPage({ id }: { id: string }) {
   const firing = useLoad(id, (signal) => get<Firing>(`/v1/firings/${id}`, undefined, signal), isWaiting ? 5_000 : 0);
   const { data } = firing;
   useEffect(() => setWaiting(data !== undefined && awaitsStart(data)), [data]);
-  const around = useLoad(`${id} ${data?.state} ${data?.attempts.length}`, (signal) => (data ? loadSurroundings(data, signal) : Promise.resolve(undefined)));
+  const around = useLoad(`${id} ${data?.state} ${data?.attempts.length}`, (signal) =>
+    data ? loadSurroundings(data, signal) : Promise.resolve(undefined),
+  );
   const [isCancelling, setCancelling] = useState(false);
-  useEffect(() => subscribe((rows) => rows.some((row) => "firing" in row && row.firing === id) && void firing.reload()), [id]);
+  useEffect(
+    () => subscribe((rows) => rows.some((row) => "firing" in row && row.firing === id) && void firing.reload()),
+    [id],
+  );
 
   const rerun = async () => {
-    const { schedule, scheduled_at, skipped } = data!;
+    if (!data) return;
+    const { schedule, scheduled_at, skipped } = data;
     const started = skipped
       ? await send<Firing>("POST", `/v1/schedules/${schedule}/trigger`, { body: { scheduled_at } })
       : await send<Firing>("POST", `/v1/firings/${id}/rerun`, { body: {} });
@@ -99,16 +130,27 @@ export function FiringPage({ id }: { id: string }) {
                 Select times to run
               </a>
             )}
-            {data.schedule && data.kind !== "notification" && !isActive(data) && !(data.skipped && data.skipped.count > 1) && (
-              <Button kind="primary" icon="refresh" needs="operate" action={rerun}>
-                {data.skipped ? "Run this time" : "Run again"}
-              </Button>
-            )}
+            {data.schedule &&
+              data.kind !== "notification" &&
+              !isActive(data) &&
+              !(data.skipped && data.skipped.count > 1) && (
+                <Button kind="primary" icon="refresh" needs="operate" action={rerun}>
+                  {data.skipped ? "Run this time" : "Run again"}
+                </Button>
+              )}
             <Menu
               label="More actions"
               items={[
-                { label: "Copy the re-run as curl", icon: "copy", onSelect: () => copyText(curl("POST", `/v1/firings/${id}/rerun`, {})) },
-                { label: "Copy the re-run as CLI", icon: "copy", onSelect: () => copyText(`campanile firing rerun ${id}`) },
+                {
+                  label: "Copy the re-run as curl",
+                  icon: "copy",
+                  onSelect: () => copyText(curl("POST", `/v1/firings/${id}/rerun`, {})),
+                },
+                {
+                  label: "Copy the re-run as CLI",
+                  icon: "copy",
+                  onSelect: () => copyText(`campanile firing rerun ${id}`),
+                },
                 { label: "Copy as JSON", icon: "copy", onSelect: () => copyText(JSON.stringify(data, null, 2)) },
                 { label: "Copy the id", icon: "copy", onSelect: () => copyText(id) },
               ]}
@@ -140,7 +182,12 @@ export function FiringPage({ id }: { id: string }) {
 function Step({ to, icon, label }: { to: Firing | undefined; icon: "back" | "next"; label: string }) {
   if (!to) return <Button kind="quiet" icon={icon} label={label} disabled />;
   return (
-    <a class="button quiet icon-only" href={firingHref(to.id)} aria-label={label} title={`${label}: ${dateTime(to.scheduled_at)}`}>
+    <a
+      class="button quiet icon-only"
+      href={firingHref(to.id)}
+      aria-label={label}
+      title={`${label}: ${dateTime(to.scheduled_at)}`}
+    >
       <Icon name={icon} />
     </a>
   );
@@ -164,19 +211,29 @@ function Summary({ firing }: { firing: Firing }) {
   const last = attempts.at(-1);
   const delay = startDelay(firing);
   const isOverdue = awaitsStart(firing) && isLate(firing);
-  const reason = isOverdue ? waitingText(delay, firing.reason) : ["failed", "missed", "cancelled", "waiting"].includes(status) && resultOf(firing);
+  const reason = isOverdue
+    ? waitingText(delay, firing.reason)
+    : ["failed", "missed", "cancelled", "waiting"].includes(status) && resultOf(firing);
   return (
     <section class={`card firing-summary ${status}`} aria-label="Summary">
       <p>
         <StatusText status={status}>{firingLabel(firing)}</StatusText>
-        {kind !== "scheduled" && <span class="tag">{timer ? `Timer ${timer}` : kind === "rerun" ? `Re-run ${firing.run}` : (KINDS[kind] ?? kind)}</span>}
+        {kind !== "scheduled" && (
+          <span class="tag">
+            {timer ? `Timer ${timer}` : kind === "rerun" ? `Re-run ${firing.run}` : (KINDS[kind] ?? kind)}
+          </span>
+        )}
         {last && (
           <span>
             {firing.state === "running" ? "for" : "after"} <RunTime firing={firing} />
             {attempts.length > 1 && ` and ${attempts.length} attempts`} on <strong>{holderOf(last)}</strong>
           </span>
         )}
-        {isLate(firing) && <span class="late">{last ? "Started late by" : "Not started for"} {duration(delay)}</span>}
+        {isLate(firing) && (
+          <span class="late">
+            {last ? "Started late by" : "Not started for"} {duration(delay)}
+          </span>
+        )}
       </p>
       {reason && <p class="why">{reason}</p>}
     </section>
@@ -200,8 +257,20 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
           <Card>
             <OutputView key={shown.number} firing={firing.id} attempt={shown.number}>
               <h2 class="wide-only">{shown.status ? "Response" : "Output"}</h2>
-              {attempts.length > 1 && <Choices label="Attempt" value={String(shown.number)} choices={attempts.slice(-8).map(({ number }, place) => ({ value: String(number), label: `${place === 0 ? "Attempt " : ""}${number}` }))} onChange={(value) => setChosen(Number(value))} />}
-              {shown !== last && <StatusText status={attemptStatus(shown)}>{`${outcomeOf(shown)} on ${holderOf(shown)}`}</StatusText>}
+              {attempts.length > 1 && (
+                <Choices
+                  label="Attempt"
+                  value={String(shown.number)}
+                  choices={attempts.slice(-8).map(({ number }, place) => ({
+                    value: String(number),
+                    label: `${place === 0 ? "Attempt " : ""}${number}`,
+                  }))}
+                  onChange={(value) => setChosen(Number(value))}
+                />
+              )}
+              {shown !== last && (
+                <StatusText status={attemptStatus(shown)}>{`${outcomeOf(shown)} on ${holderOf(shown)}`}</StatusText>
+              )}
             </OutputView>
           </Card>
         )}
@@ -231,7 +300,11 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
                 ["Backfill", firing.backfill && <a href={href(["backfills"])}>{firing.backfill}</a>],
                 ["Same time", others.length > 0 && <Links firings={others} />],
                 ["Follow-ups", around && around.followUps.length > 0 && <Links firings={around.followUps} />],
-                ["No follow-up", firing.not_followed && `${firing.not_followed.schedule ?? "Notification"}: ${firing.not_followed.reason.replaceAll("_", " ")}`],
+                [
+                  "No follow-up",
+                  firing.not_followed &&
+                    `${firing.not_followed.schedule ?? "Notification"}: ${firing.not_followed.reason.replaceAll("_", " ")}`,
+                ],
                 ["Dead letter", firing.discarded && `discarded by ${firing.discarded.by}`],
               ]}
             />

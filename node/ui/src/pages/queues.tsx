@@ -23,12 +23,22 @@ const isAway = ({ state }: Worker) => state === "away";
 
 export function QueuesPage() {
   const queues = useLoad("queues", (signal) => get<Api["Page_Queue"]>("/v1/queues", { limit: 1000 }, signal), 2_000);
-  const workers = useLoad("workers", (signal) => get<Api["Page_Worker"]>("/v1/workers", { limit: 1000 }, signal), 3_000);
-  const running = useLoad("running", (signal) => get<Api["Page_Firing"]>("/v1/firings", { state: "running", limit: 200 }, signal), 3_000);
+  const workers = useLoad(
+    "workers",
+    (signal) => get<Api["Page_Worker"]>("/v1/workers", { limit: 1000 }, signal),
+    3_000,
+  );
+  const running = useLoad(
+    "running",
+    (signal) => get<Api["Page_Firing"]>("/v1/firings", { state: "running", limit: 200 }, signal),
+    3_000,
+  );
   return (
     <Page title="Workers and queues">
       <Card title="Workers">
-        <Show of={workers}>{({ items }) => <Workers items={items} running={running.data?.items ?? []} reload={workers.reload} />}</Show>
+        <Show of={workers}>
+          {({ items }) => <Workers items={items} running={running.data?.items ?? []} reload={workers.reload} />}
+        </Show>
       </Card>
       <Queues list={queues} workers={workers.data?.items} />
       {!isBound() && <HostsCard />}
@@ -61,9 +71,25 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
   const menu = (queue: Queue) => [
     queue.paused
       ? { label: "Resume", icon: "play" as const, needs: "operate" as const, onSelect: () => resume(queue) }
-      : { label: "Pause …", icon: "pause" as const, needs: "operate" as const, onSelect: () => setAction({ kind: "pause", queue }) },
-    { label: "Edit limits …", icon: "edit" as const, needs: "write" as const, onSelect: () => setAction({ kind: "limits", queue }) },
-    { label: "Reset …", icon: "refresh" as const, needs: "write" as const, disabled: !queue.updated_at, onSelect: () => setAction({ kind: "reset", queue }) },
+      : {
+          label: "Pause …",
+          icon: "pause" as const,
+          needs: "operate" as const,
+          onSelect: () => setAction({ kind: "pause", queue }),
+        },
+    {
+      label: "Edit limits …",
+      icon: "edit" as const,
+      needs: "write" as const,
+      onSelect: () => setAction({ kind: "limits", queue }),
+    },
+    {
+      label: "Reset …",
+      icon: "refresh" as const,
+      needs: "write" as const,
+      disabled: !queue.updated_at,
+      onSelect: () => setAction({ kind: "reset", queue }),
+    },
   ];
   return (
     <Card title="Queues">
@@ -98,11 +124,22 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
               { title: "Namespaces", cell: namespacesText },
               { title: "Waiting", class: "number", cell: ({ depth }) => count(depth) },
               { title: "Oldest", cell: ({ oldest_waiting_since: at }) => <Ago at={at} /> },
-              { title: "Running", class: "number", cell: ({ leased, max_in_flight: most }) => (most ? `${count(leased)} of ${count(most)}` : count(leased)) },
+              {
+                title: "Running",
+                class: "number",
+                cell: ({ leased, max_in_flight: most }) =>
+                  most ? `${count(leased)} of ${count(most)}` : count(leased),
+              },
               { title: "Per concurrency key", cell: ({ max_in_flight_per_key: most }) => `${count(most)} at a time` },
-              { title: "Rate", cell: ({ rate }) => (rate ? `${count(rate.count)} per ${periodText(rate.per)}` : "No limit") },
+              {
+                title: "Rate",
+                cell: ({ rate }) => (rate ? `${count(rate.count)} per ${periodText(rate.per)}` : "No limit"),
+              },
               { title: "Workers", class: "number", cell: (queue) => workersOf(queue) ?? "–" },
-              { title: "", cell: (queue) => owns(queue.name) && <Menu label={`Actions for ${queue.name}`} items={menu(queue)} /> },
+              {
+                title: "",
+                cell: (queue) => owns(queue.name) && <Menu label={`Actions for ${queue.name}`} items={menu(queue)} />,
+              },
             ]}
           >
             <Empty title="No queues">
@@ -114,8 +151,19 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
       {action?.kind === "pause" && <PauseDialog queue={action.queue} onDone={done} onClose={close} />}
       {action?.kind === "limits" && <LimitsDialog queue={action.queue} onDone={done} onClose={close} />}
       {action?.kind === "reset" && (
-        <Confirm title={`Reset ${action.queue.name}?`} confirm="Reset" action={() => send("DELETE", `/v1/queues/${action.queue.name}`).then(() => done(`Queue ${action.queue.name} has the default limits`))} onClose={close}>
-          <p>The queue gets the default limits, all namespaces may use it, and a pause ends. Its waiting firings stay.</p>
+        <Confirm
+          title={`Reset ${action.queue.name}?`}
+          confirm="Reset"
+          action={() =>
+            send("DELETE", `/v1/queues/${action.queue.name}`).then(() =>
+              done(`Queue ${action.queue.name} has the default limits`),
+            )
+          }
+          onClose={close}
+        >
+          <p>
+            The queue gets the default limits, all namespaces may use it, and a pause ends. Its waiting firings stay.
+          </p>
         </Confirm>
       )}
     </Card>
@@ -123,13 +171,23 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
 }
 
 /** A worker with several queues is one row. */
-function Workers({ items, running, reload }: { items: Worker[]; running: Api["Firing"][]; reload: () => Promise<void> }) {
+function Workers({
+  items,
+  running,
+  reload,
+}: {
+  items: Worker[];
+  running: Api["Firing"][];
+  reload: () => Promise<void>;
+}) {
   const [forgotten, setForgotten] = useState<string>();
   const byName = new Map<string, Worker[]>();
   for (const worker of items) byName.set(worker.name, [...(byName.get(worker.name) ?? []), worker]);
-  const firingsOf = (worker: string) => running.filter(({ attempts }) => (attempts.at(-1)?.holder as { worker?: string } | undefined)?.worker === worker);
+  const firingsOf = (worker: string) =>
+    running.filter(({ attempts }) => (attempts.at(-1)?.holder as { worker?: string } | undefined)?.worker === worker);
   const forget = async (name: string) => {
-    for (const { queue } of byName.get(name)?.filter(isAway) ?? []) await send("POST", `/v1/queues/${queue}/workers/${encodeURIComponent(name)}/forget`);
+    for (const { queue } of byName.get(name)?.filter(isAway) ?? [])
+      await send("POST", `/v1/queues/${queue}/workers/${encodeURIComponent(name)}/forget`);
     toast(`Worker ${name} forgotten`);
     await reload();
   };
@@ -145,7 +203,7 @@ function Workers({ items, running, reload }: { items: Worker[]; running: Api["Fi
             cell: ([name, [first]]) => (
               <>
                 <strong>{name}</strong>
-                <small>{first!.client}</small>
+                <small>{first?.client}</small>
               </>
             ),
           },
@@ -166,13 +224,27 @@ function Workers({ items, running, reload }: { items: Worker[]; running: Api["Fi
                       <Ago at={attempts.at(-1)?.started_at} />
                     </a>
                   ))}
-                  {more > 0 ? <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "firing")}</span> : firings.length === 0 && <span class="muted">Nothing</span>}
+                  {more > 0 ? (
+                    <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "firing")}</span>
+                  ) : (
+                    firings.length === 0 && <span class="muted">Nothing</span>
+                  )}
                 </span>
               );
             },
           },
-          { title: "Labels", cell: ([, [first]]) => <Labels of={first!.labels} /> },
-          { title: "Last seen", cell: ([, queues]) => <Ago at={queues.map(({ last_seen_at: at }) => at).sort().at(-1)} /> },
+          { title: "Labels", cell: ([, [first]]) => first && <Labels of={first.labels} /> },
+          {
+            title: "Last seen",
+            cell: ([, queues]) => (
+              <Ago
+                at={queues
+                  .map(({ last_seen_at: at }) => at)
+                  .sort()
+                  .at(-1)}
+              />
+            ),
+          },
           {
             title: "",
             cell: ([name, queues]) =>
@@ -191,8 +263,17 @@ function Workers({ items, running, reload }: { items: Worker[]; running: Api["Fi
         </Empty>
       </Table>
       {forgotten !== undefined && (
-        <Confirm title={`Forget ${forgotten}?`} confirm="Forget" danger action={() => forget(forgotten)} onClose={() => setForgotten(undefined)}>
-          <p>It is no longer reported as away, and schedules that run on every worker no longer expect it. It appears again when it asks for work.</p>
+        <Confirm
+          title={`Forget ${forgotten}?`}
+          confirm="Forget"
+          danger
+          action={() => forget(forgotten)}
+          onClose={() => setForgotten(undefined)}
+        >
+          <p>
+            It is no longer reported as away, and schedules that run on every worker no longer expect it. It appears
+            again when it asks for work.
+          </p>
         </Confirm>
       )}
     </>
@@ -210,7 +291,11 @@ function WorkerState({ queues }: { queues: Worker[] }) {
       </>
     );
   }
-  return queues.every(({ state }) => state === "busy") ? <StatusText status="running">Busy</StatusText> : <StatusText status="ok">Ready</StatusText>;
+  return queues.every(({ state }) => state === "busy") ? (
+    <StatusText status="running">Busy</StatusText>
+  ) : (
+    <StatusText status="ok">Ready</StatusText>
+  );
 }
 
 function Labels({ of }: { of: Record<string, string> }) {
@@ -273,7 +358,9 @@ function Hosts({ node, items }: Api["WebhookHostList"]) {
       ]}
     >
       <Empty title="No webhooks">
-        <p>Node {node} sends no webhooks at the moment, and no host has failed to respond. Each node has its own list.</p>
+        <p>
+          Node {node} sends no webhooks at the moment, and no host has failed to respond. Each node has its own list.
+        </p>
       </Empty>
     </Table>
   );

@@ -16,7 +16,7 @@ import { Menu } from "../ui/overlays";
 import { failureOf, problemOf, Reason } from "../ui/problems";
 import { Recent } from "../ui/recent";
 import { isStopped, useScheduleActions } from "../ui/schedule-actions";
-import { lastLateness, LABELS, StatusText, statusOf } from "../ui/status";
+import { LABELS, lastLateness, StatusText, statusOf } from "../ui/status";
 import { nextRunAt } from "../ui/timers";
 import { Calendar, chosenDay } from "./schedule/calendar";
 import { Job, Rules, ScheduleLink } from "./schedule/definition";
@@ -44,7 +44,12 @@ export function SchedulePage({ name }: { name: string }) {
       actions={
         schedule && (
           <>
-            <Button icon={isPaused ? "play" : "pause"} needs="operate" class="wide-only" onClick={() => actions.pause(schedule)}>
+            <Button
+              icon={isPaused ? "play" : "pause"}
+              needs="operate"
+              class="wide-only"
+              onClick={() => actions.pause(schedule)}
+            >
               {isPaused ? "Resume" : "Pause"}
             </Button>
             <Button icon="edit" needs="write" class="wide-only" onClick={() => actions.edit(schedule)}>
@@ -104,7 +109,9 @@ function Summary({ schedule }: { schedule: Schedule }) {
   const result = last && lastStatus && (
     <>
       <a class="plain" href={firingHref(last.firing)}>
-        <StatusText status={lastStatus}>{`${LABELS[lastStatus]}${failures > 1 ? ` ×${count(failures)}` : ""}`}</StatusText>
+        <StatusText
+          status={lastStatus}
+        >{`${LABELS[lastStatus]}${failures > 1 ? ` ×${count(failures)}` : ""}`}</StatusText>
       </a>{" "}
       <span class="muted">
         <Ago at={last.scheduled_at} />
@@ -113,7 +120,10 @@ function Summary({ schedule }: { schedule: Schedule }) {
   );
   const upcoming = next && (
     <>
-      <Ago at={next} own={own} /> <span class="muted">{moment(next, now.peek(), own)} {zoneLabel(next, own)}</span>
+      <Ago at={next} own={own} />{" "}
+      <span class="muted">
+        {moment(next, now.peek(), own)} {zoneLabel(next, own)}
+      </span>
     </>
   );
   return (
@@ -135,7 +145,8 @@ function Summary({ schedule }: { schedule: Schedule }) {
 }
 
 /** Returns the warnings about clock changes, which belong to the next times, or the other ones. */
-const warningsOf = ({ status }: Schedule, aboutClock: boolean) => (status.warnings ?? []).filter(({ code }) => code.startsWith("dst_") === aboutClock);
+const warningsOf = ({ status }: Schedule, aboutClock: boolean) =>
+  (status.warnings ?? []).filter(({ code }) => code.startsWith("dst_") === aboutClock);
 
 function Warnings({ warnings }: { warnings: Api["Warning"][] }) {
   if (warnings.length === 0) return null;
@@ -159,7 +170,17 @@ function Notices({ schedule }: { schedule: Schedule }) {
   return (
     <>
       {problem && problem !== "errored" && (
-        <Notice icon="warning" status={problem === "failing" ? "failed" : "late"} link={failure ? [firingHref(failure.firing), "Show the output"] : problem === "waiting" ? [href(["workers"]), "Workers"] : undefined}>
+        <Notice
+          icon="warning"
+          status={problem === "failing" ? "failed" : "late"}
+          link={
+            failure
+              ? [firingHref(failure.firing), "Show the output"]
+              : problem === "waiting"
+                ? [href(["workers"]), "Workers"]
+                : undefined
+          }
+        >
           <strong>
             <Reason schedule={schedule} />
           </strong>
@@ -170,10 +191,16 @@ function Notices({ schedule }: { schedule: Schedule }) {
       {silence && <MaintenanceNotice kind="silence" window={silence} />}
       {period && period.missing.length > 0 && (
         <Notice icon="pause">
-          {period.state === "waiting" ? "Waits for" : "Did not run, because there was no success of"} {period.missing.map((name, place) => [place > 0 && ", ", <ScheduleLink name={name} />])} in the period from {moment(period.from, now.peek())} until {moment(period.until, now.peek())} {zoneLabel(period.until)}.
+          {period.state === "waiting" ? "Waits for" : "Did not run, because there was no success of"}{" "}
+          {period.missing.map((name, place) => [place > 0 && ", ", <ScheduleLink name={name} />])} in the period from{" "}
+          {moment(period.from, now.peek())} until {moment(period.until, now.peek())} {zoneLabel(period.until)}.
         </Notice>
       )}
-      {application && <Notice icon="edit">The application {application} declares this schedule. Its next start overwrites an edit.</Notice>}
+      {application && (
+        <Notice icon="edit">
+          The application {application} declares this schedule. Its next start overwrites an edit.
+        </Notice>
+      )}
     </>
   );
 }
@@ -181,14 +208,17 @@ function Notices({ schedule }: { schedule: Schedule }) {
 /** The user, reason and end of the pause, or the reason why the schedule cannot be evaluated. */
 function Stopped({ schedule }: { schedule: Schedule }) {
   const { state, note, until, held } = schedule.status;
-  const explanation = useLoad(`${schedule.uid} ${state} ${note} ${until}`, (signal) => get<Api["Explanation"]>(`/v1/explain/${schedule.namespace}/${schedule.name}`, {}, signal));
+  const explanation = useLoad(`${schedule.uid} ${state} ${note} ${until}`, (signal) =>
+    get<Api["Explanation"]>(`/v1/explain/${schedule.namespace}/${schedule.name}`, {}, signal),
+  );
   const { by, since } = explanation.data?.state ?? {};
   return (
     <div class={`stopped ${state === "errored" ? "failed" : ""}`} role="status">
       <Icon name={state === "errored" ? "warning" : "pause"} />
       <div>
         <strong>
-          {state === "errored" ? "This schedule cannot be evaluated" : `Paused${by ? ` by ${by}` : ""}`} {since && <Ago at={since} />}
+          {state === "errored" ? "This schedule cannot be evaluated" : `Paused${by ? ` by ${by}` : ""}`}{" "}
+          {since && <Ago at={since} />}
         </strong>
         {note && (
           <p>
@@ -196,7 +226,11 @@ function Stopped({ schedule }: { schedule: Schedule }) {
           </p>
         )}
         {held ? <p>{plural(held, "firing is", "firings are")} held until it resumes.</p> : null}
-        <p class="muted">{until ? `It resumes ${relative(Date.parse(until), now.value)}, on ${dateTime(until)} ${zoneLabel(until)}.` : "It stays paused until a user resumes it."}</p>
+        <p class="muted">
+          {until
+            ? `It resumes ${relative(Date.parse(until), now.value)}, on ${dateTime(until)} ${zoneLabel(until)}.`
+            : "It stays paused until a user resumes it."}
+        </p>
       </div>
     </div>
   );
@@ -204,15 +238,23 @@ function Stopped({ schedule }: { schedule: Schedule }) {
 
 function Next({ schedule }: { schedule: Schedule }) {
   const { namespace, name, status, revision } = schedule;
-  const next = useLoad(`${namespace}/${name} ${revision} ${status.next[0]}`, (signal) => get<Api["UpcomingRuns"]>(`/v1/schedules/${namespace}/${name}/next`, { count: 5 }, signal));
+  const next = useLoad(`${namespace}/${name} ${revision} ${status.next[0]}`, (signal) =>
+    get<Api["UpcomingRuns"]>(`/v1/schedules/${namespace}/${name}/next`, { count: 5 }, signal),
+  );
   const last = useLast(next.data);
   return (
     <Card title="Next times">
       <Show of={{ ...next, data: last }}>
         {({ items }) => (
           <div class="body">
-            {status.state === "paused" && items.length > 0 && <p class="muted">They do not run while the schedule is paused.</p>}
-            {items.length > 0 ? <NextTimes runs={items} zone={ownZone(schedule)} /> : <p class="muted">It has no more scheduled times.</p>}
+            {status.state === "paused" && items.length > 0 && (
+              <p class="muted">They do not run while the schedule is paused.</p>
+            )}
+            {items.length > 0 ? (
+              <NextTimes runs={items} zone={ownZone(schedule)} />
+            ) : (
+              <p class="muted">It has no more scheduled times.</p>
+            )}
             <Warnings warnings={warningsOf(schedule, true)} />
           </div>
         )}
@@ -229,7 +271,9 @@ const LOADED = 100;
 function Firings({ schedule }: { schedule: Schedule }) {
   const name = `${schedule.namespace}/${schedule.name}`;
   const chosen = params.value.get("day");
-  const list = useLoad(`${name} ${chosen}`, (signal) => get<PageOf<Firing>>(`/v1/schedules/${name}/firings`, { ...chosenDay(), limit: LOADED }, signal));
+  const list = useLoad(`${name} ${chosen}`, (signal) =>
+    get<PageOf<Firing>>(`/v1/schedules/${name}/firings`, { ...chosenDay(), limit: LOADED }, signal),
+  );
   useLive(schedule.uid, list.reload);
   const [first, setFirst] = useState<string>();
   const root = useRef<HTMLDivElement>(null);
@@ -263,7 +307,11 @@ function Firings({ schedule }: { schedule: Schedule }) {
               <FiringTable firings={items.slice(waiting, waiting + SHOWN)} showSchedule={false} />
             ) : (
               <Empty title="No firings">
-                <p>{chosen ? "The schedule had no firings on this day." : "The firings of this schedule appear here, with their results."}</p>
+                <p>
+                  {chosen
+                    ? "The schedule had no firings on this day."
+                    : "The firings of this schedule appear here, with their results."}
+                </p>
               </Empty>
             )
           }

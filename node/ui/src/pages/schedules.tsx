@@ -43,16 +43,31 @@ const EXPORTED: Record<string, (schedule: Schedule) => string | number | null | 
 };
 
 /** The filters in the address, as JSON, so that other parameters do not load the list again. */
-const filters = computed(() => JSON.stringify(Object.fromEntries(FILTERS.map((name) => [name, params.value.get(name)]))));
+const filters = computed(() =>
+  JSON.stringify(Object.fromEntries(FILTERS.map((name) => [name, params.value.get(name)]))),
+);
 /** False on other pages, while a user must sign in, and if the node does not respond to the first requests. */
-const isOpen = computed(() => parts.value[0] === "schedules" && !parts.value[2] && (user.value === undefined ? problem.value === null : user.value !== null));
+const isOpen = computed(
+  () =>
+    parts.value[0] === "schedules" &&
+    !parts.value[2] &&
+    (user.value === undefined ? problem.value === null : user.value !== null),
+);
 /** The schedules that match the filters. The old rows stay until the first new ones are there. */
 const list = signal<ScheduleList | undefined>(undefined);
 const problems = signal<Problems | undefined>(undefined);
 const version = signal(0);
-const reload = () => void (version.value += 1);
+const reload = () => {
+  version.value += 1;
+};
 
-const queryOf = ({ status, label, namespace, q, finished }: Filters): Query => ({ ...conditionOf(status), label, namespace, q, ...(finished === "only" && { state: "finished" }) });
+const queryOf = ({ status, label, namespace, q, finished }: Filters): Query => ({
+  ...conditionOf(status),
+  label,
+  namespace,
+  q,
+  ...(finished === "only" && { state: "finished" }),
+});
 /** A request cannot leave out one state. */
 const isWanted = ({ finished }: Filters, { status }: Schedule) => finished !== "hide" || status.state !== "finished";
 /** A search and a status select what the user wants to see. The rows then have the reasons of problems. */
@@ -61,16 +76,29 @@ const isSelection = ({ status, q, finished }: Filters) => Boolean(status || q ||
 // Runs when the script starts, so that the first rows do not wait for the user and the rest of the page.
 effect(() => {
   void version.value;
-  if (!isOpen.value) return void (list.value = problems.value = undefined);
+  if (!isOpen.value) {
+    list.value = undefined;
+    problems.value = undefined;
+    return;
+  }
   const chosen = JSON.parse(filters.value) as Filters;
   const { sort, label, namespace } = chosen;
   const query = queryOf(chosen);
   // Lists by next time leave out schedules without one. They follow by name.
-  const next = new ScheduleList(sort === "next" ? [{ ...query, sort }, query] : [query], (schedule) => isWanted(chosen, schedule));
+  const next = new ScheduleList(sort === "next" ? [{ ...query, sort }, query] : [query], (schedule) =>
+    isWanted(chosen, schedule),
+  );
   const abort = new AbortController();
   // Both appear together, so that the rows do not move down under the pointer.
-  void Promise.all([isSelection(chosen) ? undefined : loadProblems({ label, namespace }, abort.signal).catch(() => undefined), next.load(30)]).then(([found]) => {
-    if (!abort.signal.aborted) batch(() => ((problems.value = found), (list.value = next)));
+  void Promise.all([
+    isSelection(chosen) ? undefined : loadProblems({ label, namespace }, abort.signal).catch(() => undefined),
+    next.load(30),
+  ]).then(([found]) => {
+    if (abort.signal.aborted) return;
+    batch(() => {
+      problems.value = found;
+      list.value = next;
+    });
   });
   return () => {
     abort.abort();
@@ -88,24 +116,56 @@ export function SchedulesPage() {
   const schedules = list.value;
   // The first rows do not wait for these requests.
   const isShown = schedules !== undefined;
-  const { data: overview } = useLoad(`${isShown} ${namespace}`, async (signal) => (isShown ? get<Api["Overview"]>("/v1/overview", { namespace, consistency: "stale" }, signal) : undefined), 3_000);
+  const { data: overview } = useLoad(
+    `${isShown} ${namespace}`,
+    async (signal) =>
+      isShown ? get<Api["Overview"]>("/v1/overview", { namespace, consistency: "stale" }, signal) : undefined,
+    3_000,
+  );
   const counts = overview?.schedules;
   useLoad(`${filters.value} ${overview?.at}`, async (signal) => {
     if (!counts) return;
     problems.value = await loadProblems({ label, namespace }, signal, counts);
     schedules?.applyProblems(problems.value.schedules);
   });
-  const { data: sizes } = useLoad(`${isShown} ${counts?.total}`, async (signal) => (counts ? (await get<Api["Page_Namespace"]>("/v1/namespaces", { limit: 1_000 }, signal)).items : undefined));
-  const { data: freezes } = useLoad(String(isShown), async (signal) => (isShown ? (await get<Api["Page_Maintenance"]>("/v1/freezes", { limit: 1_000 }, signal)).items : undefined), 10_000);
+  const { data: sizes } = useLoad(`${isShown} ${counts?.total}`, async (signal) =>
+    counts ? (await get<Api["Page_Namespace"]>("/v1/namespaces", { limit: 1_000 }, signal)).items : undefined,
+  );
+  const { data: freezes } = useLoad(
+    String(isShown),
+    async (signal) =>
+      isShown ? (await get<Api["Page_Maintenance"]>("/v1/freezes", { limit: 1_000 }, signal)).items : undefined,
+    10_000,
+  );
   const labels = useLabels(schedules);
 
-  const total = q || label || finished || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;
+  const total =
+    q || label || finished || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;
   const isFiltered = Boolean(status || label || namespace || q || finished);
   const clear = () => setParams({ status: null, label: null, namespace: null, q: null, finished: null });
-  const statuses = ([["failing", "failed"], ["waiting", "late"], ["missing", "missed"], ["errored", "failed"], ["late", "late"], ["running"], ["paused"]] as const)
+  const statuses = (
+    [
+      ["failing", "failed"],
+      ["waiting", "late"],
+      ["missing", "missed"],
+      ["errored", "failed"],
+      ["late", "late"],
+      ["running"],
+      ["paused"],
+    ] as const
+  )
     .filter(([value]) => value === status || counts?.[value] || value === "failing" || value === "paused")
-    .map(([value, status]) => ({ value, status, label: value === "late" ? "Decided late" : capitalize(value), count: counts && (counts[value] ?? 0) }));
-  const loadAll = async (signal: AbortSignal) => ({ items: (await getPages<Schedule>("/v1/schedules", queryOf(chosen), signal, Infinity)).items.filter((schedule) => isWanted(chosen, schedule)) });
+    .map(([value, status]) => ({
+      value,
+      status,
+      label: value === "late" ? "Decided late" : capitalize(value),
+      count: counts && (counts[value] ?? 0),
+    }));
+  const loadAll = async (signal: AbortSignal) => ({
+    items: (await getPages<Schedule>("/v1/schedules", queryOf(chosen), signal, Infinity)).items.filter((schedule) =>
+      isWanted(chosen, schedule),
+    ),
+  });
   return (
     <Page
       title="Schedules"
@@ -113,7 +173,14 @@ export function SchedulesPage() {
       actions={
         <>
           <Export name="schedules" load={loadAll} columns={EXPORTED} />
-          <Button kind="primary" icon="plus" needs="write" data-shortcut="n" title="New schedule (n)" onClick={() => setCreating(true)}>
+          <Button
+            kind="primary"
+            icon="plus"
+            needs="write"
+            data-shortcut="n"
+            title="New schedule (n)"
+            onClick={() => setCreating(true)}
+          >
             New schedule
           </Button>
         </>
@@ -122,11 +189,21 @@ export function SchedulesPage() {
       {schedules && (
         <div class="toolbar schedule-tools">
           <SearchField />
-          <Choices<string> label="Status" value={status ?? ""} choices={[{ value: "", label: "All", count: counts?.total }, ...statuses]} onChange={(value) => setParams({ status: value || null })} />
+          <Choices<string>
+            label="Status"
+            value={status ?? ""}
+            choices={[{ value: "", label: "All", count: counts?.total }, ...statuses]}
+            onChange={(value) => setParams({ status: value || null })}
+          />
           <Select name="namespace" all="All namespaces" options={sizes?.map(({ name }) => name) ?? []} />
           <Select name="label" all="All labels" options={labels} />
           {Boolean(finished || counts?.finished) && (
-            <select class={finished ? "active" : ""} aria-label="Finished schedules" value={finished ?? ""} onChange={(event) => setParams({ finished: event.currentTarget.value || null })}>
+            <select
+              class={finished ? "active" : ""}
+              aria-label="Finished schedules"
+              value={finished ?? ""}
+              onChange={(event) => setParams({ finished: event.currentTarget.value || null })}
+            >
               <option value="">With finished</option>
               <option value="hide">Without finished</option>
               <option value="only">Only finished</option>
@@ -134,22 +211,50 @@ export function SchedulesPage() {
           )}
           <div class="end">
             {axis && (
-              <select class="active" aria-label="Time range" value={axis} onChange={(event) => setParams({ range: event.currentTarget.value })}>
+              <select
+                class="active"
+                aria-label="Time range"
+                value={axis}
+                onChange={(event) => setParams({ range: event.currentTarget.value })}
+              >
                 {Object.keys(RANGES).map((name) => (
                   <option key={name}>{name}</option>
                 ))}
               </select>
             )}
-            <Choices label="View" value={axis ? "axis" : "list"} choices={choicesOf({ list: "Results", axis: "Time axis" })} onChange={(view) => setParams({ range: view === "axis" ? "6h" : null })} />
+            <Choices
+              label="View"
+              value={axis ? "axis" : "list"}
+              choices={choicesOf({ list: "Results", axis: "Time axis" })}
+              onChange={(view) => setParams({ range: view === "axis" ? "6h" : null })}
+            />
           </div>
         </div>
       )}
-      {freezes?.map((window) => window.state === "active" && (!namespace || (window.namespace ?? namespace) === namespace) && <MaintenanceNotice key={window.name} kind="freeze" window={window} />)}
-      {problems.value && !isSelection(chosen) && Boolean(schedules?.rows.value.length) && <Attention {...problems.value} most={isNarrow.value ? 2 : 5} namespace={namespace} actions={actions} />}
+      {freezes?.map(
+        (window) =>
+          window.state === "active" &&
+          (!namespace || (window.namespace ?? namespace) === namespace) && (
+            <MaintenanceNotice key={window.name} kind="freeze" window={window} />
+          ),
+      )}
+      {problems.value && !isSelection(chosen) && Boolean(schedules?.rows.value.length) && (
+        <Attention {...problems.value} most={isNarrow.value ? 2 : 5} namespace={namespace} actions={actions} />
+      )}
       {schedules?.error.value && schedules.rows.value.length === 0 ? (
         <Failure error={schedules.error.value} retry={async () => reload()} />
       ) : schedules ? (
-        <ScheduleTable list={schedules} total={total} axis={axis} namespace={namespace} isGrouped={sort !== "next"} sizes={isSelection(chosen) || label || finished ? undefined : sizes} hasReasons={isSelection(chosen)} actions={actions} reload={reload}>
+        <ScheduleTable
+          list={schedules}
+          total={total}
+          axis={axis}
+          namespace={namespace}
+          isGrouped={sort !== "next"}
+          sizes={isSelection(chosen) || label || finished ? undefined : sizes}
+          hasReasons={isSelection(chosen)}
+          actions={actions}
+          reload={reload}
+        >
           {isFiltered ? (
             <Empty title="No schedule matches the filters">
               <Button onClick={clear}>Show all schedules</Button>
@@ -183,7 +288,15 @@ export function SchedulesPage() {
 /** Returns the labels of the loaded schedules. */
 function useLabels(list: ScheduleList | undefined): string[] {
   const rows = list?.rows.value;
-  return useMemo(() => [...new Set(rows?.flatMap((row) => Object.entries(row.schedule.peek().labels ?? {}).map((pair) => pair.join("="))))].sort(), [rows]);
+  return useMemo(
+    () =>
+      [
+        ...new Set(
+          rows?.flatMap((row) => Object.entries(row.schedule.peek().labels ?? {}).map((pair) => pair.join("="))),
+        ),
+      ].sort(),
+    [rows],
+  );
 }
 
 function SearchField() {
@@ -202,7 +315,12 @@ function Select({ name, all, options }: { name: string; all: string; options: st
   const value = params.value.get(name) ?? "";
   if (!value && options.length < 2) return null;
   return (
-    <select class={value ? "active" : ""} aria-label={all} value={value} onChange={(event) => setParams({ [name]: event.currentTarget.value || null })}>
+    <select
+      class={value ? "active" : ""}
+      aria-label={all}
+      value={value}
+      onChange={(event) => setParams({ [name]: event.currentTarget.value || null })}
+    >
       <option value="">{all}</option>
       {(options.includes(value) || !value ? options : [value, ...options]).map((option) => (
         <option key={option}>{option}</option>

@@ -33,7 +33,8 @@ export function SettingsPage({ tab = "" }: { tab?: string }) {
 }
 
 function General() {
-  const { principal, scopes, namespaces, expires_at: expires } = user.value!;
+  if (!user.value) return null;
+  const { principal, scopes, namespaces, expires_at: expires } = user.value;
   const signOut = async () => {
     await send("DELETE", "/v1/session");
     user.value = null;
@@ -88,7 +89,10 @@ function General() {
               ["Scopes", scopes.join(", ")],
               ["Namespaces", isBound ? namespaces.join(", ") : "All"],
               ["Expires", expires && <Ago at={expires} />],
-              ["Access", principal === "anonymous" && "This node has no token, so everyone on this machine can do everything."],
+              [
+                "Access",
+                principal === "anonymous" && "This node has no token, so everyone on this machine can do everything.",
+              ],
             ]}
           />
         </div>

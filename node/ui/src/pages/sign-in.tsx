@@ -23,7 +23,12 @@ function takeCallback(): Api["CallbackRequest"] | undefined {
   const page = sessionStorage.getItem(PAGE);
   sessionStorage.removeItem(PAGE);
   if (page?.startsWith("#")) location.replace(page);
-  return { state, code: query.get("code"), error: query.get("error"), error_description: query.get("error_description") };
+  return {
+    state,
+    code: query.get("code"),
+    error: query.get("error"),
+    error_description: query.get("error_description"),
+  };
 }
 
 async function goToProvider() {
@@ -50,8 +55,16 @@ export function SignInPage() {
     document.title = "Sign in · Campanile";
     const back = callback;
     callback = undefined;
-    const findIssuer = () => get<Api["SignInProvider"]>("/v1/session/provider").then(({ issuer }) => setIssuer(issuer ?? null), () => setIssuer(null));
-    if (back) createSession("/v1/session/callback", back).catch((error) => (refused(error), findIssuer()));
+    const findIssuer = () =>
+      get<Api["SignInProvider"]>("/v1/session/provider").then(
+        ({ issuer }) => setIssuer(issuer ?? null),
+        () => setIssuer(null),
+      );
+    if (back)
+      createSession("/v1/session/callback", back).catch((error) => {
+        refused(error);
+        return findIssuer();
+      });
     else void findIssuer();
   }, []);
 
@@ -63,7 +76,11 @@ export function SignInPage() {
   }, [isTemporary]);
 
   if (issuer === undefined) return null;
-  const notice = refusal ?? (isTemporary ? `Your session cannot be renewed now: ${failure.message}` : failure && "Your session has ended. Sign in again.");
+  const notice =
+    refusal ??
+    (isTemporary
+      ? `Your session cannot be renewed now: ${failure.message}`
+      : failure && "Your session has ended. Sign in again.");
   const signIn = () => createSession("/v1/session", { token: token.trim() }).catch((error) => setError(error.message));
   return (
     <main id="main" class="sign-in">
@@ -112,7 +129,8 @@ export function SignInPage() {
           An administrator can create a token for you: <code>campanile token create NAME --scope read</code>
         </p>
         <p class="muted">
-          In a new cluster, use the admin token. It is in the file <code>admin.token</code> that <code>campanile init</code> has written.
+          In a new cluster, use the admin token. It is in the file <code>admin.token</code> that{" "}
+          <code>campanile init</code> has written.
         </p>
       </form>
     </main>

@@ -31,8 +31,12 @@ interface Base {
 /** Unsaved changes of closed dialogs, by the name with which they were opened. */
 const unsaved = new Map<string, { base: Base; draft: Draft }>();
 
-const load = (name: string, signal?: AbortSignal) => requestWithHeaders<Api["Schedule"]>("GET", pathOf(name), { signal });
-const baseOf = ([schedule, headers]: Loaded): Base => ({ draft: { name: nameOf(schedule), ...definitionOf(schedule) }, etag: headers.get("ETag") });
+const load = (name: string, signal?: AbortSignal) =>
+  requestWithHeaders<Api["Schedule"]>("GET", pathOf(name), { signal });
+const baseOf = ([schedule, headers]: Loaded): Base => ({
+  draft: { name: nameOf(schedule), ...definitionOf(schedule) },
+  etag: headers.get("ETag"),
+});
 
 interface ScheduleEditorProps {
   /** The schedule to edit. Without it, the dialog creates one. */
@@ -43,7 +47,10 @@ interface ScheduleEditorProps {
 }
 
 export function ScheduleEditor({ name, template, onClose }: ScheduleEditorProps) {
-  const fresh = () => ({ draft: template ?? ({ name: "", specs: [firstSpec()], target: { command: { run: "" } } } as unknown as Draft), etag: null });
+  const fresh = () => ({
+    draft: template ?? ({ name: "", specs: [firstSpec()], target: { command: { run: "" } } } as unknown as Draft),
+    etag: null,
+  });
   const stored = useLoad<Base>(name ?? "", async (signal) => (name ? baseOf(await load(name, signal)) : fresh()));
   return (
     <Dialog title={name ? `Edit ${name}` : "New schedule"} kind="side" onClose={onClose}>
@@ -69,7 +76,10 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
   const kept = useRef<typeof restored>(undefined);
   const isClosed = useRef(false);
   kept.current = isChanged ? { base, draft: form.value } : undefined;
-  useEffect(() => () => void (kept.current && !isClosed.current ? unsaved.set(key, kept.current) : unsaved.delete(key)), []);
+  useEffect(
+    () => () => void (kept.current && !isClosed.current ? unsaved.set(key, kept.current) : unsaved.delete(key)),
+    [],
+  );
   const close = () => {
     isClosed.current = true;
     onClose();
@@ -79,15 +89,26 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
 
   const { specs, exclude, if_excluded, start_at, end_at } = definition;
   const rules = useDebounced(JSON.stringify({ specs, exclude, if_excluded, start_at, end_at, count: 3 }));
-  const preview = useLoad(rules, (signal) => send<Api["Preview"]>("POST", "/v1/preview", { body: JSON.parse(rules), signal }));
+  const preview = useLoad(rules, (signal) =>
+    send<Api["Preview"]>("POST", "/v1/preview", { body: JSON.parse(rules), signal }),
+  );
   const lastPreview = useLast(preview.data);
 
   const write = async (etag: string | null) => {
     if (!name.trim()) throw invalid("/name", "the name is missing", "write one such as billing/invoice-run");
-    if (isRounded(isNew ? definition.payload : patch.payload)) throw invalid("/payload", "this browser would round a number of the payload", "use a newer one, or the command line");
+    if (isRounded(isNew ? definition.payload : patch.payload))
+      throw invalid(
+        "/payload",
+        "this browser would round a number of the payload",
+        "use a newer one, or the command line",
+      );
     const path = pathOf(qualified(name.trim()));
     if (etag === null) return send<Api["Schedule"]>("PUT", path, { body: definition, headers: ONLY_NEW });
-    return send<Api["Schedule"]>("PATCH", path, { body: patch, query: { payload: "payload" in patch ? "replace" : null }, headers: { "If-Match": etag } });
+    return send<Api["Schedule"]>("PATCH", path, {
+      body: patch,
+      query: { payload: "payload" in patch ? "replace" : null },
+      headers: { "If-Match": etag },
+    });
   };
   const save = (etag = base.etag) =>
     form.submit(async () => {
@@ -113,14 +134,17 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
     setStarts(starts + 1);
   };
 
-  const early = (preview.error?.errors ?? []).filter(({ pointer }) => !form.errors.some((error) => error.pointer === pointer));
+  const early = (preview.error?.errors ?? []).filter(
+    ({ pointer }) => !form.errors.some((error) => error.pointer === pointer),
+  );
   const application = !isNew && base.draft.labels?.application;
   const footer = (
     <>
       {conflict && (
         <div class="notice failed" role="alert">
           <span>
-            Not saved: this schedule was changed meanwhile. It has revision {conflict[0].revision}, by {conflict[0].updated_by}, <Ago at={conflict[0].updated_at} />.
+            Not saved: this schedule was changed meanwhile. It has revision {conflict[0].revision}, by{" "}
+            {conflict[0].updated_by}, <Ago at={conflict[0].updated_at} />.
           </span>
           <Button onClick={() => start(baseOf(conflict))}>Use the stored version</Button>
           <Button action={() => save(conflict[1].get("ETag"))}>Apply my changes to it</Button>
@@ -141,8 +165,14 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
           <Button onClick={() => start(stored)}>Discard them</Button>
         </p>
       )}
-      {application && <p class="notice">The application {application} declares this schedule. Its next start overwrites an edit.</p>}
-      {view === "form" ? <DefinitionFields key={starts} isNew={isNew} preview={preview.error ? undefined : lastPreview} /> : <JsonView key={starts} />}
+      {application && (
+        <p class="notice">The application {application} declares this schedule. Its next start overwrites an edit.</p>
+      )}
+      {view === "form" ? (
+        <DefinitionFields key={starts} isNew={isNew} preview={preview.error ? undefined : lastPreview} />
+      ) : (
+        <JsonView key={starts} />
+      )}
     </Form>
   );
 }
@@ -156,7 +186,8 @@ function JsonView() {
     setText(text);
     try {
       const parsed = parse(text);
-      if (!Array.isArray(parsed?.specs) || !parsed.target) throw new Error('The definition needs "specs" and "target".');
+      if (!Array.isArray(parsed?.specs) || !parsed.target)
+        throw new Error('The definition needs "specs" and "target".');
       set("", { ...parsed, name });
       setProblem("");
     } catch (error) {
@@ -167,9 +198,19 @@ function JsonView() {
     <>
       <div class="json-head">
         <span class="muted">The whole definition. Fields that are left out have their defaults.</span>
-        <CopyButton label="Copy as YAML" text={() => toYaml(definition)}>Copy as YAML</CopyButton>
+        <CopyButton label="Copy as YAML" text={() => toYaml(definition)}>
+          Copy as YAML
+        </CopyButton>
       </div>
-      <textarea class="mono json" aria-label="Definition as JSON" data-unparsed={problem || undefined} spellcheck={false} rows={Math.min(32, text.split("\n").length + 2)} value={text} onInput={(event) => edit(event.currentTarget.value)} />
+      <textarea
+        class="mono json"
+        aria-label="Definition as JSON"
+        data-unparsed={problem || undefined}
+        spellcheck={false}
+        rows={Math.min(32, text.split("\n").length + 2)}
+        value={text}
+        onInput={(event) => edit(event.currentTarget.value)}
+      />
       {problem && (
         <p class="failed" role="alert">
           {problem}

@@ -56,7 +56,9 @@ type Match = [line: number, from: number, to: number];
 function search(texts: string[], wanted: string): Match[] {
   if (!wanted) return [];
   const pattern = new RegExp(wanted.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"), "gi");
-  return texts.flatMap((text, line) => Array.from(text.matchAll(pattern), ({ index, 0: found }): Match => [line, index, index + found.length]));
+  return texts.flatMap((text, line) =>
+    Array.from(text.matchAll(pattern), ({ index, 0: found }): Match => [line, index, index + found.length]),
+  );
 }
 
 /** Returns the spans of a line, with marks. A match can cover several spans. */
@@ -69,7 +71,10 @@ function marked(spans: Span[], matches: Match[], current: Match | undefined): Co
     let done = 0;
     for (const match of matches.filter(([, from, to]) => from < end && to > start)) {
       const from = Math.max(0, match[1] - start);
-      parts.push(text.slice(done, from), <mark class={match === current ? "current" : ""}>{text.slice(from, match[2] - start)}</mark>);
+      parts.push(
+        text.slice(done, from),
+        <mark class={match === current ? "current" : ""}>{text.slice(from, match[2] - start)}</mark>,
+      );
       done = match[2] - start;
     }
     parts.push(text.slice(done));
@@ -78,7 +83,15 @@ function marked(spans: Span[], matches: Match[], current: Match | undefined): Co
 }
 
 /** `children` begin the bar above the output. */
-export function OutputView({ firing, attempt, children }: { firing: string; attempt: number; children: ComponentChildren }) {
+export function OutputView({
+  firing,
+  attempt,
+  children,
+}: {
+  firing: string;
+  attempt: number;
+  children: ComponentChildren;
+}) {
   const path = `/v1/firings/${firing}/output`;
   const output = useOutput(path, attempt);
   const [wanted, setWanted] = useState("");
@@ -113,7 +126,12 @@ export function OutputView({ firing, attempt, children }: { firing: string; atte
   };
 
   if (output === undefined || output instanceof ApiError || lines.length === 0) {
-    const note = output instanceof ApiError ? output.message : output ? (output.note ?? (isFollowed ? "No output yet" : "There was no output")) : "Loading …";
+    const note =
+      output instanceof ApiError
+        ? output.message
+        : output
+          ? (output.note ?? (isFollowed ? "No output yet" : "There was no output"))
+          : "Loading …";
     return (
       <>
         <div class="output-bar">{children}</div>
@@ -122,12 +140,27 @@ export function OutputView({ firing, attempt, children }: { firing: string; atte
     );
   }
   const marks = new Map<number, Match[]>();
-  for (const match of matches.slice(Math.max(0, place - MARKED), place + MARKED)) marks.set(match[0], [...(marks.get(match[0]) ?? []), match]);
+  for (const match of matches.slice(Math.max(0, place - MARKED), place + MARKED))
+    marks.set(match[0], [...(marks.get(match[0]) ?? []), match]);
   return (
     <>
-      <div class="output-bar" onKeyDown={(event) => event.key === "Enter" && event.target instanceof HTMLInputElement && step(event.shiftKey ? -1 : 1)}>
+      {/* biome-ignore lint/a11y/noStaticElementInteractions: the key comes from the search field in it */}
+      <div
+        class="output-bar"
+        onKeyDown={(event) =>
+          event.key === "Enter" && event.target instanceof HTMLInputElement && step(event.shiftKey ? -1 : 1)
+        }
+      >
         {children}
-        <Search value={wanted} placeholder="Search the output" onInput={(value) => (setWanted(value), setSteps(0), setMiddle(undefined))} />
+        <Search
+          value={wanted}
+          placeholder="Search the output"
+          onInput={(value) => {
+            setWanted(value);
+            setSteps(0);
+            setMiddle(undefined);
+          }}
+        />
         {wanted && (
           <>
             <Button kind="quiet" icon="up" label="Previous match" disabled={!current} onClick={() => step(-1)} />
@@ -135,12 +168,30 @@ export function OutputView({ firing, attempt, children }: { firing: string; atte
           </>
         )}
         <span class={wanted || isFollowed ? "muted" : "muted wide-only"} role="status">
-          {wanted ? (current ? `${count(place + 1)} of ${count(matches.length)}` : "No match") : isFollowed ? "Running, new lines appear here" : plural(lines.length, "line")}
+          {wanted
+            ? current
+              ? `${count(place + 1)} of ${count(matches.length)}`
+              : "No match"
+            : isFollowed
+              ? "Running, new lines appear here"
+              : plural(lines.length, "line")}
         </span>
         <div class="end">
-          <Button kind="quiet" icon="wrap" label="Wrap long lines" aria-pressed={wrapping.value === "on"} onClick={() => (wrapping.value = wrapping.value === "on" ? "off" : "on")} />
+          <Button
+            kind="quiet"
+            icon="wrap"
+            label="Wrap long lines"
+            aria-pressed={wrapping.value === "on"}
+            onClick={() => (wrapping.value = wrapping.value === "on" ? "off" : "on")}
+          />
           <CopyButton text={() => texts.join("\n")} label="Copy the output" />
-          <a class="button quiet icon-only" href={urlOf(`${path}?attempt=${attempt}`)} download={`${firing}-${attempt}.txt`} aria-label="Download the output" title="Download the output">
+          <a
+            class="button quiet icon-only"
+            href={urlOf(`${path}?attempt=${attempt}`)}
+            download={`${firing}-${attempt}.txt`}
+            aria-label="Download the output"
+            title="Download the output"
+          >
             <Icon name="download" />
           </a>
         </div>
@@ -150,11 +201,14 @@ export function OutputView({ firing, attempt, children }: { firing: string; atte
         ref={box}
         class={`output ${wrapping.value === "on" ? "wrapped" : ""}`}
         style={{ "--digits": String(lines.length).length }}
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
         tabIndex={0}
         role="log"
         aria-live="off"
         aria-label="Output"
-        onScroll={({ currentTarget: { scrollTop, scrollHeight, clientHeight } }) => (isAtEnd.current = scrollHeight - scrollTop - clientHeight < 8)}
+        onScroll={({ currentTarget: { scrollTop, scrollHeight, clientHeight } }) =>
+          (isAtEnd.current = scrollHeight - scrollTop - clientHeight < 8)
+        }
       >
         {first > 0 && <Button onClick={() => setMiddle(first)}>Show earlier lines ({count(first)})</Button>}
         {lines.slice(first, first + SHOWN).map((spans, offset) => (

@@ -52,17 +52,42 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
 
   const items = (schedule: Schedule): MenuItem[] => [
     { label: "Run now", icon: "play", needs: "operate", onSelect: () => run(schedule) },
-    { label: isStopped(schedule) ? "Resume" : "Pause", icon: isStopped(schedule) ? "play" : "pause", needs: "operate", onSelect: () => pause(schedule) },
+    {
+      label: isStopped(schedule) ? "Resume" : "Pause",
+      icon: isStopped(schedule) ? "play" : "pause",
+      needs: "operate",
+      onSelect: () => pause(schedule),
+    },
     { label: "Edit", icon: "edit", needs: "write", onSelect: () => edit(schedule) },
     { label: "Duplicate", icon: "plus", needs: "write", onSelect: () => show(Duplicate)(schedule) },
-    { label: "Backfill", icon: "refresh", needs: "operate", onSelect: () => show(({ schedule, onClose }) => <BackfillDialog schedule={nameOf(schedule)} onClose={onClose} />)(schedule) },
+    {
+      label: "Backfill",
+      icon: "refresh",
+      needs: "operate",
+      onSelect: () =>
+        show(({ schedule, onClose }) => <BackfillDialog schedule={nameOf(schedule)} onClose={onClose} />)(schedule),
+    },
     { label: "Audit", icon: "search", onSelect: () => go(["audit"], { schedule: nameOf(schedule) }) },
     { label: "Copy as YAML", icon: "copy", onSelect: () => copyText(scheduleYaml(schedule)) },
-    { label: "Copy as curl", icon: "copy", onSelect: () => copyText(curl("PUT", pathOf(schedule), definitionOf(schedule))) },
-    { label: "Copy as CLI", icon: "copy", onSelect: () => copyText(`campanile schedule put -f - <<'END'\n${scheduleYaml(schedule)}\nEND`) },
+    {
+      label: "Copy as curl",
+      icon: "copy",
+      onSelect: () => copyText(curl("PUT", pathOf(schedule), definitionOf(schedule))),
+    },
+    {
+      label: "Copy as CLI",
+      icon: "copy",
+      onSelect: () => copyText(`campanile schedule put -f - <<'END'\n${scheduleYaml(schedule)}\nEND`),
+    },
     { label: "Delete", icon: "trash", danger: true, needs: "write", onSelect: () => show(Delete)(schedule) },
   ];
-  return { items, run, pause, edit, dialogs: Dialog && schedule ? <Dialog schedule={schedule} onClose={close} /> : null };
+  return {
+    items,
+    run,
+    pause,
+    edit,
+    dialogs: Dialog && schedule ? <Dialog schedule={schedule} onClose={close} /> : null,
+  };
 }
 
 /** Returns true if the schedule is paused, or cannot be evaluated. */
@@ -75,8 +100,18 @@ function Run({ schedule, onClose }: ActionProps) {
     toast(`Started ${nameOf(schedule)}`, "info", firingHref(id));
   };
   return (
-    <FormDialog title={`Run ${nameOf(schedule)} now`} initial={{ payload: schedule.payload }} confirm="Run now" action={run} onClose={onClose}>
-      <Payload at="/payload" label="Payload" hint="Only for this firing. If it is empty, the firing has the payload of the schedule." />
+    <FormDialog
+      title={`Run ${nameOf(schedule)} now`}
+      initial={{ payload: schedule.payload }}
+      confirm="Run now"
+      action={run}
+      onClose={onClose}
+    >
+      <Payload
+        at="/payload"
+        label="Payload"
+        hint="Only for this firing. If it is empty, the firing has the payload of the schedule."
+      />
     </FormDialog>
   );
 }
@@ -84,7 +119,12 @@ function Run({ schedule, onClose }: ActionProps) {
 function Duplicate({ schedule, onClose }: ActionProps) {
   // An application deletes the schedules with its label that it does not declare.
   const { application: _, ...labels } = schedule.labels ?? {};
-  return <ScheduleEditor template={{ ...definitionOf(schedule), labels, name: `${nameOf(schedule)}-copy` }} onClose={onClose} />;
+  return (
+    <ScheduleEditor
+      template={{ ...definitionOf(schedule), labels, name: `${nameOf(schedule)}-copy` }}
+      onClose={onClose}
+    />
+  );
 }
 
 const HOUR = 3_600_000;
@@ -108,28 +148,63 @@ export const NO_CHOICE: PauseChoice = { note: "", until: null };
 
 /** The fields of a pause. Also for the pause of several schedules. `waiting` is the number of firings that have not started. */
 export function PauseFields({ waiting, onChange }: { waiting: number; onChange: (choice: PauseChoice) => void }) {
-  const [fields, setFields] = useState(() => ({ note: "", length: "", at: toInput(now.peek() + 24 * HOUR), action: "run" }));
+  const [fields, setFields] = useState(() => ({
+    note: "",
+    length: "",
+    at: toInput(now.peek() + 24 * HOUR),
+    action: "run",
+  }));
   const change = (changed: Partial<typeof fields>) => {
     const { note, length, at, action } = { ...fields, ...changed };
     setFields({ note, length, at, action });
     const end = length === "at" ? fromInput(at) : length ? Date.now() + Number(length) * HOUR : null;
-    onChange({ note, until: end === null ? null : new Date(end).toISOString(), waiting: action === "run" ? undefined : (action as PauseChoice["waiting"]) });
+    onChange({
+      note,
+      until: end === null ? null : new Date(end).toISOString(),
+      waiting: action === "run" ? undefined : (action as PauseChoice["waiting"]),
+    });
   };
   return (
     <>
       <Field label="Reason" hint="Others see it on the page of the schedule.">
-        {(ids) => <input {...ids} value={fields.note} maxLength={1_000} onInput={(event) => change({ note: event.currentTarget.value })} />}
+        {(ids) => (
+          <input
+            {...ids}
+            value={fields.note}
+            maxLength={1_000}
+            onInput={(event) => change({ note: event.currentTarget.value })}
+          />
+        )}
       </Field>
-      <Choices label="End of the pause" value={fields.length} choices={PAUSES} onChange={(length) => change({ length })} />
+      <Choices
+        label="End of the pause"
+        value={fields.length}
+        choices={PAUSES}
+        onChange={(length) => change({ length })}
+      />
       {fields.length === "at" && (
-        <Field label={`Resume at (${zoneLabel()})`}>{(ids) => <input {...ids} type="datetime-local" value={fields.at} onInput={(event) => change({ at: event.currentTarget.value })} />}</Field>
+        <Field label={`Resume at (${zoneLabel()})`}>
+          {(ids) => (
+            <input
+              {...ids}
+              type="datetime-local"
+              value={fields.at}
+              onInput={(event) => change({ at: event.currentTarget.value })}
+            />
+          )}
+        </Field>
       )}
       {(waiting > 0 || fields.action !== "run") && (
         <>
           <p>
             <strong>{plural(waiting, "firing waits", "firings wait")} to start.</strong>
           </p>
-          <Choices label="Firings that wait" value={fields.action} choices={FOR_WAITING} onChange={(action) => change({ action })} />
+          <Choices
+            label="Firings that wait"
+            value={fields.action}
+            choices={FOR_WAITING}
+            onChange={(action) => change({ action })}
+          />
         </>
       )}
     </>
@@ -177,9 +252,18 @@ function Delete({ schedule, onClose }: ActionProps) {
     if (path.peek() === `/schedules/${nameOf(schedule)}`) go(["schedules"]);
   };
   return (
-    <Confirm title={`Delete ${nameOf(schedule)}`} confirm="Delete" danger typed={nameOf(schedule)} action={remove} onClose={onClose}>
+    <Confirm
+      title={`Delete ${nameOf(schedule)}`}
+      confirm="Delete"
+      danger
+      typed={nameOf(schedule)}
+      action={remove}
+      onClose={onClose}
+    >
       <p>Firings that have not started are cancelled. The history stays in the ledger.</p>
-      {schedule.status.timers ? <p class="failed">This also cancels {plural(schedule.status.timers, "timer")}.</p> : null}
+      {schedule.status.timers ? (
+        <p class="failed">This also cancels {plural(schedule.status.timers, "timer")}.</p>
+      ) : null}
     </Confirm>
   );
 }

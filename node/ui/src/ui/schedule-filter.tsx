@@ -45,8 +45,9 @@ export function ScheduleFilter() {
     const found = await namesWith(part).catch((): string[] => []);
     if (found.some((name) => name.startsWith(`${part}/`))) choose(`${part}/`);
     // A deleted schedule is not found, and still has its history.
-    else if (!part || part.endsWith("/") || found.includes(part) || (found.length === 0 && part.includes("/"))) choose(part);
-    else if (found.length === 1) choose(found[0]!);
+    else if (!part || part.endsWith("/") || found.includes(part) || (found.length === 0 && part.includes("/")))
+      choose(part);
+    else if (found.length === 1 && found[0]) choose(found[0]);
     else setOffered(found.slice(0, OFFERED));
   };
   return (
@@ -67,9 +68,12 @@ export function ScheduleFilter() {
           placeholder="All schedules"
           aria-label="Schedule or namespace"
           // Only a choice from the list has no `inputType`, or that of a replacement. A typed name can go on.
-          onInput={({ currentTarget: { value }, inputType }) => (!value || (inputType !== "insertText" && options.includes(value)) ? choose(value) : setText(value))}
+          onInput={({ currentTarget: { value }, inputType }) =>
+            !value || (inputType !== "insertText" && options.includes(value)) ? choose(value) : setText(value)
+          }
           onBlur={() => text !== undefined && !offered && void find(text.trim())}
         />
+        {/* biome-ignore lint/a11y/noAriaHiddenOnFocusable: a kbd element takes no focus */}
         <kbd aria-hidden="true">/</kbd>
         <datalist id={list}>
           {options.map((option) => (
@@ -107,7 +111,8 @@ export function TimeFilter({ initial }: { initial: Span }) {
   const [isOpen, setOpen] = useState(false);
   const text = [after, before].map((at) => (at ? moment(at, now.peek()) : "")).join(" – ");
   const apply = async ({ after = null, before = null }: { after?: string | null; before?: string | null }) => {
-    if (after && before && Date.parse(before) <= Date.parse(after)) throw invalid("/before", "it is not after the start");
+    if (after && before && Date.parse(before) <= Date.parse(after))
+      throw invalid("/before", "it is not after the start");
     setParams({ after, before, range: null });
   };
   return (
@@ -124,14 +129,23 @@ export function TimeFilter({ initial }: { initial: Span }) {
           <Choices
             label="Time range"
             value={(params.value.get("range") ?? initial) as Span}
-            choices={(Object.keys(RANGES) as Span[]).map((value) => ({ value, label: value === "all" ? "All" : value }))}
+            choices={(Object.keys(RANGES) as Span[]).map((value) => ({
+              value,
+              label: value === "all" ? "All" : value,
+            }))}
             onChange={(value) => setParams({ range: value === initial ? null : value })}
           />
           <Button onClick={() => setOpen(true)}>Dates …</Button>
         </>
       )}
       {isOpen && (
-        <FormDialog title="Scheduled times" initial={{ after, before }} confirm="Show" action={apply} onClose={() => setOpen(false)}>
+        <FormDialog
+          title="Scheduled times"
+          initial={{ after, before }}
+          confirm="Show"
+          action={apply}
+          onClose={() => setOpen(false)}
+        >
           <Row>
             <Time at="/after" label="After" />
             <Time at="/before" label="Before" />

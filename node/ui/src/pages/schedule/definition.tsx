@@ -39,13 +39,27 @@ function retries({ retry, retry_on: codes, target }: Schedule): string {
 
 function limits({ target, deadline }: Schedule): string | null {
   const timeout = (target.command ?? target.webhook ?? target.backup)?.timeout;
-  return [timeout && `${spoken(timeout)} for each attempt`, deadline && deadline !== "unlimited" && `${spoken(deadline)} for the whole firing`].filter(Boolean).join(", ") || null;
+  return (
+    [
+      timeout && `${spoken(timeout)} for each attempt`,
+      deadline && deadline !== "unlimited" && `${spoken(deadline)} for the whole firing`,
+    ]
+      .filter(Boolean)
+      .join(", ") || null
+  );
 }
 
 export const ScheduleLink = ({ name }: { name: string }) => <a href={scheduleHref(name)}>{name}</a>;
 
 function followUps(action: Api["Action"] | null | undefined, namespace: string): ComponentChildren {
-  return action && actionsOf(action).map((one) => <div>{one.schedule ? <ScheduleLink name={qualified(one.schedule, namespace)} /> : <code>{targetText(one)}</code>}</div>);
+  return (
+    action &&
+    actionsOf(action).map((one) => (
+      <div>
+        {one.schedule ? <ScheduleLink name={qualified(one.schedule, namespace)} /> : <code>{targetText(one)}</code>}
+      </div>
+    ))
+  );
 }
 
 function messages({ notify }: Schedule): string {
@@ -54,7 +68,12 @@ function messages({ notify }: Schedule): string {
   return recipients.length > 0 ? `To ${recipients.join(", ")} ${occasionsOf(notify)}` : "None";
 }
 
-const excluded = (exclusion: Api["Exclusion"]) => ("calendar" in exclusion ? `calendar ${exclusion.calendar}` : "dates" in exclusion ? exclusion.dates.join(", ") : exclusion.cron);
+const excluded = (exclusion: Api["Exclusion"]) =>
+  "calendar" in exclusion
+    ? `calendar ${exclusion.calendar}`
+    : "dates" in exclusion
+      ? exclusion.dates.join(", ")
+      : exclusion.cron;
 const time = (at: string | null | undefined) => at && `${dateTime(at)} ${zoneLabel(at)}`;
 
 /** A rule for times as a user writes it. */
@@ -65,7 +84,11 @@ function patternOf(spec: Api["Spec"]): string {
 }
 
 function ownerOf({ labels, namespace }: Schedule): string {
-  const named = [labels?.owner, labels?.team && `team ${labels.team}`, labels?.application && `application ${labels.application}`];
+  const named = [
+    labels?.owner,
+    labels?.team && `team ${labels.team}`,
+    labels?.application && `application ${labels.application}`,
+  ];
   return named.filter(Boolean).join(", ") || `namespace ${namespace}`;
 }
 
@@ -78,12 +101,22 @@ export function Job({ schedule }: { schedule: Schedule }) {
       <span>
         <WithTimes text={whenText(schedule)} />
       </span>
-      {(period ? [period] : specs).map((spec) => <code>{patternOf(spec)}</code>)}
-      {after?.map((name) => <ScheduleLink name={qualified(name, namespace)} />)}
+      {(period ? [period] : specs).map((spec) => (
+        <code>{patternOf(spec)}</code>
+      ))}
+      {after?.map((name) => (
+        <ScheduleLink name={qualified(name, namespace)} />
+      ))}
     </div>
   );
   return (
-    <Card title={TARGETS[kind]} class="job" actions={(target.command || target.webhook) && <CopyButton text={target.command?.run ?? target.webhook!.url} />}>
+    <Card
+      title={TARGETS[kind]}
+      class="job"
+      actions={
+        (target.command || target.webhook) && <CopyButton text={target.command?.run ?? target.webhook?.url ?? ""} />
+      }
+    >
       <div class="body">
         {description && <p class="description">{description}</p>}
         <TargetFacts
@@ -91,7 +124,15 @@ export function Job({ schedule }: { schedule: Schedule }) {
           payload={payload}
           first={[
             ["When", when],
-            ["Owner", <>{ownerOf(schedule)} <span class="muted">· changed by {schedule.updated_by} <Ago at={schedule.updated_at} /></span></>],
+            [
+              "Owner",
+              <>
+                {ownerOf(schedule)}{" "}
+                <span class="muted">
+                  · changed by {schedule.updated_by} <Ago at={schedule.updated_at} />
+                </span>
+              </>,
+            ],
             ["Ping URL", target.ping && <PingUrl name={nameOf(schedule)} />],
           ]}
         />
@@ -107,7 +148,12 @@ function PingUrl({ name }: { name: string }) {
     const { url, path } = await send<Api["PingUrl"]>("POST", `${pathOf(name)}/ping_url`);
     setUrl(url ?? urlOf(path));
   };
-  if (!url) return <Button needs="operate" action={show}>Show the ping URL</Button>;
+  if (!url)
+    return (
+      <Button needs="operate" action={show}>
+        Show the ping URL
+      </Button>
+    );
   const command = `curl -fsS -m 10 --retry 3 ${url}/$?`;
   return (
     <>
@@ -129,28 +175,57 @@ export function Rules({ schedule }: { schedule: Schedule }) {
       <div class="body">
         <Facts
           facts={[
-            ["If one is active", `${OVERLAPS[schedule.overlap ?? "allow"]}${schedule.concurrency_key ? `. Shared with all schedules with the key ${schedule.concurrency_key}` : ""}`],
-            ["Missed times", schedule.specs.length > 0 && `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`],
+            [
+              "If one is active",
+              `${OVERLAPS[schedule.overlap ?? "allow"]}${schedule.concurrency_key ? `. Shared with all schedules with the key ${schedule.concurrency_key}` : ""}`,
+            ],
+            [
+              "Missed times",
+              schedule.specs.length > 0 &&
+                `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`,
+            ],
             ["Retries", retries(schedule)],
             ["Time limit", limits(schedule)],
-            ["Delivery", schedule.delivery === "at_most_once" ? "At most once: without an answer, the result is unknown" : "At least once: a receiver can get a firing twice"],
+            [
+              "Delivery",
+              schedule.delivery === "at_most_once"
+                ? "At most once: without an answer, the result is unknown"
+                : "At least once: a receiver can get a firing twice",
+            ],
             ["After success", followUps(schedule.on_success, namespace)],
             ["After failure", followUps(schedule.on_failure, namespace)],
-            ["Pauses", schedule.pause_after_failures ? `After ${plural(schedule.pause_after_failures, "failure")} in a row` : null],
+            [
+              "Pauses",
+              schedule.pause_after_failures
+                ? `After ${plural(schedule.pause_after_failures, "failure")} in a row`
+                : null,
+            ],
             ["Messages", messages(schedule)],
             ["Must succeed", schedule.expect_success_within && `Every ${spoken(schedule.expect_success_within)}`],
             ["Slow after", schedule.expect_duration && spoken(schedule.expect_duration)],
             ["Not at", (schedule.exclude ?? []).map(excluded).join("; ")],
-            ["If excluded", schedule.if_excluded && `Moves to the ${schedule.if_excluded === "next_day" ? "next" : "previous"} allowed day`],
-            ["Random delay", jitter && jitter !== "0s" ? `Up to ${jitter === "auto" ? "a tenth of the interval" : spoken(jitter)}` : null],
+            [
+              "If excluded",
+              schedule.if_excluded &&
+                `Moves to the ${schedule.if_excluded === "next_day" ? "next" : "previous"} allowed day`,
+            ],
+            [
+              "Random delay",
+              jitter && jitter !== "0s"
+                ? `Up to ${jitter === "auto" ? "a tenth of the interval" : spoken(jitter)}`
+                : null,
+            ],
             ["Starts", time(schedule.start_at)],
-            ["Ends", time(schedule.end_at) || (schedule.max_firings ? `After ${count(schedule.max_firings)} firings` : null)],
+            [
+              "Ends",
+              time(schedule.end_at) || (schedule.max_firings ? `After ${count(schedule.max_firings)} firings` : null),
+            ],
             ["When finished", schedule.after_completion === "delete" ? "It is deleted" : null],
             [
               "Labels",
               Object.keys(labels ?? {}).length > 0 && (
                 <span class="labels">
-                  {Object.entries(labels!).map(([key, value]) => (
+                  {Object.entries(labels ?? {}).map(([key, value]) => (
                     <a key={key} class="pill" href={href(["schedules"], { label: `${key}=${value}` })}>
                       {key}={value}
                     </a>

@@ -12,12 +12,25 @@ const DAY = 86_400_000;
 export function Figures({ overview, namespace }: { overview: Api["Overview"] | undefined; namespace: string | null }) {
   // The node searches a day of its ledger for this. It starts after the overview, so that the rows do not wait for it.
   const isReady = overview !== undefined;
-  const { data: stats } = useLoad(`stats ${namespace} ${isReady}`, async (signal) => (isReady ? get<Api["Stats"]>("/v1/stats", { namespace, consistency: "stale" }, signal) : undefined), 30_000);
+  const { data: stats } = useLoad(
+    `stats ${namespace} ${isReady}`,
+    async (signal) =>
+      isReady ? get<Api["Stats"]>("/v1/stats", { namespace, consistency: "stale" }, signal) : undefined,
+    30_000,
+  );
   const paused = overview?.schedules.paused;
-  const { data: pauses } = useLoad(`pauses ${namespace} ${paused}`, async (signal) => (paused ? loadOpenPauses({ namespace, after: new Date(Date.now() - DAY).toISOString() }, signal) : undefined), 30_000);
+  const { data: pauses } = useLoad(
+    `pauses ${namespace} ${paused}`,
+    async (signal) =>
+      paused ? loadOpenPauses({ namespace, after: new Date(Date.now() - DAY).toISOString() }, signal) : undefined,
+    30_000,
+  );
   if (!stats) return null;
   const { skipped, fired } = stats.totals;
-  const missed = Object.entries(skipped).reduce((sum, [reason, number]) => sum + (INTENDED_SKIPS.includes(reason) ? 0 : number), 0);
+  const missed = Object.entries(skipped).reduce(
+    (sum, [reason, number]) => sum + (INTENDED_SKIPS.includes(reason) ? 0 : number),
+    0,
+  );
   const inPauses = (skipped.paused_gap ?? 0) + (skipped.frozen ?? 0) + (pauses?.total ?? 0);
   const isPartial = pauses?.isComplete === false;
   return (
@@ -34,7 +47,11 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
           {isPartial && "+"} in a pause{skipped.frozen ? " or freeze" : ""}
         </a>
       )}
-      {stats.start_delay && <span title={`Median ${duration(stats.start_delay.p50_ms)}, maximum ${duration(stats.start_delay.max_ms)}`}>99 % started within {duration(stats.start_delay.p99_ms)}</span>}
+      {stats.start_delay && (
+        <span title={`Median ${duration(stats.start_delay.p50_ms)}, maximum ${duration(stats.start_delay.max_ms)}`}>
+          99 % started within {duration(stats.start_delay.p99_ms)}
+        </span>
+      )}
     </p>
   );
 }

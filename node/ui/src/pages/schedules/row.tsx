@@ -1,5 +1,8 @@
 /** One schedule in the list: what it runs and when, its last results or its lane, and its actions. */
 
+// biome-ignore-all lint/a11y/useSemanticElements: only the visible rows exist, at positions that a table cannot give them
+// biome-ignore-all lint/a11y/useFocusableInteractive: rows and headers of a table take no focus, unlike those of a grid
+
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { ago, clock, count, dateTime, day, duration, moment, ownZone, plural, roughly, zoneLabel } from "../../format";
@@ -14,7 +17,7 @@ import { problemOf, Reason } from "../../ui/problems";
 import { Recent } from "../../ui/recent";
 import { pointed } from "../../ui/run-card";
 import { isStopped, type ScheduleActions } from "../../ui/schedule-actions";
-import { lastLateness, LABELS, type Status, StatusIcon, scheduleStatus, statusOf } from "../../ui/status";
+import { LABELS, lastLateness, type Status, StatusIcon, scheduleStatus, statusOf } from "../../ui/status";
 import { kindOf, TARGETS, targetText } from "../../ui/targets";
 import { nextRunAt, shortWhenText } from "../../ui/timers";
 import { WithTimes } from "../schedule/explain";
@@ -59,7 +62,12 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
       <div role="cell" class="name">
         <span class="pick">
           <StatusIcon status={status} label={status === "missed" ? "Missing" : LABELS[status]} />
-          <input type="checkbox" checked={isSelected} aria-label={`Select ${row.name}`} onClick={(event) => onSelect(row, event.shiftKey)} />
+          <input
+            type="checkbox"
+            checked={isSelected}
+            aria-label={`Select ${row.name}`}
+            onClick={(event) => onSelect(row, event.shiftKey)}
+          />
         </span>
         <Lines second={schedule.display_name}>
           <a data-row href={scheduleHref(row.name)} aria-label={row.name} title={schedule.description || undefined}>
@@ -97,7 +105,13 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
       {isUsed && schedule.status.state !== "deleted" && (
         <div role="cell" class="lane-actions">
           <Button kind="quiet" icon="play" label="Run now" needs="operate" onClick={() => actions.run(schedule)} />
-          <Button kind="quiet" icon={isStopped(schedule) ? "refresh" : "pause"} label={isStopped(schedule) ? "Resume" : "Pause"} needs="operate" onClick={() => actions.pause(schedule)} />
+          <Button
+            kind="quiet"
+            icon={isStopped(schedule) ? "refresh" : "pause"}
+            label={isStopped(schedule) ? "Resume" : "Pause"}
+            needs="operate"
+            onClick={() => actions.pause(schedule)}
+          />
           <Menu label={`More actions for ${row.name}`} items={actions.items(schedule)} />
         </div>
       )}
@@ -119,7 +133,10 @@ function LaneCell({ name, lanes, range, width, height }: LaneProps & { name: str
           height={height}
           label={summary(shown?.lane)}
           onPoint={(mark, at) => {
-            if (!shown || !mark || !at) return (pointed.value = undefined);
+            if (!shown || !mark || !at) {
+              pointed.value = undefined;
+              return;
+            }
             const from = shown.after + mark.bucket * shown.bucketMs;
             pointed.value = { schedule: name, mark, from, to: from + shown.bucketMs, at };
           }}
@@ -130,7 +147,17 @@ function LaneCell({ name, lanes, range, width, height }: LaneProps & { name: str
   );
 }
 
-function Lines({ children, second, status, title }: { children: ComponentChildren; second?: ComponentChildren; status?: Status; title?: string }) {
+function Lines({
+  children,
+  second,
+  status,
+  title,
+}: {
+  children: ComponentChildren;
+  second?: ComponentChildren;
+  status?: Status;
+  title?: string;
+}) {
   return (
     <span class="lines" title={title}>
       <span class={status}>{children}</span>
@@ -148,8 +175,22 @@ function Next({ schedule, own }: { schedule: Schedule; own: string }) {
   const short = (at: string) => (Date.parse(at) - today < 20 * 3_600_000 ? clock(at, false, own) : day(at, own));
   const state = STATES[status.state];
   // The timers of a finished schedule still fire.
-  if (state && (!at || status.state === "errored")) return <Lines status="paused" second={status.until && `to ${short(status.until)}`} title={status.note ?? undefined}>{state}</Lines>;
-  if (status.freeze) return <Lines status="paused" second={`to ${short(status.freeze.until)}`} title={`Freeze ${status.freeze.name}, until ${moment(status.freeze.until, today, own)}`}>Frozen</Lines>;
+  if (state && (!at || status.state === "errored"))
+    return (
+      <Lines status="paused" second={status.until && `to ${short(status.until)}`} title={status.note ?? undefined}>
+        {state}
+      </Lines>
+    );
+  if (status.freeze)
+    return (
+      <Lines
+        status="paused"
+        second={`to ${short(status.freeze.until)}`}
+        title={`Freeze ${status.freeze.name}, until ${moment(status.freeze.until, today, own)}`}
+      >
+        Frozen
+      </Lines>
+    );
   if (!at) return <Lines status="paused">–</Lines>;
   return (
     <Lines second={short(at)} title={`${dateTime(at, own)} ${zoneLabel(at, own)}`}>
@@ -165,17 +206,32 @@ function Countdown({ at }: { at: string }) {
 }
 
 /** The time since a moment. Only this text is drawn again each second. */
-export const Age = ({ at, before }: { at: string; before?: string }) => <>{before}{ago(Date.parse(at), now.value)}</>;
+export const Age = ({ at, before }: { at: string; before?: string }) => (
+  <>
+    {before}
+    {ago(Date.parse(at), now.value)}
+  </>
+);
 
 function Last({ schedule }: { schedule: Schedule }) {
   const { last, running, held, waiting_since: since, consecutive_failures: failures } = schedule.status;
-  if (since) return <Lines status="late" second={`for ${roughly(now.value - Date.parse(since))}`}>Waiting</Lines>;
+  if (since)
+    return (
+      <Lines status="late" second={`for ${roughly(now.value - Date.parse(since))}`}>
+        Waiting
+      </Lines>
+    );
   const active = running > 1 ? `${running} running` : running > 0 && "Running";
   if (held && !active) return <Lines status="paused">{count(held)} held</Lines>;
   if (!last) return <Lines status={active ? "running" : "waiting"}>{active || "None yet"}</Lines>;
   const result = statusOf(last.state, lastLateness(schedule));
   if (active && result !== "failed") return <Lines status="running">{active}</Lines>;
-  const text = last.state === "timed_out" ? "Timed out" : result === "late" ? `${roughly(lastLateness(schedule))} late` : LABELS[result];
+  const text =
+    last.state === "timed_out"
+      ? "Timed out"
+      : result === "late"
+        ? `${roughly(lastLateness(schedule))} late`
+        : LABELS[result];
   return (
     <Lines status={result === "ok" ? undefined : result} second={<Age at={last.scheduled_at} />}>
       <a href={firingHref(last.firing)}>

@@ -1,5 +1,8 @@
 /** The list of schedules, in groups by namespace: with their last results, or with their lanes on one time axis. */
 
+// biome-ignore-all lint/a11y/useSemanticElements: only the visible rows exist, at positions that a table cannot give them
+// biome-ignore-all lint/a11y/useFocusableInteractive: rows and headers of a table take no focus, unlike those of a grid
+
 import { batch, computed, effect, useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef } from "preact/hooks";
@@ -57,7 +60,18 @@ function charsIn(width: number): [name: number, when: number] {
   return [(name - 52) / 9.5, Math.max(10, (Math.min(width, 1_680) - name - others - 12) / 7.8)];
 }
 
-export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, hasReasons, actions, reload, children }: TableProps) {
+export function ScheduleTable({
+  list,
+  total,
+  axis,
+  namespace,
+  isGrouped,
+  sizes,
+  hasReasons,
+  actions,
+  reload,
+  children,
+}: TableProps) {
   const table = useRef<HTMLDivElement>(null);
   const axisCell = useRef<HTMLDivElement>(null);
   const column = useWidth(axisCell, axis !== undefined);
@@ -70,8 +84,12 @@ export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, 
       rows.flatMap((row, place): Line[] => {
         const schedule = row.schedule.peek();
         const hasReason = hasReasons && !axis && problemOf(schedule) !== undefined;
-        const nameLines = Math.ceil((isGrouped ? schedule.name : row.name).length / nameChars) + Math.ceil((schedule.display_name ?? "").length / nameChars);
-        const texts = isPhone ? 2 : Math.max(2, nameLines, axis ? 0 : Math.ceil(shortWhenText(schedule).length / whenChars));
+        const nameLines =
+          Math.ceil((isGrouped ? schedule.name : row.name).length / nameChars) +
+          Math.ceil((schedule.display_name ?? "").length / nameChars);
+        const texts = isPhone
+          ? 2
+          : Math.max(2, nameLines, axis ? 0 : Math.ceil(shortWhenText(schedule).length / whenChars));
         const reason = hasReason ? (isPhone ? 3 : 1) : 0;
         const line = { row, isHeading: false, hasReason, height: rowHeight + (texts - 2 + reason) * TEXT };
         const isFirst = isGrouped && rows[place - 1]?.schedule.peek().namespace !== schedule.namespace;
@@ -95,7 +113,8 @@ export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, 
   }, [axis, range, column]);
 
   const cache = useRef<Partial<Record<RangeName, Lanes>>>({});
-  const lanes = axis && (cache.current[axis] ??= new Lanes(axis));
+  if (axis) cache.current[axis] ??= new Lanes(axis);
+  const lanes = axis && cache.current[axis];
   const visible = useRef<string[]>([]);
   const show = (first: number, end: number) => {
     visible.current = lines.slice(first, end).map(({ row }) => row.name);
@@ -141,10 +160,13 @@ export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, 
   const selected = useSignal<ReadonlySet<string>>(new Set());
   const last = useRef<Row>(undefined);
   const select = (row: Row, toHere: boolean) => {
-    const [from, to] = [last.current, row].map((one) => rows.indexOf(one!)).sort((one, other) => one - other) as [number, number];
+    const [from, to] = [last.current, row]
+      .map((one) => (one ? rows.indexOf(one) : -1))
+      .sort((one, other) => one - other) as [number, number];
     const changed = new Set(selected.value);
     const isOn = !changed.has(row.name);
-    for (const one of toHere && from >= 0 ? rows.slice(from, to + 1) : [row]) isOn ? changed.add(one.name) : changed.delete(one.name);
+    for (const one of toHere && from >= 0 ? rows.slice(from, to + 1) : [row])
+      isOn ? changed.add(one.name) : changed.delete(one.name);
     selected.value = changed;
     last.current = row;
   };
@@ -162,10 +184,21 @@ export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, 
         <div class="table-head" role="rowgroup">
           <div class="schedule-row titles" role="row">
             <div role="columnheader" class="name">
-              <input type="checkbox" aria-label="Select all schedules" checked={selected.value.size > 0} indeterminate={selected.value.size > 0 && selected.value.size < rows.length} onClick={(event) => void selectAll(event.currentTarget.checked)} />
+              <input
+                type="checkbox"
+                aria-label="Select all schedules"
+                checked={selected.value.size > 0}
+                indeterminate={selected.value.size > 0 && selected.value.size < rows.length}
+                onClick={(event) => void selectAll(event.currentTarget.checked)}
+              />
               <Sort by={null}>Schedule</Sort>
             </div>
-            {!axis && ["Target", "When", "Last 20 results", "Last result"].map((title) => <div key={title} role="columnheader">{title}</div>)}
+            {!axis &&
+              ["Target", "When", "Last 20 results", "Last result"].map((title) => (
+                <div key={title} role="columnheader">
+                  {title}
+                </div>
+              ))}
             <div role="columnheader">
               <Sort by="next">Next ({zone.value === "schedule" ? "own" : zoneLabel()})</Sort>
             </div>
@@ -191,7 +224,15 @@ export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, 
             isHeading ? (
               <Heading namespace={row.schedule.peek().namespace} sizes={sizes} />
             ) : (
-              <ScheduleRow row={row} axis={lanes && { lanes, range, width, height: isPhone ? 34 : rowHeight }} isGrouped={isGrouped} hasReason={hasReason} isSelected={selected.value.has(row.name)} onSelect={select} actions={actions} />
+              <ScheduleRow
+                row={row}
+                axis={lanes && { lanes, range, width, height: isPhone ? 34 : rowHeight }}
+                isGrouped={isGrouped}
+                hasReason={hasReason}
+                isSelected={selected.value.has(row.name)}
+                onSelect={select}
+                actions={actions}
+              />
             )
           }
         />
@@ -200,7 +241,10 @@ export function ScheduleTable({ list, total, axis, namespace, isGrouped, sizes, 
       {selected.value.size > 0 ? (
         <Bulk
           names={[...selected.value]}
-          waiting={rows.reduce((sum, row) => sum + (selected.value.has(row.name) ? waitingFirings(row.schedule.value) : 0), 0)}
+          waiting={rows.reduce(
+            (sum, row) => sum + (selected.value.has(row.name) ? waitingFirings(row.schedule.value) : 0),
+            0,
+          )}
           onDone={() => (selected.value = new Set())}
         />
       ) : (
@@ -236,7 +280,13 @@ function MovingAxis({ range, width }: { range: Range; width: number }) {
 function Sort({ by, children }: { by: "next" | null; children: ComponentChildren }) {
   const isActive = (params.value.get("sort") === "next") === (by === "next");
   return (
-    <button type="button" class="sort" aria-pressed={isActive} title="Sort by this column" onClick={() => setParams({ sort: by })}>
+    <button
+      type="button"
+      class="sort"
+      aria-pressed={isActive}
+      title="Sort by this column"
+      onClick={() => setParams({ sort: by })}
+    >
       {children}
       {isActive && " ↓"}
     </button>

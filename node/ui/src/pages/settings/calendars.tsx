@@ -29,7 +29,9 @@ export function Calendars() {
         nameOf={({ name }) => name}
         Dialog={CalendarDialog}
         canChange={({ name }) => owns(name)}
-        removal={({ name, users }) => (users > 0 ? undefined : { path: `/v1/calendars/${name}`, effect: "No schedule uses this calendar." })}
+        removal={({ name, users }) =>
+          users > 0 ? undefined : { path: `/v1/calendars/${name}`, effect: "No schedule uses this calendar." }
+        }
         columns={[
           {
             title: "Calendar",
@@ -40,7 +42,12 @@ export function Calendars() {
               </>
             ),
           },
-          { title: "Dates", cell: ({ name, date_count: dates, span_count: spans }) => <Button onClick={() => setOpen(name)}>{plural(dates + spans, "date")}</Button> },
+          {
+            title: "Dates",
+            cell: ({ name, date_count: dates, span_count: spans }) => (
+              <Button onClick={() => setOpen(name)}>{plural(dates + spans, "date")}</Button>
+            ),
+          },
           { title: "Schedules", class: "number", cell: ({ users }) => count(users) },
           { title: "Time zone", cell: ({ time_zone: zone }) => zone ?? "Of each schedule" },
           {
@@ -64,14 +71,28 @@ type Draft = Partial<Api["CalendarRequest"]> & { name: string };
 function CalendarDialog({ item, onSaved, onClose }: EditProps<Summary>) {
   const stored = useLoad<[Draft, Record<string, string>]>("", async (signal) => {
     if (!item) return [{ name: ownPrefix() }, ONLY_NEW];
-    const [{ name, description, time_zone, dates, spans }, headers] = await requestWithHeaders<Api["Calendar"]>("GET", `/v1/calendars/${item.name}`, { signal });
+    const [{ name, description, time_zone, dates, spans }, headers] = await requestWithHeaders<Api["Calendar"]>(
+      "GET",
+      `/v1/calendars/${item.name}`,
+      { signal },
+    );
     return [{ name, description, time_zone, dates, spans }, { "If-Match": headers.get("ETag") ?? "*" }];
   });
   const title = item ? `Edit ${item.name}` : "New calendar";
-  if (!stored.data) return stored.error && <Dialog title={title} onClose={onClose}><p role="alert">{stored.error.message}</p></Dialog>;
+  if (!stored.data)
+    return (
+      stored.error && (
+        <Dialog title={title} onClose={onClose}>
+          <p role="alert">{stored.error.message}</p>
+        </Dialog>
+      )
+    );
   const [initial, headers] = stored.data;
   const save = async ({ name, dates, spans, ...rest }: Draft) => {
-    const saved = await send<Api["Calendar"]>("PUT", `/v1/calendars/${segment(name)}`, { body: rest.ical ? rest : { ...rest, dates, spans }, headers });
+    const saved = await send<Api["Calendar"]>("PUT", `/v1/calendars/${segment(name)}`, {
+      body: rest.ical ? rest : { ...rest, dates, spans },
+      headers,
+    });
     toast(`Saved calendar ${saved.name} with ${plural(saved.dates.length + saved.spans.length, "date")}`);
     const warnings = [...(saved.import_warnings ?? []), ...(saved.warnings ?? [])];
     if (warnings[0]) toast(`${plural(warnings.length, "warning")}: ${warnings[0].message}`, "error");
@@ -94,7 +115,15 @@ function Content() {
   return (
     <>
       <Field label="iCalendar file" hint="It replaces all dates and time spans." error={useError("/ical")}>
-        {(ids) => <input {...ids} type="file" accept=".ics,text/calendar" data-pointer="/ical" onChange={async (event) => form.set("/ical", await event.currentTarget.files?.[0]?.text())} />}
+        {(ids) => (
+          <input
+            {...ids}
+            type="file"
+            accept=".ics,text/calendar"
+            data-pointer="/ical"
+            onChange={async (event) => form.set("/ical", await event.currentTarget.files?.[0]?.text())}
+          />
+        )}
       </Field>
       {form.get("/ical") === undefined && (
         <>
@@ -115,7 +144,13 @@ function Content() {
 
 function Dates({ of: name, onClose }: { of: string; onClose: () => void }) {
   const calendar = useLoad(name, (signal) => get<Api["Calendar"]>(`/v1/calendars/${name}`, {}, signal));
-  const date = (text: string) => new Date(`${text}T00:00Z`).toLocaleDateString("en-GB", { weekday: "short", day: "numeric", month: "short", timeZone: "UTC" });
+  const date = (text: string) =>
+    new Date(`${text}T00:00Z`).toLocaleDateString("en-GB", {
+      weekday: "short",
+      day: "numeric",
+      month: "short",
+      timeZone: "UTC",
+    });
   return (
     <Dialog title={`Calendar ${name}`} kind="side" onClose={onClose}>
       <Show of={calendar}>

@@ -37,7 +37,16 @@ export function Secrets() {
       edit="Rotate"
       Dialog={Dialog}
       canChange={({ name }) => owns(name)}
-      removal={({ name, users }) => (users > 0 ? undefined : { path: `/v1/secrets/${name}`, effect: name.endsWith(".ping-key") ? "The ping URLs of its namespace stop working." : "Nothing uses this secret." })}
+      removal={({ name, users }) =>
+        users > 0
+          ? undefined
+          : {
+              path: `/v1/secrets/${name}`,
+              effect: name.endsWith(".ping-key")
+                ? "The ping URLs of its namespace stop working."
+                : "Nothing uses this secret.",
+            }
+      }
       columns={[
         { title: "Secret", cell: ({ name }) => <strong>{name}</strong> },
         { title: "Uses", class: "number", cell: ({ users }) => count(users) },

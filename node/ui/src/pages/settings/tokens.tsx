@@ -30,9 +30,19 @@ export function Tokens() {
         nameOf={({ name }) => name}
         edit="Rotate"
         Dialog={TokenDialog}
-        removal={({ name }) => ({ path: `/v1/tokens/${name}`, effect: "All nodes refuse requests with this token from now on." })}
+        removal={({ name }) => ({
+          path: `/v1/tokens/${name}`,
+          effect: "All nodes refuse requests with this token from now on.",
+        })}
         columns={[
-          { title: "Token", cell: ({ name }) => <a href={href(["audit"], { user: name })} title="Changes with this token"><strong>{name}</strong></a> },
+          {
+            title: "Token",
+            cell: ({ name }) => (
+              <a href={href(["audit"], { user: name })} title="Changes with this token">
+                <strong>{name}</strong>
+              </a>
+            ),
+          },
           { title: "Scopes", cell: ({ scopes }) => scopes.join(", ") },
           { title: "Namespaces", cell: ({ namespaces }) => namespaces.join(", ") || "All" },
           {
@@ -82,20 +92,44 @@ function TokenDialog({ item, onSaved, onClose }: EditProps<Token>) {
   };
   if (item) {
     return (
-      <FormDialog title={`Rotate ${item.name}`} initial={{ keep_previous: "1h" }} confirm="Rotate" action={(body) => post(`/v1/tokens/${item.name}/rotate`, body)} onClose={onClose}>
+      <FormDialog
+        title={`Rotate ${item.name}`}
+        initial={{ keep_previous: "1h" }}
+        confirm="Rotate"
+        action={(body) => post(`/v1/tokens/${item.name}/rotate`, body)}
+        onClose={onClose}
+      >
         <p>The token gets a new value. Its name, scopes and expiry stay.</p>
         <Choice at="/keep_previous" label="The previous value" options={KEEP} />
       </FormDialog>
     );
   }
-  const create = ({ scopes, queues = [], namespaces = [], ...rest }: { scopes: string[]; queues?: string[]; namespaces?: string[]; expires_in?: string }) =>
+  const create = ({
+    scopes,
+    queues = [],
+    namespaces = [],
+    ...rest
+  }: {
+    scopes: string[];
+    queues?: string[];
+    namespaces?: string[];
+    expires_in?: string;
+  }) =>
     post("/v1/tokens", {
       ...rest,
-      scopes: scopes.flatMap((scope) => (scope === "worker" && queues.length > 0 ? queues.map((queue) => `worker:${queue}`) : [scope])),
+      scopes: scopes.flatMap((scope) =>
+        scope === "worker" && queues.length > 0 ? queues.map((queue) => `worker:${queue}`) : [scope],
+      ),
       namespaces: isWide(scopes) ? [] : namespaces,
     });
   return (
-    <FormDialog title="New token" initial={{ scopes: ["read"], expires_in: "90d" }} confirm="Create" action={create} onClose={onClose}>
+    <FormDialog
+      title="New token"
+      initial={{ scopes: ["read"], expires_in: "90d" }}
+      confirm="Create"
+      action={create}
+      onClose={onClose}
+    >
       <TokenFields />
     </FormDialog>
   );
