@@ -90,3 +90,16 @@ test("the keyboard reaches every row and page", LIMIT, () =>
     await page.getByRole("dialog", { name: "New schedule" }).waitFor();
   }),
 );
+
+test("the palette has the focus before the next key can arrive", LIMIT, () =>
+  withPage({ path: "settings" }, async (page) => {
+    await find(page, "button", "Sign out").waitFor();
+    const focused = await page.evaluate(async () => {
+      document.body.dispatchEvent(new KeyboardEvent("keydown", { key: "k", ctrlKey: true, bubbles: true }));
+      // Only microtasks are certain to run between two keys.
+      for (let turn = 0; turn < 10; turn++) await null;
+      return document.activeElement.role;
+    });
+    assert.equal(focused, "combobox");
+  }),
+);

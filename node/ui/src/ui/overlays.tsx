@@ -1,7 +1,7 @@
 /** Dialogs and menus. They use the elements of the browser, which handle the focus, the Escape key and the top layer. */
 
 import type { ComponentChildren } from "preact";
-import { useEffect, useId, useRef, useState } from "preact/hooks";
+import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Scope } from "../state";
 import { Button, ErrorSink } from "./controls";
 import type { IconName } from "./icons";
@@ -18,7 +18,8 @@ export function Dialog({ title, onClose, kind = "center", children }: DialogProp
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
   const [error, setError] = useState("");
-  useEffect(() => {
+  // Takes the focus before the next key. A plain effect waits for a frame, and keys would go to the page until then.
+  useLayoutEffect(() => {
     dialog.current?.showModal();
     dialog.current?.querySelector<HTMLElement>("input:not([type=radio], [type=checkbox]), textarea")?.focus();
   }, []);

@@ -1,7 +1,7 @@
 /** The command palette: finds any schedule, page or firing. Ctrl+K opens it. */
 
 import { signal } from "@preact/signals";
-import { useEffect, useId, useState } from "preact/hooks";
+import { useEffect, useId, useLayoutEffect, useState } from "preact/hooks";
 import { type Api, get } from "../api/client";
 import { nameOf } from "../api/names";
 import { useDebounced, useLoad } from "../load";
@@ -37,7 +37,7 @@ export function PaletteButton() {
 }
 
 export function Palette() {
-  useEffect(() => {
+  useLayoutEffect(() => {
     const onKey = (event: KeyboardEvent) => {
       if (event.key !== "k" || !(event.ctrlKey || event.metaKey) || document.querySelector("dialog[open]")) return;
       event.preventDefault();

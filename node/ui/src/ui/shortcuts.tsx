@@ -1,6 +1,6 @@
 /** Keys that work on every page. `?` shows them. */
 
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { go } from "../router";
 import { Dialog } from "./overlays";
 
@@ -33,7 +33,7 @@ function moveFocus(step: number) {
 
 export function Shortcuts() {
   const [isOpen, setOpen] = useState(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     let isGoing = false;
     const onKey = (event: KeyboardEvent) => {
       const target = event.target as HTMLElement;
