@@ -24,23 +24,23 @@ interface Output {
   note: string | null;
 }
 
-/** Reads the output, and waits for more of it until the attempt has ended. */
+/** Reads the output until the attempt has ended. It polls, because a request that waits takes one of the six connections of all tabs. */
 function useOutput(path: string, attempt: number): Output | ApiError | undefined {
   const [output, setOutput] = useState<Output | ApiError>();
   useEffect(() => {
     const controller = new AbortController();
-    const read = (more?: { from: string | null; wait: string }) =>
+    const read = (more?: { from: string | null }) =>
       requestWithHeaders<string>("GET", path, { query: { attempt, ...more }, signal: controller.signal });
     const isComplete = (headers: Headers) => headers.get("Campanile-Output-Complete") === "true";
     const follow = async () => {
       let [text, headers] = await read();
       while (!isComplete(headers)) {
         setOutput({ text, isComplete: false, note: null });
-        const [part, next] = await read({ from: headers.get("Campanile-Output-Next"), wait: "30s" });
+        const [part, next] = await read({ from: headers.get("Campanile-Output-Next") });
         text = (text + part).slice(-FOLLOWED);
         headers = next;
         if (isComplete(next)) [text, headers] = await read();
-        else await new Promise((resolve) => setTimeout(resolve, part ? 200 : 1_000));
+        else await new Promise((resolve) => setTimeout(resolve, document.hidden ? 3_000 : part ? 200 : 1_000));
       }
       setOutput({ text, isComplete: true, note: headers.get("Campanile-Output-Note") });
     };
