@@ -4,7 +4,7 @@ import { lostSince } from "./api/live";
 import { clock, duration, zoneLabel } from "./format";
 import { AuditPage } from "./pages/audit";
 import { BackfillsPage } from "./pages/backfills";
-import { ClusterPage } from "./pages/cluster";
+import { ClusterPage, sentence } from "./pages/cluster";
 import { DeadLettersPage } from "./pages/dead-letters";
 import { FiringPage } from "./pages/firing";
 import { FiringsPage } from "./pages/firings";
@@ -17,13 +17,14 @@ import { SignInPage } from "./pages/sign-in";
 import { VerifyPage } from "./pages/verify";
 import { href, parts, path } from "./router";
 import { currentSection, sections } from "./sections";
-import { cluster, loadUser, now, problem, theme, user, zone } from "./state";
+import { cluster, now, theme, user, zone } from "./state";
 import { Button } from "./ui/controls";
 import { Icon } from "./ui/icons";
 import { Empty, Page } from "./ui/layout";
 import { Palette, PaletteButton } from "./ui/palette";
 import { Shortcuts } from "./ui/shortcuts";
 import { Toasts } from "./ui/toasts";
+import { alarm, check } from "./vitals";
 
 function Route() {
   const [page, first, second] = parts.value;
@@ -62,7 +63,7 @@ function Route() {
 
 export function App() {
   if (user.value === null) return <SignInPage />;
-  if (user.value === undefined) return problem.value ? <Banner /> : null;
+  if (user.value === undefined) return <Banner />;
   return (
     <>
       <a class="skip" href="#main" onClick={(event) => (event.preventDefault(), document.getElementById("main")?.focus())}>
@@ -110,16 +111,16 @@ export function Logo() {
 function ClusterBadge() {
   const { nodes, leader, tolerates_failures: spare } = cluster.value!;
   const up = nodes.filter((node) => node.reachable !== false && !node.problem).length;
-  const status = leader === null ? "failed" : up < nodes.length || spare === 0 && nodes.length > 1 ? "late" : "ok";
+  const status = alarm.value ? "failed" : up < nodes.length || spare === 0 && nodes.length > 1 ? "late" : "ok";
   return (
-    <a class={`pill cluster-badge ${status}`} href={href(["cluster"])} title={cluster.value!.summary}>
+    <a class={`pill cluster-badge ${status}`} href={href(["cluster"])} title={alarm.value?.detail ?? cluster.value!.summary}>
       <span class="dots" aria-hidden="true">
         {nodes.map((node) => (
           <i key={node.id} class={`${node.reachable === false || node.problem ? "failed" : "ok"} ${node.id === leader ? "leader" : ""}`} />
         ))}
       </span>
       <strong class="badge-text">
-        {up} of {nodes.length} up{leader === null && ", no leader"}
+        {alarm.value?.title ?? `${up} of ${nodes.length} up`}
       </strong>
     </a>
   );
@@ -131,16 +132,18 @@ function ThemeButton() {
   return <Button kind="quiet" icon={icons[theme.value]} label={`Theme: ${theme.value}`} onClick={() => (theme.value = next[theme.value])} />;
 }
 
-/** Says why the page is old or read-only. */
+/** Says why no jobs run, or why the page is old. */
 function Banner() {
-  const found = problem.value;
+  const found = alarm.value;
   if (found) {
-    const missing = found.missingNodes.length > 0 ? ` Missing: ${found.missingNodes.join(", ")}.` : "";
-    const text = found.code === "offline" ? "This node does not respond. The page shows the last data." : `Read-only: ${found.message}.${missing}`;
     return (
       <div class="banner failed" role="alert">
-        <Icon name="warning" /> {text}
-        <Button kind="plain" action={loadUser}>
+        <Icon name="warning" />
+        <p>
+          {/* A screen reader must not repeat it each second. */}
+          <strong aria-live="off">{found.title}</strong> {sentence(found.detail)}
+        </p>
+        <Button kind="plain" class="wide-only" action={check}>
           Try again
         </Button>
       </div>

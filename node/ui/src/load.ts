@@ -37,8 +37,11 @@ export function useLoad<T>(key: string, load: (signal: AbortSignal) => Promise<T
   useEffect(() => {
     void reload();
     const timer = interval > 0 ? setInterval(() => document.hidden || void reload(), interval) : undefined;
+    const onVisible = () => interval > 0 && !document.hidden && void reload();
+    document.addEventListener("visibilitychange", onVisible);
     return () => {
       clearInterval(timer);
+      document.removeEventListener("visibilitychange", onVisible);
       running.current?.abort();
     };
   }, [key, interval, hasProblem]);

@@ -103,13 +103,11 @@ export async function loadCluster(): Promise<void> {
   }
 }
 
-/** Starts the clock and the updates of the cluster. */
+/** Starts the clock. */
 export function start(): void {
   const tick = () => {
     if (!document.hidden) now.value = Date.now();
     setTimeout(tick, 1000 - (Date.now() % 1000));
   };
   tick();
-  void loadUser().then(loadCluster);
-  setInterval(() => document.hidden || void (user.value === undefined ? loadUser().then(loadCluster) : loadCluster()), 2_000);
 }

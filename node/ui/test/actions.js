@@ -177,7 +177,7 @@ test("several schedules are paused together", LIMIT, async () => {
     await confirm(page, "Pause");
     await message(page, "Paused 2 schedules");
     for (const name of names) await recorded("paused", { note: "Maintenance" }, name);
-    await waitFor("both rows to be paused", async () => (await page.getByRole("img", { name: "Paused" }).count()) === 2);
+    await waitFor("both rows to be paused", async () => (await page.getByRole("img", { name: "Held" }).count()) === 2);
   });
 });
 

@@ -1,4 +1,4 @@
-/** Three real nodes on loopback, with an admin token and without TLS, in their own temporary folder. */
+/** Real nodes on loopback, with an admin token and without TLS, in their own temporary folder. */
 
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -10,7 +10,6 @@ import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
 export const BINARY = resolve(process.env.CAMPANILE_BINARY ?? join(import.meta.dirname, "../../../target/debug/campanile"));
-const NODES = 3;
 
 /** Returns the first result of `check` that is neither false nor an error. Fails after `ms` milliseconds. */
 export async function waitFor(what, check, ms = 20_000) {
@@ -42,16 +41,18 @@ export class Cluster {
   folder = mkdtempSync(join(tmpdir(), "campanile-ui-"));
   nodes = [];
   #others = [];
+  #variables = {};
 
   /** Starts the nodes. With `startAt`, their clocks show that time, and `moveTo` moves them. `sections` end their configuration. */
-  static async start({ startAt, sections = "" } = {}) {
+  static async start({ startAt, sections = "", size = 3, variables = {} } = {}) {
     const cluster = new Cluster();
+    cluster.#variables = variables;
     // Also if a test fails or is interrupted.
     process.on("exit", () => cluster.stop());
     for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
     if (startAt) cluster.#start = cluster.#writeClock(startAt);
-    const ports = await Promise.all(Array.from({ length: NODES * 2 }, freePort));
-    const peers = ports.slice(NODES).map((port) => `127.0.0.1:${port}`);
+    const ports = await Promise.all(Array.from({ length: size * 2 }, freePort));
+    const peers = ports.slice(size).map((port) => `127.0.0.1:${port}`);
     writeFileSync(cluster.#file("admin.token"), cluster.token);
     writeFileSync(cluster.#file("cluster.secret"), "secret-of-the-dashboard-tests");
     cluster.nodes = peers.map((peer, place) => {
@@ -91,16 +92,16 @@ allow = ["127.0.0.0/8"]
     const log = openSync(this.#file(`${name}.log`), "a");
     // Variables of the developer's environment could configure another cluster.
     const own = Object.entries(process.env).filter(([name]) => !name.startsWith("CAMPANILE_"));
-    const env = { ...Object.fromEntries(own), STATE_DIRECTORY: this.folder, ...(this.#start && { CAMPANILE_TEST_CLOCK_FILE: this.#file("clock") }) };
+    const env = { ...Object.fromEntries(own), ...this.#variables, STATE_DIRECTORY: this.folder, ...(this.#start && { CAMPANILE_TEST_CLOCK_FILE: this.#file("clock") }) };
     return spawn(BINARY, args, { env, stdio: ["ignore", log, log] });
   }
 
   /** Starts a node with its old data, and waits until it is ready. */
-  async startNode(place) {
+  async startNode(place, probe = "/readyz") {
     const node = this.nodes[place];
     node.process = this.#spawn(node.name, ["serve", "--config", this.#file(`${node.name}.toml`)]);
     const isGone = new Promise((_, reject) => node.process.once("exit", () => reject(new Error(`${node.name} has ended`))));
-    const isReady = waitFor(`${node.name} to be ready`, async () => (await fetch(`${node.url}/readyz`)).ok, 60_000);
+    const isReady = waitFor(`${node.name} to be ready`, async () => (await fetch(`${node.url}${probe}`)).ok, 60_000);
     await Promise.race([isReady, isGone]).catch((error) => {
       throw new Error(`${error.message}\n${readFileSync(this.#file(`${node.name}.log`), "utf8").slice(-2_000)}`);
     });

@@ -8,4 +8,5 @@ import "./access.js";
 import "./actions.js";
 import "./waiting.js";
 import "./timers.js";
+import "./health.js";
 import "./failures.js";

@@ -74,7 +74,9 @@ test("without a majority the page is read-only, and names the missing nodes", LI
     const run = find(page, "button", "Run now");
     await run.waitFor();
     await without([1, 2], async () => {
-      await page.getByRole("alert").getByText(/Read-only: .* Missing: node \d.*, node \d/).waitFor();
+      await page.getByRole("alert").getByText(/^No jobs run 1 of 3 nodes is up: .* Missing: node \d, node \d\. The page is read-only\.$/).waitFor();
+      await find(page.getByRole("banner"), "link", "No jobs run").waitFor();
+      assert.match(await page.title(), /^No jobs run · /);
       assert.ok(await run.isDisabled());
       for (const name of ["Firings", "Schedules"]) {
         await find(page, "link", name).click();

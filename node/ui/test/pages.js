@@ -8,7 +8,7 @@ const newest = async (query) => (await cluster.get(`/v1/firings?limit=1&${query}
 
 /** The address of each page, and what it must show: a role and a name, or a text. */
 const PAGES = {
-  schedules: ["schedules", ["link", "billing/collect-payments"], ["heading", "Needs attention"], /Failed ×\d/, /^Waiting \d+ \w+, .*gpu/],
+  schedules: ["schedules", ["link", "billing/collect-payments"], ["heading", "Needs attention"], /Failed ×\d/, /^(No worker|Worker) .*gpu/],
   "schedules-axis": ["schedules?range=6h", ["img", /^Firings: .*failed/]],
   schedule: ["schedules/billing/collect-payments", ["heading", "billing/collect-payments"], "Every 30 minutes", "*/30 * * * *", "team billing", ["heading", "Revisions"]],
   "schedule-paused": ["schedules/ops/rotate-logs", "The disk of log-2 is being replaced", ["button", "Resume"]],

@@ -72,9 +72,11 @@ export async function fill(cluster, { url }) {
   await cluster.api("POST", "/v1/schedules/ops/rotate-logs/pause", { note: "The disk of log-2 is being replaced" });
   // A worker that asks for work once, and is away from then on.
   await cluster.api("POST", "/v1/queues/gpu/lease?permanent=true", { worker: "worker-gpu-1", max: 0 });
-  await pass(cluster, Date.now());
+  // The firing must have waited for a minute to be unhealthy.
+  await pass(cluster, Date.now() - 2 * MINUTE);
   await create({ "ml/train-model": { specs: cron("0 0 1 1 *"), target: command("true", { queue: "gpu" }), labels: { team: "data" } } });
   await cluster.api("POST", "/v1/schedules/ml/train-model/trigger", {});
+  await pass(cluster, Date.now(), 1);
   cluster.moveTo(Date.now());
 
   await create(endless(url));
@@ -96,16 +98,16 @@ async function next(cluster) {
   return Date.parse(items[0].status.next[0]);
 }
 
-/** Waits until the runs of all times up to `at` have ended. */
-function endOf(cluster, at) {
-  return waitFor("the runs to end", async () => (await next(cluster)) > at && (await cluster.get("/v1/cluster")).live_firings === 0);
+/** Waits until the runs of all times up to `at` have ended, except for `waiting` ones. */
+function endOf(cluster, at, waiting = 0) {
+  return waitFor("the runs to end", async () => (await next(cluster)) > at && (await cluster.get("/v1/cluster")).live_firings === waiting);
 }
 
 /** Runs all scheduled times until `end`. */
-async function pass(cluster, end) {
+async function pass(cluster, end, waiting) {
   for (let at = await next(cluster); at < end; at = await next(cluster)) {
     cluster.moveTo(at);
-    await endOf(cluster, at);
+    await endOf(cluster, at, waiting);
   }
 }
 

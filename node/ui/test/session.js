@@ -4,12 +4,15 @@ import assert from "node:assert/strict";
 import { after } from "node:test";
 import { chromium } from "playwright-core";
 import { Cluster, waitFor } from "./cluster.js";
+import { serveDist } from "./dist.js";
 import { fill, HISTORY_MS, startReceiver } from "./samples.js";
 
 const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
+/** A name for loopback under which a page is no secure context. */
+export const PLAIN_HOST = "campanile.test";
 
 export const [browser, cluster, receiver] = await Promise.all([
-  chromium.launch({ executablePath: CHROMIUM }),
+  chromium.launch({ executablePath: CHROMIUM, args: [`--host-resolver-rules=MAP ${PLAIN_HOST} 127.0.0.1`] }),
   Cluster.start({ startAt: Date.now() - HISTORY_MS }),
   startReceiver(),
 ]);
@@ -26,10 +29,10 @@ after(async () => {
  *
  * `allowed` matches errors that the test causes. Without a `token`, nobody is signed in.
  */
-export async function withPage({ path = "schedules", token = cluster.token, node = 0, allowed, ...options }, use) {
-  const { url } = cluster.nodes[node];
+export async function withPage({ path = "schedules", token = cluster.token, node = 0, url = cluster.nodes[node].url, allowed, ...options }, use) {
   const context = await browser.newContext({ baseURL: url, viewport: { width: 1440, height: 900 }, locale: "en-GB", timezoneId: "Europe/Berlin", reducedMotion: "reduce", ...options });
   context.setDefaultTimeout(30_000);
+  await serveDist(context);
   const errors = [];
   context.on("weberror", (error) => errors.push(String(error.error().stack)));
   context.on("console", (message) => message.type() === "error" && errors.push(`${message.text()} ${message.location().url}`));

@@ -13,6 +13,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { BINARY, Cluster, waitFor } from "./cluster.js";
+import { serveDist } from "./dist.js";
 import { Keycloak } from "./keycloak.js";
 import { LibraryProvider } from "./provider.js";
 
@@ -54,6 +55,7 @@ const secrets = new Set([CLIENT.secret]);
 /** Opens a browser of its own. Fails if a script of the page fails, or violates the content security policy. */
 async function withBrowser(use) {
   const context = await browser.newContext({ baseURL: urls[0], viewport: { width: 1000, height: 700 } });
+  await serveDist(context);
   const errors = [];
   context.on("weberror", (error) => errors.push(String(error.error().stack)));
   context.on("console", (message) => /Content Security Policy/.test(message.text()) && errors.push(message.text()));

@@ -27,7 +27,7 @@ const download = async (page, click) => {
 
 test("the start page says what waits and fails, and one click shows the end of the output", LIMIT, () =>
   withPage({ path: "", viewport: { width: 1280, height: 720 } }, async (page) => {
-    await onScreen(page.getByText(/(no worker for queue gpu|worker worker-gpu-1 is away)/));
+    await onScreen(page.getByText(/(no worker for queue gpu|worker worker-gpu-1 is away)/i));
     const reason = find(page, "link", `${LAST_LINE} (exit code 1)`);
     await onScreen(reason);
     const cut = await page.evaluate(() =>

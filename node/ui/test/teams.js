@@ -101,7 +101,7 @@ test("an admin limits a namespace, and schedules backups", LIMIT, () =>
       async () => (await cluster.get("/v1/schedules/campanile/backup")).status.last_success_at,
     );
     await find(page, "link", "Cluster").click();
-    await find(page, "row", /^campanile\/backup .* Succeeded/).waitFor();
+    await find(page, "row", /^campanile\/backup .* Healthy (now|.* ago)/).waitFor();
   }),
 );
 
@@ -121,7 +121,7 @@ test(
       await page.getByText("Waits for legacy/index in the period").waitFor();
       await page.goto("/#/schedules?namespace=legacy");
       await find(page, "region", "Needs attention")
-        .getByText(/^No success for .*, expected every 1 s$/)
+        .getByText(/^No success within 1s$/)
         .waitFor();
       await page.goto("/#/audit?schedule=legacy/index");
       await page.getByText("Created legacy/index").waitFor();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, confirm, dialog, find, press, rowsOf, settle, withPage } from "./session.js";
+import { cluster, confirm, dialog, find, press, settle, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 
@@ -14,40 +14,6 @@ async function create(name, queue) {
 
 const trigger = (name) => cluster.api("POST", `/v1/schedules/${name}/trigger`, {});
 const stateOf = async ({ id }) => (await cluster.get(`/v1/firings/${id}`)).state;
-
-test("a schedule without a worker needs attention, and says why until a worker starts", LIMIT, async () => {
-  await create("render/audio", "render");
-  await create("render/video", "render");
-  const viewport = { width: 1280, height: 800 };
-  await withPage({ path: "schedules?namespace=render", viewport }, async (page, context) => {
-    const allWell = page.getByText("Nothing is failing, waiting or missing");
-    await allWell.waitFor();
-
-    const { id } = await trigger("render/video");
-    const sentence = /^Waiting \d[\d.]* \w+, no worker for queue render$/;
-    await find(page, "region", "Needs attention").getByText(sentence).waitFor();
-    assert.equal(await allWell.count(), 0);
-    await find(page, "radio", "Waiting 1").check();
-    await waitFor("the filter", async () => (await rowsOf(page).count()) === 1);
-    await find(page, "row", "render/video").getByText(sentence).waitFor();
-
-    const other = await context.newPage();
-    await other.goto("/#/schedules/render/video");
-    await other.getByText(sentence).waitFor();
-    assert.equal(await other.getByText("Started late by").count(), 0);
-    await other.goto(`/#/firings/${id}`);
-    await other.getByText("Not started for").waitFor();
-    await other.getByText(/^Waiting \d[\d.]* \w+, no worker .*queue "render"$/).waitFor();
-    assert.equal(await other.getByText("Started late by").count(), 0);
-
-    cluster.startWorker("worker-render", "--queue", "render");
-    await other.getByText("Started late by").waitFor();
-    await find(other, "region", "Summary").getByText("Late", { exact: true }).waitFor();
-    await page.getByText(sentence).waitFor({ state: "detached" });
-    await find(page, "radio", "All").check();
-    await allWell.waitFor();
-  });
-});
 
 test("a pause holds or cancels the firings that wait", LIMIT, async () => {
   await create("tests/hold", "hold");

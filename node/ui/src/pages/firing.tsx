@@ -235,7 +235,11 @@ function Summary({ firing }: { firing: Firing }) {
           </span>
         )}
       </p>
-      {reason && <p class="why">{reason}</p>}
+      {reason && (
+        <p class="why">
+          <WithTimes text={reason} />
+        </p>
+      )}
     </section>
   );
 }

@@ -8,16 +8,18 @@ import { firingHref, href, params, setParams } from "../router";
 import { now } from "../state";
 import { Button } from "../ui/controls";
 import { type Firing, FiringTable } from "../ui/firing-table";
+import { failureOf, healthOf, isAboutWorkers, isUnhealthy, Reason, scheduleStatus } from "../ui/health";
 import { Icon } from "../ui/icons";
 import { Ago, Card, Empty, Facts, Notice, Page, Show } from "../ui/layout";
 import { MaintenanceNotice } from "../ui/maintenance";
 import { NextTimes } from "../ui/next-times";
 import { Menu } from "../ui/overlays";
-import { failureOf, problemOf, Reason } from "../ui/problems";
 import { Recent } from "../ui/recent";
 import { isStopped, useScheduleActions } from "../ui/schedule-actions";
-import { LABELS, lastLateness, StatusText, statusOf } from "../ui/status";
+import { LABELS, StatusText, statusOf } from "../ui/status";
 import { nextRunAt } from "../ui/timers";
+import { workerProblems } from "../ui/waiting";
+import { alarm } from "../vitals";
 import { Calendar, chosenDay } from "./schedule/calendar";
 import { Job, Rules, ScheduleLink } from "./schedule/definition";
 import { Explain, WithTimes } from "./schedule/explain";
@@ -30,7 +32,7 @@ import "../styles/schedule.css";
 type Schedule = Api["Schedule"];
 
 export function SchedulePage({ name }: { name: string }) {
-  // A wait for a worker begins without a row in the ledger.
+  // Health changes without a row in the ledger.
   const stored = useLoad(name, (signal) => get<Schedule>(`/v1/schedules/${name}`, { recent: true }, signal), 5_000);
   const schedule = stored.data;
   useLive(schedule?.uid, stored.reload);
@@ -66,6 +68,11 @@ export function SchedulePage({ name }: { name: string }) {
       <Show of={stored}>
         {(schedule) => (
           <>
+            {stored.error && !alarm.value && (
+              <Notice icon="warning" status="failed">
+                This page shows the last data: {stored.error.message}
+              </Notice>
+            )}
             <Notices schedule={schedule} />
             <div class="schedule-columns top">
               <Job schedule={schedule} />
@@ -97,9 +104,10 @@ export function SchedulePage({ name }: { name: string }) {
 function Summary({ schedule }: { schedule: Schedule }) {
   const { status } = schedule;
   const { last, consecutive_failures: failures } = status;
+  const health = healthOf(schedule);
   const next = nextRunAt(schedule);
   const own = ownZone(schedule);
-  const lastStatus = last && statusOf(last.state, lastLateness(schedule));
+  const lastStatus = last && statusOf(last.state);
   const active = [
     [status.running, "running"],
     [status.queued, "queued"],
@@ -131,10 +139,22 @@ function Summary({ schedule }: { schedule: Schedule }) {
       <div class="body">
         <Facts
           facts={[
+            [
+              "Health",
+              <>
+                <StatusText status={scheduleStatus(schedule)}>{capitalize(health.state)}</StatusText>{" "}
+                {health.since && (
+                  <span class="muted">
+                    since {moment(health.since, now.peek(), own)} {zoneLabel(health.since, own)}
+                  </span>
+                )}
+              </>,
+            ],
             ["Last result", result || "It has not run yet"],
             ["Last success", last && (status.last_success_at ? <Ago at={status.last_success_at} /> : "Never")],
             ["Next", upcoming || (status.state === "active" ? "No time is set" : capitalize(status.state))],
             ["Active", active.join(", ")],
+            ["Workers", workerProblems(schedule, 3).join(" · ")],
             ["Fired", schedule.specs.length > 0 && plural(status.fired, "scheduled time")],
           ]}
         />
@@ -165,27 +185,11 @@ function Warnings({ warnings }: { warnings: Api["Warning"][] }) {
 /** Everything that keeps the schedule from running as usual, and who else changes it. */
 function Notices({ schedule }: { schedule: Schedule }) {
   const { freeze, silence, period } = schedule.status;
-  const [problem, failure] = [problemOf(schedule), failureOf(schedule)];
+
   const application = schedule.labels?.application;
   return (
     <>
-      {problem && problem !== "errored" && (
-        <Notice
-          icon="warning"
-          status={problem === "failing" ? "failed" : "late"}
-          link={
-            failure
-              ? [firingHref(failure.firing), "Show the output"]
-              : problem === "waiting"
-                ? [href(["workers"]), "Workers"]
-                : undefined
-          }
-        >
-          <strong>
-            <Reason schedule={schedule} />
-          </strong>
-        </Notice>
-      )}
+      <HealthNotice schedule={schedule} />
       {isStopped(schedule) && <Stopped schedule={schedule} />}
       {freeze && <MaintenanceNotice kind="freeze" window={freeze} />}
       {silence && <MaintenanceNotice kind="silence" window={silence} />}
@@ -202,6 +206,30 @@ function Notices({ schedule }: { schedule: Schedule }) {
         </Notice>
       )}
     </>
+  );
+}
+
+function HealthNotice({ schedule }: { schedule: Schedule }) {
+  const { reason, firing, cause } = healthOf(schedule);
+  // These have a notice with more details.
+  if (!reason || ["paused", "errored", "frozen"].includes(reason)) return null;
+  const workers: [string, string] | undefined = isAboutWorkers(schedule) ? [href(["workers"]), "Workers"] : undefined;
+  return (
+    <Notice
+      icon={isUnhealthy(schedule) ? "warning" : "pause"}
+      status={isUnhealthy(schedule) ? "failed" : ""}
+      link={firing ? [firingHref(firing), failureOf(schedule) ? "Show the output" : "Show the firing"] : workers}
+    >
+      <strong>
+        <Reason schedule={schedule} />
+      </strong>
+      {cause && !reason.endsWith("_missing") && (
+        <>
+          {" "}
+          · <ScheduleLink name={cause} />
+        </>
+      )}
+    </Notice>
   );
 }
 

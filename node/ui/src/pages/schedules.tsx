@@ -1,7 +1,7 @@
 /** All schedules: first those that need a person, then the list with the last results or on a time axis. */
 
 import { batch, computed, effect, signal } from "@preact/signals";
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { type Api, get, getPages } from "../api/client";
 import { capitalize, choicesOf } from "../format";
 import { useDebounced, useLoad } from "../load";
@@ -15,7 +15,8 @@ import { MaintenanceNotice } from "../ui/maintenance";
 import { RunCard } from "../ui/run-card";
 import { useScheduleActions } from "../ui/schedule-actions";
 import { kindOf, targetText } from "../ui/targets";
-import { Attention, conditionOf, loadProblems, type Problems } from "./schedules/attention";
+import { loadOverview } from "../vitals";
+import { Attention, loadProblems, type Problems } from "./schedules/attention";
 import { Figures } from "./schedules/figures";
 import { RANGES, type RangeName } from "./schedules/lanes";
 import { type Query, type Schedule, ScheduleList } from "./schedules/list";
@@ -40,6 +41,8 @@ const EXPORTED: Record<string, (schedule: Schedule) => string | number | null | 
   last_result: ({ status }) => status.last?.state,
   last_scheduled_at: ({ status }) => status.last?.scheduled_at,
   failures_in_a_row: ({ status }) => status.consecutive_failures,
+  health: ({ status }) => status.health?.state,
+  health_reason: ({ status }) => status.health?.reason,
 };
 
 /** The filters in the address, as JSON, so that other parameters do not load the list again. */
@@ -62,7 +65,7 @@ const reload = () => {
 };
 
 const queryOf = ({ status, label, namespace, q, finished }: Filters): Query => ({
-  ...conditionOf(status),
+  ...(status === "errored" ? { state: status } : { status }),
   label,
   namespace,
   q,
@@ -118,15 +121,14 @@ export function SchedulesPage() {
   const isShown = schedules !== undefined;
   const { data: overview } = useLoad(
     `${isShown} ${namespace}`,
-    async (signal) =>
-      isShown ? get<Api["Overview"]>("/v1/overview", { namespace, consistency: "stale" }, signal) : undefined,
+    async (signal) => (isShown ? loadOverview(namespace, signal) : undefined),
     3_000,
   );
   const counts = overview?.schedules;
   useLoad(`${filters.value} ${overview?.at}`, async (signal) => {
     if (!counts) return;
     problems.value = await loadProblems({ label, namespace }, signal, counts);
-    schedules?.applyProblems(problems.value.schedules);
+    schedules?.applyProblems(problems.value.schedules, problems.value.hasMore);
   });
   const { data: sizes } = useLoad(`${isShown} ${counts?.total}`, async (signal) =>
     counts ? (await get<Api["Page_Namespace"]>("/v1/namespaces", { limit: 1_000 }, signal)).items : undefined,
@@ -138,28 +140,25 @@ export function SchedulesPage() {
     10_000,
   );
   const labels = useLabels(schedules);
+  // A planned freeze begins and ends without a row in the ledger.
+  const held = useRef(counts?.held);
+  useEffect(() => {
+    if (held.current !== undefined && counts) schedules?.invalidate();
+    held.current = counts?.held;
+  }, [counts?.held]);
 
-  const total =
-    q || label || finished || !counts ? 0 : status ? (counts[status as keyof typeof counts] ?? 0) : counts.total;
+  const countOf = (name: string) => counts?.[name as keyof typeof counts] ?? undefined;
+  const total = q || label || finished ? 0 : (countOf(status ?? "total") ?? 0);
   const isFiltered = Boolean(status || label || namespace || q || finished);
   const clear = () => setParams({ status: null, label: null, namespace: null, q: null, finished: null });
-  const statuses = (
-    [
-      ["failing", "failed"],
-      ["waiting", "late"],
-      ["missing", "missed"],
-      ["errored", "failed"],
-      ["late", "late"],
-      ["running"],
-      ["paused"],
-    ] as const
-  )
-    .filter(([value]) => value === status || counts?.[value] || value === "failing" || value === "paused")
-    .map(([value, status]) => ({
+  // A link can have any other filter of the API.
+  const statuses = [...new Set(["unhealthy", "held", "late", "running", status || "unhealthy"])]
+    .filter((value) => value === status || countOf(value) || value === "unhealthy" || value === "held")
+    .map((value) => ({
       value,
-      status,
+      status: value === "unhealthy" ? ("failed" as const) : undefined,
       label: value === "late" ? "Decided late" : capitalize(value),
-      count: counts && (counts[value] ?? 0),
+      count: countOf(value),
     }));
   const loadAll = async (signal: AbortSignal) => ({
     items: (await getPages<Schedule>("/v1/schedules", queryOf(chosen), signal, Infinity)).items.filter((schedule) =>
@@ -251,6 +250,7 @@ export function SchedulesPage() {
           namespace={namespace}
           isGrouped={sort !== "next"}
           sizes={isSelection(chosen) || label || finished ? undefined : sizes}
+          problems={isSelection(chosen) ? undefined : problems.value}
           hasReasons={isSelection(chosen)}
           actions={actions}
           reload={reload}

@@ -5,6 +5,7 @@ import { type Api, get, renewalFailure, send } from "../api/client";
 import { Logo } from "../app";
 import { loadCluster, loadUser, user } from "../state";
 import { Button, Field } from "../ui/controls";
+import { pageTitle } from "../vitals";
 import "../styles/operations.css";
 
 /** The key under which a tab keeps its page while it is at the provider. */
@@ -52,7 +53,7 @@ export function SignInPage() {
   const refused = (error: Error) => setRefusal(`The sign-in failed: ${error.message}`);
 
   useEffect(() => {
-    document.title = "Sign in · Campanile";
+    pageTitle.value = "Sign in";
     const back = callback;
     callback = undefined;
     const findIssuer = () =>

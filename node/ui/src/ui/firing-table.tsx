@@ -3,6 +3,7 @@
 import { useRef } from "preact/hooks";
 import type { Api } from "../api/client";
 import { clock, dateTime, day, duration, plural, zoneLabel } from "../format";
+import { WithTimes } from "../pages/schedule/explain";
 import { firingHref, scheduleHref } from "../router";
 import { density, now } from "../state";
 import { useWidth } from "./lane";
@@ -72,14 +73,20 @@ const RESULT_CHARS = 150;
 const lastLine = (text: string | null | undefined) => plain(text ?? "").trimEnd().split("\n").at(-1)!.trim();
 const shorten = (text: string) => (text.length > RESULT_CHARS ? `${text.slice(0, RESULT_CHARS)} …` : text);
 
+/** The error of a command that has written to standard error: how it ended, and the last line. */
+const WITH_STDERR = /^(exit code -?\d+|killed by signal \d+): (.+)$/s;
+
 /** `HTTP 404: no such account`. A body is on one line, because its last line is often only a bracket. */
 export function errorText(status: number | null | undefined, error: string | null | undefined): string {
-  if (!status) return shorten(lastLine(error));
+  if (!status) {
+    const [, end, line] = WITH_STDERR.exec(error ?? "") ?? [];
+    return end ? `${shorten(lastLine(line))} (${end})` : shorten(lastLine(error));
+  }
   const body = shorten(plain(error ?? "").replace(/\s+/g, " ").trim());
   return body.includes(`HTTP ${status}`) ? body : `HTTP ${status}${body && `: ${body}`}`;
 }
 
-/** The reason or the error, with the last line of the output. */
+/** The reason or the error, with the last line of standard error, or else of the output. */
 export function resultOf(firing: Firing): string {
   if (firing.skipped) {
     const reason = SKIP_REASONS[firing.reason ?? ""] ?? firing.reason ?? "";
@@ -89,6 +96,7 @@ export function resultOf(firing: Firing): string {
   const isOfAttempt = !firing.reason || firing.reason === last?.error;
   if (!last || !isOfAttempt) return shorten(lastLine(firing.reason));
   if (last.status) return errorText(last.status, last.error ?? last.output);
+  if (WITH_STDERR.test(last.error ?? "")) return errorText(null, last.error);
   const [error, line] = [errorText(null, last.error), shorten(lastLine(last.output))];
   return error && line && !line.includes(error) && !error.includes(line) ? `${line} (${error})` : error || line;
 }
@@ -207,7 +215,7 @@ function Row({ firing, showSchedule }: { firing: Firing; showSchedule: boolean }
       <span role="cell" class={`result ${status === "failed" ? "failed" : "muted"}`} title={result}>
         {firing.kind !== "scheduled" && <span class="tag">{KINDS[firing.kind] ?? firing.kind}</span>}
         {firing.attempts.length > 1 && <span class="tag">{firing.attempts.length} attempts</span>}
-        {result}
+        <WithTimes text={result} />
       </span>
     </div>
   );

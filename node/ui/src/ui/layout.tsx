@@ -8,6 +8,7 @@ import type { Loaded } from "../load";
 import { path } from "../router";
 import { currentSection, tabs } from "../sections";
 import { now } from "../state";
+import { pageTitle } from "../vitals";
 import { Button } from "./controls";
 import { Icon, type IconName } from "./icons";
 
@@ -24,7 +25,7 @@ interface PageProps {
 
 /** If the page has others beside it, their tabs stand in place of the heading. */
 export function Page({ title, heading = title, back, aside, actions, children }: PageProps) {
-  useEffect(() => void (document.title = `${title} · Campanile`), [title]);
+  useEffect(() => void (pageTitle.value = title), [title]);
   const hasTabs = tabs.value.length > 0;
   return (
     <main id="main" tabIndex={-1}>

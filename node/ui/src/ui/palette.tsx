@@ -8,8 +8,9 @@ import { useDebounced, useLoad } from "../load";
 import { firingHref, scheduleHref } from "../router";
 import { sections } from "../sections";
 import { Button } from "./controls";
+import { scheduleStatus } from "./health";
 import { Dialog } from "./overlays";
-import { type Status, StatusIcon, scheduleStatus } from "./status";
+import { type Status, StatusIcon } from "./status";
 import "../styles/palette.css";
 
 interface Entry {

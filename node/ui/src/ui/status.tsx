@@ -1,8 +1,6 @@
 /** One look for each state, everywhere: a colour, a shape and a word. The worst state wins where several meet. */
 
 import type { ComponentChildren, JSX } from "preact";
-import type { Api } from "../api/client";
-import { lacksWorker } from "./waiting";
 
 /** From the worst to the best. */
 export const STATUSES = ["failed", "missed", "late", "cancelled", "running", "waiting", "paused", "ok", "planned"] as const;
@@ -43,23 +41,6 @@ export function statusOf(state: string, latenessMs = 0): Status {
     default:
       return "waiting";
   }
-}
-
-/** Returns how late the last firing was decided. A backfill of times before the schedule existed is not late. */
-export function lastLateness({ created_at, status: { last } }: Api["Schedule"]): number {
-  return last && last.scheduled_at > created_at ? last.lateness_ms : 0;
-}
-
-/** Returns the status of a schedule: its state, or that of its last firing. */
-export function scheduleStatus(schedule: Api["Schedule"]): Status {
-  const { state, running, last, consecutive_failures: failures } = schedule.status;
-  if (state === "errored" || failures > 0 || schedule.status.failing_workers?.length) return "failed";
-  if (lacksWorker(schedule)) return "late";
-  if (schedule.status.missing_since) return "missed";
-  if (state === "paused" || schedule.status.freeze) return "paused";
-  if (lastLateness(schedule) > LATE_MS) return "late";
-  if (running > 0) return "running";
-  return last ? "ok" : "waiting";
 }
 
 export const worst = (statuses: Iterable<Status>): Status | undefined => {

@@ -6,9 +6,6 @@ import { now } from "../state";
 
 type Schedule = Api["Schedule"];
 
-/** Returns true if the filter `status=waiting` selects the schedule. */
-export const lacksWorker = ({ status }: Schedule) => Boolean(status.waiting_since || status.away_workers?.length);
-
 /** Returns the number of firings that a pause can hold or cancel. */
 export const waitingFirings = ({ status }: Schedule) => status.queued + status.waiting;
 

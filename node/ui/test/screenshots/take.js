@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { chromium } from "playwright-core";
 import { Cluster } from "../cluster.js";
+import { serveDist } from "../dist.js";
 import { fill, HISTORY_MS } from "./company.js";
 
 const SCREENS = join(import.meta.dirname, "../../../../target/screens");
@@ -32,6 +33,7 @@ const context = await browser.newContext({
   locale: "en-GB",
   timezoneId: "Europe/Berlin",
 });
+await serveDist(context);
 await context.request.post("/v1/session", { data: { token: cluster.token } });
 for (const [name, [path, button]] of Object.entries(PAGES)) {
   const page = await context.newPage();

@@ -7,8 +7,9 @@ import { useLoad } from "../../load";
 import { scheduleHref } from "../../router";
 import { Button } from "../../ui/controls";
 import { type Draft, ScheduleEditor } from "../../ui/editor";
+import { reasonLabel, scheduleStatus } from "../../ui/health";
 import { Ago, Card, Empty, Show } from "../../ui/layout";
-import { StatusText, scheduleStatus } from "../../ui/status";
+import { StatusText } from "../../ui/status";
 import { type Column, Table } from "../../ui/table";
 
 const TEMPLATE = {
@@ -28,7 +29,10 @@ const COLUMNS: Column<Api["Schedule"]>[] = [
       </a>
     ),
   },
-  { title: "State", cell: (schedule) => <StatusText status={scheduleStatus(schedule)} /> },
+  {
+    title: "State",
+    cell: (schedule) => <StatusText status={scheduleStatus(schedule)}>{reasonLabel(schedule)}</StatusText>,
+  },
   {
     title: "Last backup",
     cell: ({ status }) => (status.last_success_at ? <Ago at={status.last_success_at} /> : "None"),
@@ -40,7 +44,7 @@ const COLUMNS: Column<Api["Schedule"]>[] = [
 const load = (signal: AbortSignal) => getPages<Api["Schedule"]>("/v1/schedules", { target: "backup" }, signal, 100);
 
 export function Backups() {
-  const list = useLoad("backups", load, 60_000);
+  const list = useLoad("backups", load, 10_000);
   const [isCreating, setCreating] = useState(false);
   const create = (
     <Button icon="plus" needs="admin" onClick={() => setCreating(true)}>

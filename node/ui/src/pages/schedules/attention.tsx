@@ -3,55 +3,81 @@
 import { useState } from "preact/hooks";
 import { type Api, get, send } from "../../api/client";
 import { nameOf } from "../../api/names";
-import { count } from "../../format";
+import { count, roughly } from "../../format";
 import { firingHref, href, scheduleHref } from "../../router";
+import { now } from "../../state";
 import { Button } from "../../ui/controls";
 import { ScheduleName } from "../../ui/firing-table";
-import { failureOf, PROBLEMS, type Problem, problemOf, Reason } from "../../ui/problems";
+import { failureOf, healthOf, isAboutWorkers, Reason, reasonLabel } from "../../ui/health";
 import { Recent } from "../../ui/recent";
 import type { ScheduleActions } from "../../ui/schedule-actions";
-import { StatusIcon, StatusText, scheduleStatus } from "../../ui/status";
-import { shortWhenText } from "../../ui/timers";
+import { StatusIcon, StatusText } from "../../ui/status";
 import { toast } from "../../ui/toasts";
+import { alarm, FRESH_MS } from "../../vitals";
 import type { Query, Schedule } from "./list";
-import { Age } from "./row";
+
 import "../../styles/attention.css";
 
-/** The most schedules that are loaded for each problem. The filters of the list show all. */
-const LOADED = 20;
+/** The most schedules that are loaded. The filter of the list shows all. */
+const LOADED = 100;
+/** The most other schedules that a row names. */
+const NAMED = 3;
 
 export interface Problems {
   schedules: Schedule[];
-  /** The problems that more schedules have. */
-  more: Problem[];
+  hasMore: boolean;
+  loadedAt: number;
 }
 
-export const conditionOf = (status: string | null): Query => (status === "errored" ? { state: status } : { status });
-
-/** With `counts`, it asks only for the problems that a schedule has. Each request searches all schedules. */
+/** Loads the unhealthy schedules. The request searches all schedules, so it is left out if `counts` has none. */
 export async function loadProblems(
   query: Query,
   signal?: AbortSignal,
   counts?: Api["ScheduleCounts"],
 ): Promise<Problems> {
-  const wanted = PROBLEMS.filter((problem) => !counts || counts[problem]);
-  const load = (problem: Problem) =>
-    get<Api["Page_Schedule"]>(
-      "/v1/schedules",
-      { ...query, ...conditionOf(problem), recent: true, limit: LOADED },
-      signal,
-    );
-  const pages = await Promise.all(wanted.map(load));
-  const schedules = new Map(pages.flatMap(({ items }) => items).map((schedule) => [schedule.uid, schedule]));
-  return { schedules: [...schedules.values()], more: wanted.filter((_, place) => pages[place]?.next_page_token) };
+  if (counts?.unhealthy === 0) return { schedules: [], hasMore: false, loadedAt: Date.now() };
+  const page = await get<Api["Page_Schedule"]>(
+    "/v1/schedules",
+    { ...query, status: "unhealthy", recent: true, limit: LOADED },
+    signal,
+  );
+  return { schedules: page.items, hasMore: Boolean(page.next_page_token), loadedAt: Date.now() };
 }
 
-/** Returns `most` of the schedules. Each kind of problem gets a row before any gets a second one. */
-function sample(schedules: Schedule[], most: number): Schedule[] {
-  const turn = (schedule: Schedule) =>
-    schedules.filter((one) => problemOf(one) === problemOf(schedule)).indexOf(schedule);
-  const chosen = schedules.toSorted((one, other) => turn(one) - turn(other)).slice(0, most);
-  return schedules.filter((schedule) => chosen.includes(schedule));
+/** The schedules with one cause. */
+interface Group {
+  schedule: Schedule;
+  others: Schedule[];
+  /** False if the cause is not among the schedules, such as a paused one. */
+  isCause: boolean;
+}
+
+/** Returns a group for each first cause, the largest one first. */
+function groupsOf(schedules: Schedule[]): Group[] {
+  const causes = new Map(schedules.map((schedule) => [nameOf(schedule), healthOf(schedule).cause]));
+  const firstCause = (name: string, seen: string[]): string => {
+    const cause = causes.get(name);
+    return cause && !seen.includes(name) ? firstCause(cause, [...seen, name]) : name;
+  };
+  const members = new Map<string, [Schedule, ...Schedule[]]>();
+  for (const schedule of schedules) {
+    const cause = firstCause(nameOf(schedule), []);
+    const found = members.get(cause);
+    if (!found) members.set(cause, [schedule]);
+    else if (cause === nameOf(schedule)) found.unshift(schedule);
+    else found.push(schedule);
+  }
+  return [...members]
+    .map(([cause, [schedule, ...others]]) => ({ schedule, others, isCause: causes.has(cause) }))
+    .sort((one, other) => other.others.length - one.others.length);
+}
+
+/** Returns `most` of the groups. Each reason gets a row before any gets a second one. */
+function sample(groups: Group[], most: number): Group[] {
+  const reason = ({ schedule }: Group) => healthOf(schedule).reason;
+  const turn = (group: Group) => groups.filter((one) => reason(one) === reason(group)).indexOf(group);
+  const chosen = groups.toSorted((one, other) => turn(one) - turn(other)).slice(0, most);
+  return groups.filter((group) => chosen.includes(group));
 }
 
 interface AttentionProps extends Problems {
@@ -61,16 +87,11 @@ interface AttentionProps extends Problems {
   actions: ScheduleActions;
 }
 
-export function Attention({ schedules, more, most, namespace, actions }: AttentionProps) {
+export function Attention({ schedules, hasMore, loadedAt, most, namespace, actions }: AttentionProps) {
   const [isOpen, setOpen] = useState(false);
-  if (schedules.length === 0) {
-    return (
-      <p class="all-well">
-        <StatusText status="ok">Nothing is failing, waiting or missing</StatusText>
-      </p>
-    );
-  }
-  const total = `${count(schedules.length)}${more.length > 0 ? "+" : ""}`;
+  if (schedules.length === 0 && !hasMore) return <AllWell loadedAt={loadedAt} />;
+  const groups = groupsOf(schedules);
+  const total = `${count(schedules.length)}${hasMore ? "+" : ""}`;
   return (
     <section class="card attention" aria-label="Needs attention">
       <header>
@@ -78,13 +99,8 @@ export function Attention({ schedules, more, most, namespace, actions }: Attenti
           Needs attention <span class="failed">{total}</span>
         </h2>
         <div class="actions">
-          {isOpen &&
-            more.map((status) => (
-              <a key={status} href={href(["schedules"], { status, namespace })}>
-                All {status}
-              </a>
-            ))}
-          {schedules.length > most && (
+          {hasMore && <a href={href(["schedules"], { status: "unhealthy", namespace })}>All unhealthy</a>}
+          {groups.length > most && (
             <Button kind="quiet" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
               {isOpen ? "Show fewer" : `Show all ${total}`}
             </Button>
@@ -92,34 +108,71 @@ export function Attention({ schedules, more, most, namespace, actions }: Attenti
         </div>
       </header>
       <ul>
-        {(isOpen ? schedules : sample(schedules, most)).map((schedule) => (
-          <Item key={schedule.uid} schedule={schedule} actions={actions} />
+        {(isOpen ? groups : sample(groups, most)).map((group) => (
+          <Item key={group.schedule.uid} {...group} actions={actions} />
         ))}
       </ul>
     </section>
   );
 }
 
-function Item({ schedule, actions }: { schedule: Schedule; actions: ScheduleActions }) {
-  const { state, consecutive_failures: failures, silence } = schedule.status;
-  const [name, problem, failure] = [nameOf(schedule), problemOf(schedule), failureOf(schedule)];
-  const notes = [failures > 1 && `${count(failures)} in a row`, state === "paused" && "paused", silence && "silenced"];
-  const link = failure ? firingHref(failure.firing) : problem === "waiting" ? href(["workers"]) : scheduleHref(name);
+function AllWell({ loadedAt }: { loadedAt: number }) {
+  if (alarm.value) return null;
+  const age = now.value - loadedAt;
+  return (
+    <p class="all-well">
+      {age < FRESH_MS ? (
+        <StatusText status="ok">Nothing needs attention</StatusText>
+      ) : (
+        <StatusText status="waiting">No answer about the schedules for {roughly(age)}</StatusText>
+      )}
+    </p>
+  );
+}
+
+/** Only this text is drawn again each second. */
+const Since = ({ at }: { at: string }) => <> for {roughly(now.value - Date.parse(at))}</>;
+
+function Item({ schedule, others, isCause, actions }: Group & { actions: ScheduleActions }) {
+  const { consecutive_failures: failures, silence } = schedule.status;
+  const { reason, since, firing } = healthOf(schedule);
+  const [name, failure] = [nameOf(schedule), failureOf(schedule)];
+  const notes = [failure && failures > 1 && `${count(failures)} in a row`, silence && "silenced"];
+  const link = firing ? firingHref(firing) : scheduleHref(name);
   return (
     <li>
-      <StatusIcon status={scheduleStatus(schedule)} label={problem} />
+      <StatusIcon status="failed" label="Unhealthy" />
       <div class="who">
         <a href={scheduleHref(name)}>
           <ScheduleName name={name} />
         </a>
+        {isCause && others.length > 0 && ` ${failure ? "failed, and " : ""}holds\u00a0up\u00a0${count(others.length)}`}
         <small>
-          {failure ? <Age at={failure.scheduled_at} before="Failed " /> : shortWhenText(schedule)}
+          {reason === "failed" ? "Failing" : reasonLabel(schedule)}
+          {since && <Since at={since} />}
           {notes.map((note) => note && ` · ${note}`)}
         </small>
       </div>
-      <a class="why" href={link}>
-        <Reason schedule={schedule} />
-      </a>
+      <div class="why">
+        <a href={link}>
+          <Reason schedule={schedule} />
+        </a>
+        {others.length > 0 && (
+          <small>
+            {isCause ? "Held up: " : "With the same cause: "}
+            {others
+              .slice(0, NAMED)
+              .map(nameOf)
+              .map((other, place) => [
+                place > 0 && ", ",
+                <a key={other} href={scheduleHref(other)}>
+                  {other}
+                </a>,
+              ])}
+            {others.length > NAMED && ` and ${count(others.length - NAMED)} more`}
+          </small>
+        )}
+      </div>
       <Recent schedule={schedule} />
       <div class="remedy">
         {failure && (
@@ -134,24 +187,29 @@ function Item({ schedule, actions }: { schedule: Schedule; actions: ScheduleActi
 }
 
 function Remedy({ schedule, actions }: { schedule: Schedule; actions: ScheduleActions }) {
-  const [problem, failure] = [problemOf(schedule), failureOf(schedule)];
+  const [{ reason }, failure] = [healthOf(schedule), failureOf(schedule)];
   const button = (label: string, needs: "write" | "operate", action: () => unknown) => (
     <Button needs={needs} label={`${label}: ${nameOf(schedule)}`} action={async () => void (await action())}>
       {label}
     </Button>
   );
   const rerun = async () => {
-    const { id } = await send<Api["Firing"]>("POST", `/v1/firings/${failure?.firing}/rerun`, { body: {} });
+    const { id } = await send<Api["Firing"]>("POST", `/v1/firings/${failure}/rerun`, { body: {} });
     toast(`Running ${nameOf(schedule)} again`, "info", firingHref(id));
   };
-  if (problem === "errored") return button("Edit", "write", () => actions.edit(schedule));
-  if (schedule.status.state === "paused") return button("Resume", "operate", () => actions.pause(schedule));
-  if (problem === "waiting" || schedule.target.ping || schedule.after?.length) {
-    return (
-      <a class="button" href={problem === "waiting" ? href(["workers"]) : scheduleHref(nameOf(schedule))}>
-        {problem === "waiting" ? "Workers" : "Open"}
-      </a>
-    );
+  if (reason === "errored") return button("Edit", "write", () => actions.edit(schedule));
+  if (reason === "paused_by_rule") return button("Resume", "operate", () => actions.pause(schedule));
+  if (!schedule.target.ping && !schedule.after?.length) {
+    if (failure) return button("Run again", "operate", rerun);
+    if (["no_success", "too_late", "dropped"].includes(reason ?? ""))
+      return button("Run now", "operate", () => actions.run(schedule));
   }
-  return failure ? button("Run again", "operate", rerun) : button("Run now", "operate", () => actions.run(schedule));
+  const [link, text] = isAboutWorkers(schedule)
+    ? [href(["workers"]), "Workers"]
+    : [scheduleHref(nameOf(schedule)), "Open"];
+  return (
+    <a class="button" href={link}>
+      {text}
+    </a>
+  );
 }

@@ -4,6 +4,7 @@ import { type Signal, signal } from "@preact/signals";
 import { type Api, get } from "../../api/client";
 import type { LedgerRow } from "../../api/live";
 import type { LaneData, Mark, Range } from "../../ui/lane";
+import { LATE_MS } from "../../ui/status";
 
 const MINUTE = 60_000;
 /** The length of each range, and of its buckets. */
@@ -145,6 +146,8 @@ function changeOf(event: LedgerRow): Change | null | undefined {
       return mark("running");
     case "attempt_ended": {
       if (!event.state) return mark("waiting");
+      // The row of a re-run or a backfill has the age of its time too. Only the node knows whether it was late.
+      if ((event.lateness_ms ?? 0) > LATE_MS) return undefined;
       const took = event.sent_at ? Date.parse(event.at) - Date.parse(event.sent_at) : 0;
       return mark(event.state, { lateness_ms: event.lateness_ms ?? 0, duration_ms: Math.max(0, took) });
     }

@@ -4,7 +4,7 @@ import { type Signal, signal } from "@preact/signals";
 import { type Api, ApiError, get } from "../../api/client";
 import type { LedgerRow } from "../../api/live";
 import { nameOf, pathOf } from "../../api/names";
-import { lacksWorker } from "../../ui/waiting";
+import { isUnhealthy } from "../../ui/health";
 
 export type Schedule = Api["Schedule"];
 export type Query = Record<string, string | null>;
@@ -83,17 +83,22 @@ export class ScheduleList {
   apply(event: LedgerRow): Row | undefined {
     const row = "uid" in event ? this.#byUid.get(event.uid) : undefined;
     if (row) this.#changed.add(row);
-    if (event.type.startsWith("maintenance_")) for (const one of this.#byUid.values()) this.#changed.add(one);
+    if (/^(maintenance|queue)_/.test(event.type)) this.invalidate();
     return row;
   }
 
-  /** Updates the rows with the schedules that have a problem now. A wait begins and ends without a row in the ledger. */
-  applyProblems(schedules: Schedule[]) {
+  /** Loads each schedule again when it is visible. */
+  invalidate() {
+    for (const row of this.#byUid.values()) this.#changed.add(row);
+  }
+
+  /** Updates the rows with the schedules that are unhealthy now. Health changes without a row in the ledger. */
+  applyProblems(schedules: Schedule[], hasMore: boolean) {
     const current = new Map(schedules.map((schedule) => [schedule.uid, schedule]));
     for (const [uid, row] of this.#byUid) {
       const schedule = current.get(uid);
       if (schedule) row.schedule.value = schedule;
-      else if (lacksWorker(row.schedule.peek())) this.#changed.add(row);
+      else if (hasMore || isUnhealthy(row.schedule.peek())) this.#changed.add(row);
     }
   }
 
@@ -110,7 +115,7 @@ export class ScheduleList {
         } catch (error) {
           if (error instanceof ApiError && error.status === 404) {
             const { status, ...rest } = row.schedule.value;
-            row.schedule.value = { ...rest, status: { ...status, state: "deleted", next: [], timers: null } };
+            row.schedule.value = { ...rest, status: { ...status, state: "deleted", health: null, next: [], timers: null } };
           }
         }
       }),

@@ -5,19 +5,32 @@
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { ago, clock, count, dateTime, day, duration, moment, ownZone, plural, roughly, zoneLabel } from "../../format";
+import {
+  ago,
+  capitalize,
+  clock,
+  count,
+  dateTime,
+  day,
+  duration,
+  moment,
+  ownZone,
+  plural,
+  roughly,
+  zoneLabel,
+} from "../../format";
 import { firingHref, go, scheduleHref } from "../../router";
 import { now } from "../../state";
 import { Button } from "../../ui/controls";
 import { ScheduleName } from "../../ui/firing-table";
+import { healthOf, isUnhealthy, Reason, reasonLabel, scheduleStatus } from "../../ui/health";
 import { Icon } from "../../ui/icons";
 import { Lane, type LaneData, markStatus, type Range } from "../../ui/lane";
 import { Menu } from "../../ui/overlays";
-import { problemOf, Reason } from "../../ui/problems";
 import { Recent } from "../../ui/recent";
 import { pointed } from "../../ui/run-card";
 import { isStopped, type ScheduleActions } from "../../ui/schedule-actions";
-import { LABELS, lastLateness, type Status, StatusIcon, scheduleStatus, statusOf } from "../../ui/status";
+import { LABELS, type Status, StatusIcon, statusOf } from "../../ui/status";
 import { kindOf, TARGETS, targetText } from "../../ui/targets";
 import { nextRunAt, shortWhenText } from "../../ui/timers";
 import { WithTimes } from "../schedule/explain";
@@ -61,7 +74,7 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
     >
       <div role="cell" class="name">
         <span class="pick">
-          <StatusIcon status={status} label={status === "missed" ? "Missing" : LABELS[status]} />
+          <StatusIcon status={status} label={capitalize(healthOf(schedule).state)} />
           <input
             type="checkbox"
             checked={isSelected}
@@ -99,7 +112,7 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
       {axis && <LaneCell name={row.name} {...axis} />}
       {hasReason && (
         <div role="cell" class={`row-reason ${status}`}>
-          <span>{problemOf(schedule) && <Reason schedule={schedule} />}</span>
+          <span>{healthOf(schedule).reason && <Reason schedule={schedule} />}</span>
         </div>
       )}
       {isUsed && schedule.status.state !== "deleted" && (
@@ -215,23 +228,27 @@ export const Age = ({ at, before }: { at: string; before?: string }) => (
 
 function Last({ schedule }: { schedule: Schedule }) {
   const { last, running, held, waiting_since: since, consecutive_failures: failures } = schedule.status;
+  const health = healthOf(schedule);
+  // An earlier success must not stand for a schedule whose work does not get done.
+  if (isUnhealthy(schedule) && (health.reason !== "failed" || statusOf(last?.state ?? "") !== "failed")) {
+    return (
+      <Lines status="failed" second={health.since && `for ${roughly(now.value - Date.parse(health.since))}`}>
+        {health.firing ? <a href={firingHref(health.firing)}>{reasonLabel(schedule)}</a> : reasonLabel(schedule)}
+      </Lines>
+    );
+  }
   if (since)
     return (
-      <Lines status="late" second={`for ${roughly(now.value - Date.parse(since))}`}>
+      <Lines status="waiting" second={`for ${roughly(now.value - Date.parse(since))}`}>
         Waiting
       </Lines>
     );
   const active = running > 1 ? `${running} running` : running > 0 && "Running";
   if (held && !active) return <Lines status="paused">{count(held)} held</Lines>;
   if (!last) return <Lines status={active ? "running" : "waiting"}>{active || "None yet"}</Lines>;
-  const result = statusOf(last.state, lastLateness(schedule));
+  const result = statusOf(last.state);
   if (active && result !== "failed") return <Lines status="running">{active}</Lines>;
-  const text =
-    last.state === "timed_out"
-      ? "Timed out"
-      : result === "late"
-        ? `${roughly(lastLateness(schedule))} late`
-        : LABELS[result];
+  const text = last.state === "timed_out" ? "Timed out" : LABELS[result];
   return (
     <Lines status={result === "ok" ? undefined : result} second={<Age at={last.scheduled_at} />}>
       <a href={firingHref(last.firing)}>

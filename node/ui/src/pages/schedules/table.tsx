@@ -12,12 +12,13 @@ import { plural, zoneLabel } from "../../format";
 import { params, setParams } from "../../router";
 import { density, isNarrow, now, screenWidth, user, zone } from "../../state";
 import { Button } from "../../ui/controls";
+import { healthOf } from "../../ui/health";
 import { Axis, type Range, useWidth } from "../../ui/lane";
-import { problemOf } from "../../ui/problems";
 import { Rows } from "../../ui/rows";
 import type { ScheduleActions } from "../../ui/schedule-actions";
 import { shortWhenText } from "../../ui/timers";
 import { waitingFirings } from "../../ui/waiting";
+import type { Problems } from "./attention";
 import { Bulk } from "./bulk";
 import { Lanes, PAST, RANGES, type RangeName, windowAt } from "./lanes";
 import type { Row, ScheduleList } from "./list";
@@ -34,7 +35,9 @@ interface TableProps {
   isGrouped: boolean;
   /** The numbers of schedules in the groups, if they are known. */
   sizes: Api["Namespace"][] | undefined;
-  /** Adds a line with the reason to the schedules that have a problem. */
+  /** The unhealthy schedules, for the numbers of the groups. */
+  problems: Problems | undefined;
+  /** Adds a line with the reason to the schedules that are not healthy. */
   hasReasons: boolean;
   actions: ScheduleActions;
   reload: () => void;
@@ -67,6 +70,7 @@ export function ScheduleTable({
   namespace,
   isGrouped,
   sizes,
+  problems,
   hasReasons,
   actions,
   reload,
@@ -83,7 +87,7 @@ export function ScheduleTable({
     () =>
       rows.flatMap((row, place): Line[] => {
         const schedule = row.schedule.peek();
-        const hasReason = hasReasons && !axis && problemOf(schedule) !== undefined;
+        const hasReason = hasReasons && !axis && Boolean(healthOf(schedule).reason);
         const nameLines =
           Math.ceil((isGrouped ? schedule.name : row.name).length / nameChars) +
           Math.ceil((schedule.display_name ?? "").length / nameChars);
@@ -222,7 +226,7 @@ export function ScheduleTable({
           onVisible={show}
           render={({ row, isHeading, hasReason }) =>
             isHeading ? (
-              <Heading namespace={row.schedule.peek().namespace} sizes={sizes} />
+              <Heading namespace={row.schedule.peek().namespace} sizes={sizes} problems={problems} />
             ) : (
               <ScheduleRow
                 row={row}
@@ -258,12 +262,15 @@ export function ScheduleTable({
   );
 }
 
-function Heading({ namespace, sizes }: { namespace: string; sizes: Api["Namespace"][] | undefined }) {
+function Heading({ namespace, sizes, problems }: { namespace: string } & Pick<TableProps, "sizes" | "problems">) {
+  const unhealthy = problems?.schedules.filter((schedule) => schedule.namespace === namespace).length ?? 0;
+  const hasMore = problems?.hasMore && problems.schedules.at(-1)?.namespace === namespace;
   const size = sizes?.find(({ name }) => name === namespace)?.schedules;
   return (
     <div class="group-heading" role="row">
       <div role="rowheader">
         <strong>{namespace}</strong> {size !== undefined && <span class="muted">{plural(size, "schedule")}</span>}
+        {unhealthy > 0 && <span class="failed">{` · ${unhealthy}${hasMore ? "+" : ""} unhealthy`}</span>}
       </div>
     </div>
   );

@@ -1,0 +1,56 @@
+/** Shows the health that the node gives a schedule. The dashboard has no rule of its own for it. */
+
+import { type Api, get } from "../api/client";
+import { capitalize } from "../format";
+import { useLast, useLoad } from "../load";
+import { WithTimes } from "../pages/schedule/explain";
+import { type Firing, resultOf } from "./firing-table";
+import type { Status } from "./status";
+import { workerProblems } from "./waiting";
+
+type Schedule = Api["Schedule"];
+
+const STATUSES: Record<string, Status> = { healthy: "ok", held: "paused", unhealthy: "failed" };
+/** The reasons whose names are too long for a column. */
+const SHORT: Record<string, string> = {
+  upstream: "Held up",
+  upstream_missing: "No upstream",
+  follow_up_missing: "No follow-up",
+  namespace_limit: "At its limit",
+  timers_overdue: "Overdue",
+  paused_by_rule: "Paused",
+};
+
+export const healthOf = ({ status }: Schedule): Api["Health"] => status.health ?? { state: "unknown", intended: false };
+export const isUnhealthy = (schedule: Schedule) => healthOf(schedule).state === "unhealthy";
+export const scheduleStatus = (schedule: Schedule): Status => STATUSES[healthOf(schedule).state] ?? "waiting";
+
+/** Returns the reason in a word or two, also one that a later release has added. */
+export function reasonLabel(schedule: Schedule): string {
+  const { reason, state } = healthOf(schedule);
+  return SHORT[reason ?? ""] ?? capitalize((reason ?? state).replaceAll("_", " "));
+}
+
+/** Returns true if the page Workers helps with the reason. */
+export const isAboutWorkers = (schedule: Schedule) =>
+  ["waiting", "worker_away", "no_worker", "unsent", "queue_limit", "queue_paused"].includes(
+    healthOf(schedule).reason ?? "",
+  );
+
+/** Returns the id of the firing whose failure is the reason. */
+export function failureOf(schedule: Schedule): string | undefined {
+  const { reason, firing } = healthOf(schedule);
+  return (["failed", "paused_by_rule"].includes(reason ?? "") && firing) || undefined;
+}
+
+/** Why a schedule is not healthy. For a failure, it loads the error of the firing. */
+export function Reason({ schedule }: { schedule: Schedule }) {
+  const id = failureOf(schedule);
+  const firing = useLoad(id ?? "", async (signal) => (id ? get<Firing>(`/v1/firings/${id}`, {}, signal) : undefined));
+  const failure = useLast(firing.data);
+  const error = id && failure && !firing.error && resultOf(failure);
+  if (error) return <WithTimes text={[...workerProblems(schedule, 3), error].join(" · ")} />;
+  const detail = healthOf(schedule).detail || reasonLabel(schedule);
+  // The name of a schedule keeps its case.
+  return <WithTimes text={/^\S+\//.test(detail) ? detail : capitalize(detail)} />;
+}
