@@ -153,15 +153,15 @@ describe("health", () => {
   );
 
   test(
-    "a failure and what it holds up are one row with its standard error, and a re-run is a success",
+    "a failure and what it holds up are one row with its error, and a re-run is a success",
     LIMIT,
     async () => {
       await create("chain/load");
       await create("chain/marts", { after: ["load"] });
       await create("chain/a-report", { after: ["marts"] });
       const { scheduled_at: at } = await trigger("chain/load");
-      const error = "exit code 1: No space left on device";
-      await settle(await lease("chain/load"), { outcome: "failed", error, output: "done in 41s\n" });
+      const output = "No space left on device\n3 copied, 0 failed\ndone in 41s\n";
+      await settle(await lease("chain/load"), { outcome: "failed", error: "exit code 1", output });
       await open("schedules?namespace=chain", async (page) => {
         await attention(page).getByText("chain/load failed, and holds up 2").waitFor();
         await find(page, "link", "No space left on device (exit code 1)", { exact: true }).waitFor();

@@ -117,7 +117,7 @@ export function MissedPage() {
       <>
         {outage && (
           <>
-            The cluster had <a href={href(["cluster"])}>no leader for {duration(outage.length_ms)}</a> on {dateTime(outage.from)}.{" "}
+            The cluster had <a href={href(["cluster"])}>no working leader for {duration(outage.length_ms)}</a> on {dateTime(outage.from)}.{" "}
           </>
         )}
         {ADVICE[reason ?? ""]}

@@ -31,7 +31,7 @@ export function Outages({ epoch }: { epoch: number }) {
                   </>
                 ),
               },
-              { title: "Without a leader", cell: ({ length_ms: length }) => duration(length) },
+              { title: "No job could start for", cell: ({ length_ms: length }) => duration(length) },
               { title: "Leader", cell: ({ previous_leader: before, next_leader: after }) => `${before ? `Node ${before.node}` : "None"} → ${after ? `node ${after.node}` : "none"}` },
               { title: "Effect", cell: (outage) => <Effect of={outage} /> },
               {
@@ -53,7 +53,7 @@ export function Outages({ epoch }: { epoch: number }) {
             ]}
           >
             <Empty title="No outages">
-              <p>A time of more than a second without a leader appears here, with the firings that were late or skipped.</p>
+              <p>A time in which no job could start appears here, with the firings that were late or skipped.</p>
             </Empty>
           </Table>
         )}
