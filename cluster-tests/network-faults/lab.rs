@@ -40,7 +40,7 @@ impl Lab {
         let seed = Seed::from_environment();
         let network = Network::new(nodes, seed);
         let extra = "insecure = true\negress.allow = ['10.77.0.254', '10.77.1.254']".parse().unwrap();
-        let options = Options { nodes, hosts: network.hosts.clone(), extra, ..Options::new(seed) };
+        let options = Options { nodes, hosts: network.hosts.clone(), extra, ..Options::as_shipped(seed) };
         let (cluster, receiver) = (Cluster::prepare(options).await, Receiver::start_at(OWN_IP).await);
         Self { cluster, network, receiver, began: (now(), 0) }
     }

@@ -82,9 +82,15 @@ pub struct Options {
 }
 
 impl Options {
-    /// Three nodes of the current build, with the default timings of the product.
+    /// Three nodes of the current build. Their elections are slow, so that a busy machine causes none.
     #[must_use]
     pub fn new(seed: Seed) -> Self {
+        Self { raft: Some(["100ms", "600ms", "1s"]), ..Self::as_shipped(seed) }
+    }
+
+    /// The same with the default timings of the product.
+    #[must_use]
+    pub fn as_shipped(seed: Seed) -> Self {
         Self {
             nodes: 3,
             seed,

@@ -29,7 +29,7 @@ async fn at_most_once_firings_arrive_once_despite_node_kills() {
     receiver.set_behavior("/busy", Behavior::Status(503));
     let (resets, hangs) =
         (receiver.open(ConnectionFault::Resets).await, receiver.open(ConnectionFault::Hangs).await);
-    let mut cluster = Cluster::start(Options::new(seed)).await;
+    let mut cluster = Cluster::start(Options::as_shipped(seed)).await;
     let urls = [receiver.url("/busy"), format!("{resets}/resets"), format!("{hangs}/hangs")];
     schedule_fixtures::create_all(&cluster.api(1), &schedules(&receiver.url("/slow"), &urls)).await.unwrap();
 

@@ -36,7 +36,7 @@ async fn every_firing_ends_despite_faults_on_both_sides() {
     faults.iter().for_each(|fault| eprintln!("planned: {fault}"));
     let mut receiver = Receiver::start().await;
     let urls = urls(&mut receiver).await;
-    let mut cluster = Cluster::start(Options::new(seed)).await;
+    let mut cluster = Cluster::start(Options::as_shipped(seed)).await;
     let folder = tempfile::tempdir().unwrap();
     let mut workers = Workers::start_all(&cluster, folder.path(), plan());
     let schedules = schedules(&urls, &mut seed.rng("schedules"));

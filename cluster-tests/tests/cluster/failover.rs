@@ -52,7 +52,7 @@ async fn failover(plan: &Plan) -> CheckResult {
     let receiver = Receiver::start().await;
     receiver.set_behavior("/flaky", Behavior::FailFirst(1));
     receiver.set_behavior("/slow", Behavior::After(Duration::from_millis(300), 204));
-    let mut cluster = Cluster::start(Options::new(plan.seed)).await;
+    let mut cluster = Cluster::start(Options::as_shipped(plan.seed)).await;
     import(&cluster, &receiver.url("/crontab"));
     schedule_fixtures::create_all(&cluster.api(1), &fine_schedules(&receiver)).await.unwrap();
 

@@ -21,7 +21,7 @@ async fn resumed_former_leader_sends_nothing() {
     let receiver = Receiver::start().await;
     // Slow responses, so that attempts are in progress when the leader is stopped.
     receiver.set_behavior("/slow", Behavior::After(Duration::from_millis(150), 200));
-    let mut cluster = Cluster::start(Options::new(seed)).await;
+    let mut cluster = Cluster::start(Options::as_shipped(seed)).await;
     let ticking: Vec<_> = (0..20)
         .map(|n| schedule_fixtures::cron(&format!("ticking/n{n}"), "* * * * * *", &receiver.url("/slow")))
         .collect();

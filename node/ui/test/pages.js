@@ -18,7 +18,7 @@ const PAGES = {
   "firing-running": [() => newest("schedule=shop/resize-images").then((id) => `firings/${id}`), "Running, new lines appear here", "resized batch 3 of 120"],
   "firing-waiting": [() => newest("schedule=ml/train-model").then((id) => `firings/${id}`), "Not started for", /^Waiting \d+ \w+, .*gpu/],
   "missed-paused": ["missed?show=intended", ["heading", "Still paused"], ["link", "ops/rotate-logs"]],
-  missed: ["missed", ["link", "shop/sync-inventory"], ["link", /no leader for 4\d min/]],
+  missed: ["missed", ["link", "shop/sync-inventory"], ["link", /no working leader for 4\d min/]],
   "dead-letters": ["dead-letters", ["link", "etl/import-orders"], /^HTTP 500: cannot connect/],
   backfills: ["backfills", "Completed", ["progressbar", "Progress"]],
   queues: ["queues", "worker-berlin-1", "worker-gpu-1", "media", ["link", "shop/resize-images"]],

@@ -26,7 +26,7 @@ pub(crate) struct Window {
 impl ClusterFixture {
     /// Starts three nodes with the default settings and `extra`.
     pub(crate) async fn set(plan: &Plan, extra: toml::Table) -> Result<Self> {
-        Self::start(Options { extra, ..Options::new(plan.seed) }).await
+        Self::start(Options { extra, ..Options::as_shipped(plan.seed) }).await
     }
 
     pub(crate) async fn start(options: Options) -> Result<Self> {

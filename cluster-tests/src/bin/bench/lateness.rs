@@ -53,7 +53,7 @@ const BURST: Names = [
 ];
 
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
-    let on_disk = Options::new(plan.seed);
+    let on_disk = Options::as_shipped(plan.seed);
     let in_memory = Options { parent_dir: MEMORY_DIR.into(), ..on_disk.clone() };
     under(plan, on_disk.clone(), report, SPREAD, |n| n, "spread over the second").await?;
     if rustix::fs::statvfs(MEMORY_DIR).is_ok_and(|space| space.f_bavail * space.f_frsize >= MEMORY_NEEDED) {

@@ -256,7 +256,7 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
 fn item(firing: &Firing) -> (BeginAttempt, bool) {
     let attempt = AttemptNumber(firing.attempt.0 + 1);
     let may_be_long = firing.definition.policy.overlap == Overlap::Skip;
-    debug_assert!(matches!(firing.definition.target, Target::Webhook(_)));
+    assert!(matches!(firing.definition.target, Target::Webhook(_)));
     (BeginAttempt { firing: firing.id, attempt, ttl: Span::from_secs(7_200) }, may_be_long)
 }
 

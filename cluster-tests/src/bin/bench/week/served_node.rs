@@ -66,7 +66,7 @@ pub(super) async fn measure(
     fired: u64,
     questions: &[(Picked, Question)],
 ) -> Result<()> {
-    let mut cluster = Cluster::prepare(Options { nodes: 1, ..Options::new(plan.seed) }).await;
+    let mut cluster = Cluster::prepare(Options { nodes: 1, ..Options::as_shipped(plan.seed) }).await;
     let mut restore = campanile(["restore"]);
     restore.arg(backup).arg("--data").arg(cluster.data(NODE));
     let restored = run_to_end(restore);
