@@ -309,7 +309,7 @@ fn create_refuses_a_timeout_that_would_not_limit_the_job() {
     let node = Node::start(|_| json_response(201, json!({})));
     let create = |flags: &str| {
         let line = format!("schedule create j --every 1h --endpoint {} {flags}", node.url());
-        crate::cli_support::cli(&line.split(' ').collect::<Vec<_>>())
+        cli(&line.split(' ').collect::<Vec<_>>())
     };
     for (target, flag) in [("--command true", "--attempt-timeout 2h"), ("--queue q", "--deadline 2h")] {
         let refused = create(&format!("--timeout 2h {target}"));

@@ -152,35 +152,31 @@ describe("health", () => {
     }),
   );
 
-  test(
-    "a failure and what it holds up are one row with its error, and a re-run is a success",
-    LIMIT,
-    async () => {
-      await create("chain/load");
-      await create("chain/marts", { after: ["load"] });
-      await create("chain/a-report", { after: ["marts"] });
-      const { scheduled_at: at } = await trigger("chain/load");
-      const output = "No space left on device\n3 copied, 0 failed\ndone in 41s\n";
-      await settle(await lease("chain/load"), { outcome: "failed", error: "exit code 1", output });
-      await open("schedules?namespace=chain", async (page) => {
-        await attention(page).getByText("chain/load failed, and holds up 2").waitFor();
-        await find(page, "link", "No space left on device (exit code 1)", { exact: true }).waitFor();
-        assert.equal(await attention(page).getByRole("listitem").count(), 1);
-        assert.doesNotMatch(await page.getByRole("main").innerText(), /done in 41s|\dT\d\d:/);
-        await inspect(page, "held-up");
-        await page.setViewportSize({ width: 1440, height: 900 });
+  test("a failure and what it holds up are one row with its error, and a re-run is a success", LIMIT, async () => {
+    await create("chain/load");
+    await create("chain/marts", { after: ["load"] });
+    await create("chain/a-report", { after: ["marts"] });
+    const { scheduled_at: at } = await trigger("chain/load");
+    const output = "No space left on device\n3 copied, 0 failed\ndone in 41s\n";
+    await settle(await lease("chain/load"), { outcome: "failed", error: "exit code 1", output });
+    await open("schedules?namespace=chain", async (page) => {
+      await attention(page).getByText("chain/load failed, and holds up 2").waitFor();
+      await find(page, "link", "No space left on device (exit code 1)", { exact: true }).waitFor();
+      assert.equal(await attention(page).getByRole("listitem").count(), 1);
+      assert.doesNotMatch(await page.getByRole("main").innerText(), /done in 41s|\dT\d\d:/);
+      await inspect(page, "held-up");
+      await page.setViewportSize({ width: 1440, height: 900 });
 
-        await waitFor("the age at which a first run is late", () => Date.now() > Date.parse(at) + 6_000);
-        await press(page, "Run again: chain/load");
-        for (const name of ["load", "marts", "a-report"])
-          await settle(await lease(`chain/${name}`), { outcome: "succeeded" });
-        await allWell(page).waitFor();
-        await find(find(page, "row", "chain/load"), "link", "Succeeded").waitFor();
-        await page.goto("/#/schedules/chain/load");
-        await find(find(page, "region", "Status"), "link", "Succeeded").waitFor();
-      });
-    },
-  );
+      await waitFor("the age at which a first run is late", () => Date.now() > Date.parse(at) + 6_000);
+      await press(page, "Run again: chain/load");
+      for (const name of ["load", "marts", "a-report"])
+        await settle(await lease(`chain/${name}`), { outcome: "succeeded" });
+      await allWell(page).waitFor();
+      await find(find(page, "row", "chain/load"), "link", "Succeeded").waitFor();
+      await page.goto("/#/schedules/chain/load");
+      await find(find(page, "region", "Status"), "link", "Succeeded").waitFor();
+    });
+  });
 
   test("ten tabs follow running firings over plain HTTP, also after the first one closes", LIMIT, async () => {
     await create("tabs/job", { overlap: "allow" });
