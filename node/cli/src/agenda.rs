@@ -6,6 +6,7 @@
 mod after;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -93,26 +94,28 @@ static AGENDA: TableSpec = TableSpec {
 
 pub(super) async fn run(args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let (client, from) = (connect(&args.connect)?, args.after.unwrap_or(io.now));
-    let mut agenda = Agenda {
-        client: &client,
-        now: io.now,
-        from,
-        until: from + args.length - Span::from_millis(1),
-        calendars: CalendarMap(BTreeMap::new()),
-        texts: ParseCache::default(),
-        entries: Vec::new(),
-        inactive: 0,
-        dependents: Vec::new(),
-        in_files: BTreeMap::new(),
-    };
+    let mut agenda = Agenda::new(&client, io.now, from..from + args.length);
     if args.files.is_empty() {
-        agenda.add_cluster(&args, io).await?;
+        agenda.add_cluster(args.namespace.as_deref(), &args.label, io).await?;
     } else {
         agenda.add_files(&args, io).await?;
     }
     agenda.add_dependents().await?;
     agenda.entries.sort_by(|a, b| a.order().cmp(&b.order()));
     agenda.print(args.output.format, io)
+}
+
+/// Returns the number of selected schedules, and that of their scheduled times in a range.
+pub(super) async fn count(
+    client: &Client,
+    namespace: Option<&str>,
+    labels: &[(String, String)],
+    times: Range<Timestamp>,
+    io: &mut Io<'_>,
+) -> Result<(u64, u64), CliError> {
+    let mut agenda = Agenda::new(client, io.now, times);
+    let schedules = agenda.add_cluster(namespace, labels, io).await?;
+    Ok((schedules, agenda.entries.iter().map(|entry| entry.count).sum()))
 }
 
 /// Collects the runs of schedules in a time range.
@@ -144,20 +147,41 @@ struct Entry {
     text: Rc<str>,
 }
 
-impl Agenda<'_> {
-    /// Adds the schedules of the cluster.
-    async fn add_cluster(&mut self, args: &AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-        let mut call = ApiRequest::get("/v1/schedules").query_if("namespace", args.namespace.as_ref());
-        for (key, value) in &args.label {
+impl<'a> Agenda<'a> {
+    fn new(client: &'a Client, now: Timestamp, times: Range<Timestamp>) -> Self {
+        Self {
+            client,
+            now,
+            from: times.start,
+            until: times.end - Span::from_millis(1),
+            calendars: CalendarMap(BTreeMap::new()),
+            texts: ParseCache::default(),
+            entries: Vec::new(),
+            inactive: 0,
+            dependents: Vec::new(),
+            in_files: BTreeMap::new(),
+        }
+    }
+
+    /// Adds the selected schedules of the cluster, and returns their number.
+    async fn add_cluster(
+        &mut self,
+        namespace: Option<&str>,
+        labels: &[(String, String)],
+        io: &mut Io<'_>,
+    ) -> Result<u64, CliError> {
+        let mut call = ApiRequest::get("/v1/schedules").query_if("namespace", namespace);
+        for (key, value) in labels {
             call = call.query("label", &format!("{key}={value}"));
         }
-        let mut pages = self.client.pages(call, None);
+        let (mut pages, mut count) = (self.client.pages(call, None), 0);
         while let Some(schedules) = pages.next().await? {
             for schedule in &schedules {
                 self.add(schedule, &name_of(schedule), io).await?;
+                count += 1;
             }
         }
-        Ok(())
+        Ok(count)
     }
 
     /// Adds the schedules of files.

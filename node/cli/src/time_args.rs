@@ -39,6 +39,31 @@ pub(super) fn past_time(text: &str) -> Result<Timestamp, String> {
     parse_with_clock(text, Nearest::Past)
 }
 
+/// A valid time whose day depends on other arguments if it has no date.
+#[derive(Debug, Clone)]
+pub(super) struct TimeText {
+    text: String,
+    last: Timestamp,
+}
+
+impl TimeText {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        past_time(text).map(|last| Self { text: text.trim().to_owned(), last })
+    }
+
+    /// Returns the time. `08:07` is the last one.
+    pub(super) const fn last(&self) -> Timestamp {
+        self.last
+    }
+
+    /// Returns the time. `08:07` is the first one from `start` on.
+    pub(super) fn next_from(&self, start: Timestamp) -> Timestamp {
+        let has_no_date = self.text.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte));
+        let next = CLOCK.with_borrow(|(_, zone)| local(&self.text, Nearest::Future, start, zone));
+        next.filter(|_| has_no_date).unwrap_or(self.last)
+    }
+}
+
 fn parse_with_clock(text: &str, nearest: Nearest) -> Result<Timestamp, String> {
     CLOCK.with_borrow(|(now, zone)| parse(text.trim(), nearest, *now, zone)).ok_or_else(|| {
         "use a time such as 08:07, -1h, +30m, now, tomorrow, 2026-12-24, '2026-12-24 08:07' or \

@@ -49,6 +49,18 @@ fn what_was_put_is_listed_until_it_is_removed() {
 }
 
 #[test]
+fn a_freeze_says_what_it_changes_and_warns_if_it_holds_nothing() {
+    let node = RealNode::start();
+    let said = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).err;
+    said("schedule create shop/a --every 10m --command true");
+    let typo = said("freeze put a -n shpo --from 2099-01-01 --for 2h");
+    assert!(typo.starts_with("warning: it is planned, but selects no schedule"), "{typo}");
+    let mended = said("freeze put a -n shop");
+    assert!(mended.starts_with("it was planned: a from 2099") && mended.contains("for shpo/*"), "{mended}");
+    assert!(mended.ends_with("it is planned, and holds 1 schedule with 12 scheduled times\n"), "{mended}");
+}
+
+#[test]
 fn white_space_at_the_end_of_a_secret_is_reported() {
     let node = RealNode::start();
     for (text, is_reported) in

@@ -1,0 +1,236 @@
+//! `freeze put` and `silence put`: change only what the user names, and say what that does.
+
+use std::path::PathBuf;
+
+use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
+use campanile_api::time::Rfc3339;
+use campanile_client::{ApiRequest, Client};
+use campanile_core::cron::parse_timestamp;
+use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::time::{Span, Timestamp};
+use clap::{ArgGroup, Args};
+use serde_json::{Value, json};
+
+use super::{describe, read_all, selected};
+use crate::args::{self, Format};
+use crate::connection::{print_one, typed};
+use crate::error::CliError;
+use crate::manifest::read_object;
+use crate::time_args::TimeText;
+use crate::{Io, agenda};
+
+/// Arguments of `put`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("end").args(["until", "length", "file"]))]
+pub(crate) struct MaintenancePutArgs {
+    /// Its name. With a token for some namespaces, begin it with one of them, such as shop.migration
+    #[arg(value_name = "NAME", value_parser = args::segment)]
+    name: String,
+    /// Select the schedules of this namespace
+    #[arg(short, long, value_parser = args::segment)]
+    namespace: Option<String>,
+    /// Select the schedules with this label; repeat it to require several
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = args::pair)]
+    label: Vec<(String, String)>,
+    /// Select all schedules
+    #[arg(long, conflicts_with_all = ["namespace", "label"])]
+    all: bool,
+    /// Start. 22:00 is the next one, or the last one if it is active [default: now]
+    #[arg(long, value_name = "TIME", value_parser = TimeText::parse)]
+    from: Option<TimeText>,
+    /// End. 02:00 is the next one after the start
+    #[arg(long, value_name = "TIME", value_parser = TimeText::parse)]
+    until: Option<TimeText>,
+    /// Length from the start, such as 2h; from now if it is active and --from is left out
+    #[arg(long = "for", value_name = "DURATION", value_parser = args::span)]
+    length: Option<Span>,
+    /// Let an active one stop now, and begin again at its new start
+    #[arg(long)]
+    postpone: bool,
+    /// The reason
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
+    /// YAML or JSON file with namespace, labels, from, until and note; `-` reads standard input
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["namespace", "label", "from", "note"])]
+    file: Option<PathBuf>,
+}
+
+/// `list` is the path of all windows of this kind.
+pub(super) async fn run(
+    client: &Client,
+    kind: MaintenanceKind,
+    list: &str,
+    args: &MaintenancePutArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    // One that has ended leaves only its name.
+    let is_old = |window: &Value| window["name"] == args.name && window["state"] != "ended";
+    let before = read_all(client, list).await?.into_iter().find(is_old);
+    let old: Option<Maintenance> = before.clone().map(typed).transpose()?;
+    let named = match &args.file {
+        Some(file) => read_object(io, file)?,
+        None => of_flags(args, old.as_ref(), io.now),
+    };
+    let body = complete(named, args, old.as_ref(), io.now)?;
+    let after = client.send(&ApiRequest::put(format!("{list}/{}", args.name), body)).await?.body;
+    let line = |window: &Value| format!("{} for {}", describe(window), selected(window));
+    print_one(io, format, &after, &args.name, |io, window| {
+        let line = io.local_times(&line(window));
+        Ok(writeln!(io.out, "{} {line}", kind.as_str())?)
+    })?;
+    if let Some((old, before)) = old.zip(before) {
+        io.message(&format!("it was {}: {}", old.state, line(&before)));
+    }
+    print_effect(client, kind, typed(after)?, io).await;
+    Ok(())
+}
+
+/// Returns the fields that the flags name.
+fn of_flags(args: &MaintenancePutArgs, old: Option<&Maintenance>, now: Timestamp) -> Value {
+    let end =
+        |start| args.until.as_ref().map(|until| until.next_from(start)).or(args.length.map(|it| start + it));
+    let from = args.from.as_ref().map(|from| {
+        // The line that planned it for 22:00 still means that night at 23:00.
+        let continues =
+            |last: &Timestamp| is_active(old) && !args.postpone && end(*last).is_none_or(|end| end > now);
+        Some(from.last()).filter(continues).unwrap_or_else(|| from.next_from(now))
+    });
+    let planned = old.and_then(|old| old.window.from).map_or(now, |from| from.0.max(now));
+    let until = end(from.unwrap_or(planned));
+    let mut body = json!({ "note": args.note, "from": from.map(Rfc3339), "until": until.map(Rfc3339) });
+    if args.namespace.is_some() || !args.label.is_empty() {
+        (body["namespace"], body["labels"]) = (json!(args.namespace), args.label.iter().cloned().collect());
+    }
+    body
+}
+
+/// Adds the fields that stay, and refuses what would hold more or less than the user has said.
+fn complete(
+    mut body: Value,
+    args: &MaintenancePutArgs,
+    old: Option<&Maintenance>,
+    now: Timestamp,
+) -> Result<Value, CliError> {
+    let from = body["from"].as_str().and_then(parse_timestamp);
+    if is_active(old) && !args.postpone && from.is_some_and(|from| from > now) {
+        let detail = format!("{} is active, and a later start would end it now", args.name);
+        return Err(CliError::usage(detail, "leave out the start, use another name, or add --postpone"));
+    }
+    let names_selection = args.all || body.get("namespace").or(body.get("labels")).is_some();
+    let is_narrow =
+        !body["namespace"].is_null() || !(body["labels"].is_null() || body["labels"] == json!({}));
+    if is_narrow == args.all && (names_selection || old.is_none()) {
+        return Err(CliError::usage(
+            "it is not clear which schedules to select",
+            "name a namespace or labels, or else add --all",
+        ));
+    }
+    if let Some(old) = old.map(|old| json!(old.window)) {
+        let selection = ["namespace", "labels"].into_iter().filter(|_| !names_selection);
+        for field in selection.chain(["note", "from", "until"]) {
+            if body[field].is_null() {
+                body[field] = old[field].clone();
+            }
+        }
+    }
+    if body["until"].is_null() && args.file.is_none() {
+        return Err(CliError::usage(format!("{} needs an end", args.name), "add --for 2h, or --until 06:00"));
+    }
+    Ok(body)
+}
+
+fn is_active(window: Option<&Maintenance>) -> bool {
+    window.is_some_and(|window| window.state == "active")
+}
+
+/// The change is made, so an error is only a warning.
+async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, io: &mut Io<'_>) {
+    let Maintenance { state, window: MaintenanceRequest { namespace, labels, from, until, .. }, .. } = new;
+    let times = from.map_or(io.now, |from| from.0.max(io.now))..until.0;
+    let labels: Vec<(String, String)> = labels.into_iter().collect();
+    let plural = |count: u64, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    match agenda::count(client, namespace.as_deref(), &labels, times, io).await {
+        Ok((0, _)) => {
+            io.warn(&format!("it is {state}, but selects no schedule; check the namespace and the labels"))
+        }
+        Ok((schedules, times)) => {
+            let (schedules, times) = (plural(schedules, "schedule"), plural(times, "scheduled time"));
+            io.message(&match kind {
+                MaintenanceKind::Freeze => format!("it is {state}, and holds {schedules} with {times}"),
+                MaintenanceKind::Silence => format!("it is {state}, and mutes {schedules}"),
+            });
+        }
+        Err(_) => {
+            io.warn(&format!("it is {state}, but its schedules cannot be counted; see `campanile agenda`"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: MaintenancePutArgs,
+    }
+
+    /// Returns the window that a line asks for at 23:00 on the 9th, or its error. The old one ends at 02:00.
+    fn put(old_from: Option<&str>, flags: &str, file: Option<Value>) -> String {
+        let now = parse_timestamp("2027-01-09T23:00:00Z").expect("a time");
+        crate::time_args::set_clock(now, "UTC");
+        let old = old_from.map(|from| {
+            let state = if from < "23" { "active" } else { "planned" };
+            let (from, until) = (format!("2027-01-09T{from}:00Z"), "2027-01-10T02:00:00Z");
+            let old = json!({ "name": "a", "state": state, "updated_by": "", "namespace": "db", "note": "why", "from": from, "until": until });
+            typed::<Maintenance>(old).expect("a window")
+        });
+        let Line { args } = Line::parse_from(format!("put a {flags}").split_whitespace());
+        match complete(file.unwrap_or_else(|| of_flags(&args, old.as_ref(), now)), &args, old.as_ref(), now) {
+            Ok(body) => ["namespace", "note", "from", "until"]
+                .map(|it| body[it].as_str().unwrap_or("-"))
+                .join(" ")
+                .replace("2027-01-", "")
+                .replace(":00Z", ""),
+            Err(error) => format!("{error:?}"),
+        }
+    }
+
+    #[test]
+    fn what_is_left_out_stays_and_an_active_window_does_not_end_by_accident() {
+        let (active, planned) = (Some("22:00"), Some("23:30"));
+        for (old, flags, expected) in [
+            (active, "-n db --from 22:00 --for 6h", "db why 09T22:00 10T04:00"),
+            (active, "--for 6h", "db why 09T22:00 10T05:00"),
+            (active, "--note new", "db new 09T22:00 10T02:00"),
+            (active, "--all", "- why 09T22:00 10T02:00"),
+            (active, "--from 08:00 --for 1h", "would end it now"),
+            (active, "--from +1h", "would end it now"),
+            (active, "--from 22:00 --for 1h --postpone", "db why 10T22:00 10T23:00"),
+            (planned, "--for 1h", "db why 09T23:30 10T00:30"),
+            (planned, "--from now -n shop", "shop why 09T23:00 10T02:00"),
+            (None, "--all --from 2027-01-20T22:00 --until 02:00", "- - 20T22:00 21T02:00"),
+            (None, "--all --from +1h --until +2h", "- - 10T00:00 10T01:00"),
+            (None, "--for 1h", "--all"),
+            (None, "--all", "needs an end"),
+        ] {
+            let found = put(old, flags, None);
+            assert!(found.contains(expected), "{old:?} {flags}: {found}");
+        }
+    }
+
+    #[test]
+    fn a_file_selects_all_schedules_only_with_the_flag() {
+        for old in [None, Some("22:00")] {
+            for file in [json!({ "namespace": null }), json!({ "labels": {} })] {
+                assert!(put(old, "-f x", Some(file.clone())).contains("not clear"));
+                assert!(put(old, "-f x --all", Some(file)).starts_with("- "));
+            }
+            assert!(put(old, "-f x --all", Some(json!({ "namespace": "db" }))).contains("not clear"));
+        }
+    }
+}
