@@ -44,6 +44,13 @@ test("timers have one row, their key is on a firing, and an edit keeps the handl
       ["Ends a trial", "send-reminder", 1_199],
     );
 
+    await page.getByLabel("Start of a key").fill("user-1198");
+    await press(page, "Cancel timer user-1198");
+    await cluster.api("POST", `${path}/timers`, { set: [{ key: "user-1198", delay: "0s" }] });
+    await waitFor("its firing", async () => (await cluster.get(path)).status.timers === 1_198);
+    await confirm(page, "Cancel the timer");
+    await page.getByText("Too late: timer user-1198").waitFor();
+
     await page.goto("/#/dead-letters?schedule=trials/remind");
     await press(page, "Show the list");
     await page.getByText(`Timer ${key}`).waitFor();

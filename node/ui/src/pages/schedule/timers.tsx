@@ -29,8 +29,9 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
   if (!timers) return null;
   const cancel = async () => {
     // In a body, a key such as `..` is not a part of a path.
-    await send("POST", timersPath(schedule), { body: { cancel: [cancelled] } });
-    toast(`Cancelled timer ${cancelled}`);
+    const result = await send<Api["TimerBatchResult"]>("POST", timersPath(schedule), { body: { cancel: [cancelled] } });
+    if (result.cancelled > 0) toast(`Cancelled timer ${cancelled}`);
+    else toast(`Too late: timer ${cancelled} has fired, or was cancelled before`, "error");
     await onChange();
   };
   const row = ({ key, at }: Timer) => (
