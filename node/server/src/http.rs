@@ -169,6 +169,7 @@ pub fn router(app: App) -> Router {
         .route("/livez", get(health::livez))
         .route("/readyz", get(health::readyz))
         .route("/ping/{uuid}", ping.clone())
+        .route("/ping/{uuid}/", ping.clone())
         .route("/ping/{uuid}/{signal}", ping)
         .route("/", get(dashboard::page))
         .route("/app.js", get(dashboard::script))

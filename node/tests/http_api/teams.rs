@@ -278,3 +278,46 @@ async fn a_patch_changes_only_its_fields_and_the_status_has_recent_and_missing_r
     assert!(api.log.view().schedules_after(None).all(|schedule| !schedule.definition.paused));
     assert_eq!(api.get("/v1/audit?schedule=a/other").await.body["items"].as_array().unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn fields_that_do_not_do_what_they_seem_to_get_a_warning() {
+    let api = Api::leader();
+    for (name, cron) in [("daily", "0 2 * * *"), ("later", "0 5 * * *"), ("workdays", "0 3 * * mon-fri")] {
+        send(&api, "", &format!("PUT /v1/schedules/a/{name}"), &with(&json!({"specs": [{"cron": cron}]})))
+            .await;
+    }
+    let tokyo = |exclusion| json!({"specs": [{"cron": "0 8 * * *", "time_zone": "Asia/Tokyo"}], "exclude": [exclusion]});
+    for (fields, expected) in [
+        (tokyo(json!({"cron": "* * * * sat,sun"})), "exclusion_in_utc"),
+        (tokyo(json!({"cron": "* * * * sat,sun", "time_zone": "Etc/UTC"})), ""),
+        (tokyo(json!({"cron": "0 0 * * sat,sun", "time_zone": "Asia/Tokyo"})), "excludes_nothing"),
+        (tokyo(json!({"cron": "* * 29 2 *", "time_zone": "Asia/Tokyo"})), ""),
+        (
+            json!({"specs": [], "after": ["daily"], "exclude": [{"cron": "* * * * *"}], "max_firings": 3}),
+            "no_effect no_effect",
+        ),
+        (json!({"specs": [], "after": ["daily", "later"]}), ""),
+        (json!({"specs": [], "after": ["daily", "later"], "period": {"every": "1h"}}), "rhythms_differ"),
+        (json!({"specs": [], "after": ["daily", "workdays"]}), "rhythms_differ"),
+        (json!({"specs": [], "after": ["daily", "workdays"], "period": {"cron": "0 0 * * mon"}}), ""),
+    ] {
+        let put = send(&api, "", "PUT /v1/schedules/a/job", &with(&fields)).await;
+        let warnings = put.body["status"]["warnings"].as_array().unwrap_or_else(|| panic!("{}", put.text));
+        let codes: Vec<&str> = warnings.iter().map(|it| it["code"].as_str().unwrap()).collect();
+        assert_eq!(codes.join(" "), expected, "{fields}");
+    }
+}
+
+#[tokio::test]
+async fn the_key_of_ping_urls_stays_while_a_schedule_of_its_namespace_expects_pings() {
+    let (api, watched) = (Api::leader(), with(&json!({"target": {"ping": {}}})));
+    let bare = async |request: &str| send(&api, "", request, &Value::Null).await;
+    send(&api, "", "PUT /v1/schedules/a/job", &watched).await;
+    send(&api, "", "PUT /v1/schedules/ab/job", &watched).await;
+    let url = bare("POST /v1/schedules/a/job/ping_url").await.body;
+    let refused = bare("DELETE /v1/secrets/a.ping-key").await;
+    assert!(refused.status == 409 && refused.text.contains("a/job"), "{}", refused.text);
+    assert_eq!(bare(&format!("GET {}/", url["path"].as_str().unwrap())).await.text, "OK");
+    bare("DELETE /v1/schedules/a/job").await;
+    assert_eq!(bare("DELETE /v1/secrets/a.ping-key").await.status, 204);
+}

@@ -126,8 +126,13 @@ impl Service {
         let now = self.now().max(machine.clock());
         let bare =
             (!definition.exclude.is_empty()).then(|| without_exclusions(machine, definition)).flatten();
-        let mut found =
-            self.planners.with(|planner| lint::of_specs(&definition.specs, planner.parse_cache(), now));
+        let mut found = self.planners.with(|planner| {
+            let texts = planner.parse_cache();
+            let mut found = lint::of_specs(&definition.specs, texts, now);
+            found.extend(lint::after::of(machine, definition, texts, now));
+            found.extend(bare.iter().flat_map(|bare| lint::exclusions::of(definition, bare, texts, now)));
+            found
+        });
         found.extend(lint::of_parts(definition, current, series, bare.as_ref(), now));
         found.extend(self.notify_warning(current, definition));
         found

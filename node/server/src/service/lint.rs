@@ -1,5 +1,8 @@
 //! Warnings for definitions that are valid, but probably not what the user wants.
 
+pub(super) mod after;
+pub(super) mod exclusions;
+
 use campanile_core::cron::{CronWarning, timestamp_text};
 use campanile_core::definition::{Definition, Jitter};
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};

@@ -20,6 +20,7 @@ use campanile_raft::runtime;
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
+use super::named_resource::referencing_schedules;
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
 use crate::schedule_lookup::schedule_not_found;
@@ -34,6 +35,9 @@ use campanile_api::problem::{Code, Problem};
 const EARLY: Span = Span::from_secs(3);
 /// The longest wait for that firing.
 const LONGEST_WAIT: Duration = Duration::from_secs(4);
+
+/// Follows the namespace in the name of its key.
+const KEY_SUFFIX: &str = ".ping-key";
 
 /// What a job reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +87,25 @@ impl Service {
         let (path, base) =
             (format!("/ping/{uuid}"), self.notifier.as_ref().and_then(|it| it.cluster.url.as_deref()));
         Ok(PingUrl { url: base.map(|base| format!("{}{path}", base.trim_end_matches('/'))), path, uuid })
+    }
+
+    /// Fails if ping URLs are derived from a secret. No definition names it, so the state machine does not know.
+    pub(super) async fn refuse_if_ping_key(self: &Arc<Self>, secret: &str) -> Result<(), WriteError> {
+        let machine = self.cluster.state();
+        let namespace = secret.strip_suffix(KEY_SUFFIX).filter(|_| machine.secret(secret).is_some());
+        let Some(namespace) = namespace.map(str::to_owned) else { return Ok(()) };
+        let search = move |_: &Self| {
+            let mut watched =
+                referencing_schedules(&machine, |definition| definition.target.ping().is_some());
+            Ok(watched
+                .find(|schedule| schedule.name.namespace() == namespace)
+                .map(|schedule| schedule.name.clone()))
+        };
+        let Some(user) = self.run_blocking_for_write(search).await? else { return Ok(()) };
+        let detail = format!(
+            "the ping URL of {user} needs the secret {secret}; to replace the URLs, give it a new value"
+        );
+        Err(Problem::new(Code::InUse, detail).into())
     }
 
     /// Returns the schedule that has this UUID.
@@ -171,7 +194,7 @@ fn with_ping<'a>(machine: &'a Machine, name: &ScheduleName) -> Result<&'a Arc<Sc
 }
 
 fn key_name(schedule: &ScheduleName) -> String {
-    format!("{}.ping-key", schedule.namespace())
+    format!("{}{KEY_SUFFIX}", schedule.namespace())
 }
 
 fn uuid(uid: ScheduleUid, key: &SecretText) -> u128 {

@@ -162,6 +162,7 @@ impl Service {
         condition: Precondition,
         visible: NamespaceFilter,
     ) -> Result<(), WriteError> {
+        self.refuse_if_ping_key(name).await?;
         let command = DeleteSecret { name: name.into(), condition, request: caller.request() };
         let of = name.to_owned();
         let names = move |definition: &Definition| definition.secrets().any(|name| **name == *of);
