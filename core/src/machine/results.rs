@@ -35,7 +35,9 @@ pub(super) fn count(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringRes
         FiringResult::Cancelled => before,
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => before.saturating_add(1),
     };
-    let highest = set_failures(cx, uid, worker, after);
+    // A cancellation says nothing about the job, so it forgets no failure.
+    let is_result = state != FiringResult::Cancelled || !cx.since(6);
+    let highest = if is_result { set_failures(cx, uid, worker, after) } else { failures(cx, uid, None) };
     let limit = cx.state.update_unindexed(uid, |schedule| {
         schedule.record_result(outcome, now);
         schedule.consecutive_failures = highest;

@@ -35,6 +35,8 @@ pub(super) struct Job {
     longest: Span,
     /// Unfinished firings, each with the start of its last attempt.
     unfinished: BTreeMap<FiringId, Option<Timestamp>>,
+    /// Those of them that are for one machine.
+    assigned: BTreeSet<FiringId>,
     /// Firings that nothing keeps from starting, each with the time of its decision.
     free: BTreeMap<FiringId, Timestamp>,
 }
@@ -49,13 +51,16 @@ impl UndoneWork {
             }
             Event::Deleted { uid, .. } => _ = self.jobs.remove(uid),
             Event::Defined { uid, name, definition, .. } => {
-                let (longest, unfinished) =
-                    self.jobs.remove(uid).map(|old| (old.longest, old.unfinished)).unwrap_or_default();
+                let (longest, unfinished, assigned) = self
+                    .jobs
+                    .remove(uid)
+                    .map(|old| (old.longest, old.unfinished, old.assigned))
+                    .unwrap_or_default();
                 let (name, definition, lost, free) =
                     (name.clone(), definition.clone(), Vec::new(), BTreeMap::new());
                 self.jobs.insert(
                     *uid,
-                    Job { name, definition, has_failed: false, lost, longest, unfinished, free },
+                    Job { name, definition, has_failed: false, lost, longest, unfinished, assigned, free },
                 );
             }
             event => event
@@ -106,6 +111,7 @@ impl Job {
                     self.free.insert(*firing, *at);
                 }
             }
+            Event::WorkerAssigned { firing, .. } => _ = self.assigned.insert(*firing),
             Event::AttemptStarted { firing, .. } => {
                 self.free.remove(firing);
                 self.unfinished.entry(*firing).and_modify(|started| *started = Some(*at));
@@ -142,7 +148,8 @@ impl Job {
             (self.has_failed, self.lost) = Default::default();
             self.longest = self.longest.max(at.since(started.unwrap_or(at)));
         }
-        // The failure of one machine ends with that machine.
-        self.has_failed |= result.is_failure() && !self.definition.target.is_for_every_worker();
+        // The absence of a machine has its own report.
+        let is_absence = self.assigned.remove(&firing) && result == FiringResult::TimedOut;
+        self.has_failed |= result.is_failure() && !is_absence;
     }
 }
