@@ -87,9 +87,26 @@ async fn a_backup_that_fails_is_reported_and_is_not_in_the_status_of_a_team() {
     assert!(of_team.code == Some(0) && of_team.stdout.contains("1 healthy, 0 unhealthy"), "{of_team}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_stops_all_jobs_is_one_problem_of_the_cluster() {
+    for days in [365, -1] {
+        let site = Site::start(1).await;
+        site.cluster.set_both_clocks(1, days * 86_400_000);
+        site.told("cluster_problem", "no jobs run").await;
+        site.told("cluster_problem", "node 1 is not fit").await;
+        let events = site.events.lock().unwrap().clone();
+        assert!(events.iter().all(|event| event.starts_with("campanile/cluster")), "{events:#?}");
+    }
+}
+
 impl Site {
     async fn start(nodes: usize) -> Self {
-        let options = Options { nodes, reports_early: true, ..Options::new(Seed::from_environment()) };
+        let options = Options {
+            nodes,
+            reports_early: true,
+            movable_clocks: true,
+            ..Options::new(Seed::from_environment())
+        };
         let (receiver, cluster) = (Receiver::start().await, Cluster::start(options).await);
         let (events, listener) =
             (Arc::<Mutex<Vec<String>>>::default(), TcpListener::bind("127.0.0.1:0").await.unwrap());

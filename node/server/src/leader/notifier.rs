@@ -181,12 +181,14 @@ impl<O: LeaderHandle> NotificationTask<O> {
         now: Timestamp,
     ) -> Vec<(Recipient, Vec<UnsentNotice>)> {
         let pace = self.notifier.pace;
+        // While the clock is behind the log, `now` stands still, and so do the jobs.
+        let stands_still = now.since(self.clock.now()) >= pace.longest;
         let is_due = |recipient: &Recipient, unsent: &[UnsentNotice]| {
             let last = unsent.iter().map(|unsent| unsent.notice.last_at).max();
             let is_quiet = last.is_some_and(|last| now.since(last) >= pace.quiet);
             let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.longest);
             let next_at = self.recipients.get(recipient).and_then(|state| state.next_at);
-            (is_quiet || is_old) && next_at.is_none_or(|at| at <= Instant::now())
+            (is_quiet || is_old || stands_still) && next_at.is_none_or(|at| at <= Instant::now())
         };
         unsent
             .into_iter()

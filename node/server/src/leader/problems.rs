@@ -13,7 +13,7 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::schedule::Schedule;
-use campanile_core::time::Span;
+use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::run_blocking_if;
 use tokio::time::sleep;
 
@@ -45,8 +45,12 @@ pub(super) struct ProblemTask<O> {
 impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
     async fn step(&mut self) {
         sleep(Duration::from_millis(self.patience.as_millis() / CHECKS)).await;
-        let state = self.leader_handle.state();
-        let update = run_blocking_if(state.schedule_count() > INLINE, || self.plan(&state));
+        let (state, now) = (self.leader_handle.state(), self.clock.now());
+        // With a clock that is ahead, all work would look overdue. The cluster reports that clock instead.
+        if !self.leader_handle.clock_is_trusted(now) {
+            return self.suspects.clear();
+        }
+        let update = run_blocking_if(state.schedule_count() > INLINE, || self.plan(&state, now));
         for body in commands(&state, update) {
             if let Err(why) = self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await {
                 return tracing::debug!(%why, "cannot record changes of health; retrying");
@@ -61,8 +65,8 @@ impl<O: LeaderHandle> ProblemTask<O> {
         Self { leader_handle, clock, patience, suspects: BTreeSet::new() }
     }
 
-    fn plan(&mut self, state: &Machine) -> UpdateProblems {
-        let judge = Judge { state, now: self.clock.now().max(state.clock()), patience: self.patience };
+    fn plan(&mut self, state: &Machine, now: Timestamp) -> UpdateProblems {
+        let judge = Judge { state, now: now.max(state.clock()), patience: self.patience };
         // After an outage, workers and catch-up need time.
         let has_settled = judge.now.since(state.current_leader().since) >= self.patience;
         let (mut update, earlier) = (UpdateProblems::default(), std::mem::take(&mut self.suspects));
