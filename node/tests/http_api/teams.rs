@@ -314,6 +314,7 @@ async fn the_key_of_ping_urls_stays_while_a_schedule_of_its_namespace_expects_pi
     let bare = async |request: &str| send(&api, "", request, &Value::Null).await;
     send(&api, "", "PUT /v1/schedules/a/job", &watched).await;
     send(&api, "", "PUT /v1/schedules/ab/job", &watched).await;
+    api.log.pass(Span::from_secs(1));
     let url = bare("POST /v1/schedules/a/job/ping_url").await.body;
     let refused = bare("DELETE /v1/secrets/a.ping-key").await;
     assert!(refused.status == 409 && refused.text.contains("a/job"), "{}", refused.text);

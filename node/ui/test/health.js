@@ -208,7 +208,7 @@ describe("health", () => {
         for (const [place, one] of leases.entries()) {
           await print(one, 7, "step 2\n");
           for (const tab of tabs[place]) await tab.getByText("step 2").waitFor();
-          await settle(one, { outcome: "failed", error: "killed by signal 9: out of memory", output: "step 2\n" });
+          await settle(one, { outcome: "failed", error: "killed by signal 9", output: "out of memory\nstep 2\n" });
           for (const tab of tabs[place]) await shows(tab, /^out of memory \(killed by signal 9\)$/);
           await first.close();
         }

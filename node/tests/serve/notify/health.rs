@@ -17,14 +17,14 @@ use crate::serve_support::{get, send};
 
 /// The namespace, the reason that its `job` must get, the steps that cause it, and those that end it.
 ///
-/// A step is `put NAME SCRIPT FIELDS`, `start WORKER`, `kill WORKER`, `ping`, or a command. `@` is the namespace. A schedule
+/// A step is `put NAME SCRIPT FIELDS`, `start WORKER FLAGS`, `kill WORKER`, `ping`, or a command. `@` is the namespace. A schedule
 /// runs every two seconds unless its fields say otherwise. The scripts `fail` and `hang` work after the repair.
 #[rustfmt::skip]
 const CASES: &[(&str, &str, &str, &str)] = &[
     ("fails", "failed", "start a; put job fail {}", ""),
     ("no-ping", "failed", "put job ok {specs: [], target: {ping: {grace: 1s}}}; schedule trigger @/job", "ping"),
     ("no-worker", "waiting", "put job ok {overlap: skip}", "start a"),
-    ("full", "waiting", "start a; put other hang {specs: []}; schedule trigger @/other; put job ok {overlap: skip}", ""),
+    ("full", "waiting", "start a --concurrency 1; put other hang {specs: []}; schedule trigger @/other; put job ok {overlap: skip}", ""),
     ("away", "worker_away", "start a; put job ok {overlap: skip}; kill a", "start a"),
     ("one-away", "worker_away", "start a; start b; put job everywhere {overlap: skip}; kill b", "start b"),
     ("queue", "queue_paused", "start a; put job ok {overlap: skip}; queue pause @ --note test", "queue resume @"),
@@ -88,10 +88,11 @@ impl Site {
         {
             let worker = |name| format!("{namespace}-{name}");
             match step.split(' ').collect::<Vec<_>>().as_slice() {
-                ["start", name] => {
-                    let started = self
-                        .setting
-                        .worker_with(&worker(name), &["--queue", namespace, "--concurrency", "1"]);
+                ["start", name, flags @ ..] => {
+                    let started = self.setting.worker_with(
+                        &worker(name),
+                        &[&["--queue", namespace, "--ttl", "9s"], flags].concat(),
+                    );
                     self.workers.insert(worker(name), started);
                 }
                 ["kill", name] => {
@@ -146,6 +147,11 @@ impl Site {
         let mut cells = Vec::new();
         for (namespace, reason, ..) in CASES {
             let (name, is_reported) = (format!("{namespace}/job"), !HELD.contains(reason));
+            // With the short patience of this test, a worker that is busy can seem to be away.
+            let is_about_workers = ["waiting", "worker_away"].contains(reason);
+            let events = events
+                .iter()
+                .filter(|it| is_about_workers || (it["kind"] != "worker_away" && it["kind"] != "served"));
             let reason = is_broken.then_some(*reason);
             let state = state_of(reason);
             let health = &self.get(&format!("/v1/schedules/{name}"))["status"]["health"];
@@ -153,8 +159,7 @@ impl Site {
             let listed = ["unhealthy", "held"].into_iter().find(|state| row.contains(&format!(" {state}: ")));
             let series = format!("campanile_schedule_health{{namespace=\"{namespace}\",schedule=\"job\",");
             let gauge = metrics.lines().find_map(|line| line.strip_prefix(&series));
-            let last =
-                events.iter().filter(|it| it["schedule"] == name).max_by_key(|it| it["last_at"].as_str());
+            let last = events.filter(|it| it["schedule"] == name).max_by_key(|it| it["last_at"].as_str());
             let is_open = last.map(|it| it["kind"] != "recovered" && it["kind"] != "served");
             let needs_attention = String::from_utf8_lossy(&status.stdout).lines().any(|line| line == name);
             let places = [

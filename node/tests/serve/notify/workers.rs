@@ -23,14 +23,14 @@ impl Drop for Worker {
 
 impl Setting {
     fn worker(&self, name: &str) -> Worker {
-        self.worker_with(name, &[])
+        self.worker_with(name, &["--ttl", "3s"])
     }
 
     pub(super) fn worker_with(&self, name: &str, flags: &[&str]) -> Worker {
         let (endpoint, spool) = (format!("http://127.0.0.1:{}", self.api), TempDir::new().unwrap());
         let mut worker = campanile();
         worker
-            .args(["worker", "--name", name, "--ttl", "3s", "--endpoint", &endpoint, "--spool"])
+            .args(["worker", "--name", name, "--endpoint", &endpoint, "--spool"])
             .arg(spool.path())
             .args(flags);
         Worker(worker.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), spool)
