@@ -148,10 +148,7 @@ impl Site {
         for (namespace, reason, ..) in CASES {
             let (name, is_reported) = (format!("{namespace}/job"), !HELD.contains(reason));
             // With the short patience of this test, a worker that is busy can seem to be away.
-            let is_about_workers = ["waiting", "worker_away"].contains(reason);
-            let events = events
-                .iter()
-                .filter(|it| is_about_workers || (it["kind"] != "worker_away" && it["kind"] != "served"));
+            let events = events.iter().filter(|event| *reason == "worker_away" || !is_about_absence(event));
             let reason = is_broken.then_some(*reason);
             let state = state_of(reason);
             let health = &self.get(&format!("/v1/schedules/{name}"))["status"]["health"];
@@ -189,6 +186,11 @@ impl Site {
         cells.retain(|(_, found, expected)| found != expected);
         cells.iter().map(|(cell, found, expected)| format!("{cell}: {found} instead of {expected}")).collect()
     }
+}
+
+fn is_about_absence(event: &Value) -> bool {
+    let ends_wait = event["ends"].as_array().is_some_and(|kinds| kinds.contains(&json!("waiting")));
+    event["kind"] == "worker_away" || event["kind"] == "served" && !ends_wait
 }
 
 fn state_of(reason: Option<&str>) -> &'static str {
