@@ -4,6 +4,7 @@
 //! every two seconds. The leader is killed at random times and started again. Then the ledgers and the recorded calls
 //! are checked. Set `SEED`, `FAILOVER_SECONDS` and `FAILOVER_KILLS` for another run.
 
+use std::path::Path;
 use std::time::Duration;
 
 use campanile_cluster_tests::binary::run_to_end;
@@ -65,12 +66,20 @@ async fn failover(plan: &Plan) -> CheckResult {
     check_after_delivery(&cluster, &receiver, now()).await.unwrap()
 }
 
+/// Imported lines give up at their next time. For those with seconds, that is before the lease of a killed node ends. Here
+/// every firing must arrive, so they keep trying.
 fn import(cluster: &Cluster, url: &str) {
-    let file = schedule_fixtures::crontab();
-    let mut command = cluster.command(&["import", "crontab", "--apply", "--strict", "--url", url]);
-    command.arg(file);
-    let output = run_to_end(command);
-    assert_eq!(output.code, Some(0), "{output}");
+    let run = |arguments: &[&str], file: &Path| {
+        let mut command = cluster.command(arguments);
+        command.arg(file);
+        let output = run_to_end(command);
+        assert_eq!(output.code, Some(0), "{output}");
+        output.stdout
+    };
+    let imported = run(&["import", "crontab", "--strict", "--url", url], &schedule_fixtures::crontab());
+    let file = cluster.token_file().with_file_name("imported.yaml");
+    std::fs::write(&file, imported.replace("until_next: true", "until_next: false")).unwrap();
+    run(&["schedule", "apply", "--yes", "-f"], &file);
 }
 
 /// Most receivers answer at once. Some need a second attempt or are slow, so that attempts are in progress when the

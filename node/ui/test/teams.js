@@ -80,7 +80,8 @@ test("a team manages its secrets, calendars, recipients, freezes and silences", 
     await confirm(page, "Delete");
     assert.equal((await cluster.get("/v1/schedules/crm/sync")).status.freeze, undefined);
     await page.goto("/#/audit");
-    for (const text of ["Deleted freeze crm.freeze", "Set the recipients of crm"]) await page.getByText(text).waitFor();
+    for (const text of ["Deleted freeze crm.freeze", "Set the recipients of crm"])
+      await find(page, "table", "Changes").getByText(text).waitFor();
   });
 });
 
