@@ -103,13 +103,13 @@ HAS_BROWSER := [ -f $(UI) ] && command -v chromium >/dev/null
 # The steps of `test` use the programs that it has listed, so none waits for the lock of Cargo.
 NEXTEST := $(CARGO) nextest run --binaries-metadata target/tests.json --cargo-metadata target/packages.json
 
-# WITH="check sdks" runs these targets too, beside the tests.
+# Steps with real clocks take turns, and the others use the rest of the processor. WITH="check sdks" adds these targets.
 test: test-setup ui
 	@mkdir -p target; : > $(TIMES)
 	$(call timed,building the tests,$(CARGO) nextest list --workspace --tests --locked --list-type binaries-only \
 		--message-format json > target/tests.json)
 	@$(CARGO) metadata --locked --format-version 1 --no-deps > target/packages.json
-	@.ci/steps test-waiting test-computing "test-dashboard $(filter sdks,$(WITH))" "test-docs $(filter-out sdks,$(WITH))"
+	@.ci/steps "test-waiting test-dashboard $(filter sdks,$(WITH))" test-computing "test-docs $(filter-out sdks,$(WITH))"
 
 test-waiting:
 	$(call timed,tests that wait,$(NEXTEST) --profile waiting)

@@ -8,9 +8,6 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 CAMPANILE_BINARY=$(realpath "${CAMPANILE_BINARY:-$root/target/debug/campanile}")
 export CAMPANILE_BINARY
 sdk=$root/deploy/sdk shop=$root/deploy/examples/shop venv=$root/target/sdk-python
-# The test of the frozen programs builds in the same folder.
-exec 9<"$sdk/typescript"
-flock 9
 logs=$(mktemp -d)
 # The process group of each check that runs.
 declare -A checks=()

@@ -49,9 +49,6 @@ async fn the_go_programs_work() {
 
 #[tokio::test]
 async fn the_typescript_programs_work() {
-    // `make sdks` builds in the same folder, and takes the same lock.
-    let sdk = std::fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/sdk/typescript")).unwrap();
-    sdk.lock().unwrap();
     build_and_run("typescript", "npm").await;
 }
 
