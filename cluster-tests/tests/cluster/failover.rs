@@ -70,9 +70,7 @@ async fn failover(plan: &Plan) -> CheckResult {
 /// every firing must arrive, so they keep trying.
 fn import(cluster: &Cluster, url: &str) {
     let run = |arguments: &[&str], file: &Path| {
-        let mut command = cluster.command(arguments);
-        command.arg(file);
-        let output = run_to_end(command);
+        let output = run_to_end(cluster.command(&[arguments, &[file.to_str().unwrap()]].concat()));
         assert_eq!(output.code, Some(0), "{output}");
         output.stdout
     };
