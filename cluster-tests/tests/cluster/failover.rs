@@ -77,7 +77,7 @@ fn import(cluster: &Cluster, url: &str) {
     let imported = run(&["import", "crontab", "--strict", "--url", url], &schedule_fixtures::crontab());
     let file = cluster.token_file().with_file_name("imported.yaml");
     std::fs::write(&file, imported.replace("until_next: true", "until_next: false")).unwrap();
-    run(&["schedule", "apply", "--yes", "-f"], &file);
+    run(&["schedule", "apply", "-f"], &file);
 }
 
 /// Most receivers answer at once. Some need a second attempt or are slow, so that attempts are in progress when the
