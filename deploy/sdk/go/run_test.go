@@ -101,7 +101,8 @@ func TestJobThatOutlastsTheDrainIsTriedAgain(t *testing.T) {
 	n := startNode(t)
 	started, ignored := make(chan string, 2), make(chan struct{})
 	defer close(ignored)
-	app := &campanile.App{Name: "shop", Client: n.Client, DrainWithin: 50 * time.Millisecond}
+	// The last request for work ends before the drain does. It could otherwise take the next attempt.
+	app := &campanile.App{Name: "shop", Client: n.Client, DrainWithin: 2 * time.Second}
 	app.Task("stops", campanile.TaskOptions{}, func(ctx context.Context, job *campanile.Job) error {
 		started <- job.Firing
 		<-ctx.Done()
