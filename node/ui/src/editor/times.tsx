@@ -184,6 +184,11 @@ function After() {
         onChange={(to) => set("/period", to === "own" ? { ...firstSpec(), cron: "0 0 * * mon" } : undefined)}
       />
       {hasPeriod && <Spec at="/period" />}
+      <Choice
+        at="/wait_for"
+        label="If one runs several times in a period"
+        options={{ "": "Wait for its first success", last: "Wait for its last time" }}
+      />
     </>
   );
 }
@@ -195,6 +200,7 @@ const fieldsOf = (mode: Mode): Record<string, unknown> => ({
   exclude: undefined,
   if_excluded: undefined,
   period: undefined,
+  wait_for: undefined,
 });
 
 export function Times({ preview }: { preview: Api["Preview"] | undefined }) {

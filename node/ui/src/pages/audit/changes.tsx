@@ -49,6 +49,10 @@ const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, n
   limits_set: ({ namespace, limits }) => ["Set the limits of", page("settings/namespaces", namespace), Object.entries(limits).flatMap(([what, most]) => (most === null ? [] : `${most} ${what}`)).join(", ") || "no limits"],
   recipients_set: ({ namespace, removed }) => [removed ? "Removed the recipients of" : "Set the recipients of", page("settings/recipients", namespace ?? "the cluster")],
   node_joined: ({ node, peer_address: address }) => ["Added", page("cluster", `node ${node}`), address],
+  held: ({ uid, until: end }, names) => ["Held the due times of", schedule(uid, names), until(end)],
+  period_assigned: ({ firing: id, period }) => ["Set the period of", firing(id, "a firing"), `${dateTime(period.from)} ${until(period.until)}`],
+  restored: ({ from, held }) => ["Restored the backup of", dateTime(from), held && "held until a user releases it"],
+  restore_released: ({ skipped }) => ["Released the restored cluster", undefined, skipped && "the work since the backup is skipped"],
   action_recorded: ({ action, target }) => [operationText(action), target],
 };
 

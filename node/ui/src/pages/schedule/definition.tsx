@@ -51,6 +51,10 @@ function limits({ target, deadline }: Schedule): string | null {
 
 export const ScheduleLink = ({ name }: { name: string }) => <a href={scheduleHref(name)}>{name}</a>;
 
+export const ScheduleLinks = ({ names }: { names: string[] }) => (
+  <>{names.map((name, place) => [place > 0 && ", ", <ScheduleLink key={name} name={name} />])}</>
+);
+
 function followUps(action: Api["Action"] | null | undefined, namespace: string): ComponentChildren {
   return (
     action &&
@@ -184,6 +188,7 @@ export function Rules({ schedule }: { schedule: Schedule }) {
               schedule.specs.length > 0 &&
                 `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`,
             ],
+            ["Waits for", schedule.wait_for === "last" && "The last time of each upstream schedule in the period"],
             ["Retries", retries(schedule)],
             ["Time limit", limits(schedule)],
             [

@@ -83,7 +83,7 @@ export class ScheduleList {
   apply(event: LedgerRow): Row | undefined {
     const row = "uid" in event ? this.#byUid.get(event.uid) : undefined;
     if (row) this.#changed.add(row);
-    if (/^(maintenance|queue)_/.test(event.type)) this.invalidate();
+    if (/^(maintenance|queue|restore)_/.test(event.type)) this.invalidate();
     return row;
   }
 
