@@ -1,18 +1,20 @@
 /** Firings that failed for good. They are kept until they run again or are discarded. */
 
-import { useState } from "preact/hooks";
-import { type Api, get, getPages, send } from "../api/client";
+import { useEffect, useState } from "preact/hooks";
+import { type Api, ApiError, get, getPages, send } from "../api/client";
 import { count, dateTime, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, params, setParams } from "../router";
 import { Button, Choices } from "../ui/controls";
 import { Export } from "../ui/csv";
-import { errorText, type Firing, KINDS, resultOf } from "../ui/firing-table";
+import { errorText, type Firing, isActive, KINDS, resultOf } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
-import { Card, Empty, Page, Show } from "../ui/layout";
+import { Card, Empty, Notice, Page, Show } from "../ui/layout";
 import { Confirm } from "../ui/overlays";
+import { requestRerun, RunningAgain, usePlan } from "../ui/rerun";
 import { ScheduleFilter, scheduleQuery } from "../ui/schedule-filter";
 import { toast } from "../ui/toasts";
+import { WithTimes } from "./schedule/explain";
 import "../styles/firings.css";
 
 type DeadLetter = Api["DeadLetter"];
@@ -24,6 +26,9 @@ const MAX_PAGES = 10;
 
 /** The groups that show the last line of their newest output. Each needs a request. */
 const EXPLAINED = 30;
+
+/** The most re-runs that the page follows after it has started them. Each needs a request. */
+const FOLLOWED = 5;
 
 const EXPORTED: Record<string, (letter: DeadLetter) => string | number | null | undefined> = {
   firing: ({ firing }) => firing,
@@ -58,15 +63,35 @@ function requestsFor(all: DeadLetter[], chosen: Set<DeadLetter>, state: string) 
   return { filters, single };
 }
 
-async function rerun(filter: Api["DeadLetterFilter"], problems: string[]): Promise<number> {
-  let done = 0;
+/** What became of the dead letters that should run again. */
+interface Outcome {
+  /** The ids of the new firings. */
+  started: string[];
+  /** The number of those that start when their upstream has succeeded. */
+  waiting: number;
+  problems: string[];
+}
+
+async function rerun(filter: Api["DeadLetterFilter"], outcome: Outcome): Promise<void> {
   for (;;) {
-    const { rerun, refused, notifications, remaining } = await send<Api["RerunDeadLettersResponse"]>("POST", "/v1/dead_letters/rerun", { body: { ...filter, max: 1_000 } });
-    done += rerun.length;
+    const { rerun, refused, notifications, remaining, waiting } = await send<Api["RerunDeadLettersResponse"]>("POST", "/v1/dead_letters/rerun", { body: { ...filter, max: 1_000 } });
+    outcome.started.push(...rerun.map(({ as }) => as));
     if (remaining > 0 && rerun.length > 0) continue;
-    problems.push(...refused.map(({ why }) => why));
-    if (notifications) problems.push(`${plural(notifications, "notification")} cannot run again`);
-    return done;
+    outcome.waiting += waiting ?? 0;
+    outcome.problems.push(...refused.map(({ why }) => why));
+    if (notifications) outcome.problems.push(`${plural(notifications, "notification")} cannot run again`);
+    return;
+  }
+}
+
+async function rerunOne({ firing }: DeadLetter, outcome: Outcome): Promise<void> {
+  try {
+    const started = await requestRerun(firing);
+    if (started) outcome.started.push(started.id);
+    else outcome.problems.push("it is already running again");
+  } catch (error) {
+    if (!(error instanceof ApiError) || error.status !== 409) throw error;
+    outcome.problems.push(error.message);
   }
 }
 
@@ -75,6 +100,7 @@ export function DeadLettersPage() {
   const list = useLoad(params.value.toString(), (signal) => getPages<DeadLetter>("/v1/dead_letters", { ...scheduleQuery(), state }, signal, MAX_PAGES), 15_000);
   const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
   const [action, setAction] = useState<Action>();
+  const [started, setStarted] = useState<string[]>([]);
 
   const all = list.data?.items ?? [];
   const chosen = new Set(all.filter(({ firing }) => selected.has(firing)));
@@ -82,30 +108,37 @@ export function DeadLettersPage() {
     schedule: items[0]!.schedule,
     title: errorOf(items[0]!),
     label: place < EXPLAINED ? <Result of={items[0]!} /> : undefined,
+    hint: place < EXPLAINED ? <Progress of={items[0]!} version={started[0]} /> : undefined,
     status: "failed" as const,
     items,
     count: items.length,
     latest: items[0]!.ended_at,
   }));
 
-  const run = async () => {
+  const discard = async () => {
     const { filters, single } = requestsFor(all, chosen, state);
-    const problems: string[] = [];
-    let done = 0;
-    for (const filter of filters) {
-      if (action === "rerun") done += await rerun(filter, problems);
-      else done += (await send<Api["DiscardDeadLettersResponse"]>("POST", "/v1/dead_letters/discard", { body: filter })).discarded;
-    }
-    for (const { firing } of single) {
-      if (action === "rerun") await send("POST", `/v1/firings/${firing}/rerun`, { body: {} });
-      else await send("DELETE", `/v1/dead_letters/${firing}`);
-      done += 1;
-    }
+    let done = single.length;
+    for (const filter of filters) done += (await send<Api["DiscardDeadLettersResponse"]>("POST", "/v1/dead_letters/discard", { body: filter })).discarded;
+    for (const { firing } of single) await send("DELETE", `/v1/dead_letters/${firing}`);
+    const left = Math.max(0, all.length - done);
+    toast(`Discarded ${plural(done, "dead letter")}. ${left ? `${count(left)} left.` : "None is left."}`);
+  };
+  const runAgain = async () => {
+    const { filters, single } = requestsFor(all, chosen, state);
+    const outcome: Outcome = { started: [], waiting: 0, problems: [] };
+    for (const filter of filters) await rerun(filter, outcome);
+    for (const letter of single) await rerunOne(letter, outcome);
+    const { waiting, problems } = outcome;
+    const ids = [...new Set(outcome.started)];
+    setStarted([...ids, ...started].slice(0, FOLLOWED));
+    const running = ids.length > 0 ? `Running ${plural(ids.length, "firing")} again.` : "Nothing was started.";
+    toast(waiting > 0 ? `${running} ${plural(waiting, "dead letter follows", "dead letters follow")} when the upstream has succeeded.` : running);
+    if (problems.length > 0) toast(`${plural(problems.length, "dead letter")} cannot run again: ${problems[0]}`, "error");
+  };
+  const run = async () => {
+    await (action === "rerun" ? runAgain() : discard());
     setSelected(new Set());
     await list.reload();
-    const left = Math.max(0, all.length - done);
-    toast(`${action === "rerun" ? "Running" : "Discarded"} ${plural(done, "dead letter")}${action === "rerun" ? " again" : ""}. ${left ? `${count(left)} left.` : "None is left."}`);
-    if (problems.length > 0) toast(`${plural(problems.length, "dead letter")} cannot run again: ${problems[0]}`, "error");
   };
   return (
     <Page title="Dead letters" actions={<Export name="dead-letters" load={async () => list.data ?? { items: [] }} columns={EXPORTED} />}>
@@ -113,6 +146,9 @@ export function DeadLettersPage() {
         <ScheduleFilter />
         <Choices label="State" value={state} choices={Object.entries(STATES).map(([value, label]) => ({ value, label }))} onChange={(state) => setParams({ state })} />
       </div>
+      {started.map((id) => (
+        <Started key={id} id={id} onEnd={list.reload} />
+      ))}
       <Card>
         <Show of={list}>
           {() =>
@@ -153,7 +189,7 @@ export function DeadLettersPage() {
           onClose={() => setAction(undefined)}
         >
           <p>
-            {action === "rerun" ? "They run with the current definitions of their schedules." : "They do not run again. The ledger keeps their history."} {count(all.length - chosen.size)} of {count(all.length)} stay in the list.
+            {action === "rerun" ? "They run with the current definitions of their schedules. A failed upstream runs first." : "They do not run again. The ledger keeps their history."} {count(all.length - chosen.size)} of {count(all.length)} stay in the list.
           </p>
         </Confirm>
       )}
@@ -164,7 +200,29 @@ export function DeadLettersPage() {
 /** The error of a dead letter with the last line of its output, which only its firing has. */
 function Result({ of: letter }: { of: DeadLetter }) {
   const { data } = useLoad(letter.firing, (signal) => get<Firing>(`/v1/firings/${letter.firing}`, {}, signal));
-  return <>{(data && resultOf(data)) || errorOf(letter)}</>;
+  return <WithTimes text={(data && resultOf(data)) || errorOf(letter)} />;
+}
+
+/** A dead letter leaves the list when it runs again, so a notice follows the new firing until it ends. */
+function Started({ id, onEnd }: { id: string; onEnd: () => unknown }) {
+  const [hasEnded, setEnded] = useState(false);
+  const { data } = useLoad(id, (signal) => get<Firing>(`/v1/firings/${id}`, {}, signal), hasEnded ? 0 : 3_000);
+  useEffect(() => {
+    if (!data || hasEnded || isActive(data)) return;
+    setEnded(true);
+    onEnd();
+  }, [data]);
+  if (!data || !isActive(data)) return null;
+  return (
+    <Notice icon="refresh" link={[firingHref(id), "Show the firing"]}>
+      <strong>Running again:</strong> {data.schedule} of {dateTime(data.scheduled_at)} {zoneLabel(data.scheduled_at)}
+    </Notice>
+  );
+}
+
+/** The unfinished firing that a dead letter waits for. */
+function Progress({ of: { firing, kind }, version }: { of: DeadLetter; version: unknown }) {
+  return <RunningAgain plan={usePlan(kind === "notification" ? undefined : firing, version).data} />;
 }
 
 function Letter({ letter: { firing, scheduled_at, attempts, state, kind, timer } }: { letter: DeadLetter }) {

@@ -6,7 +6,7 @@ import { subscribe } from "../api/live";
 import { qualified } from "../api/names";
 import { curl } from "../copy-as";
 import { dateTime, duration, moment, zoneLabel } from "../format";
-import { useLoad } from "../load";
+import { useLive, useLoad } from "../load";
 import { firingHref, go, href, scheduleHref } from "../router";
 import { now } from "../state";
 import { Button, Choices, copyText } from "../ui/controls";
@@ -25,14 +25,16 @@ import {
 } from "../ui/firing-table";
 import { attemptStatus, FiringTimeline, outcomeOf } from "../ui/firing-timeline";
 import { Icon } from "../ui/icons";
-import { Ago, Card, Facts, Page, Show } from "../ui/layout";
+import { Ago, Card, Facts, Notice, Page, Show } from "../ui/layout";
 import { OutputView } from "../ui/output";
 import { Confirm, Menu } from "../ui/overlays";
 import { RequestCard } from "../ui/request-card";
+import { isBlocked, type Plan, RerunButton, rerun, usePlan } from "../ui/rerun";
 import { StatusText } from "../ui/status";
 import { actionsOf } from "../ui/targets";
 import { toast } from "../ui/toasts";
 import { waitingText } from "../ui/waiting";
+import { ScheduleLinks } from "./schedule/definition";
 import { WithTimes } from "./schedule/explain";
 import "../styles/firings.css";
 
@@ -99,15 +101,21 @@ export function FiringPage({ id }: { id: string }) {
     [id],
   );
 
-  const rerun = async () => {
-    if (!data) return;
-    const { schedule, scheduled_at, skipped } = data;
-    const started = skipped
-      ? await send<Firing>("POST", `/v1/schedules/${schedule}/trigger`, { body: { scheduled_at } })
-      : await send<Firing>("POST", `/v1/firings/${id}/rerun`, { body: {} });
-    toast(`Running ${schedule} again`);
-    if (started.id === id) await firing.reload();
-    else go(["firings", started.id]);
+  const canRerun = data?.schedule && data.kind !== "notification" && !isActive(data) && !data.skipped;
+  const plan = usePlan(canRerun ? id : undefined);
+  useLive(canRerun ? data.uid : undefined, plan.reload);
+  const [isForcing, setForcing] = useState(false);
+
+  const show = (started: Firing) => (started.id === id ? firing.reload() : go(["firings", started.id]));
+  const runSkipped = async () => {
+    const body = { scheduled_at: data?.scheduled_at };
+    const started = await send<Firing>("POST", `/v1/schedules/${data?.schedule}/trigger`, { body });
+    toast(`Started ${started.schedule}`);
+    await show(started);
+  };
+  const force = async () => {
+    const started = await rerun(id, { ignore_upstream: true });
+    await (started ? show(started) : plan.reload());
   };
   const { previous, next } = around.data ?? {};
   return (
@@ -130,14 +138,17 @@ export function FiringPage({ id }: { id: string }) {
                 Select times to run
               </a>
             )}
-            {data.schedule &&
-              data.kind !== "notification" &&
-              !isActive(data) &&
-              !(data.skipped && data.skipped.count > 1) && (
-                <Button kind="primary" icon="refresh" needs="operate" action={rerun}>
-                  {data.skipped ? "Run this time" : "Run again"}
-                </Button>
-              )}
+            {data.schedule && data.kind !== "notification" && data.skipped?.count === 1 && (
+              <Button kind="primary" icon="refresh" needs="operate" once action={runSkipped}>
+                Run this time
+              </Button>
+            )}
+            {isBlocked(plan.data) && (
+              <Button needs="operate" onClick={() => setForcing(true)}>
+                Run anyway
+              </Button>
+            )}
+            {canRerun && <RerunButton id={id} plan={plan} onStarted={show} />}
             <Menu
               label="More actions"
               items={[
@@ -159,7 +170,20 @@ export function FiringPage({ id }: { id: string }) {
         )
       }
     >
+      {plan.data && isBlocked(plan.data) && <Blocked plan={plan.data} />}
       <Show of={firing}>{(firing) => <Content firing={firing} around={around.data} />}</Show>
+      {isForcing && plan.data && (
+        <Confirm
+          title={`Run ${data?.schedule} anyway?`}
+          confirm="Run anyway"
+          danger
+          action={force}
+          onClose={() => setForcing(false)}
+        >
+          {isBlocked(plan.data) && <p>It runs without a success of {plan.data.missing.join(", ")} in its period.</p>}
+          {plan.data.then.length > 0 && <p>If it succeeds, these can follow: {plan.data.then.join(", ")}.</p>}
+        </Confirm>
+      )}
       {isCancelling && (
         <Confirm
           title="Cancel this firing?"
@@ -176,6 +200,19 @@ export function FiringPage({ id }: { id: string }) {
         </Confirm>
       )}
     </Page>
+  );
+}
+
+/** The upstream schedules that the firing lacks, and how to get on. */
+function Blocked({ plan: { missing, runs, running } }: { plan: Plan }) {
+  const first = [...new Set(runs.map(({ schedule }) => schedule))];
+  return (
+    <Notice icon="pause" status="late">
+      <ScheduleLinks names={missing} /> {missing.length > 1 ? "have" : "has"} not succeeded in this period.{" "}
+      {running || first.length > 0
+        ? `This schedule follows by itself after a success${running ? "" : ` of ${first.join(", ")}`}.`
+        : "No failed firing can run again for it."}
+    </Notice>
   );
 }
 
@@ -245,7 +282,7 @@ function Summary({ firing }: { firing: Firing }) {
 }
 
 function Content({ firing, around }: { firing: Firing; around: Surroundings | undefined }) {
-  const { attempts, skipped } = firing;
+  const { attempts, skipped, period } = firing;
   const last = attempts.at(-1);
   const [chosen, setChosen] = useState<number>();
   const shown = attempts.find(({ number }) => number === chosen) ?? last;
@@ -295,6 +332,10 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
             <Facts
               facts={[
                 ["Machine", last && holderOf(last)],
+                [
+                  "Period",
+                  period && `${dateTime(period.from)} until ${dateTime(period.until)} ${zoneLabel(period.until)}`,
+                ],
                 ["Decided", <Ago at={firing.decided.at} />],
                 ["Start delay", last && duration(startDelay(firing))],
                 ["Revision", firing.revision],

@@ -21,10 +21,12 @@ interface ButtonProps extends Omit<ButtonHTMLAttributes<HTMLButtonElement>, "dis
   type?: "button" | "submit";
   /** Shows that the action is running, and prevents a second click until it ends. Errors become a message. */
   action?: () => Promise<unknown> | void;
+  /** Ignores the second click of a double click, which can come after the action has ended. */
+  once?: boolean;
   children?: ComponentChildren;
 }
 
-export function Button({ kind = "plain", icon, label, action, disabled, needs, children, type = "button", ...rest }: ButtonProps) {
+export function Button({ kind = "plain", icon, label, action, once, disabled, needs, children, type = "button", ...rest }: ButtonProps) {
   const [isBusy, setBusy] = useState(false);
   const reason = needs && denied(needs);
   const showError = useContext(ErrorSink);
@@ -41,7 +43,7 @@ export function Button({ kind = "plain", icon, label, action, disabled, needs, c
   };
   return (
     <button
-      {...(action ? { onClick: () => void run() } : {})}
+      {...(action ? { onClick: ({ detail }: MouseEvent) => (once && detail > 1) || void run() } : {})}
       {...rest}
       type={type}
       class={`button ${kind} ${children ? "" : "icon-only"} ${rest.class ?? ""}`}

@@ -1,7 +1,7 @@
 /** The schedules that need a person: each with its reason, and the action that helps. */
 
 import { useState } from "preact/hooks";
-import { type Api, get, send } from "../../api/client";
+import { type Api, get } from "../../api/client";
 import { nameOf } from "../../api/names";
 import { count, roughly } from "../../format";
 import { firingHref, href, scheduleHref } from "../../router";
@@ -10,9 +10,9 @@ import { Button } from "../../ui/controls";
 import { ScheduleName } from "../../ui/firing-table";
 import { failureOf, healthOf, isAboutWorkers, Reason, reasonLabel } from "../../ui/health";
 import { Recent } from "../../ui/recent";
+import { isBlocked, RerunButton, usePlan } from "../../ui/rerun";
 import type { ScheduleActions } from "../../ui/schedule-actions";
 import { StatusIcon, StatusText } from "../../ui/status";
-import { toast } from "../../ui/toasts";
 import { alarm, FRESH_MS } from "../../vitals";
 import type { Query, Schedule } from "./list";
 
@@ -193,17 +193,16 @@ function Remedy({ schedule, actions }: { schedule: Schedule; actions: ScheduleAc
       {label}
     </Button>
   );
-  const rerun = async () => {
-    const { id } = await send<Api["Firing"]>("POST", `/v1/firings/${failure}/rerun`, { body: {} });
-    toast(`Running ${nameOf(schedule)} again`, "info", firingHref(id));
-  };
+  const { running, queued, waiting, last } = schedule.status;
+  const failed = reason === "failed" && !schedule.target.ping ? failure : undefined;
+  // A re-run by another user changes these numbers.
+  const plan = usePlan(failed, [running, queued, waiting, last?.firing]);
   if (reason === "errored") return button("Edit", "write", () => actions.edit(schedule));
   if (reason === "paused_by_rule") return button("Resume", "operate", () => actions.pause(schedule));
-  if (!schedule.target.ping && !schedule.after?.length) {
-    if (failure) return button("Run again", "operate", rerun);
-    if (["no_success", "too_late", "dropped"].includes(reason ?? ""))
-      return button("Run now", "operate", () => actions.run(schedule));
-  }
+  if (failed && (plan.data?.running || !isBlocked(plan.data)))
+    return <RerunButton id={failed} plan={plan} of={nameOf(schedule)} />;
+  if (!schedule.target.ping && !schedule.after?.length && ["no_success", "too_late", "dropped"].includes(reason ?? ""))
+    return button("Run now", "operate", () => actions.run(schedule));
   const [link, text] = isAboutWorkers(schedule)
     ? [href(["workers"]), "Workers"]
     : [scheduleHref(nameOf(schedule)), "Open"];
