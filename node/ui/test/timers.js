@@ -5,11 +5,21 @@ import { test } from "node:test";
 import { waitFor } from "./cluster.js";
 import { cluster, confirm, find, press, rowsOf, withPage } from "./session.js";
 
-test("timers have one row, their key is on a firing, and an edit keeps the handler", { timeout: 180_000 }, async () => {
+async function search(page, key, result) {
+  await find(page, "button", "Go to").click();
+  await page.getByRole("dialog").getByRole("combobox").fill(key);
+  await find(page, "option", result).click();
+}
+
+test("timers have one row, are found by their key, and an edit keeps the handler", { timeout: 180_000 }, async () => {
   const [path, key] = ["/v1/schedules/trials/remind", "<b>user:42@x</b>"];
   const target = { queue: { name: "trials", handler: "send-reminder" } };
   await cluster.api("PUT", path, { specs: [], target });
-  const later = Array.from({ length: 1_200 }, (_, number) => ({ key: `user-${number}`, delay: "14d" }));
+  const later = Array.from({ length: 1_200 }, (_, number) => ({
+    key: `user-${number}`,
+    delay: "14d",
+    payload: { number },
+  }));
   await cluster.api("POST", `${path}/timers`, { set: [...later, { key, delay: "0s" }] });
   const [{ lease }] = await waitFor("the lease", async () => {
     const leases = await cluster.api("POST", "/v1/queues/trials/lease", { worker: "trials", wait: "5s" });
@@ -29,10 +39,16 @@ test("timers have one row, their key is on a firing, and an edit keeps the handl
     await find(page, "row", /1,200 timers wait .* in 1[34] d/).waitFor();
 
     await names.click();
-    await page.getByLabel("Start of a key").fill("user-1199");
+    await page.getByLabel("Start of a key").fill("user-119");
+    await page.getByText('{"number":119}').waitFor();
+    await press(page, "Next page");
     await press(page, "Cancel timer user-1199");
     await confirm(page, "Cancel the timer");
-    await page.getByText("No key begins with this").waitFor();
+    await search(page, "user-1199", "Timer of trials/remind, cancelled");
+    await find(page, "region", "Timers")
+      .getByRole("status")
+      .getByText(/cancelled/)
+      .waitFor();
     await page.getByText("send-reminder").waitFor();
     await press(page, "Edit");
     await page.getByRole("dialog").getByLabel("Description").fill("Ends a trial");
@@ -54,7 +70,7 @@ test("timers have one row, their key is on a firing, and an edit keeps the handl
     await page.goto("/#/dead-letters?schedule=trials/remind");
     await press(page, "Show the list");
     await page.getByText(`Timer ${key}`).waitFor();
-    await page.goto(`/#/firings/${saved.status.last.firing}`);
+    await search(page, key, "Timer of trials/remind, fired");
     await find(page, "region", "Summary").getByText(key).waitFor();
   });
 });

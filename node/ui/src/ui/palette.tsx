@@ -1,11 +1,11 @@
-/** The command palette: finds any schedule, page or firing. Ctrl+K opens it. */
+/** The command palette: finds any schedule, page, firing or timer. Ctrl+K opens it. */
 
 import { signal } from "@preact/signals";
 import { useEffect, useId, useLayoutEffect, useState } from "preact/hooks";
 import { type Api, get } from "../api/client";
 import { nameOf } from "../api/names";
 import { useDebounced, useLoad } from "../load";
-import { firingHref, scheduleHref } from "../router";
+import { firingHref, href, scheduleHref } from "../router";
 import { sections } from "../sections";
 import { Button } from "./controls";
 import { scheduleStatus } from "./health";
@@ -21,6 +21,8 @@ interface Entry {
 }
 
 const SCHEDULES = 12;
+/** Other words that find a page. */
+const WORDS: Record<string, string> = { "/upcoming": "tonight agenda", "/settings/maintenance": "freezes silences" };
 
 const isOpen = signal(false);
 
@@ -54,7 +56,9 @@ function pagesFor(text: string): Entry[] {
   if (/^frg_\w+$/.test(text)) return [{ href: firingHref(text), title: text, detail: "Firing" }];
   return sections.value
     .flatMap((section) => section.pages.map(({ path, title }) => ({ href: `#${path}`, title, detail: section.title })))
-    .filter(({ title, detail }) => `${detail} ${title}`.toLowerCase().includes(text.toLowerCase()));
+    .filter(({ href, title, detail }) =>
+      `${detail} ${title} ${WORDS[href.slice(1)] ?? ""}`.toLowerCase().includes(text.toLowerCase()),
+    );
 }
 
 async function schedulesFor(q: string, signal: AbortSignal): Promise<Entry[]> {
@@ -73,6 +77,16 @@ async function schedulesFor(q: string, signal: AbortSignal): Promise<Entry[]> {
     }));
 }
 
+/** A timer that has fired opens its firing. Others open the card Timers of their schedule. */
+function timerEntry({ schedule, key, verdict, firings: [firing] }: Api["TimerExplanation"]): Entry {
+  const card = href(["schedules", ...schedule.split("/")], { timer: key });
+  return {
+    href: verdict === "fired" && firing ? firingHref(firing.id) : card,
+    title: key,
+    detail: `Timer of ${schedule}, ${verdict}`,
+  };
+}
+
 function Finder({ onClose }: { onClose: () => void }) {
   const id = useId();
   const [text, setText] = useState("");
@@ -81,8 +95,18 @@ function Finder({ onClose }: { onClose: () => void }) {
   const [isChosen, setChosen] = useState(false);
   const q = useDebounced(text.trim(), 80);
   const found = useLoad(q, (signal) => schedulesFor(q, signal));
-  const isCurrent = q === text.trim() && (found.data ?? found.error) !== undefined;
-  const entries = [...pagesFor(text.trim()), ...(found.data ?? [])];
+  // This search reads the ledger, so it waits longer for the next key.
+  const key = useDebounced(text.trim(), 300);
+  const timers = useLoad(key, async (signal) =>
+    key ? get<Api["FoundTimers"]>("/v1/timers", { key }, signal) : { items: [], complete: true },
+  );
+  const hasTimers = key === text.trim() && (timers.data ?? timers.error) !== undefined;
+  const entries = [
+    ...pagesFor(text.trim()),
+    ...(found.data ?? []),
+    ...((hasTimers && timers.data?.items.map(timerEntry)) || []),
+  ];
+  const isCurrent = q === text.trim() && (found.data ?? found.error) !== undefined && (entries.length > 0 || hasTimers);
   const active = entries[place];
 
   useEffect(() => document.getElementById(`${id}-${place}`)?.scrollIntoView({ block: "nearest" }), [id, place]);
@@ -104,8 +128,8 @@ function Finder({ onClose }: { onClose: () => void }) {
     <Dialog title="Go to" kind="top" onClose={onClose}>
       <input
         role="combobox"
-        aria-label="Schedule, page or id of a firing"
-        placeholder="Schedule, page or id of a firing"
+        aria-label="Schedule, page, key of a timer or id of a firing"
+        placeholder="Schedule, page, timer key or firing id"
         aria-expanded={entries.length > 0}
         aria-controls={id}
         aria-activedescendant={active && `${id}-${place}`}
@@ -138,6 +162,7 @@ function Finder({ onClose }: { onClose: () => void }) {
       {isCurrent && entries.length === 0 && (
         <p class="muted" role="status">
           {found.error?.message ?? "Nothing matches."}
+          {!timers.data?.complete && " Not all timers were searched."}
         </p>
       )}
     </Dialog>

@@ -1,32 +1,60 @@
-/** The timers of a schedule: the next ones, or those whose keys begin with a text. They can be cancelled. */
+/** The timers of a schedule: the next ones, or those whose keys begin with a text. A key that no longer waits has its story. */
 
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, type PageOf, send } from "../../api/client";
 import { nameOf, pathOf } from "../../api/names";
 import { dateTime, zoneLabel } from "../../format";
 import { useDebounced, useLast, useLoad } from "../../load";
+import { firingHref, params, setParams } from "../../router";
 import { Button } from "../../ui/controls";
+import { firingLabel, firingStatus } from "../../ui/firing-table";
 import { Card, Show } from "../../ui/layout";
 import { Confirm } from "../../ui/overlays";
+import { StatusText } from "../../ui/status";
 import { timersText } from "../../ui/timers";
 import { toast } from "../../ui/toasts";
+import { WithTimes } from "./explain";
 
 type Timer = Api["Timer"];
 
 const SHOWN = 8;
+/** The most characters of a payload in a row. */
+const PAYLOAD_CHARS = 200;
 
 const timersPath = (schedule: Api["Schedule"]) => `${pathOf(nameOf(schedule))}/timers`;
 
+/** Returns what became of the timers with a key, or `undefined` if the ledger has none. */
+async function loadStory(schedule: Api["Schedule"], key: string, signal: AbortSignal) {
+  // A browser removes these from a path.
+  if (["", ".", ".."].includes(key)) return undefined;
+  const path = `/v1/explain/${nameOf(schedule)}/timers/${encodeURIComponent(key)}`;
+  const story = await get<Api["TimerExplanation"]>(path, {}, signal);
+  return story.verdict === "unknown" ? undefined : story;
+}
+
 export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onChange: () => Promise<void> }) {
   const { timers, next_timer_at: next, state } = schedule.status;
-  const [text, setText] = useState("");
+  const text = params.value.get("timer") ?? "";
   const [cancelled, setCancelled] = useState<string>();
   const prefix = useDebounced(text);
-  const found = useLoad(`${timers} ${next} ${prefix}`, async (signal) =>
-    timers ? get<PageOf<Timer>>(timersPath(schedule), { prefix, limit: SHOWN }, signal) : undefined,
-  );
+  /** The tokens of the pages up to the current one. */
+  const [pages, setPages] = useState({ prefix, tokens: [] as string[] });
+  const tokens = pages.prefix === prefix ? pages.tokens : [];
+  const found = useLoad(`${timers} ${next} ${prefix} ${tokens.at(-1)}`, async (signal) => {
+    const query = { prefix, limit: SHOWN, page_token: tokens.at(-1) };
+    const page = timers ? await get<PageOf<Timer>>(timersPath(schedule), query, signal) : { items: [] };
+    const isWaiting = tokens.length > 0 || page.items.some(({ key }) => key === prefix);
+    return { ...page, story: isWaiting ? undefined : await loadStory(schedule, prefix, signal) };
+  });
   const last = useLast(found.data);
-  if (!timers) return null;
+  // The card stays when its last timer is gone.
+  const isShown = useLast(timers || text ? true : undefined);
+  const input = useRef<HTMLInputElement>(null);
+  // A link has set the key.
+  useEffect(() => {
+    if (prefix && last && document.activeElement !== input.current) input.current?.scrollIntoView({ block: "center" });
+  }, [prefix, last === undefined]);
+  if (!isShown) return null;
   const cancel = async () => {
     // In a body, a key such as `..` is not a part of a path.
     const result = await send<Api["TimerBatchResult"]>("POST", timersPath(schedule), { body: { cancel: [cancelled] } });
@@ -34,10 +62,13 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
     else toast(`Too late: timer ${cancelled} has fired, or was cancelled before`, "error");
     await onChange();
   };
-  const row = ({ key, at }: Timer) => (
+  const row = ({ key, at, payload }: Timer) => (
     <tr key={key}>
       <td>{dateTime(at)}</td>
-      <td>{key}</td>
+      <td>
+        {key}
+        {payload != null && <Payload text={JSON.stringify(payload)} />}
+      </td>
       <td>
         <Button
           kind="quiet"
@@ -54,29 +85,52 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
       <div class="body timers">
         {state === "paused" && <p class="muted">Those that are due fire when the schedule resumes.</p>}
         <input
+          ref={input}
           aria-label="Start of a key"
           placeholder="Start of a key"
           value={text}
-          onInput={(event) => setText(event.currentTarget.value)}
+          onInput={(event) => setParams({ timer: event.currentTarget.value })}
         />
-        <Show of={{ ...found, data: last }}>
-          {({ items }) =>
-            items.length === 0 ? (
-              <p class="muted">No key begins with this.</p>
-            ) : (
-              <table class="next-times" aria-label="Timers">
-                <thead>
-                  <tr>
-                    <th scope="col">Time ({zoneLabel()})</th>
-                    <th scope="col" colSpan={2}>
-                      Key
-                    </th>
-                  </tr>
-                </thead>
-                <tbody>{items.map(row)}</tbody>
-              </table>
-            )
-          }
+        <Show of={{ ...found, data: found.error ? undefined : last }}>
+          {({ items, next_page_token: token, story }) => (
+            <>
+              {story && <Story {...story} />}
+              {!story && items.length === 0 && (
+                <p class="muted">{prefix ? "No key begins with this." : "No more timers wait."}</p>
+              )}
+              {items.length > 0 && (
+                <table class="next-times" aria-label="Timers">
+                  <thead>
+                    <tr>
+                      <th scope="col">Time ({zoneLabel()})</th>
+                      <th scope="col" colSpan={2}>
+                        Key and payload
+                      </th>
+                    </tr>
+                  </thead>
+                  <tbody>{items.map(row)}</tbody>
+                </table>
+              )}
+              {(token || tokens.length > 0) && (
+                <div class="actions">
+                  <Button
+                    icon="back"
+                    disabled={tokens.length === 0}
+                    onClick={() => setPages({ prefix, tokens: tokens.slice(0, -1) })}
+                  >
+                    Previous page
+                  </Button>
+                  <Button
+                    icon="next"
+                    disabled={!token}
+                    onClick={() => token && found.data && setPages({ prefix, tokens: [...tokens, token] })}
+                  >
+                    Next page
+                  </Button>
+                </div>
+              )}
+            </>
+          )}
         </Show>
       </div>
       {cancelled !== undefined && (
@@ -91,5 +145,35 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
         </Confirm>
       )}
     </Card>
+  );
+}
+
+function Payload({ text }: { text: string }) {
+  if (text.length <= PAYLOAD_CHARS) return <div class="mono muted">{text}</div>;
+  return (
+    <details class="mono muted">
+      <summary>Payload</summary>
+      {text}
+    </details>
+  );
+}
+
+function Story({ text, firings }: Api["TimerExplanation"]) {
+  return (
+    <div class="timer-key" role="status">
+      <p>
+        <WithTimes text={text} />
+      </p>
+      <ul class="firing-links">
+        {firings.map((firing) => (
+          <li key={firing.id}>
+            <a href={firingHref(firing.id)}>
+              <StatusText status={firingStatus(firing)}>{firingLabel(firing)}</StatusText>
+            </a>{" "}
+            <span class="muted">{dateTime(firing.scheduled_at)}</span>
+          </li>
+        ))}
+      </ul>
+    </div>
   );
 }
