@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { waitFor } from "./cluster.js";
 
 const MINUTE = 60_000;
-/** The start of the history. The schedules page shows 3.7 hours of the past. */
+/** The start of the history. The time axis shows 6 hours of the past. */
 export const HISTORY_MS = 225 * MINUTE;
 /** The length of the outage in it. Schedules run times that are missed for less than a minute. */
 const OUTAGE_MS = 42 * MINUTE;

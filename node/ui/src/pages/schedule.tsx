@@ -7,8 +7,9 @@ import { useLast, useLive, useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
 import { now } from "../state";
 import { Button } from "../ui/controls";
-import { type Firing, FiringTable } from "../ui/firing-table";
+import { type Firing, FiringTable, SKIP_REASONS } from "../ui/firing-table";
 import { failureOf, healthOf, isAboutWorkers, isUnhealthy, Reason, scheduleStatus } from "../ui/health";
+import { HoldNote, nextHold } from "../ui/holds";
 import { Icon } from "../ui/icons";
 import { Ago, Card, Empty, Facts, Notice, Page, Show } from "../ui/layout";
 import { MaintenanceNotice } from "../ui/maintenance";
@@ -21,7 +22,7 @@ import { nextRunAt } from "../ui/timers";
 import { workerProblems } from "../ui/waiting";
 import { alarm } from "../vitals";
 import { Calendar, chosenDay } from "./schedule/calendar";
-import { Job, Rules, ScheduleLink } from "./schedule/definition";
+import { Job, Rules, ScheduleLink, ScheduleLinks } from "./schedule/definition";
 import { Explain, WithTimes } from "./schedule/explain";
 import { Revisions } from "./schedule/revisions";
 import { Runs } from "./schedule/runs";
@@ -132,6 +133,7 @@ function Summary({ schedule }: { schedule: Schedule }) {
       <span class="muted">
         {moment(next, now.peek(), own)} {zoneLabel(next, own)}
       </span>
+      <HoldNote hold={nextHold(schedule)} />
     </>
   );
   return (
@@ -193,11 +195,17 @@ function Notices({ schedule }: { schedule: Schedule }) {
       {isStopped(schedule) && <Stopped schedule={schedule} />}
       {freeze && <MaintenanceNotice kind="freeze" window={freeze} />}
       {silence && <MaintenanceNotice kind="silence" window={silence} />}
-      {period && period.missing.length > 0 && (
+      {period?.state === "skipped" && (
+        <Notice icon="pause">
+          The period from {moment(period.from, now.peek())} until {moment(period.until, now.peek())}{" "}
+          {zoneLabel(period.until)} was skipped. {SKIP_REASONS[period.reason ?? ""] ?? capitalize(period.reason ?? "")}
+        </Notice>
+      )}
+      {period && period.state !== "skipped" && period.missing.length > 0 && (
         <Notice icon="pause">
           {period.state === "waiting" ? "Waits for" : "Did not run, because there was no success of"}{" "}
-          {period.missing.map((name, place) => [place > 0 && ", ", <ScheduleLink name={name} />])} in the period from{" "}
-          {moment(period.from, now.peek())} until {moment(period.until, now.peek())} {zoneLabel(period.until)}.
+          <ScheduleLinks names={period.missing} /> in the period from {moment(period.from, now.peek())} until{" "}
+          {moment(period.until, now.peek())} {zoneLabel(period.until)}.
         </Notice>
       )}
       {application && (
@@ -279,7 +287,7 @@ function Next({ schedule }: { schedule: Schedule }) {
               <p class="muted">They do not run while the schedule is paused.</p>
             )}
             {items.length > 0 ? (
-              <NextTimes runs={items} zone={ownZone(schedule)} />
+              <NextTimes runs={items} zone={ownZone(schedule)} holds={status.state === "paused" ? [] : status.holds} />
             ) : (
               <p class="muted">It has no more scheduled times.</p>
             )}

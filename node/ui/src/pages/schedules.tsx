@@ -11,9 +11,10 @@ import { Button, Choices, CopyButton, Search } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { ScheduleEditor } from "../ui/editor";
 import { Empty, Failure, Page } from "../ui/layout";
-import { MaintenanceNotice } from "../ui/maintenance";
+import { loadFreezes, MaintenanceDialog, MaintenanceNotice } from "../ui/maintenance";
 import { RunCard } from "../ui/run-card";
 import { useScheduleActions } from "../ui/schedule-actions";
+import { ParamSelect } from "../ui/schedule-filter";
 import { kindOf, targetText } from "../ui/targets";
 import { loadOverview } from "../vitals";
 import { Attention, loadProblems, type Problems } from "./schedules/attention";
@@ -115,6 +116,7 @@ export function SchedulesPage() {
   const range = params.value.get("range");
   const axis = range ? ((range in RANGES ? range : "6h") as RangeName) : undefined;
   const [isCreating, setCreating] = useState(false);
+  const [frozen, setFrozen] = useState<string>();
   const actions = useScheduleActions();
   const schedules = list.value;
   // The first rows do not wait for these requests.
@@ -133,12 +135,7 @@ export function SchedulesPage() {
   const { data: sizes } = useLoad(`${isShown} ${counts?.total}`, async (signal) =>
     counts ? (await get<Api["Page_Namespace"]>("/v1/namespaces", { limit: 1_000 }, signal)).items : undefined,
   );
-  const { data: freezes } = useLoad(
-    String(isShown),
-    async (signal) =>
-      isShown ? (await get<Api["Page_Maintenance"]>("/v1/freezes", { limit: 1_000 }, signal)).items : undefined,
-    10_000,
-  );
+  const freezes = useLoad(String(isShown), async (signal) => (isShown ? loadFreezes(signal) : undefined), 10_000);
   const labels = useLabels(schedules);
   // A planned freeze begins and ends without a row in the ledger.
   const held = useRef(counts?.held);
@@ -194,8 +191,8 @@ export function SchedulesPage() {
             choices={[{ value: "", label: "All", count: counts?.total }, ...statuses]}
             onChange={(value) => setParams({ status: value || null })}
           />
-          <Select name="namespace" all="All namespaces" options={sizes?.map(({ name }) => name) ?? []} />
-          <Select name="label" all="All labels" options={labels} />
+          <ParamSelect name="namespace" all="All namespaces" options={sizes?.map(({ name }) => name) ?? []} />
+          <ParamSelect name="label" all="All labels" options={labels} />
           {Boolean(finished || counts?.finished) && (
             <select
               class={finished ? "active" : ""}
@@ -230,7 +227,7 @@ export function SchedulesPage() {
           </div>
         </div>
       )}
-      {freezes?.map(
+      {freezes.data?.map(
         (window) =>
           window.state === "active" &&
           (!namespace || (window.namespace ?? namespace) === namespace) && (
@@ -254,6 +251,7 @@ export function SchedulesPage() {
           hasReasons={isSelection(chosen)}
           actions={actions}
           reload={reload}
+          onFreeze={setFrozen}
         >
           {isFiltered ? (
             <Empty title="No schedule matches the filters">
@@ -279,6 +277,14 @@ export function SchedulesPage() {
         </div>
       )}
       {isCreating && <ScheduleEditor onClose={() => setCreating(false)} />}
+      {frozen && (
+        <MaintenanceDialog
+          kind="freeze"
+          namespace={frozen}
+          onSaved={freezes.reload}
+          onClose={() => setFrozen(undefined)}
+        />
+      )}
       {actions.dialogs}
       <RunCard />
     </Page>
@@ -308,23 +314,4 @@ function SearchField() {
     if (q !== settled) setText(q);
   }, [q]);
   return <Search value={text} placeholder="Name, label or zone" onInput={setText} />;
-}
-
-/** A filter with a few values. Hidden if there is no choice. */
-function Select({ name, all, options }: { name: string; all: string; options: string[] }) {
-  const value = params.value.get(name) ?? "";
-  if (!value && options.length < 2) return null;
-  return (
-    <select
-      class={value ? "active" : ""}
-      aria-label={all}
-      value={value}
-      onChange={(event) => setParams({ [name]: event.currentTarget.value || null })}
-    >
-      <option value="">{all}</option>
-      {(options.includes(value) || !value ? options : [value, ...options]).map((option) => (
-        <option key={option}>{option}</option>
-      ))}
-    </select>
-  );
 }

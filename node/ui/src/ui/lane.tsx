@@ -6,6 +6,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import type { Api } from "../api/client";
 import { clock, day, utcOffset } from "../format";
 import { theme } from "../state";
+import { type Hold, holdText } from "./holds";
 import { STATUSES, type Status, statusOf } from "./status";
 
 /** The part of time that a lane shows, in milliseconds. */
@@ -13,6 +14,9 @@ export interface Range {
   from: number;
   to: number;
 }
+
+/** The part of an axis that is in the past. The name of a range, such as `24h`, is the length of this part. */
+export const PAST = 0.75;
 
 export type LaneData = Api["Lane"];
 export type Mark = LaneData["marks"][number];
@@ -78,6 +82,8 @@ export function Canvas({ width, height, inputs, draw, label, ...events }: Canvas
 
 interface LaneProps {
   lane: LaneData | undefined;
+  /** The active and planned holds of the schedule. They are hatched, like its past pauses. */
+  holds?: Hold[] | null;
   /** The start and the length of a bucket in `lane`. */
   after: number;
   bucketMs: number;
@@ -90,8 +96,9 @@ interface LaneProps {
   label: string;
 }
 
-export function Lane({ lane, after, bucketMs, range, width, height = 32, onPoint, onSelect, label }: LaneProps) {
+export function Lane({ lane, holds, after, bucketMs, range, width, height = 32, onPoint, onSelect, label }: LaneProps) {
   const place = (at: number, scale: number) => (at - range.from) * scale;
+  const shown = (holds ?? []).filter(({ from, until }) => (!from || Date.parse(from) < range.to) && (!until || Date.parse(until) > range.from));
 
   const draw = (context: CanvasRenderingContext2D, width: number, palette: Palette) => {
     const scale = width / (range.to - range.from);
@@ -101,6 +108,13 @@ export function Lane({ lane, after, bucketMs, range, width, height = 32, onPoint
       const end = to ? place(Date.parse(to), scale) : width;
       hatch(context, Math.max(0, place(Date.parse(from), scale)), Math.min(width, end), height, palette.hatch);
     }
+    context.globalAlpha = 0.45;
+    for (const { kind, from, until, times } of shown) {
+      if (kind === "pause") continue;
+      const [start, end] = [from ? Date.parse(from) : Date.now(), until ? Date.parse(until) : range.to];
+      hatch(context, Math.max(0, place(start, scale)), Math.min(width, place(end, scale)), height, times === "skipped" ? palette.missed : palette.late);
+    }
+    context.globalAlpha = 1;
     const bar = barWidth(lane.marks, bucketMs * scale);
     // From the best to the worst, so that the worst state is on top.
     const marks = lane.marks.map((mark) => ({ mark, status: markStatus(mark) }));
@@ -157,9 +171,9 @@ export function Lane({ lane, after, bucketMs, range, width, height = 32, onPoint
     <Canvas
       width={width}
       height={height}
-      inputs={[lane, after, bucketMs, range.from, range.to]}
+      inputs={[lane, JSON.stringify(shown), after, bucketMs, range.from, range.to]}
       draw={draw}
-      label={label}
+      label={[label, ...shown.map(holdText)].join(". ")}
       onMouseMove={onPoint && point}
       onMouseLeave={onPoint && (() => onPoint(undefined, undefined))}
       onClick={onSelect && select}

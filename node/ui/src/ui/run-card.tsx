@@ -7,6 +7,7 @@ import { get } from "../api/client";
 import { clock, count, day, duration, relative, zoneLabel } from "../format";
 import { now } from "../state";
 import { type Firing, firingLabel, holderOf, resultOf, RunTime } from "./firing-table";
+import { type Hold, holdAt, HoldNote } from "./holds";
 import { type Mark, markStatus } from "./lane";
 import { Facts } from "./layout";
 import { LABELS, StatusIcon } from "./status";
@@ -14,6 +15,7 @@ import "../styles/run-card.css";
 
 interface Pointed {
   schedule: string;
+  holds?: Hold[] | null;
   mark: Mark;
   /** The start and the end of its bucket. */
   from: number;
@@ -41,7 +43,7 @@ export function RunCard() {
     };
   }, []);
   if (!current) return null;
-  const { schedule, mark, from, to, at } = current;
+  const { schedule, holds, mark, from, to, at } = current;
   const status = markStatus(mark);
   const isBelow = at.bottom + 230 < innerHeight;
   const left = Math.max(8, Math.min(innerWidth - WIDTH - 8, at.x - WIDTH / 2));
@@ -51,6 +53,8 @@ export function RunCard() {
   const zone = zoneLabel(from);
   const bucket = `${clock(from, hasSeconds)} – ${clock(to, hasSeconds)} ${zone}`;
   const isExact = mark.count === 1 && to - from <= 60_000;
+  // The time is somewhere in the bucket, so the hold must contain all of it.
+  const hold = mark.state === "planned" ? holdAt(holds, from) : undefined;
   const started = firing?.attempts[0];
   const facts: [string, ComponentChildren][] =
     mark.state === "planned"
@@ -75,6 +79,7 @@ export function RunCard() {
             {schedule} · {day(firing?.scheduled_at ?? from)}
           </div>
           <Facts facts={facts} />
+          {hold === holdAt(holds, to - 1) && <HoldNote hold={hold} />}
         </div>
         {error && <div class={`reason ${status}`}>{error}</div>}
       </div>

@@ -155,3 +155,22 @@ export function TimeFilter({ initial }: { initial: Span }) {
     </>
   );
 }
+
+/** A filter with a few values. Hidden if there is no choice. */
+export function ParamSelect({ name, all, options }: { name: string; all: string; options: string[] }) {
+  const value = params.value.get(name) ?? "";
+  if (!value && options.length < 2) return null;
+  return (
+    <select
+      class={value ? "active" : ""}
+      aria-label={all}
+      value={value}
+      onChange={(event) => setParams({ [name]: event.currentTarget.value || null })}
+    >
+      <option value="">{all}</option>
+      {(options.includes(value) || !value ? options : [value, ...options]).map((option) => (
+        <option key={option}>{option}</option>
+      ))}
+    </select>
+  );
+}

@@ -8,31 +8,31 @@ import { useDebounced, useLast, useLive, useLoad } from "../../load";
 import { firingHref } from "../../router";
 import { now } from "../../state";
 import { Button, Choices } from "../../ui/controls";
-import { Axis, Lane, type Mark, markStatus, type Range, useWidth } from "../../ui/lane";
+import { Axis, Lane, type Mark, markStatus, PAST, type Range, useWidth } from "../../ui/lane";
 import { Card, Failure } from "../../ui/layout";
 import { pointed, RunCard } from "../../ui/run-card";
 import { LABELS, STATUSES, StatusText } from "../../ui/status";
 
 const HOUR = 3_600_000;
-const LENGTHS = { "1h": HOUR, "6h": 6 * HOUR, "24h": 24 * HOUR, "7d": 168 * HOUR, "30d": 720 * HOUR, "90d": 2_160 * HOUR };
+const withFuture = (hours: number) => (hours * HOUR) / PAST;
+const LENGTHS = { "1h": withFuture(1), "6h": withFuture(6), "24h": withFuture(24), "7d": withFuture(168), "30d": withFuture(720), "90d": withFuture(2_160) };
 type Length = keyof typeof LENGTHS;
-/** The part of the axis after `now`, while it follows the time. */
-const FUTURE = 0.2;
 
 /** Returns the shortest length that shows about a dozen runs. */
 function firstLength([first, second]: string[]): number {
   const interval = first && second ? Date.parse(second) - Date.parse(first) : 2 * HOUR;
-  return Object.values(LENGTHS).find((length) => length >= interval * 12) ?? LENGTHS["90d"];
+  return Object.values(LENGTHS).find((length) => length * PAST >= interval * 12) ?? LENGTHS["90d"];
 }
 
 export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
   const name = `${schedule.namespace}/${schedule.name}`;
+  const { holds } = schedule.status;
   /** `end` is null while the axis follows the time. */
   const [view, setView] = useState<{ length: number; end: number | null }>(() => ({ length: firstLength(schedule.status.next), end: null }));
   const { length } = view;
   // Drawn again when `now` has moved by about a pixel.
   const current = useMemo(() => computed(() => Math.floor((now.value * 1_000) / length) * (length / 1_000)), [length]).value;
-  const to = view.end ?? current + length * FUTURE;
+  const to = view.end ?? current + length * (1 - PAST);
   const range: Range = { from: to - length, to };
 
   // More than the visible part is loaded, so that a move shows runs immediately.
@@ -54,7 +54,7 @@ export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
   const move = (by: number) => setView({ length, end: Math.min(to + by, now.peek() + length) });
   /** `place` is the part of the axis that stays where it is. */
   const zoom = (factor: number, place?: number) => {
-    const next = Math.max(HOUR, Math.min(LENGTHS["90d"], length * factor));
+    const next = Math.max(LENGTHS["1h"], Math.min(LENGTHS["90d"], length * factor));
     const isFollowing = view.end === null && place === undefined;
     setView({ length: next, end: isFollowing ? null : to + (next - length) * (1 - (place ?? 0.5)) });
   };
@@ -88,7 +88,7 @@ export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
 
   const point = (mark: Mark | undefined, at: DOMRect | undefined) => {
     const from = after + (mark?.bucket ?? 0) * bucketMs;
-    pointed.value = mark && at && !drag.current ? { schedule: name, mark, from, to: from + bucketMs, at } : undefined;
+    pointed.value = mark && at && !drag.current ? { schedule: name, holds, mark, from, to: from + bucketMs, at } : undefined;
   };
   const visible = (lane?.marks ?? []).filter(({ bucket }) => after + (bucket + 1) * bucketMs > range.from && after + bucket * bucketMs < to);
   const left = `${((current - range.from) / length) * 100}%`;
@@ -123,7 +123,7 @@ export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
         <Axis range={range} now={current} width={width} />
         <div class="tracks">
           {current < to && <i class="future" style={{ left: current < range.from ? 0 : left }} />}
-          <Lane lane={lane} after={after} bucketMs={bucketMs} range={range} height={56} onPoint={point} onSelect={({ firing }) => firing && (location.hash = firingHref(firing))} label={`Firings of ${name}. ${summary(visible)}`} />
+          <Lane lane={lane} holds={holds} after={after} bucketMs={bucketMs} range={range} height={56} onPoint={point} onSelect={({ firing }) => firing && (location.hash = firingHref(firing))} label={`Firings of ${name}. ${summary(visible)}`} />
           <Chart title="Took" marks={visible} value={({ duration_ms }) => duration_ms || undefined} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
           <Chart title="Decided late by" marks={visible} value={({ state, lateness_ms }) => (state === "planned" || state === "skipped" ? undefined : lateness_ms)} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
         </div>

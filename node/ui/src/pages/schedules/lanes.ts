@@ -3,29 +3,26 @@
 import { type Signal, signal } from "@preact/signals";
 import { type Api, get } from "../../api/client";
 import type { LedgerRow } from "../../api/live";
-import type { LaneData, Mark, Range } from "../../ui/lane";
+import { type LaneData, type Mark, PAST, type Range } from "../../ui/lane";
 import { LATE_MS } from "../../ui/status";
 
 const MINUTE = 60_000;
-/** The length of each range, and of its buckets. */
+const range = (minutes: number, bucket: number) => ({ length: (minutes * MINUTE) / PAST, bucket });
+/** The length of each range with its future, and of its buckets. A request has at most 500 buckets. */
 export const RANGES = {
-  "10m": { length: 10 * MINUTE, bucket: MINUTE / 30 },
-  "1h": { length: 60 * MINUTE, bucket: MINUTE / 6 },
-  "6h": { length: 360 * MINUTE, bucket: MINUTE },
-  "24h": { length: 1_440 * MINUTE, bucket: 5 * MINUTE },
-  "7d": { length: 10_080 * MINUTE, bucket: 30 * MINUTE },
+  "10m": range(10, MINUTE / 30),
+  "1h": range(60, MINUTE / 6),
+  "6h": range(360, MINUTE),
+  "24h": range(1_440, 5 * MINUTE),
+  "7d": range(10_080, 30 * MINUTE),
 };
 export type RangeName = keyof typeof RANGES;
 
-/** The part of the range that is in the past. */
-export const PAST = 0.62;
-
-/** Returns the time that the lanes cover. It is a little longer than the range, so that it changes only 24 times in it. */
+/** Returns the time that the lanes cover. It is a little longer than the range, so that it changes only every 15 buckets. */
 export function windowAt(name: RangeName, now: number): Range {
   const { length, bucket } = RANGES[name];
-  const step = length / 24;
-  const anchor = Math.floor(now / step) * step;
-  const from = anchor - Math.ceil((PAST * length) / bucket) * bucket;
+  const step = 15 * bucket;
+  const from = Math.floor(now / step) * step - PAST * length;
   return { from, to: from + length + step + bucket };
 }
 

@@ -24,6 +24,7 @@ import { now } from "../../state";
 import { Button } from "../../ui/controls";
 import { ScheduleName } from "../../ui/firing-table";
 import { healthOf, isUnhealthy, Reason, reasonLabel, scheduleStatus } from "../../ui/health";
+import { type Hold, holdLabel, holdText, nextHold } from "../../ui/holds";
 import { Icon } from "../../ui/icons";
 import { Lane, type LaneData, markStatus, type Range } from "../../ui/lane";
 import { Menu } from "../../ui/overlays";
@@ -109,7 +110,7 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
       <div role="cell" class="next">
         <Next schedule={schedule} own={own} />
       </div>
-      {axis && <LaneCell name={row.name} {...axis} />}
+      {axis && <LaneCell name={row.name} holds={schedule.status.holds} {...axis} />}
       {hasReason && (
         <div role="cell" class={`row-reason ${status}`}>
           <span>{healthOf(schedule).reason && <Reason schedule={schedule} />}</span>
@@ -132,13 +133,14 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
   );
 }
 
-function LaneCell({ name, lanes, range, width, height }: LaneProps & { name: string }) {
+function LaneCell({ name, holds, lanes, range, width, height }: LaneProps & { name: string; holds?: Hold[] | null }) {
   const shown = lanes.of(name).value;
   return (
     <div role="cell" class="lane-cell">
       <div class="lane-track">
         <Lane
           lane={shown?.lane}
+          holds={holds}
           after={shown?.after ?? range.from}
           bucketMs={shown?.bucketMs ?? 1}
           range={range}
@@ -151,7 +153,7 @@ function LaneCell({ name, lanes, range, width, height }: LaneProps & { name: str
               return;
             }
             const from = shown.after + mark.bucket * shown.bucketMs;
-            pointed.value = { schedule: name, mark, from, to: from + shown.bucketMs, at };
+            pointed.value = { schedule: name, holds, mark, from, to: from + shown.bucketMs, at };
           }}
           onSelect={({ firing }) => firing && go(["firings", firing])}
         />
@@ -205,6 +207,13 @@ function Next({ schedule, own }: { schedule: Schedule; own: string }) {
       </Lines>
     );
   if (!at) return <Lines status="paused">–</Lines>;
+  const hold = nextHold(schedule);
+  if (hold)
+    return (
+      <Lines status={hold.times === "skipped" ? "missed" : "late"} second={short(at)} title={holdText(hold)}>
+        {holdLabel(hold)}
+      </Lines>
+    );
   return (
     <Lines second={short(at)} title={`${dateTime(at, own)} ${zoneLabel(at, own)}`}>
       <Countdown at={at} />

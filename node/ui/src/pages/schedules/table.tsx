@@ -13,14 +13,14 @@ import { params, setParams } from "../../router";
 import { density, isNarrow, now, screenWidth, user, zone } from "../../state";
 import { Button } from "../../ui/controls";
 import { healthOf } from "../../ui/health";
-import { Axis, type Range, useWidth } from "../../ui/lane";
+import { Axis, PAST, type Range, useWidth } from "../../ui/lane";
 import { Rows } from "../../ui/rows";
 import type { ScheduleActions } from "../../ui/schedule-actions";
 import { shortWhenText } from "../../ui/timers";
 import { waitingFirings } from "../../ui/waiting";
 import type { Problems } from "./attention";
 import { Bulk } from "./bulk";
-import { Lanes, PAST, RANGES, type RangeName, windowAt } from "./lanes";
+import { Lanes, RANGES, type RangeName, windowAt } from "./lanes";
 import type { Row, ScheduleList } from "./list";
 import { LoadRow } from "./load-row";
 import { ScheduleRow } from "./row";
@@ -41,6 +41,7 @@ interface TableProps {
   hasReasons: boolean;
   actions: ScheduleActions;
   reload: () => void;
+  onFreeze: (namespace: string) => void;
   /** Stands here if there are no rows. */
   children: ComponentChildren;
 }
@@ -74,6 +75,7 @@ export function ScheduleTable({
   hasReasons,
   actions,
   reload,
+  onFreeze,
   children,
 }: TableProps) {
   const table = useRef<HTMLDivElement>(null);
@@ -226,7 +228,12 @@ export function ScheduleTable({
           onVisible={show}
           render={({ row, isHeading, hasReason }) =>
             isHeading ? (
-              <Heading namespace={row.schedule.peek().namespace} sizes={sizes} problems={problems} />
+              <Heading
+                namespace={row.schedule.peek().namespace}
+                sizes={sizes}
+                problems={problems}
+                onFreeze={onFreeze}
+              />
             ) : (
               <ScheduleRow
                 row={row}
@@ -262,7 +269,12 @@ export function ScheduleTable({
   );
 }
 
-function Heading({ namespace, sizes, problems }: { namespace: string } & Pick<TableProps, "sizes" | "problems">) {
+function Heading({
+  namespace,
+  sizes,
+  problems,
+  onFreeze,
+}: { namespace: string } & Pick<TableProps, "sizes" | "problems" | "onFreeze">) {
   const unhealthy = problems?.schedules.filter((schedule) => schedule.namespace === namespace).length ?? 0;
   const hasMore = problems?.hasMore && problems.schedules.at(-1)?.namespace === namespace;
   const size = sizes?.find(({ name }) => name === namespace)?.schedules;
@@ -271,6 +283,15 @@ function Heading({ namespace, sizes, problems }: { namespace: string } & Pick<Ta
       <div role="rowheader">
         <strong>{namespace}</strong> {size !== undefined && <span class="muted">{plural(size, "schedule")}</span>}
         {unhealthy > 0 && <span class="failed">{` · ${unhealthy}${hasMore ? "+" : ""} unhealthy`}</span>}
+        <Button
+          kind="quiet"
+          icon="freeze"
+          label={`Freeze ${namespace}`}
+          needs="operate"
+          onClick={() => onFreeze(namespace)}
+        >
+          Freeze
+        </Button>
       </div>
     </div>
   );

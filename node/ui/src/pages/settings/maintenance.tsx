@@ -30,7 +30,15 @@ const COLUMNS: Column<Window>[] = [
   },
   { title: "Selects", cell: (window) => capitalize(selectionOf(window)) },
   { title: "From", cell: ({ from }) => time(from) },
-  { title: "Until", cell: ({ until }) => time(until) },
+  {
+    title: "Until",
+    cell: ({ until, catch_up: catchUp }) => (
+      <>
+        {time(until)}
+        {catchUp && <small>then catch-up</small>}
+      </>
+    ),
+  },
   { title: "By", cell: ({ updated_by: by }) => by },
 ];
 

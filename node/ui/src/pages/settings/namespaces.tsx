@@ -9,6 +9,7 @@ import { useLoad } from "../../load";
 import { href } from "../../router";
 import { Button } from "../../ui/controls";
 import { Card, Empty, Show } from "../../ui/layout";
+import { MaintenanceDialog } from "../../ui/maintenance";
 import { type Column, Table } from "../../ui/table";
 import { toast } from "../../ui/toasts";
 
@@ -30,6 +31,7 @@ const USAGE: Column<Namespace>[] = LIMITS.map(([field, title]) => ({
 export function Namespaces() {
   const list = useLoad("namespaces", (signal) => getPages<Namespace>("/v1/namespaces", {}, signal, 10), 10_000);
   const [edited, setEdited] = useState<Namespace>();
+  const [frozen, setFrozen] = useState<string>();
   const save = async (body: Namespace["limits"]) => {
     await send("PUT", `/v1/namespaces/${edited?.name}/limits`, { body });
     toast(`Saved the limits of ${edited?.name}`);
@@ -41,13 +43,22 @@ export function Namespaces() {
     </a>
   );
   const edit = (namespace: Namespace) => (
-    <Button
-      kind="quiet"
-      icon="edit"
-      label={`Limits of ${namespace.name}`}
-      needs="admin"
-      onClick={() => setEdited(namespace)}
-    />
+    <>
+      <Button
+        kind="quiet"
+        icon="freeze"
+        label={`Freeze ${namespace.name}`}
+        needs="operate"
+        onClick={() => setFrozen(namespace.name)}
+      />
+      <Button
+        kind="quiet"
+        icon="edit"
+        label={`Limits of ${namespace.name}`}
+        needs="admin"
+        onClick={() => setEdited(namespace)}
+      />
+    </>
   );
   return (
     <Card title="Namespaces">
@@ -67,6 +78,7 @@ export function Namespaces() {
           </Table>
         )}
       </Show>
+      {frozen && <MaintenanceDialog kind="freeze" namespace={frozen} onClose={() => setFrozen(undefined)} />}
       {edited && (
         <FormDialog
           title={`Limits of ${edited.name}`}

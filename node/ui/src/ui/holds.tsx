@@ -1,0 +1,39 @@
+/** Shows the holds that the node reports: why a time does not start, and what becomes of it. */
+
+import type { Api } from "../api/client";
+import { moment } from "../format";
+import { now } from "../state";
+import { nextRunAt } from "./timers";
+
+export type Hold = Api["Hold"];
+
+const EFFECTS: Record<string, string> = { skipped: "Skipped", catch_up: "Held", wait: "Waits" };
+const CAUSES: Record<string, string> = { queue_pause: "pause of queue", key: "concurrency key" };
+
+/** Returns the hold that contains a time. One that skips it comes first. */
+export function holdAt(holds: Hold[] | null | undefined, at: number): Hold | undefined {
+  const found = holds?.filter(
+    ({ from, until }) => (!from || Date.parse(from) <= at) && (!until || at < Date.parse(until)),
+  );
+  return found?.find(({ times }) => times === "skipped") ?? found?.[0];
+}
+
+/** Returns the hold of the next scheduled time or timer. A timer is never skipped. */
+export function nextHold(schedule: Api["Schedule"]): Hold | undefined {
+  const at = nextRunAt(schedule);
+  const hold = at ? holdAt(schedule.status.holds, Date.parse(at)) : undefined;
+  return hold && at !== schedule.status.next[0] ? { ...hold, times: "wait" } : hold;
+}
+
+/** What becomes of a time in the hold, in one word. */
+export const holdLabel = ({ times }: Hold) => EFFECTS[times] ?? "Held";
+
+/** `Skipped: freeze db until 08:30`. */
+export function holdText(hold: Hold): string {
+  const { kind, name, until, times } = hold;
+  const cause = [CAUSES[kind] ?? kind, name, until && `until ${moment(until, now.peek())}`].filter(Boolean).join(" ");
+  return `${holdLabel(hold)}: ${cause}${times === "catch_up" ? ", then catch-up decides" : ""}`;
+}
+
+export const HoldNote = ({ hold }: { hold: Hold | null | undefined }) =>
+  hold ? <div class={`hold ${hold.times === "skipped" ? "missed" : "late"}`}>{holdText(hold)}</div> : null;
