@@ -14,13 +14,15 @@ import { SchedulePage } from "./pages/schedule";
 import { SchedulesPage } from "./pages/schedules";
 import { SettingsPage } from "./pages/settings";
 import { SignInPage } from "./pages/sign-in";
+import { UpcomingPage } from "./pages/upcoming";
 import { VerifyPage } from "./pages/verify";
 import { href, parts, path } from "./router";
 import { currentSection, sections } from "./sections";
-import { cluster, now, theme, user, zone } from "./state";
+import { can, cluster, now, theme, user, zone } from "./state";
 import { Button } from "./ui/controls";
 import { Icon } from "./ui/icons";
 import { Empty, Page } from "./ui/layout";
+import { RestoreBanner } from "./ui/maintenance";
 import { Palette, PaletteButton } from "./ui/palette";
 import { Shortcuts } from "./ui/shortcuts";
 import { Toasts } from "./ui/toasts";
@@ -31,6 +33,8 @@ function Route() {
   switch (page) {
     case "schedules":
       return second ? <SchedulePage key={path.value} name={`${first}/${second}`} /> : <SchedulesPage />;
+    case "upcoming":
+      return <UpcomingPage />;
     case "firings":
       return first ? <FiringPage key={first} id={first} /> : <FiringsPage />;
     case "missed":
@@ -91,6 +95,7 @@ export function App() {
         </div>
       </header>
       <Banner />
+      {can("read") && <RestoreBanner />}
       <Route />
       <Palette />
       <Shortcuts />

@@ -19,6 +19,7 @@ interface Section {
 export const sections = computed<Section[]>(() => {
   const all: Record<string, Record<string, string | false>> = {
     Schedules: { "/schedules": "Schedules" },
+    Upcoming: { "/upcoming": "Upcoming" },
     Firings: { "/firings": "Firings", "/missed": "Missed", "/dead-letters": "Dead letters", "/backfills": "Backfills" },
     Workers: { "/workers": "Workers" },
     Cluster: { "/cluster": !isBound() && "Nodes", "/audit": "Audit", "/verify": "Verify" },

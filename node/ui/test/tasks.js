@@ -70,7 +70,7 @@ test("a phone shows six schedules with their results, and the reason of a failur
     await onScreen(page.getByText(/^HTTP 500: .*connection refused$/));
     const strips = page.getByRole("table", { name: "Schedules" }).locator(".recent");
     for (let place = 0; place < 6; place++) await onScreen(strips.nth(place));
-    for (const name of ["Schedules", "Firings", "Workers", "Cluster", "Settings"])
+    for (const name of ["Schedules", "Upcoming", "Firings", "Workers", "Cluster", "Settings"])
       await onScreen(find(page, "link", name));
 
     await find(page, "button", "Go to").click();

@@ -4,16 +4,17 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { go } from "../router";
 import { Dialog } from "./overlays";
 
-const PAGES: Record<string, string> = { s: "schedules", f: "firings", m: "missed", d: "dead-letters", w: "workers", q: "workers", c: "cluster", a: "audit" };
+const PAGES: Record<string, string> = { s: "schedules", u: "upcoming", f: "firings", m: "missed", d: "dead-letters", w: "workers", q: "workers", c: "cluster", a: "audit" };
 
 const HELP: [string, string][] = [
-  ["Ctrl K", "Go to a schedule or page"],
+  ["Ctrl K", "Go to a schedule, page or timer"],
   ["/", "Search"],
   ["j  k", "Next and previous row"],
   ["Enter", "Open the row"],
   ["x", "Select the schedule"],
   ["n", "New schedule"],
   ["g then s", "Schedules"],
+  ["g then u", "Upcoming"],
   ["g then f", "Firings"],
   ["g then m", "Missed"],
   ["g then d", "Dead letters"],
