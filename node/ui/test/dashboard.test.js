@@ -9,4 +9,5 @@ import "./actions.js";
 import "./waiting.js";
 import "./timers.js";
 import "./health.js";
+import "./holds.js";
 import "./failures.js";

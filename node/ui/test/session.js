@@ -27,12 +27,13 @@ after(async () => {
  * Opens a page in a browser of its own, and gives it to `use`. Fails if the page then has an error in its console, which
  * includes violations of the content security policy.
  *
- * `allowed` matches errors that the test causes. Without a `token`, nobody is signed in.
+ * `allowed` matches errors that the test causes. Without a `token`, nobody is signed in. `time` sets the clock of the browser.
  */
-export async function withPage({ path = "schedules", token = cluster.token, node = 0, url = cluster.nodes[node].url, allowed, ...options }, use) {
+export async function withPage({ path = "schedules", token = cluster.token, node = 0, url = cluster.nodes[node].url, allowed, time, ...options }, use) {
   const context = await browser.newContext({ baseURL: url, viewport: { width: 1440, height: 900 }, locale: "en-GB", timezoneId: "Europe/Berlin", reducedMotion: "reduce", ...options });
   context.setDefaultTimeout(30_000);
   await serveDist(context);
+  if (time) await context.clock.setSystemTime(time);
   const errors = [];
   context.on("weberror", (error) => errors.push(String(error.error().stack)));
   context.on("console", (message) => message.type() === "error" && errors.push(`${message.text()} ${message.location().url}`));
