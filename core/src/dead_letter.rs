@@ -43,6 +43,16 @@ pub struct DeadLetterRecord {
     pub worker: Option<Box<Arc<str>>>,
     /// The key of its timer.
     pub timer: Since<5, Option<Box<str>>>,
+    /// See [`DeadLetterRecord::chain_time`].
+    pub chain_at: Since<6, Option<Timestamp>>,
+}
+
+impl DeadLetterRecord {
+    /// Returns the scheduled time of the first firing of its chain, if it was a follow-up or repeated one.
+    #[must_use]
+    pub fn chain_time(&self) -> Option<Timestamp> {
+        self.chain_at.0.or(self.kind.cause().map(|cause| cause.scheduled_at))
+    }
 }
 
 /// All dead letters.
@@ -86,6 +96,11 @@ impl DeadLetters {
         self.by_firing.values()
     }
 
+    /// Returns the dead letters of a schedule, by scheduled time.
+    pub fn of(&self, uid: ScheduleUid) -> impl DoubleEndedIterator<Item = &Arc<DeadLetterRecord>> {
+        self.by_firing.range(of_schedule(uid)).map(|(_, letter)| letter)
+    }
+
     /// Adds a dead letter. Removes the oldest one if there are more than `most`.
     pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, most: usize) {
         self.remove(letter.firing);
@@ -108,7 +123,7 @@ impl DeadLetters {
 
     /// Returns true if a schedule has a dead letter.
     pub(crate) fn has_schedule(&self, uid: ScheduleUid) -> bool {
-        self.by_firing.range(of_schedule(uid)).next().is_some()
+        self.of(uid).next().is_some()
     }
 
     /// Removes the earlier runs of a scheduled time or a timer, because it is run again. With a worker, removes only
@@ -163,6 +178,7 @@ mod tests {
             error: "".into(),
             worker: None,
             timer: Since(None),
+            chain_at: Since(None),
         })
     }
 

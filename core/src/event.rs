@@ -20,9 +20,9 @@ use crate::firing::{FiringId, FiringKind};
 use crate::format::{FormatVersion, Needs, Since};
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, NodeId, Revision, ScheduleUid, Term};
 use crate::idempotency::Origin;
-use crate::join::Period;
 use crate::maintenance::Maintenance;
 use crate::namespace::Limits;
+use crate::period::Period;
 use crate::queue::QueueSettings;
 use crate::schedule::ScheduleState;
 use crate::time::{Span, Timestamp};
@@ -505,6 +505,42 @@ pub enum Event {
         /// The format version that has this event.
         needs: Needs<5>,
     },
+    /// Times or timers of a schedule are due, and wait for the end of a hold. A checkpoint repeats it.
+    Held {
+        /// The schedule.
+        uid: ScheduleUid,
+        /// The planned end. [`Timestamp::NEVER`] if there is none.
+        until: Timestamp,
+        /// The format version that has this event.
+        needs: Needs<6>,
+    },
+    /// A firing belongs to a period (`after`). Follows its [`Event::Fired`].
+    PeriodAssigned {
+        /// The firing.
+        firing: FiringId,
+        /// The period.
+        period: Period,
+        /// The format version that has this event.
+        needs: Needs<6>,
+    },
+    /// The cluster was restored from a backup.
+    Restored {
+        /// The log's time in the backup.
+        from: Timestamp,
+        /// Whether it is held.
+        is_held: bool,
+        /// The format version that has this event.
+        needs: Needs<6>,
+    },
+    /// A user ended the hold of a restored cluster.
+    RestoreReleased {
+        /// Whether the work between the backup and the restore is left out.
+        is_skipped: bool,
+        /// The user.
+        by: Box<str>,
+        /// The format version that has this event.
+        needs: Needs<6>,
+    },
 }
 
 /// The shortest gap between leaders that is recorded. A normal failover takes less.
@@ -512,3 +548,5 @@ pub const MIN_OUTAGE: Span = Span::from_secs(1);
 
 /// The name under which `catch_up.in_queue` cancels firings. No user can have it.
 pub const BY_CATCH_UP: &str = "campanile (catch_up)";
+/// The name under which a restore cancels firings and holds the cluster. No user can have it.
+pub const BY_RESTORE: &str = "campanile (restore)";

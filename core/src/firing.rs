@@ -16,6 +16,7 @@ use crate::definition::{
 use crate::format::{Needs, Since};
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::mutant::{self, Mutant};
+use crate::period::Period;
 use crate::time::{Span, Timestamp};
 
 /// Identifies a firing. The id stays the same in every attempt and on every node.
@@ -153,6 +154,19 @@ pub struct UpstreamResult {
     pub error: Box<str>,
     /// If the firing was a follow-up: the scheduled time of the first firing of its chain.
     pub chain_at: Since<5, Option<Timestamp>>,
+    /// The period of the firing. Its follow-ups keep it.
+    pub period: Since<6, Option<Period>>,
+    /// The only worker of the firing (`deliver: every_worker`).
+    pub worker: Since<6, Option<Arc<str>>>,
+}
+
+/// What a firing runs for, where neither its scheduled time nor its cause says it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunsFor {
+    /// If it repeats a follow-up: the scheduled time of the first firing of that chain.
+    pub chain_at: Option<Timestamp>,
+    /// Its period, if it belongs to a schedule with `after` or follows one.
+    pub period: Option<Period>,
 }
 
 impl UpstreamResult {
@@ -205,6 +219,8 @@ pub struct Firing {
     pub is_slow: Since<5, bool>,
     /// Whether it waits for a time of its own, such as its retry. The end of a freeze does not shorten that wait.
     pub has_own_wait: Since<6, bool>,
+    /// What it runs for. Boxed, because few firings have it.
+    pub runs_for: Since<6, Option<Box<RunsFor>>>,
     /// The phase.
     pub phase: Phase,
 }
@@ -250,7 +266,7 @@ pub enum FiringResult {
     TimedOut,
     /// It was cancelled.
     Cancelled,
-    /// It was sent once (`at most once` delivery), and no answer came. A late report of a worker corrects it.
+    /// It was sent once (`at most once` delivery), and no answer came. Or it may have run before a restore. A late report of a worker corrects it.
     Unknown,
 }
 
@@ -321,7 +337,20 @@ impl Firing {
     /// Returns the time that it runs for, see [`UpstreamResult::logical_time`].
     #[must_use]
     pub fn logical_time(&self) -> Timestamp {
-        self.cause.as_ref().map_or(self.id.scheduled_at, |cause| cause.logical_time())
+        self.chain_at().unwrap_or(self.id.scheduled_at)
+    }
+
+    /// Returns the scheduled time of the first firing of its chain, if it is a follow-up or repeats one.
+    #[must_use]
+    pub fn chain_at(&self) -> Option<Timestamp> {
+        let repeated = || self.runs_for.0.as_ref()?.chain_at;
+        self.cause.as_ref().map(|cause| cause.logical_time()).or_else(repeated)
+    }
+
+    /// Returns its period, see [`RunsFor::period`].
+    #[must_use]
+    pub fn period(&self) -> Option<Period> {
+        self.runs_for.0.as_ref()?.period
     }
 
     /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`.

@@ -21,7 +21,7 @@ pub use crate::problem::Reason;
 
 use crate::definition::{Action, ScheduleName};
 use crate::firing::{FiringId, FiringResult};
-use crate::maintenance::MaintenanceKind;
+use crate::hold::{self, Hold};
 use crate::problem::Problem;
 use crate::schedule::{Schedule, ScheduleState};
 use crate::spec::Spec;
@@ -151,11 +151,13 @@ impl Judge<'_> {
             ScheduleState::Paused { .. } => trouble(Reason::Paused),
             ScheduleState::Errored { .. } => trouble(Reason::Errored),
             ScheduleState::Active | ScheduleState::Finished => {
-                if let Some(freeze) = self.state.windows().of(MaintenanceKind::Freeze, schedule, self.now) {
-                    return Some(Trouble::new(Reason::Frozen, freeze.from));
-                }
-                let queue = self.state.queue(schedule.definition.target.queue()?)?;
-                Some(Trouble::new(Reason::QueuePaused, queue.paused.as_ref()?.at))
+                let holds = hold::planned(self.state, schedule).filter(|hold| hold.covers(self.now));
+                let troubles = holds.filter_map(|hold| match hold {
+                    Hold::Freeze(freeze) => Some(Trouble::new(Reason::Frozen, freeze.from)),
+                    Hold::QueuePause(_, since) => Some(Trouble::new(Reason::QueuePaused, since)),
+                    _ => None,
+                });
+                troubles.min_by_key(|trouble| (trouble.reason, trouble.since))
             }
         }
     }
@@ -177,9 +179,10 @@ impl Judge<'_> {
         if let Some(at) = schedule.next_at.filter(|at| self.is_old(*at)) {
             return Some(Trouble::new(Reason::Undecided, at));
         }
-        // Timers keep their times in a pause.
+        // Timers keep their times in a hold.
         let first = self.state.timers_of(schedule.uid)?.first()?.at;
-        self.is_old(first.max(self.resumed_at(schedule))).then(|| Trouble::new(Reason::TimersOverdue, first))
+        let from = self.state.timers_deferred_until(schedule.uid).map_or(first, |until| until.max(first));
+        self.is_old(from.max(self.resumed_at(schedule))).then(|| Trouble::new(Reason::TimersOverdue, first))
     }
 
     fn missing(self, schedule: &Schedule) -> Option<Trouble> {

@@ -232,5 +232,10 @@ fn due_index_matches_state(machine: &Machine) -> Result<(), String> {
     if let Some(uid) = machine.problems.uids().find(|uid| machine.schedule(*uid).is_none()) {
         return Err(format!("schedule {uid} has a problem, but does not exist"));
     }
+    let noted =
+        machine.deferred.times.keys().chain(machine.deferred.timers.keys()).chain(machine.pings.keys());
+    if let Some(uid) = noted.into_iter().find(|uid| machine.schedule(**uid).is_none()) {
+        return Err(format!("schedule {uid} has deferred work or pings, but does not exist"));
+    }
     if due == machine.due { Ok(()) } else { Err("the due index does not match the state".into()) }
 }

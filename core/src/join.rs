@@ -9,40 +9,15 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, ScheduleName};
-use crate::firing::UpstreamResult;
+use crate::event::DropReason;
+use crate::firing::{FiringId, FiringResult, UpstreamResult};
+use crate::format::{Needs, Since};
 use crate::id::ScheduleUid;
-use crate::occurrences::{NoCalendars, Occurrences, ParseCache};
-use crate::spec::{Spec, Window};
+use crate::period::Period;
 use crate::time::Timestamp;
 
 /// The number of periods that a schedule remembers. Firings of earlier ones start nothing.
 pub const KEPT_PERIODS: usize = 100;
-
-/// A day, or another period for which a schedule runs once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Period {
-    /// Its first millisecond.
-    pub from: Timestamp,
-    /// The first millisecond after it.
-    pub until: Timestamp,
-}
-
-impl Period {
-    /// Returns the period that contains `at`, if periods begin at the times of `spec`. `apply` never calls this.
-    #[must_use]
-    pub fn of(spec: &Spec, at: Timestamp, texts: &mut ParseCache) -> Option<Self> {
-        let starts =
-            Occurrences::of_specs(std::slice::from_ref(spec), &[], Window::default(), &NoCalendars, texts)
-                .ok()?;
-        Some(Self { from: starts.prev(at.next_millis())?.at, until: starts.next(at)?.at })
-    }
-
-    /// Returns true if `at` is inside it.
-    #[must_use]
-    pub fn covers(self, at: Timestamp) -> bool {
-        (self.from..self.until).contains(&at)
-    }
-}
 
 /// One period of one schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +28,20 @@ pub struct Join {
     pub succeeded: Vec<ScheduleName>,
     /// How far it is.
     pub state: JoinState,
+    /// The upstream schedules with a success that does not count, because of a failure or of firings to come.
+    pub(crate) unsettled: Since<6, Vec<ScheduleName>>,
+    /// The upstream failures that no success has followed.
+    pub(crate) failures: Since<6, Vec<Failure>>,
+    /// The failed firing that has reported the period.
+    pub(crate) report: Since<6, Option<FiringId>>,
+}
+
+/// The last result of an upstream schedule, or of one of its machines, if it is no success.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    schedule: ScheduleName,
+    worker: Option<Arc<str>>,
+    scheduled_at: Timestamp,
 }
 
 /// How far a period is.
@@ -69,9 +58,53 @@ pub enum JoinState {
     Reported,
     /// All have succeeded, and the firing is decided.
     Started,
+    /// All have succeeded, but the schedule could not run. A further success tries again.
+    Skipped(DropReason, Needs<6>),
 }
 
 impl Join {
+    pub(crate) fn new(period: Period, state: JoinState) -> Self {
+        let (unsettled, failures, report) = Default::default();
+        Self { period, succeeded: Vec::new(), state, unsettled, failures, report }
+    }
+
+    /// Returns true if it has its firing.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        self.state == JoinState::Started
+    }
+
+    /// Notes the result of an upstream firing. It replaces that of the same machine, and those of earlier times.
+    pub(crate) fn note(&mut self, result: &UpstreamResult) {
+        let (schedule, worker, scheduled_at) =
+            (&result.schedule, &result.worker.0, result.firing.scheduled_at);
+        let is_replaced =
+            |old: &Failure| worker.is_none() || old.worker == *worker || old.scheduled_at < scheduled_at;
+        self.failures.0.retain(|old| old.schedule != *schedule || !is_replaced(old));
+        let had_succeeded = self.succeeded.contains(schedule) || self.unsettled.0.contains(schedule);
+        self.succeeded.retain(|name| name != schedule);
+        self.unsettled.0.retain(|name| name != schedule);
+        if result.state != FiringResult::Succeeded {
+            self.failures.0.push(Failure {
+                schedule: schedule.clone(),
+                worker: worker.clone(),
+                scheduled_at,
+            });
+        }
+        if had_succeeded || result.state == FiringResult::Succeeded {
+            self.unsettled.0.push(schedule.clone());
+        }
+    }
+
+    /// Counts each upstream schedule with a success and without a failure, unless more results must come first.
+    pub(crate) fn settle(&mut self, is_pending: impl Fn(&ScheduleName) -> bool) {
+        let has_failed =
+            |name: &ScheduleName| self.failures.0.iter().any(|failure| failure.schedule == *name);
+        self.succeeded.extend(self.unsettled.0.extract_if(.., |name| !has_failed(name) && !is_pending(name)));
+        self.succeeded.sort();
+        self.unsettled.0.sort();
+    }
+
     /// Returns the upstream schedules of a definition that have not succeeded.
     #[must_use]
     pub fn missing(&self, definition: &Definition) -> Vec<ScheduleName> {
@@ -81,7 +114,7 @@ impl Join {
     const fn check_at(&self) -> Option<Timestamp> {
         match self.state {
             JoinState::Waiting { check_at, .. } => Some(check_at),
-            JoinState::Reported | JoinState::Started => None,
+            JoinState::Reported | JoinState::Started | JoinState::Skipped(..) => None,
         }
     }
 }

@@ -59,6 +59,13 @@ pub mod follow_up;
 
 pub mod join;
 
+pub mod earliest;
+
+pub mod period;
+pub mod ping;
+
+pub mod gap;
+
 pub mod dead_letter;
 
 pub mod problem;
@@ -105,6 +112,10 @@ pub mod recreate;
 pub mod plan;
 
 pub mod query;
+
+pub mod hold;
+
+pub mod repair;
 
 pub mod health;
 

@@ -27,6 +27,7 @@
 //!                           └──└─────────┘
 //! ```
 //! The arrows are the functions of `phase`. A pause can also hold a firing that does not run; that keeps its phase.
+//! [`crate::hold`] has all reasons to wait. Times and timers can wait before they have a firing (`defer`).
 //!
 //! | it ends, in `finish` | from | as |
 //! |---|---|---|
@@ -34,6 +35,7 @@
 //! | by the late report of a worker (`late`) | `Waiting` | `succeeded` or `failed` |
 //! | because it did not start in time (`settle`) | any other than `Running` | `timed_out`; `failed` without a ping |
 //! | by a user, a newer firing, `catch_up` or a deletion | any | `cancelled` |
+//! | because it may have run before a restore (`restore`) | any | `unknown` or `cancelled` |
 //!
 //! An ended firing leaves the state, and the ledger keeps its rows. Its end counts in the results of its schedule, creates
 //! the dead letter and the follow-ups, and unblocks the next firing of its concurrency group.
@@ -52,6 +54,7 @@ pub mod command;
 mod context;
 mod cycle;
 mod decide;
+mod defer;
 mod deployment;
 mod finish;
 mod follow_up;
@@ -75,6 +78,7 @@ mod queue;
 mod refusal;
 mod release;
 mod rerun;
+mod restore;
 mod results;
 mod retention;
 mod roster;
@@ -201,17 +205,23 @@ impl Machine {
 
 /// Applies an operation. A request that was applied before gets the cached reply and changes nothing.
 fn apply_idempotent(cx: &mut ApplyContext<'_>, body: &Operation) -> Reply {
-    let Some(request) = body.request() else { return body.apply(cx) };
+    let Some(request) = body.request() else { return apply_once(cx, body) };
     match cx.state.earlier_reply(request) {
         Err(rejection) => Reply::Rejected(rejection),
         Ok(Some(reply)) => reply,
         Ok(None) => {
-            let reply = body.apply(cx);
+            let reply = apply_once(cx, body);
             cx.state.remember_reply(request, &reply);
             record_request(cx, request, body.name());
             reply
         }
     }
+}
+
+fn apply_once(cx: &mut ApplyContext<'_>, body: &Operation) -> Reply {
+    let reply = body.apply(cx);
+    restore::doubt_new_firings(cx);
+    reply
 }
 
 /// Records who sent a request, from where and through which node, as the last row of the log entry. A request

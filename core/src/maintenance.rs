@@ -8,6 +8,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use crate::definition::Definition;
+use crate::format::Since;
 use crate::id::LogIndex;
 use crate::schedule::Schedule;
 use crate::time::{Span, Timestamp};
@@ -24,7 +26,7 @@ pub const MAX_LENGTH: Span = Span::from_secs(366 * 86_400);
 /// What a window does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MaintenanceKind {
-    /// Scheduled times are skipped, and no attempt starts.
+    /// No attempt starts. [`crate::hold`] has the other effects.
     Freeze,
     /// No message is sent.
     Silence,
@@ -54,8 +56,14 @@ impl Selector {
     /// Returns true if it selects the schedule.
     #[must_use]
     pub fn selects(&self, schedule: &Schedule) -> bool {
-        let labels = &schedule.definition.about.labels;
-        self.namespace.as_deref().is_none_or(|namespace| namespace == schedule.name.namespace())
+        self.matches(schedule.name.namespace(), &schedule.definition)
+    }
+
+    /// Returns true if it selects a schedule of a namespace with this definition.
+    #[must_use]
+    pub fn matches(&self, namespace: &str, definition: &Definition) -> bool {
+        let labels = &definition.about.labels;
+        self.namespace.as_deref().is_none_or(|own| own == namespace)
             && self.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
     }
 }
@@ -75,6 +83,8 @@ pub struct Maintenance {
     pub from: Timestamp,
     /// The first millisecond after it.
     pub until: Timestamp,
+    /// Whether a freeze ends like an outage: it skips no time, and the `catch_up` of each schedule decides afterwards.
+    pub catch_up: Since<6, bool>,
     /// The log index of the last change; used as the entity tag.
     pub updated_index: LogIndex,
     /// The user who made that change.

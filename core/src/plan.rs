@@ -8,6 +8,7 @@
 mod backfill;
 mod catch_up;
 mod chain;
+mod gap;
 mod jitter;
 mod options;
 #[cfg(feature = "mutants")]
@@ -35,6 +36,7 @@ use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
 
 pub use backfill::{BackfillPreview, FiringHistory};
+pub use gap::GapWork;
 pub use options::PlannerOptions;
 pub use prepared::Prepared;
 pub use refusal::PlanError;
@@ -237,7 +239,11 @@ impl Planner {
         self.guard(state, schedule, |planner, schedule| {
             let series = planner.series(state, &schedule.definition)?;
             let from = undecided_after(state, schedule);
-            Ok(catch_up::decide(&planner.options.of(state, schedule), schedule, &series, from, now))
+            let options = planner.options.of(state, schedule);
+            Ok(match state.gap.as_ref().filter(|gap| gap.skipped_by.is_some() && gap.until > from) {
+                Some(gap) => catch_up::skip_gap(&options, schedule, &series, (from, gap.until), now),
+                None => catch_up::decide(&options, schedule, &series, from, now),
+            })
         })
     }
 
@@ -320,11 +326,9 @@ impl Planner {
 fn undecided_after(state: &MachineState, schedule: &Schedule) -> Timestamp {
     let names = schedule.definition.exclude.iter().filter_map(Exclusion::calendar);
     let forgotten = names.filter_map(|name| state.calendar(name)?.forgotten()).max();
-    match (forgotten, schedule.next_at) {
-        (Some(forgotten), Some(next_at)) => {
-            schedule.watermark.max(forgotten.min(next_at - Span::from_millis(1)))
-        }
-        _ => schedule.watermark,
+    match forgotten.and_then(|forgotten| Some((forgotten, state.first_undecided(schedule)?))) {
+        Some((forgotten, next_at)) => schedule.watermark.max(forgotten.min(next_at - Span::from_millis(1))),
+        None => schedule.watermark,
     }
 }
 

@@ -57,7 +57,7 @@ pub enum Reason {
     NamespaceLimit,
     /// Scheduled times were too old to run.
     TooLate,
-    /// Its only time was in a freeze.
+    /// A freeze has skipped a time for good.
     Dropped,
     /// A scheduled time has come, and the cluster does not decide it.
     Undecided,

@@ -112,10 +112,21 @@ impl Recreated {
             self.apply(namespace, at, Operation::SetLimits(set));
         }
         for window in old.windows.iter().filter(|window| window.until > old.clock.max(at)) {
-            let Maintenance { kind, name, selector, note, from, until, updated_by, .. } =
+            let Maintenance { kind, name, selector, note, from, until, catch_up, updated_by, .. } =
                 Maintenance::clone(window);
             let (from, request) = (Some(from), by(&updated_by));
-            let put = PutMaintenance { kind, name, selector, note, from, until, condition, request, needs };
+            let put = PutMaintenance {
+                kind,
+                name,
+                selector,
+                note,
+                from,
+                until,
+                catch_up,
+                condition,
+                request,
+                needs,
+            };
             self.apply(&window.name, at, Operation::PutMaintenance(put));
         }
     }

@@ -15,9 +15,10 @@ use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetterRecord;
 use crate::definition::{Definition, ScheduleName};
 use crate::deployment::Deployments;
-use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, Phase, UpstreamResult};
+use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
 use crate::follow_up::FollowUp;
 use crate::format::{FormatVersion, Since};
+use crate::gap::Gap;
 use crate::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid};
 use crate::idempotency::CachedReply;
 use crate::identities::Identities;
@@ -27,6 +28,7 @@ use crate::maintenance::Windows;
 use crate::mutant::{self, Mutant};
 use crate::namespace::{Limits, Recipients};
 use crate::notice::{Notice, Notices};
+use crate::ping::PingLog;
 use crate::problem::Problems;
 use crate::queue::Queue;
 use crate::roster::{Roster, RosterSnapshot};
@@ -34,8 +36,8 @@ use crate::schedule::Schedule;
 use crate::secret::Secret;
 use crate::staged::StagedSets;
 use crate::state::{
-    CalendarEntry, CalendarState, EndedFirings, Leader, MachineState, RemovedSecrets, RetentionState,
-    WorkerGroup,
+    CalendarEntry, CalendarState, Deferred, EndedFirings, Leader, MachineState, RemovedSecrets,
+    RetentionState, WorkerGroup,
 };
 use crate::time::Timestamp;
 use crate::timer::{SkimmedTimers, TimerSet};
@@ -88,6 +90,9 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     recipients: Since<5, OrdMap<Option<Arc<str>>, Recipients>>,
     timers: Since<5, TimerLists<KEEPS>>,
     problems: Since<6, Problems>,
+    deferred: Since<6, Deferred>,
+    pings: Since<6, OrdMap<ScheduleUid, PingLog>>,
+    gap: Since<6, Option<Gap>>,
 }
 
 type TimerLists<const KEEPS: bool> = List<(ScheduleUid, Arc<TimerSet>), KEEPS, (ScheduleUid, SkimmedTimers)>;
@@ -112,6 +117,7 @@ struct LiveFiring {
     timer: Since<5, Option<Box<str>>>,
     is_slow: Since<5, bool>,
     has_own_wait: Since<6, bool>,
+    runs_for: Since<6, Option<Box<RunsFor>>>,
     phase: Phase,
 }
 
@@ -170,6 +176,9 @@ impl MachineSnapshot {
             joins: Since(state.joins.iter().map(|(uid, join)| (uid, join.clone())).collect()),
             windows: Since(state.windows.clone()),
             problems: Since(state.problems.clone()),
+            deferred: Since(state.deferred.clone()),
+            pings: Since(state.pings.clone()),
+            gap: Since(state.gap.clone()),
             limits: Since(state.quotas.iter().map(|(name, quota)| (name.clone(), quota.limits)).collect()),
             recipients: Since(state.recipients.clone()),
             timers: Since(state.timers.iter().map(|(uid, set)| (*uid, set.clone())).collect()),
@@ -252,6 +261,9 @@ impl MachineSnapshot {
             deployments: self.deployments.0,
             windows: self.windows.0,
             problems: self.problems.0,
+            deferred: self.deferred.0,
+            pings: self.pings.0,
+            gap: self.gap.0,
             ..MachineState::default()
         };
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));
@@ -333,6 +345,7 @@ impl LiveFiring {
             timer: firing.timer.clone(),
             is_slow: firing.is_slow,
             has_own_wait: firing.has_own_wait,
+            runs_for: firing.runs_for.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -364,6 +377,7 @@ impl LiveFiring {
             timer: self.timer,
             is_slow: self.is_slow,
             has_own_wait: self.has_own_wait,
+            runs_for: self.runs_for,
             phase,
         }
     }

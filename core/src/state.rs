@@ -5,6 +5,7 @@
 //! snapshots use such clones.
 
 mod calendars;
+mod deferred;
 mod ended;
 mod fills;
 mod firings;
@@ -33,6 +34,7 @@ use crate::due::DueIndex;
 use crate::firing::{Firing, FiringId};
 use crate::follow_up::{FollowUp, FollowUpId};
 use crate::format::FormatVersion;
+use crate::gap::{self, Gap};
 use crate::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
 use crate::idempotency::IdempotencyCache;
 use crate::identities::Identities;
@@ -41,6 +43,7 @@ use crate::join::Joins;
 use crate::maintenance::{Maintenance, MaintenanceKind, Windows};
 use crate::namespace::{Quota, Recipients};
 use crate::notice::Notices;
+use crate::ping::PingLog;
 use crate::problem::Problems;
 use crate::queue::Queue;
 use crate::roster::Roster;
@@ -54,6 +57,7 @@ use crate::token::Token;
 use crate::unreported::{LostFirings, Unreported};
 
 pub use calendars::{CalendarEntry, CalendarState, KEPT_VERSIONS, RecomputeProgress};
+pub(crate) use deferred::Deferred;
 pub use ended::EndedFirings;
 pub use resources::RefCounts;
 pub use retention::{Checkpoint, CheckpointProgress, RetentionState};
@@ -104,6 +108,9 @@ pub struct MachineState {
     pub(crate) chains: OrdMap<FollowUpId, Arc<FollowUp>>,
     pub(crate) joins: Joins,
     pub(crate) windows: Windows,
+    pub(crate) deferred: Deferred,
+    pub(crate) pings: OrdMap<ScheduleUid, PingLog>,
+    pub(crate) gap: Option<Gap>,
     pub(crate) quotas: OrdMap<Arc<str>, Quota>,
     pub(crate) recipients: OrdMap<Option<Arc<str>>, Recipients>,
     /// Events that were not reported to people yet.
@@ -183,6 +190,9 @@ impl Default for MachineState {
             chains: OrdMap::new(),
             joins: Joins::default(),
             windows: Windows::default(),
+            deferred: Deferred::default(),
+            pings: OrdMap::new(),
+            gap: None,
             quotas: OrdMap::new(),
             recipients: OrdMap::new(),
             notices: Notices::default(),
@@ -279,13 +289,11 @@ impl MachineState {
         self.firings.range(first..=last).map(|(_, firing)| firing)
     }
 
-    /// Returns the firing that a ping belongs to. An end belongs to the oldest one that has started, if there is one.
-    /// Otherwise it is the newest one that waits, so that a later run never hides a missed one.
-    #[must_use]
-    pub fn firing_for_ping(&self, uid: ScheduleUid, is_end: bool) -> Option<&Arc<Firing>> {
-        let open = || self.live_firings_of(uid).filter(|firing| firing.definition.target.ping().is_some());
-        let started = open().find(|firing| is_end && firing.lease().is_some());
-        started.or_else(|| open().filter(|firing| firing.lease().is_none()).last())
+    /// Returns the unfinished firings with the same scheduled time, or of the same timer.
+    pub fn live_runs_of(&self, id: FiringId) -> impl Iterator<Item = &Arc<Firing>> {
+        let (first, last) = id.run.all_runs().into_inner();
+        let runs = FiringId { run: RerunNumber(first), ..id }..=FiringId { run: RerunNumber(last), ..id };
+        self.firings.range(runs).map(|(_, firing)| firing)
     }
 
     /// Returns the number of unfinished firings.
@@ -331,6 +339,16 @@ impl MachineState {
             return None;
         }
         self.windows.of(MaintenanceKind::Freeze, self.schedule(firing.id.uid)?, at)
+    }
+
+    /// Returns the gap of a restore, while its freeze holds the cluster.
+    #[must_use]
+    pub fn held_gap(&self) -> Option<&Gap> {
+        let gap = self.gap.as_ref()?;
+        self.windows
+            .get(MaintenanceKind::Freeze, gap::FREEZE)
+            .filter(|freeze| freeze.from == gap.from)
+            .and(Some(gap))
     }
 
     /// Returns the schedules that write backups.
@@ -389,6 +407,8 @@ impl MachineState {
         self.names.set(&schedule.name, None);
         self.set_success_due(uid, None);
         self.roster.remove_schedule(uid);
+        self.deferred.times.remove(&uid);
+        self.pings.remove(&uid);
         Some(schedule)
     }
 

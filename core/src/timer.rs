@@ -8,7 +8,6 @@ use std::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use crate::id::RerunNumber;
 use crate::packed::{PackedMap, RECORD_HEADER, SkimmedMap};
 use crate::time::Timestamp;
 
@@ -139,7 +138,7 @@ impl TimerSet {
             let place = if self.fired.0 == at { self.fired.1 } else { 0 };
             self.fired = (at, place + 1);
             let payload = (!payload.is_empty()).then(|| payload.into());
-            DueTimer { key: key.into(), at, run: RerunNumber::of_timer(place), payload }
+            DueTimer { key: key.into(), at, place, payload }
         };
         let due: Vec<DueTimer> = self.by_time.iter().map(timer_of).take_while(is_due).map(number).collect();
         self.change(&Vec::from_iter(due.iter().map(|timer| &*timer.key)), |_, _| Change::Cancel);
@@ -174,7 +173,8 @@ pub(crate) enum Change<'a> {
 pub(crate) struct DueTimer {
     pub(crate) key: Box<str>,
     pub(crate) at: Timestamp,
-    pub(crate) run: RerunNumber,
+    /// Its place among the timers of its millisecond.
+    pub(crate) place: u32,
     pub(crate) payload: Option<Box<str>>,
 }
 

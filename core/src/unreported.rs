@@ -9,7 +9,9 @@ use std::sync::Arc;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
+use crate::firing::RunsFor;
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult};
+use crate::format::Since;
 use crate::id::AttemptNumber;
 use crate::time::Timestamp;
 
@@ -72,10 +74,12 @@ pub(crate) struct LostFiring {
     pub(crate) worker: Option<Arc<str>>,
     /// Its deadline, if the worker continues without a lease.
     pub(crate) continues_until: Option<Timestamp>,
+    pub(crate) runs_for: Since<6, RunsFor>,
 }
 
 impl LostFiring {
-    pub(crate) fn of(firing: &Firing, state: FiringResult) -> Self {
+    pub(crate) fn of(firing: &Firing, state: FiringResult, is_version_6: bool) -> Self {
+        let runs_for = RunsFor { chain_at: firing.chain_at(), period: firing.period() };
         Self {
             id: firing.id,
             attempt: firing.attempt,
@@ -83,6 +87,7 @@ impl LostFiring {
             state,
             worker: firing.worker.as_deref().cloned(),
             continues_until: firing.may_outlive_lease().then(|| firing.deadline()),
+            runs_for: Since(if is_version_6 { runs_for } else { RunsFor::default() }),
         }
     }
 }

@@ -109,6 +109,7 @@ impl Verifier {
     pub fn begins_midway(&mut self) {
         self.is_midway = true;
         self.first_row_at = Some(Timestamp::NEVER);
+        self.checker.work.is_restored = true;
     }
 
     /// Adds the next row, in log order. The decisions of a log entry are checked when the next one starts.

@@ -34,6 +34,8 @@ pub use build::{Restored, restore};
 
 /// The name of a staged backup in a data directory.
 const STAGED: &str = "restore";
+/// The name of a staged backup whose cluster begins held.
+const STAGED_HELD: &str = "restore-held";
 /// The name of a staged backup of which only the definitions are restored.
 const STAGED_DEFINITIONS: &str = "restore-definitions";
 /// How far a backup may be ahead of this machine's clock, because clocks differ.
@@ -240,7 +242,10 @@ pub const MAX_ENTRIES_PER_SECOND: u64 = 10_000;
 /// Returns the staged backup in a data directory, if there is one.
 #[must_use]
 pub fn staged(data: &Path) -> Option<PathBuf> {
-    [STAGED, STAGED_DEFINITIONS].map(|name| data.join(name)).into_iter().find(|file| file.is_file())
+    [STAGED, STAGED_HELD, STAGED_DEFINITIONS]
+        .map(|name| data.join(name))
+        .into_iter()
+        .find(|file| file.is_file())
 }
 
 /// A backup that is being copied to the place where the next start finds it. If it is dropped before
@@ -289,6 +294,14 @@ impl StagedBackup {
     /// Fails if the disk does.
     pub fn finish(self) -> Result<(), RestoreError> {
         self.finish_as(STAGED)
+    }
+
+    /// Like [`StagedBackup::finish`], but nothing starts in the new cluster until a user releases it.
+    ///
+    /// # Errors
+    /// Fails if the disk does.
+    pub fn finish_held(self) -> Result<(), RestoreError> {
+        self.finish_as(STAGED_HELD)
     }
 
     /// Completes the copy and syncs it. The next start of the node restores only its definitions.

@@ -132,7 +132,10 @@ pub fn missing(
 ) -> Vec<&'static str> {
     let absent = kinds.iter().filter(|kind| !faults.contains_key(kind));
     let tables: Vec<&str> = Machine::default().fills().iter().map(|fill| fill.table).collect();
-    let wanted = WANTED.iter().chain(Operation::NAMES).chain(&tables).chain(super::workload::WANTED);
+    // These belong to a restored cluster, whose log has no trace. The random transcripts of `core` reach them.
+    let operations =
+        Operation::NAMES.iter().filter(|name| !["record_restore", "release_restore"].contains(name));
+    let wanted = WANTED.iter().chain(operations).chain(&tables).chain(super::workload::WANTED);
     let unmet = wanted.filter(|branch| reached.get(*branch).is_none_or(|count| *count == 0));
     absent.map(|kind| kind.name()).chain(unmet.copied()).collect()
 }

@@ -4,6 +4,7 @@
 //! cluster starts with empty disks. One receiver records the calls of both clusters.
 
 mod catch_up;
+mod held;
 mod invalid_files;
 mod restore_api;
 

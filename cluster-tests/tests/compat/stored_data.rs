@@ -35,6 +35,7 @@ struct Node {
     cluster: Cluster,
     recorded: Value,
     files: TempDir,
+    is_restored: bool,
 }
 
 #[tokio::test]
@@ -60,6 +61,7 @@ async fn the_backup_restores_and_its_work_continues() {
         let mut restore = campanile(["restore"]);
         restore.arg(write(release, &node.files, "backup.campanile")).arg("--data").arg(node.cluster.data(1));
         frozen::succeed(restore);
+        node.is_restored = true;
         node.start().await;
         // A backup has only the last lines of outputs.
         node.assert_answers_as_recorded(|path| !path.ends_with("/output")).await;
@@ -78,6 +80,14 @@ fn the_export_verifies_with_the_same_report() {
         let released = serde_json::from_str(&release.text("ledger.verified.json")).unwrap();
         frozen::assert_compatible(&frozen::changed("verify", &released, &report));
     }
+}
+
+/// Returns true if a difference is only that a lease ends later.
+fn is_later_lease_end(difference: &str) -> bool {
+    let times =
+        difference.split_once("/0 /until was ").and_then(|(_, times)| times.split_once(", and now is "));
+    let time = |text: &str| parse_timestamp(text.trim_matches('"'));
+    times.is_some_and(|(before, now)| time(before).is_some() && time(before) < time(now))
 }
 
 /// Writes a decompressed file into a folder.
@@ -110,6 +120,7 @@ impl Node {
             cluster: Cluster::prepare(options).await,
             recorded: release.json(&format!("{name}.json.xz")),
             files,
+            is_restored: false,
         }
     }
 
@@ -161,6 +172,8 @@ impl Node {
             !text.contains("/next_available_at was \"")
                 && !text.starts_with("GET /v1/whoami /body /node was 1")
         });
+        // A restored node has the newest format, in which its time without a leader extends the leases of workers.
+        breaks.retain(|text| !(self.is_restored && is_later_lease_end(text)));
         frozen::assert_compatible(&breaks);
     }
 

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Definition, ScheduleName};
 use crate::cron::CronSpec;
+use crate::format::Since;
 use crate::spec::Spec;
 
 /// The most schedules that one schedule runs after.
@@ -18,6 +19,8 @@ pub struct After {
     pub schedules: Box<[ScheduleName]>,
     /// The times at which a period begins. `None` is midnight in the time zone of the first upstream schedule.
     pub period: Option<Spec>,
+    /// Whether an upstream schedule counts only after its last time in the period. Otherwise its first success does.
+    pub waits_for_last: Since<6, bool>,
 }
 
 impl After {

@@ -25,6 +25,7 @@ impl Event {
             | Self::AttemptEnded { firing, .. }
             | Self::ReportedLate { firing, .. }
             | Self::WorkerAssigned { firing, .. }
+            | Self::PeriodAssigned { firing, .. }
             | Self::CancelRequested { firing }
             | Self::Cancelled { firing, .. }
             | Self::DeadLetterDiscarded { firing, .. }
@@ -41,6 +42,7 @@ impl Event {
             | Self::BackfillCreated { uid, .. }
             | Self::TimersChanged { uid, .. }
             | Self::Joined { uid, .. }
+            | Self::Held { uid, .. }
             | Self::NextChanged { uid, .. } => Subject::Schedule(*uid),
             Self::LeaderEpoch { .. }
             | Self::NodeJoined { .. }
@@ -70,6 +72,8 @@ impl Event {
             | Self::MaintenanceDeleted { .. }
             | Self::LimitsSet { .. }
             | Self::RecipientsSet { .. }
+            | Self::Restored { .. }
+            | Self::RestoreReleased { .. }
             | Self::UserRequest { .. } => Subject::Cluster,
         }
     }

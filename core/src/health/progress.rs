@@ -72,7 +72,7 @@ impl Judge<'_> {
         let tries_again = loss.reason == Reason::Stuck
             && schedule.next_at.is_some_and(|at| at < loss.since + LONG_PATIENCE);
         let is_final = is_idle && !tries_again && self.is_old(loss.since.max(self.resumed_at(schedule)));
-        (is_final || loss.reason == Reason::TooLate)
+        (is_final || matches!(loss.reason, Reason::TooLate | Reason::Dropped))
             .then(|| self.explain(schedule, loss.reason, loss.since, None))
     }
 

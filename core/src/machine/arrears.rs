@@ -1,8 +1,10 @@
 //! Records the work that a schedule loses, until its next success. [`crate::health`] judges it.
 
 use super::context::ApplyContext;
+use crate::definition::{CatchUp, CatchUpMode};
 use crate::event::{DropReason, SkipReason};
-use crate::firing::Firing;
+use crate::firing::{Firing, FiringId};
+use crate::health::LONG_PATIENCE;
 use crate::id::ScheduleUid;
 use crate::problem::{Arrears, Loss, Reason};
 use crate::spec::Spec;
@@ -10,12 +12,9 @@ use crate::time::{Span, Timestamp};
 
 /// Records scheduled times that were skipped.
 pub(super) fn times_skipped(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason: SkipReason, count: u64) {
-    let is_one_off =
-        || cx.state.schedule(uid).is_some_and(|it| matches!(*it.definition.specs, [Spec::At(_)]));
     let reason = match reason {
         // A newer time runs in their place, or a user has decided so.
         SkipReason::Coalesced | SkipReason::Limit | SkipReason::Superseded | SkipReason::PausedGap => return,
-        SkipReason::Frozen(_) if is_one_off() => Reason::Dropped,
         SkipReason::Frozen(_) => {
             held(cx, uid, cx.commit.at);
             return excuse(cx, uid);
@@ -27,6 +26,26 @@ pub(super) fn times_skipped(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason:
         SkipReason::NamespaceLimit(_) => Reason::NamespaceLimit,
     };
     lose(cx, uid, Loss { since: cx.commit.at, count, reason });
+}
+
+/// Records a time that a freeze has skipped, if that is for good: it is the only one, or `catch_up` would have run it at the end
+/// of the freeze and the `next` one is far.
+pub(super) fn time_frozen(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    freeze_end: Timestamp,
+    next: Option<Timestamp>,
+) {
+    let Some(definition) = cx.state.schedule(id.uid).map(|schedule| &schedule.definition) else { return };
+    let CatchUp { mode, window, .. } = definition.policy.catch_up;
+    let was_wanted = mode != CatchUpMode::None
+        && window.is_none_or(|window| freeze_end.since(id.scheduled_at) <= window)
+        && definition.target.ping().is_none();
+    if matches!(*definition.specs, [Spec::At(_)])
+        || was_wanted && next.is_none_or(|next| next > freeze_end + LONG_PATIENCE)
+    {
+        lose(cx, id.uid, Loss { since: cx.commit.at, count: 1, reason: Reason::Dropped });
+    }
 }
 
 /// Records that a schedule was to follow another one, and got no firing.

@@ -12,8 +12,8 @@ use strum::{IntoStaticStr, VariantNames};
 use super::context::ApplyContext;
 use super::{
     backfill, bulk, calendar, cancel, deployment, format, identities, leader, lease_ops, maintenance,
-    namespace, notice, ping, problem, queue, rerun, retention, roster, schedule, staged, tick, token,
-    trigger, watermark, workers,
+    namespace, notice, ping, problem, queue, rerun, restore, retention, roster, schedule, staged, tick,
+    token, trigger, watermark, workers,
 };
 use crate::event::LedgerDigest;
 use crate::format::FormatVersion;
@@ -42,6 +42,7 @@ pub use super::queue::{
     ReencryptedSecret, ResumeQueue,
 };
 pub use super::rerun::Rerun;
+pub use super::restore::{RecordRestore, ReleaseRestore};
 pub use super::retention::{TruncateLedger, WriteCheckpoint};
 pub use super::roster::{ForgetWorker, UpdateRoster};
 pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule};
@@ -220,6 +221,10 @@ operations! {
     RecordPing(RecordPing) by user => ping::record;
     /// Records which schedules have become unhealthy or healthy, and the problems of the cluster.
     UpdateProblems(UpdateProblems) by leader => problem::update;
+    /// Records that the cluster was restored from a backup.
+    RecordRestore(RecordRestore) by leader => restore::record;
+    /// Ends the hold of a restored cluster.
+    ReleaseRestore(ReleaseRestore) by user => restore::release;
 }
 
 #[cfg(test)]

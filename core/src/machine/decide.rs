@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::start::{NewFiring, admit_and_start};
-use super::{maintenance, notice, waiting};
+use super::{arrears, maintenance, notice, waiting};
 use crate::definition::{Overlap, Target};
 use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
@@ -154,7 +154,8 @@ pub(super) fn fire_time(
         return;
     }
     let (revision, overlap) = (schedule.revision, schedule.definition.policy.overlap);
-    if let Some(freeze) = maintenance::skips(cx, schedule, fire.scheduled_at) {
+    if let Some((freeze, until)) = maintenance::skips(cx, schedule, fire.scheduled_at) {
+        arrears::time_frozen(cx, id, until, overtaken_at);
         ticked.skipped += 1;
         return skip_one(
             cx,
@@ -256,6 +257,9 @@ pub(super) fn move_watermark(
     mark: Timestamp,
     next_at: Option<Timestamp>,
 ) {
+    if !cx.state.deferred.times.is_empty() {
+        cx.state.deferred.times.remove(&uid);
+    }
     let finished = cx.state.update(uid, |schedule| {
         assert!(mark >= schedule.watermark, "a watermark moved backwards");
         schedule.watermark = mark;

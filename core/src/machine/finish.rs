@@ -8,12 +8,13 @@ use crate::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail}
 use crate::dead_letter::DeadLetterRecord;
 use crate::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, LEASE_WITHIN, Overlap, Policy, RetryPolicy,
-    SEND_WITHIN, Target,
+    SEND_WITHIN, ScheduleName, Target,
 };
 use crate::event::{AfterAttempt, Event};
 use crate::firing::{Firing, FiringKind, FiringResult, MAX_ERROR_BYTES, UpstreamResult};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::format::{Needs, Since};
+use crate::gap::MAY_HAVE_RUN;
 use crate::id::{BackfillId, Revision, ScheduleUid};
 use crate::unreported::LostFiring;
 
@@ -37,7 +38,7 @@ pub(super) fn finish_firing(
 ) {
     remove(cx, firing, report, state);
     if cx.since(5) && report.is_none() && state.is_failure() && is_unreported(firing) {
-        cx.state.lost.insert(LostFiring::of(firing, state), cx.state.capacities.lost);
+        cx.state.lost.insert(LostFiring::of(firing, state, cx.since(6)), cx.state.capacities.lost);
     }
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
@@ -47,10 +48,14 @@ pub(super) fn finish_firing(
     }
 }
 
-/// Ends a firing whose only worker is away. The absence is reported once, so the firing gets only its rows in the ledger.
+/// Ends a firing whose only worker is away. The absence is reported once, so only the ledger and dependents learn of it.
 pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
     remove(cx, firing, None, FiringResult::TimedOut);
     cx.state.count_end(firing.id.uid, FiringResult::TimedOut);
+    if let Some(name) = cx.state.schedule(firing.id.uid).filter(|_| cx.since(6)).map(|it| it.name.clone()) {
+        let cause = result_of(cx, firing, name, FiringResult::TimedOut);
+        add_follow_ups(cx, Vec::new(), cause);
+    }
 }
 
 fn remove(cx: &mut ApplyContext<'_>, firing: &Firing, report: Option<&AttemptReport>, state: FiringResult) {
@@ -94,6 +99,7 @@ fn record_end(
     let error = match report {
         Some(report) => tail(&report.error, MAX_ERROR_BYTES).into(),
         None if state == FiringResult::Cancelled => "".into(),
+        None if state == FiringResult::Unknown && firing.lease().is_none() => MAY_HAVE_RUN.into(),
         None if firing.lease().is_some() => {
             match worker_with_lease(firing).filter(|_| cx.since(5) && firing.deadline() > cx.commit.at) {
                 Some(worker) => lost_contact(worker).into(),
@@ -120,22 +126,34 @@ fn record_end(
             error: Box::clone(&error),
             worker: firing.worker.clone(),
             timer: firing.timer.clone(),
+            chain_at: Since(firing.chain_at().filter(|_| cx.since(6))),
         };
         cx.state.dead_letters.enter(Arc::new(letter), cx.state.capacities.dead_letters);
     }
-    let chain_at = Since(firing.cause.as_ref().filter(|_| cx.since(5)).map(|cause| cause.logical_time()));
-    let cause = UpstreamResult {
-        firing: firing.id,
-        schedule: name,
-        state,
-        attempts: firing.attempt,
-        status,
-        error,
-        chain_at,
-    };
     // A notification has no follow-ups.
     if !firing.is_notification() {
+        let cause = UpstreamResult { status, error, ..result_of(cx, firing, name, state) };
         create_follow_up(cx, &firing.definition, firing.revision, cause);
+    }
+}
+
+/// Returns the result of a firing for its follow-ups, without the status and the error.
+fn result_of(
+    cx: &ApplyContext<'_>,
+    firing: &Firing,
+    schedule: ScheduleName,
+    state: FiringResult,
+) -> UpstreamResult {
+    UpstreamResult {
+        firing: firing.id,
+        schedule,
+        state,
+        attempts: firing.attempt,
+        status: None,
+        error: "".into(),
+        chain_at: Since(firing.chain_at().filter(|_| cx.since(5))),
+        period: Since(firing.period()),
+        worker: Since(firing.worker.as_deref().filter(|_| cx.since(6)).cloned()),
     }
 }
 
@@ -151,6 +169,8 @@ pub(super) fn create_follow_up(
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
             definition.on_failure.as_deref()
         }
+        // Dependents wait for every machine, so they must learn of each end.
+        FiringResult::Cancelled if cause.worker.0.is_some() => None,
         FiringResult::Cancelled => return,
     };
     let own = action.into_iter().flat_map(Action::items).filter_map(|action| match action {
@@ -161,9 +181,13 @@ pub(super) fn create_follow_up(
         }
         Action::All(..) => None,
     });
+    add_follow_ups(cx, own.collect(), cause);
+}
+
+/// Adds these follow-ups, and one for each dependent.
+fn add_follow_ups(cx: &mut ApplyContext<'_>, mut all: Vec<FollowUpAction>, cause: UpstreamResult) {
     let dependents = cx.state.joins.dependents(&cause.schedule);
-    let joins = dependents.map(|uid| FollowUpAction::Join { uid, is_check: false, needs: Needs });
-    let all: Vec<FollowUpAction> = own.chain(joins).collect();
+    all.extend(dependents.map(|uid| FollowUpAction::Join { uid, is_check: false, needs: Needs }));
     if !all.is_empty() {
         let cause = Arc::new(cause);
         all.into_iter().for_each(|next| add_follow_up(cx, cause.firing.uid, &cause, next));

@@ -8,12 +8,14 @@ use super::context::ApplyContext;
 use super::overlap::Admission;
 use super::start::{self, NewFiring};
 use super::{join, lifecycle, settle};
+use crate::definition::Overlap;
 use crate::event::DropReason;
-use crate::firing::{FiringId, FiringKind};
+use crate::firing::{FiringId, FiringKind, RunsFor};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::format::{Needs, Since};
 use crate::id::RerunNumber;
-use crate::join::{JoinState, Period};
+use crate::join::JoinState;
+use crate::period::Period;
 use crate::schedule::{Schedule, ScheduleState};
 use crate::time::Timestamp;
 
@@ -98,7 +100,15 @@ fn new_firing(
         }
         FollowUpAction::Notify { .. } => FiringKind::Notification(follow_up.cause.firing),
     };
-    Some(NewFiring { cause: Some(follow_up.cause.clone()), ..NewFiring::of(id, kind) })
+    let period = match follow_up.next {
+        FollowUpAction::Join { .. } => {
+            let known = cx.state.joins.at(schedule.uid, follow_up.cause.logical_time());
+            known.map(|join| join.period).or(item.period.0)
+        }
+        FollowUpAction::Trigger(_) | FollowUpAction::Notify { .. } => follow_up.cause.period.0,
+    };
+    let runs_for = RunsFor { chain_at: None, period };
+    Some(NewFiring { cause: Some(follow_up.cause.clone()), runs_for, ..NewFiring::of(id, kind) })
 }
 
 fn admit(
@@ -111,7 +121,12 @@ fn admit(
         start::start_as(cx, new, Admission::Start, *revision, definition.clone());
         return Ok(());
     }
-    start::admit_and_start(cx, new, schedule.definition.policy.overlap).map_err(DropReason::from)
+    // Each period has work of its own, so it waits where a scheduled time would be skipped.
+    let is_period = matches!(follow_up.next, FollowUpAction::Join { .. }) && cx.since(6);
+    let mode = schedule.definition.policy.overlap;
+    let mode =
+        if is_period && matches!(mode, Overlap::Skip | Overlap::QueueOne) { Overlap::QueueAll } else { mode };
+    start::admit_and_start(cx, new, mode).map_err(DropReason::from)
 }
 
 fn take_time(cx: &mut ApplyContext<'_>, id: FiringId) {
@@ -138,10 +153,19 @@ fn decide_join(
     };
     let known = cx.state.joins.at(schedule.uid, follow_up.cause.logical_time());
     let was_reported = known.is_some_and(|known| known.state == JoinState::Reported);
-    let Some(join) = join::advance(cx, schedule, follow_up, period) else { return true };
+    let Some(mut join) = join::advance(cx, schedule, follow_up, period) else { return true };
     let firing = match join.state {
         JoinState::Started => match start(cx, schedule, follow_up, item) {
-            Some(started) => started.ok(),
+            Some(Ok(id)) => {
+                join.report.0.take().into_iter().for_each(|report| _ = cx.state.dead_letters.remove(report));
+                Some(id)
+            }
+            Some(Err(reason)) => {
+                if cx.since(6) {
+                    join.state = JoinState::Skipped(reason, Needs);
+                }
+                None
+            }
             None => return false,
         },
         JoinState::Reported if !was_reported && schedule.is_active() => {
@@ -153,9 +177,10 @@ fn decide_join(
             if let Some(firing) = cx.state.firing(id).cloned() {
                 settle::fail(cx, &firing, &join::error(schedule, &join));
             }
+            join.report = Since(cx.since(6).then_some(id));
             Some(id)
         }
-        JoinState::Reported | JoinState::Waiting { .. } => None,
+        JoinState::Reported | JoinState::Waiting { .. } | JoinState::Skipped(..) => None,
     };
     join::record(cx, schedule, join, follow_up.cause.firing, firing);
     true

@@ -11,7 +11,8 @@ use crate::firing::{FiringId, FiringResult, UpstreamResult};
 use crate::follow_up::{FollowUp, FollowUpAction};
 use crate::format::Needs;
 use crate::id::ScheduleUid;
-use crate::join::{Join, JoinState, Period};
+use crate::join::{Join, JoinState};
+use crate::period::Period;
 use crate::schedule::Schedule;
 use crate::time::{Span, Timestamp};
 
@@ -30,23 +31,32 @@ pub(super) fn advance(
     let (cause, now) = (&follow_up.cause, cx.commit.at);
     let is_check = matches!(follow_up.next, FollowUpAction::Join { is_check: true, .. });
     let known = cx.state.joins.at(schedule.uid, cause.logical_time());
-    let mut join = match known {
+    let before = match known {
+        Some(known) if known.has_started() => return None,
         Some(known) => Join::clone(known),
-        None => Join { period, succeeded: Vec::new(), state: waiting(period, cause, now) },
+        None => Join::new(period, waiting(period, cause, now)),
     };
-    let is_news = cause.state == FiringResult::Succeeded && !join.succeeded.contains(&cause.schedule);
-    if is_news {
+    let mut join = before.clone();
+    if cx.since(6) {
+        if !is_check {
+            join.note(cause);
+        }
+        join.settle(|name| is_pending(cx, schedule, name, before.period, follow_up));
+    } else if cause.state == FiringResult::Succeeded && !join.succeeded.contains(&cause.schedule) {
         join.succeeded.push(cause.schedule.clone());
     }
+    let is_news = join != before;
     let missing = join.missing(&schedule.definition);
     let has_failed = |name: &ScheduleName| {
         (is_check || *name == cause.schedule) && !can_still_succeed(cx, name, join.period, follow_up)
     };
     join.state = match join.state {
         JoinState::Started => return None,
-        JoinState::Reported | JoinState::Waiting { .. } if missing.is_empty() => JoinState::Started,
-        JoinState::Reported if is_news => JoinState::Reported,
-        JoinState::Reported => return None,
+        JoinState::Reported | JoinState::Waiting { .. } | JoinState::Skipped(..) if missing.is_empty() => {
+            JoinState::Started
+        }
+        state @ (JoinState::Reported | JoinState::Skipped(..)) if is_news => state,
+        JoinState::Reported | JoinState::Skipped(..) => return None,
         JoinState::Waiting { .. } if missing.iter().any(has_failed) => JoinState::Reported,
         JoinState::Waiting { .. } if known.is_some() && !is_news => return None,
         JoinState::Waiting { .. } => waiting(join.period, cause, now),
@@ -61,6 +71,36 @@ fn waiting(period: Period, cause: &Arc<UpstreamResult>, now: Timestamp) -> JoinS
         now + period.until.since(period.from).min(CHECK_EVERY)
     };
     JoinState::Waiting { check_at, cause: cause.clone() }
+}
+
+/// Returns true if a success of an upstream schedule does not count yet: other machines have not ended, or the dependent
+/// waits for its last time.
+fn is_pending(
+    cx: &ApplyContext<'_>,
+    dependent: &Schedule,
+    name: &ScheduleName,
+    period: Period,
+    current: &FollowUp,
+) -> bool {
+    if dependent.definition.policy.after.0.as_ref().is_some_and(|after| after.waits_for_last.0) {
+        return can_still_succeed(cx, name, period, current);
+    }
+    let Some(upstream) = cx.state.named(name).filter(|it| it.definition.target.is_for_every_worker()) else {
+        return false;
+    };
+    // Later times do not count, or a frequent schedule would never be complete.
+    let newest =
+        if current.cause.schedule == *name { current.cause.firing.scheduled_at } else { Timestamp::NEVER };
+    let counts = |id: FiringId, at: Timestamp| {
+        id.uid == upstream.uid && id.scheduled_at <= newest && period.covers(at)
+    };
+    let is_undecided = |other: &Arc<FollowUp>| {
+        other.id != current.id
+            && matches!(other.next, FollowUpAction::Join { uid, is_check: false, .. } if uid == dependent.uid)
+            && counts(other.cause.firing, other.cause.logical_time())
+    };
+    cx.state.live_firings_of(upstream.uid).any(|it| it.worker.is_some() && counts(it.id, it.logical_time()))
+        || cx.state.follow_ups().any(is_undecided)
 }
 
 /// Returns true if an upstream schedule has a scheduled time, a firing or a result for the period that is still open.
@@ -79,7 +119,7 @@ fn can_still_succeed(cx: &ApplyContext<'_>, name: &ScheduleName, period: Period,
     };
     let mut firings = cx.state.live_firings_of(upstream.uid).filter(|firing| !firing.is_notification());
     let own_period = cx.state.joins.at(upstream.uid, current.cause.logical_time());
-    upstream.next_at.is_some_and(|at| at < period.until)
+    cx.state.first_undecided(upstream).is_some_and(|at| at < period.until)
         || firings.any(|firing| period.covers(firing.logical_time()))
         || own_period.is_some_and(|join| {
             matches!(join.state, JoinState::Waiting { .. }) && join.period.until <= period.until

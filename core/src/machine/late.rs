@@ -115,7 +115,7 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
     results::correct(cx, lost, state);
     if state == FiringResult::Succeeded {
         let (firing, attempts) = (lost.id, lost.attempt);
-        let chain_at = Since(lost.kind.cause().map(|cause| cause.scheduled_at));
+        let chain_at = Since(lost.runs_for.0.chain_at.or(lost.kind.cause().map(|cause| cause.scheduled_at)));
         let cause = UpstreamResult {
             firing,
             schedule: schedule.name.clone(),
@@ -124,6 +124,8 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
             status: None,
             error,
             chain_at,
+            period: Since(lost.runs_for.0.period),
+            worker: Since(lost.worker.clone().filter(|_| cx.since(6))),
         };
         finish::create_follow_up(cx, &schedule.definition, schedule.revision, cause);
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::grant::grant;
 use super::phase;
-use super::{late, maintenance, settle};
+use super::{late, maintenance, restore, settle};
 use crate::attempt::{Holder, Lease};
 use crate::definition::WorkerLabels;
 use crate::due::WorkerRef;
@@ -183,6 +183,9 @@ pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<Le
     let now = cx.commit.at;
     let requested = now + item.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
     if let Err(error) = settle::running(cx, item.firing, item.attempt) {
+        if restore::heartbeat(cx, item.firing, item.attempt, requested) {
+            return Ok(LeaseExtension { until: requested, stop: false });
+        }
         let until = late::heartbeat(cx, item.firing, item.attempt, requested).ok_or(error)?;
         return Ok(LeaseExtension { until, stop: false });
     }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::notice;
 use super::phase::{self, Wait};
-use crate::definition::CatchUp;
+use super::{defer, notice};
 use crate::event::Event;
 use crate::firing::{Firing, Phase};
-use crate::format::Needs;
+use crate::format::{Needs, Since};
+use crate::hold::{self, Hold, Times};
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
 use crate::reply::{Change, Rejection, Reply};
@@ -32,6 +32,8 @@ pub struct PutMaintenance {
     pub from: Option<Timestamp>,
     /// Its end.
     pub until: Timestamp,
+    /// See [`Maintenance::catch_up`].
+    pub catch_up: Since<6, bool>,
     /// The precondition.
     pub condition: Precondition,
     /// The request.
@@ -67,19 +69,27 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutMaintenance) -> Result
         note: command.note.clone(),
         from: command.from.filter(|from| *from > now).unwrap_or(began),
         until: command.until,
+        catch_up: command.catch_up,
         updated_index: cx.commit.index,
         updated_by: command.request.by.clone(),
     };
-    let content =
-        |window: &Maintenance| (window.selector.clone(), window.note.clone(), window.from, window.until);
+    let content = |window: &Maintenance| {
+        (window.selector.clone(), window.note.clone(), window.from, window.until, window.catch_up)
+    };
     if let Some(old) = old.as_ref().filter(|old| content(old) == content(&window)) {
         return Ok(Reply::Setting(Change::Unchanged, old.updated_index, Needs));
     }
     check(cx, &window)?;
-    cx.emit(Event::MaintenancePut { window: Arc::new(window.clone()), needs: Needs });
-    cx.state.windows.insert(window, now, cx.state.capacities.ended_windows);
-    old.iter().for_each(|old| release(cx, old));
+    store(cx, window);
     Ok(Reply::Setting(if old.is_some() { Change::Changed } else { Change::Created }, cx.commit.index, Needs))
+}
+
+/// Adds or replaces a window, whatever the limits are.
+pub(super) fn store(cx: &mut ApplyContext<'_>, window: Maintenance) {
+    let old = cx.state.windows.get(window.kind, &window.name).cloned();
+    cx.emit(Event::MaintenancePut { window: Arc::new(window.clone()), needs: Needs });
+    cx.state.windows.insert(window, cx.commit.at, cx.state.capacities.ended_windows);
+    old.iter().for_each(|old| release(cx, old));
 }
 
 fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
@@ -103,13 +113,18 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
 }
 
 pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteMaintenance) -> Result<Reply, Rejection> {
-    let window = cx.state.windows.get(command.kind, &command.name).cloned();
-    command.condition.check(window.as_ref().map(|window| window.updated_index))?;
-    let Some(window) = window else { return Ok(Reply::Deleted(false)) };
+    let window = cx.state.windows.get(command.kind, &command.name);
+    command.condition.check(window.map(|window| window.updated_index))?;
+    Ok(Reply::Deleted(remove(cx, command.kind, &command.name, &command.request.by)))
+}
+
+/// Removes a window. Returns false if there is none.
+pub(super) fn remove(cx: &mut ApplyContext<'_>, kind: MaintenanceKind, name: &str, by: &str) -> bool {
+    let Some(window) = cx.state.windows.get(kind, name).cloned() else { return false };
     cx.state.windows.remove(&window);
     release(cx, &window);
-    cx.emit(Event::MaintenanceDeleted { window, by: command.request.by.clone(), needs: Needs });
-    Ok(Reply::Deleted(true))
+    cx.emit(Event::MaintenanceDeleted { window, by: by.into(), needs: Needs });
+    true
 }
 
 /// Ends the wait of the firings that a freeze held, unless a freeze still does.
@@ -124,18 +139,30 @@ fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
         }
         if cx.since(6) {
             notice::freeze_ended(cx, old);
+            defer::review(cx, |schedule| old.selector.selects(schedule));
         }
     }
 }
 
-/// Returns the freeze for which a scheduled time is skipped. As in a pause, an unlimited catch-up skips nothing.
-pub(super) fn skips(cx: &ApplyContext<'_>, schedule: &Schedule, at: Timestamp) -> Option<Arc<str>> {
-    let freeze = cx.state.windows.of(MaintenanceKind::Freeze, schedule, at)?;
-    let definition = &schedule.definition;
-    let waits = definition.policy.catch_up == CatchUp::UNLIMITED
-        && definition.target.ping().is_none()
-        && schedule.unfinished < cx.capacities().unfinished;
-    (!waits).then(|| freeze.name.clone())
+/// Returns the name and the end of the freeze for which a scheduled time is skipped. That is also one in which it would wait, if too many do.
+pub(super) fn skips(
+    cx: &ApplyContext<'_>,
+    schedule: &Schedule,
+    at: Timestamp,
+) -> Option<(Arc<str>, Timestamp)> {
+    if cx.state.windows.is_empty() {
+        return None;
+    }
+    let skipping = hold::planned(cx.state, schedule).filter_map(|hold| {
+        let Hold::Freeze(freeze) = hold else { return None };
+        let skips = match hold.kind().times_of(&schedule.definition) {
+            Times::Skipped => true,
+            Times::Wait => schedule.unfinished >= cx.capacities().unfinished,
+            Times::CatchUp | Times::Overlap => false,
+        };
+        (skips && freeze.covers(at)).then_some(freeze)
+    });
+    skipping.max_by_key(|freeze| freeze.until).map(|freeze| (freeze.name.clone(), freeze.until))
 }
 
 /// Makes a firing that could start wait for the end of a freeze. Returns true if there is one.

@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::start::NewFiring;
-use super::{grant, settle, trigger};
+use super::{grant, phase, settle, trigger};
 use crate::attempt::{AttemptReport, Holder};
 use crate::firing::{Firing, FiringId, FiringKind, Phase};
-use crate::format::Needs;
+use crate::format::{Needs, Since};
 use crate::id::{RerunNumber, ScheduleUid};
 use crate::idempotency::RequestMeta;
 use crate::maintenance::MaintenanceKind;
+use crate::ping::{self, Owner, Request};
 use crate::reply::{LeasedFiring, Rejection, Reply};
 
 /// Records the start or the end of a job.
@@ -22,6 +23,8 @@ pub struct RecordPing {
     pub uid: ScheduleUid,
     /// The result. `None` is the start.
     pub report: Option<AttemptReport>,
+    /// A hash of the id that the job has given its run.
+    pub run: Since<6, Option<u64>>,
     /// The request.
     pub request: RequestMeta,
     /// The format version that has this command.
@@ -30,16 +33,28 @@ pub struct RecordPing {
 
 /// Replies with the attempt, or with none if the ping is ignored.
 pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordPing) -> Result<Reply, Rejection> {
-    let firing = match cx.state.firing_for_ping(command.uid, command.report.is_some()) {
-        Some(firing) => Some(firing.clone()),
-        None => unexpected(cx, command.uid)?,
+    let request = Request { is_result: command.report.is_some(), run: command.run.0, at: cx.commit.at };
+    let (firing, is_expected) = match ping::owner(cx.state, command.uid, request) {
+        Owner::Firing(firing) => (Some(firing.clone()), true),
+        Owner::Ended => (None, true),
+        Owner::Unexpected => (unexpected(cx, command.uid)?, false),
     };
     let Some((firing, ping)) =
         firing.and_then(|firing| Some(firing.clone()).zip(firing.definition.target.ping()))
     else {
         return Ok(Reply::Leased(Vec::new()));
     };
+    if cx.since(6) && cx.state.schedule(command.uid).is_some() {
+        let log = cx.state.pings.entry(command.uid).or_default();
+        log.record(request, &firing);
+        log.unexpected_at = if is_expected { log.unexpected_at } else { Some(request.at) };
+    }
     let lease = match &firing.phase {
+        // Another start of the same run has the whole grace period again.
+        Phase::Running(lease) if !request.is_result && firing.deadline() >= lease.until => {
+            phase::extend_lease(cx, firing.id, request.at + ping.grace);
+            lease.clone()
+        }
         Phase::Running(lease) => lease.clone(),
         Phase::Ready | Phase::Waiting { .. } | Phase::Blocked => {
             grant::grant(cx, &firing, Holder::Node(cx.state.current_leader.node), ping.grace)

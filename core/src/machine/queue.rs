@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::defer;
 use super::lifecycle;
 use crate::event::Event;
 use crate::firing::FiringId;
@@ -148,6 +149,7 @@ pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteQueue) -> Result
         return Ok(Reply::Deleted(false));
     }
     cx.state.remove_queue(&command.name);
+    defer::review(cx, |schedule| schedule.definition.target.queue() == Some(&command.name));
     cx.emit(Event::QueueDeleted { name: command.name.clone(), by: command.request.by.clone() });
     Ok(Reply::Deleted(true))
 }
@@ -174,6 +176,7 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, command: &ResumeQueue) -> Result
         return Ok(Reply::Queue(Change::Unchanged, index));
     }
     change_queue(cx, &command.name, &command.request.by, |queue, _| queue.paused = None)?;
+    defer::review(cx, |schedule| schedule.definition.target.queue() == Some(&command.name));
     cx.emit(Event::QueueResumed { name: command.name.clone(), by: command.request.by.clone() });
     Ok(Reply::Queue(Change::Changed, cx.commit.index))
 }

@@ -12,7 +12,7 @@ use super::context::ApplyContext;
 use super::start::NewFiring;
 use super::trigger;
 use crate::definition::Overlap;
-use crate::firing::{FiringId, FiringKind};
+use crate::firing::{FiringId, FiringKind, RunsFor};
 use crate::format::Since;
 use crate::id::RerunNumber;
 use crate::idempotency::RequestMeta;
@@ -40,6 +40,8 @@ pub struct Rerun {
     pub worker: Option<Arc<str>>,
     /// The key of the timer whose firing is repeated.
     pub timer: Since<5, Option<Box<str>>>,
+    /// What the repeated firing ran for.
+    pub runs_for: Since<6, RunsFor>,
     /// The request.
     pub request: RequestMeta,
 }
@@ -57,8 +59,13 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
         return Err(Rejection::StalePlan);
     }
     let (payload, worker) = (command.payload.clone(), command.worker.clone());
-    let new =
-        NewFiring { payload, worker, timer: command.timer.0.clone(), ..NewFiring::of(id, command.kind) };
+    let new = NewFiring {
+        payload,
+        worker,
+        timer: command.timer.0.clone(),
+        runs_for: command.runs_for.0,
+        ..NewFiring::of(id, command.kind)
+    };
     let Some(reply) = trigger::fire_by_request(cx, new, command.overlap)? else {
         return Ok(Reply::Overlapped);
     };

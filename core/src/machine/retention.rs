@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::defer;
 use crate::event::{Event, LedgerDigest};
 use crate::id::{LogIndex, ScheduleUid};
 use crate::reply::Reply;
@@ -52,6 +53,7 @@ pub(super) fn write_checkpoint(cx: &mut ApplyContext<'_>, command: &WriteCheckpo
     let last = part.last().map(|schedule| schedule.uid);
     for schedule in &part {
         cx.emit(schedule_checkpoint(schedule));
+        defer::restate(cx, schedule.uid);
     }
     let more = last.is_some_and(|last| cx.state.schedules_after(Some(last)).next().is_some());
     if more {

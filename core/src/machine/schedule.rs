@@ -11,7 +11,7 @@ use super::cycle::CycleCheck;
 use super::decide::{self, Decision};
 use super::lifecycle::{self, stamp, stop};
 use super::waiting::{self, WaitingFirings};
-use super::{finish, namespace, notice, release, workers};
+use super::{defer, finish, namespace, notice, release, workers};
 use crate::definition::{Definition, Overlap, ScheduleName};
 use crate::event::Event;
 use crate::firing::{FiringResult, Phase};
@@ -249,6 +249,7 @@ fn edit(
     // A watermark that a user has set ahead of the clock stays where it is.
     let next_at = command.next_at.filter(|_| !stays_paused).map(|next_at| next_at.max(mark.next_millis()));
     decide::move_watermark(cx, uid, mark, next_at);
+    defer::review_one(cx, uid);
     pause_by_definition(cx, command, uid);
     lifecycle::remove_if_done(cx, uid);
     Ok(WriteResult { uid, revision, updated_index: moment.index, change: Change::Changed })

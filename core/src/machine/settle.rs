@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::finish::{emit_attempt_ended, end_firing};
 use super::phase;
-use super::{grant, late, lifecycle, notice, waiting};
+use super::{grant, late, lifecycle, notice, restore, waiting};
 use crate::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::definition::Delivery;
 use crate::event::AfterAttempt;
@@ -14,6 +14,7 @@ use crate::firing::{Firing, FiringId, FiringResult, Phase};
 use crate::format::Since;
 use crate::id::AttemptNumber;
 use crate::mutant::{self, Mutant};
+use crate::ping;
 use crate::reply::{LeaseError, SettleResult};
 use crate::retry::{MAX_RETRY_AFTER, wait_after};
 use crate::schedule::PAUSED_AS_GONE;
@@ -44,9 +45,9 @@ pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<
         {
             Ok(end_attempt(cx, item.firing, Some(&item.report)))
         }
-        Err(error) => {
-            late::report(cx, item.firing, item.attempt, &item.report).map(SettleResult::End).ok_or(error)
-        }
+        Err(error) => restore::report(cx, item)
+            .or_else(|| late::report(cx, item.firing, item.attempt, &item.report).map(SettleResult::End))
+            .ok_or(error),
     }
 }
 
@@ -140,8 +141,8 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
     }
-    if let Some(ping) = firing.definition.target.ping() {
-        return fail(cx, &firing, &format!("no ping within {}", ping.grace));
+    if let Some(target) = firing.definition.target.ping() {
+        return fail(cx, &firing, &ping::absence(cx.state, &firing, target.grace));
     }
     if firing.missed_at(now).is_some() && firing.deadline() > now {
         waiting::cancel_missed(cx, &firing);
@@ -195,6 +196,9 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
     }
     // A firing that was asked to stop is not retried, so that the firing that replaces it can start.
     if cx.state.schedule(firing.id.uid).is_none() || firing.cancel_requested_at.is_some() {
+        return Err(FiringResult::Cancelled);
+    }
+    if end == AttemptEnd::LeaseEnded && restore::is_skipped(cx, firing) {
         return Err(FiringResult::Cancelled);
     }
     if firing.attempt.0 >= policy.retry.max_attempts {

@@ -147,6 +147,14 @@ fn decide_nothing(cx: &ApplyContext<'_>, schedule: &Schedule) -> Result<Option<D
     if !schedule.is_active() {
         return Ok(None);
     }
+    // Only the planner can decide them, and no tick will before the end of the freeze.
+    if cx.state.deferred.times.contains_key(&schedule.uid) && schedule.next_at > Some(cx.commit.at) {
+        let text = format!(
+            "{} has times that wait in a freeze; change it in a smaller request, or after the freeze",
+            schedule.name
+        );
+        return Err(Rejection::Limit(text.into()));
+    }
     let is_due = schedule.next_at.is_some_and(|next_at| next_at <= cx.commit.at);
     // While next times are recomputed, a schedule can be due earlier than its next time.
     if is_due || cx.state.rules.recompute.is_some() {

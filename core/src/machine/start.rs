@@ -9,8 +9,8 @@ use super::workers::{self, Recipients};
 use super::{finish, maintenance};
 use crate::definition::{Definition, Overlap};
 use crate::event::Event;
-use crate::firing::{Firing, FiringId, FiringKind, Phase, UpstreamResult};
-use crate::format::Since;
+use crate::firing::{Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
+use crate::format::{Needs, Since};
 use crate::id::{AttemptNumber, Revision};
 use crate::namespace::Quota;
 use crate::time::{Span, Timestamp};
@@ -28,6 +28,7 @@ pub(super) struct NewFiring {
     pub(super) worker: Option<Arc<str>>,
     /// The key of its timer.
     pub(super) timer: Option<Box<str>>,
+    pub(super) runs_for: RunsFor,
 }
 
 impl NewFiring {
@@ -42,6 +43,7 @@ impl NewFiring {
             delay: Span::ZERO,
             worker: None,
             timer: None,
+            runs_for: RunsFor::default(),
         }
     }
 }
@@ -104,7 +106,8 @@ pub(super) fn start_as(
     revision: Revision,
     definition: Arc<Definition>,
 ) {
-    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer } = new;
+    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for } = new;
+    let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.since(6));
     let now = cx.commit.at;
     assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
     let phase = match admission {
@@ -133,6 +136,7 @@ pub(super) fn start_as(
         timer: Since(timer.clone()),
         is_slow: Since(false),
         has_own_wait: Since(cx.since(6) && matches!(phase, Phase::Waiting { .. })),
+        runs_for: Since(runs_for.map(Box::new)),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);
@@ -149,5 +153,8 @@ pub(super) fn start_as(
     cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded, timer: Since(timer) });
     if let Some(worker) = worker {
         cx.emit(Event::WorkerAssigned { firing: id, worker });
+    }
+    if let Some(period) = runs_for.and_then(|it| it.period) {
+        cx.emit(Event::PeriodAssigned { firing: id, period, needs: Needs });
     }
 }

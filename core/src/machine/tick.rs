@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{join, lease, lifecycle, schedule, settle, timers};
+use super::{defer, join, lease, lifecycle, schedule, settle, timers};
 use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
 use crate::format::Since;
@@ -165,6 +165,9 @@ fn fire_on_time(cx: &mut ApplyContext<'_>, item: &OnTime, rules_current: bool, t
         ticked.stale += 1;
         return;
     }
+    if defer::times(cx, item.uid) {
+        return;
+    }
     let next_at = (item.next_at != Timestamp::NEVER).then_some(item.next_at);
     let fire = Fire { scheduled_at: item.scheduled_at, kind: FiringKind::Scheduled, delay: Span::ZERO };
     if !decide::skip_for_backlog(cx, item.uid, std::slice::from_ref(&fire), &[], ticked) {
@@ -180,10 +183,10 @@ fn is_undecided(scheduled_at: Timestamp, mark: Timestamp) -> bool {
 
 fn decide_one(cx: &mut ApplyContext<'_>, decision: &Decision, ticked: &mut TickResult) {
     let active = cx.state.schedule(decision.uid).is_some_and(|schedule| schedule.is_active());
-    if active && decide::is_current(cx, decision) {
-        decide::carry_out(cx, decision, ticked);
-    } else {
+    if !(active && decide::is_current(cx, decision)) {
         ticked.stale += 1;
+    } else if decision.mark == decision.after || !defer::times(cx, decision.uid) {
+        decide::carry_out(cx, decision, ticked);
     }
 }
 

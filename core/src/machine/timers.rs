@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::overlap::{self, Admission};
 use super::start::{self, NewFiring};
-use super::{lifecycle, namespace};
+use super::{defer, lifecycle, namespace};
 use crate::definition::ScheduleName;
 use crate::event::Event;
 use crate::firing::{FiringId, FiringKind};
 use crate::format::Needs;
-use crate::id::{LogIndex, MAX_TIMERS_PER_SCHEDULE, ScheduleUid};
+use crate::id::{LogIndex, MAX_TIMERS_PER_SCHEDULE, RerunNumber, ScheduleUid};
 use crate::idempotency::RequestMeta;
 use crate::reply::{Rejection, Reply, TimersChanged};
 use crate::schedule::Schedule;
@@ -228,13 +228,17 @@ fn record(cx: &mut ApplyContext<'_>, uid: ScheduleUid, changes: &[&TimerChange],
 
 /// Fires up to `most` timers that are due, and returns their number. Begins with the schedule of the oldest one.
 pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
-    let (now, mut fired, mut bytes) = (cx.commit.at, 0, 0);
-    while fired < most
+    let (now, mut fired, mut deferred, mut bytes) = (cx.commit.at, 0, 0, 0);
+    while fired.max(deferred) < most
         && bytes < BYTES_PER_TICK
         && let Some((_, uid)) = cx.state.due().next_timer().filter(|(at, _)| *at <= now)
-        && let Some(schedule) = cx.state.schedule(uid)
+        && let Some(unfinished) = cx.state.schedule(uid).map(|schedule| schedule.unfinished)
     {
-        let mut room = 0..(most - fired).min(cx.capacities().unfinished - schedule.unfinished);
+        if defer::timers(cx, uid) {
+            deferred += 1;
+            continue;
+        }
+        let mut room = 0..(most - fired).min(cx.capacities().unfinished - unfinished);
         let is_due = |timer: &Timer<'_>| {
             let is_due = timer.at <= now && bytes < BYTES_PER_TICK && room.next().is_some();
             bytes += if is_due { timer.payload.len() } else { 0 };
@@ -249,13 +253,21 @@ pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
     fired
 }
 
-fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, run, payload }: DueTimer) {
+fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, place, payload }: DueTimer) {
+    let id_of = |place| FiringId { uid, scheduled_at: at, run: RerunNumber::of_timer(place) };
+    let id = match &cx.state.gap {
+        // An earlier restore can have chosen the same place.
+        Some(gap) => {
+            (0..=gap.timer_place(at, place)).rev().map(id_of).find(|id| cx.state.firing(*id).is_none())
+        }
+        None => None,
+    };
     let mode = cx.state.schedule(uid).map(|schedule| schedule.definition.policy.overlap).unwrap_or_default();
     // Where the overlap rule would skip a scheduled time, a timer waits for its turn.
     let admission = match overlap::admit(cx, uid, mode) {
         Admission::Skip => Admission::Hold,
         admission @ (Admission::Start | Admission::Hold) => admission,
     };
-    let new = NewFiring::of(FiringId { uid, scheduled_at: at, run }, FiringKind::Timer(Needs));
+    let new = NewFiring::of(id.unwrap_or(id_of(place)), FiringKind::Timer(Needs));
     start::start(cx, NewFiring { payload, timer: Some(key), ..new }, admission);
 }

@@ -7,9 +7,11 @@ use super::namespace;
 use super::refusal::Refusal;
 use super::start::{self, NewFiring};
 use crate::definition::{Overlap, ScheduleName};
-use crate::firing::{FiringId, FiringKind};
+use crate::firing::{FiringId, FiringKind, RunsFor};
+use crate::format::Since;
 use crate::id::RerunNumber;
 use crate::idempotency::RequestMeta;
+use crate::period::Period;
 use crate::reply::{DecidedFiring, Rejection, Reply};
 use crate::schedule::ScheduleVersion;
 use crate::time::Timestamp;
@@ -29,6 +31,8 @@ pub struct Trigger {
     pub payload: Option<Box<str>>,
     /// Replaces the overlap rule of the definition.
     pub overlap: Option<Overlap>,
+    /// For a schedule that runs after others: the period that contains the scheduled time.
+    pub period: Since<6, Option<Period>>,
     /// The request.
     pub request: RequestMeta,
 }
@@ -46,7 +50,9 @@ pub(super) fn trigger(cx: &mut ApplyContext<'_>, command: &Trigger) -> Result<Re
     {
         return Err(Rejection::StalePlan);
     }
-    let new = NewFiring { payload: command.payload.clone(), ..NewFiring::of(id, FiringKind::Manual) };
+    let runs_for = RunsFor { chain_at: None, period: command.period.0 };
+    let new =
+        NewFiring { payload: command.payload.clone(), runs_for, ..NewFiring::of(id, FiringKind::Manual) };
     let Some(reply) = fire_by_request(cx, new, command.overlap)? else { return Ok(Reply::Overlapped) };
     cx.state.update_unindexed(id.uid, |schedule| schedule.last_manual_time = command.scheduled_at);
     Ok(reply)

@@ -13,6 +13,7 @@ use crate::backfill::{Backfill, BackfillPlan, FIRES_PER_STEP, INSTANTS_PER_STEP,
 use crate::command::{CreateBackfill, Operation, StepBackfill};
 use crate::definition::ScheduleName;
 use crate::firing::FiringId;
+use crate::follow_up::MAX_FOLLOW_UP_DEPTH;
 use crate::id::{RerunNumber, ScheduleUid};
 use crate::occurrences::Occurrences;
 use crate::schedule::Schedule;
@@ -36,6 +37,18 @@ pub trait FiringHistory {
     /// Returns the key of a firing's timer, and the highest run number of that timer. `None` if there is no such firing.
     fn timer(&self, _firing: FiringId) -> Option<(Box<str>, RerunNumber)> {
         None
+    }
+
+    /// Returns the firing whose end has caused the first run of this firing's scheduled time.
+    fn cause(&self, _firing: FiringId) -> Option<FiringId> {
+        None
+    }
+
+    /// Returns the firings that have led to this one, the nearest first.
+    fn causes(&self, firing: FiringId) -> Vec<FiringId> {
+        std::iter::successors(self.cause(firing), |cause| self.cause(*cause))
+            .take(MAX_FOLLOW_UP_DEPTH)
+            .collect()
     }
 
     /// Returns the time before which rows may have been deleted by retention. The default is that none have.

@@ -13,6 +13,7 @@ use crate::command::{Decision, Fire, Skip};
 use crate::definition::CatchUpMode;
 use crate::event::SkipReason;
 use crate::firing::FiringKind;
+use crate::format::Needs;
 use crate::occurrences::Occurrences;
 use crate::schedule::Schedule;
 use crate::time::{Span, Timestamp};
@@ -93,6 +94,20 @@ pub(super) fn end_pause(
     let gap = skip_pause(schedule, series, last_paused);
     let mut decision = decide(options, schedule, series, last_paused, now);
     decision.skips.splice(0..0, gap.skips);
+    decision
+}
+
+/// Skips the times of a gap that an operator has left out. Later ones follow the catch-up rule.
+pub(super) fn skip_gap(
+    options: &PlannerOptions,
+    schedule: &Schedule,
+    series: &Occurrences,
+    (after, until): (Timestamp, Timestamp),
+    now: Timestamp,
+) -> Decision {
+    let (mut decision, mut skips) = (decide(options, schedule, series, until, now), Vec::new());
+    Skips { series, skips: &mut skips }.all(SkipReason::Frozen(Needs), after, until);
+    decision.skips.splice(0..0, skips);
     decision
 }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::Planner;
 use crate::command::FireFollowUp;
 use crate::definition::{After, Definition};
-use crate::firing::FiringId;
+use crate::firing::{FiringId, RunsFor};
 use crate::follow_up::{FollowUp, FollowUpAction};
 use crate::format::Since;
 use crate::id::{RerunNumber, ScheduleUid};
-use crate::join::Period;
+use crate::period::Period;
 use crate::schedule::{Schedule, ScheduleState};
 use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
@@ -48,6 +48,26 @@ impl Planner {
             planned.push(FireFollowUp { id: follow_up.id, scheduled_at: Some(scheduled_at), period });
         }
         planned
+    }
+
+    /// Returns what a firing runs for that a user asks for. `causes` have led to the firing that it repeats, the nearest first.
+    pub(super) fn runs_for(
+        &mut self,
+        state: &MachineState,
+        schedule: &Schedule,
+        scheduled_at: Timestamp,
+        causes: &[FiringId],
+    ) -> RunsFor {
+        if state.format_level().0 < 6 {
+            return RunsFor::default();
+        }
+        let chain_at = causes.last().map(|first| first.scheduled_at);
+        let earlier = causes.iter().filter_map(|cause| Some(&**state.schedule(cause.uid)?));
+        let dependent =
+            std::iter::once(schedule).chain(earlier).find(|it| !it.definition.upstream().is_empty());
+        let period =
+            dependent.and_then(|it| self.period(state, &it.definition, chain_at.unwrap_or(scheduled_at)));
+        RunsFor { chain_at, period }
     }
 
     /// Returns the period that contains `at`, for a schedule that runs after others.

@@ -57,6 +57,9 @@ impl Prepared {
                 if schedule.is_some_and(|schedule| at <= schedule.manual_time_after(at)) {
                     return None;
                 }
+                if trigger.period.0.is_some_and(|period| !period.covers(at)) {
+                    return None;
+                }
                 trigger.scheduled_at = at;
             }
             _ => {}

@@ -50,7 +50,8 @@ impl Planner {
         let body = body(schedule, firing.scheduled_at, after(highest), FiringKind::Rerun, overrides, request);
         let is_for_every_worker = schedule.definition.target.is_for_every_worker();
         let worker = if is_for_every_worker { past.worker(firing) } else { None };
-        Ok(Operation::Rerun(Rerun { worker, ..body }))
+        let runs_for = Since(self.runs_for(state, schedule, firing.scheduled_at, &past.causes(firing)));
+        Ok(Operation::Rerun(Rerun { worker, runs_for, ..body }))
     }
 
     /// Plans a firing now, for a scheduled time that is not in the future.
@@ -82,7 +83,8 @@ impl Planner {
             None => RerunNumber(u32::from(!is_decided)),
         };
         let body = body(schedule, scheduled_at, run, FiringKind::Manual, overrides, wanted.request);
-        Ok(Operation::Rerun(body))
+        let runs_for = Since(self.runs_for(state, schedule, scheduled_at, &past.causes(body.firing)));
+        Ok(Operation::Rerun(Rerun { runs_for, ..body }))
     }
 
     /// Returns true if a tick will decide this time. False for finished schedules and definitions that cannot
@@ -128,6 +130,7 @@ fn body(
         overlap: overrides.overlap,
         worker: None,
         timer: Since(None),
+        runs_for: Since::default(),
         request,
     }
 }

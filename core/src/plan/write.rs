@@ -174,6 +174,7 @@ impl Planner {
             scheduled_at: at,
             payload,
             overlap,
+            period: Since(schedule.and_then(|schedule| self.runs_for(state, schedule, at, &[]).period)),
             request: wanted.request,
         }))
     }

@@ -20,6 +20,9 @@ impl MachineState {
         }
         let running = self.backfills().filter(|backfill| backfill.is_running()).count();
         let open_windows = || self.windows.iter().filter(|window| window.until > self.clock);
+        // A restore is held even if the table is full.
+        let of_restore =
+            usize::from(self.held_gap().is_some() && open_windows().count() > self.capacities.windows);
         fills! {
             replies: self.requests.long_len(),
             short_replies: self.requests.short_len(),
@@ -38,7 +41,7 @@ impl MachineState {
             tokens: self.tokens.len(),
             namespaces: self.quotas.len().max(self.recipients.len()),
             counted_namespaces: self.ended.own_namespaces(),
-            windows: open_windows().count(),
+            windows: open_windows().count() - of_restore,
             windows_per_namespace: most_of_one(open_windows().filter_map(|window| window.selector.namespace.as_ref())),
             // Windows that have ended since the last change of one still have their places among the open ones.
             ended_windows: (self.windows.iter().count() - open_windows().count()).min(self.capacities.ended_windows),

@@ -72,6 +72,7 @@ impl MachineState {
         self.timer_usage.replace(name.namespace(), before, after);
         if set.is_empty() {
             self.timers.remove(&uid);
+            self.deferred.timers.remove(&uid);
         }
         self.count_in_quota(uid, |usage| usage.timers = usage.timers + after.0 - before.0);
         self.index_timers(uid);
@@ -86,6 +87,8 @@ impl MachineState {
     /// Returns when the next timer of a schedule fires. `None` while its timers must wait.
     pub(crate) fn next_timer_of(&self, uid: ScheduleUid) -> Option<Timestamp> {
         let (first, schedule) = (self.timers.get(&uid)?.first()?, self.schedules.get(&uid)?);
-        (!schedule.is_paused() && schedule.unfinished < self.capacities.unfinished).then_some(first.at)
+        let at = self.timers_deferred_until(uid).map_or(first.at, |until| until.max(first.at));
+        let can_fire = !schedule.is_paused() && schedule.unfinished < self.capacities.unfinished;
+        (can_fire && at != Timestamp::NEVER).then_some(at)
     }
 }

@@ -12,6 +12,7 @@ impl MachineState {
     pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
         let deadline = match self.firing(firing) {
             _ if self.format_level.0 < 5 => None,
+            _ if self.may_have_survived(firing, attempt) => Some(Timestamp::NEVER),
             Some(live) => (live.has_lost(attempt) && live.may_outlive_lease()).then(|| live.deadline()),
             None => self.lost.0[self.lost.place_of(firing, attempt)?].continues_until,
         };
@@ -21,6 +22,31 @@ impl MachineState {
     /// Returns true if a worker can still report the result of this attempt, which ended without a report.
     #[must_use]
     pub fn awaits_report(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
-        self.unreported.contains(firing, attempt) || self.lost.place_of(firing, attempt).is_some()
+        self.unreported.contains(firing, attempt)
+            || self.lost.place_of(firing, attempt).is_some()
+            || self.may_have_survived(firing, attempt)
+    }
+
+    /// Returns true if only the cluster before a restore can have started this attempt, and this one can take it over.
+    pub(crate) fn may_have_survived(&self, id: FiringId, attempt: AttemptNumber) -> bool {
+        let Some(gap) = self.gap.as_ref().filter(|gap| id.scheduled_at <= gap.until) else { return false };
+        let Some(schedule) = self.schedule(id.uid) else { return false };
+        let is_undecided = || match id.run.is_of_timer() {
+            true => self
+                .timers_of(id.uid)
+                .and_then(|set| set.first())
+                .is_some_and(|first| first.at <= id.scheduled_at),
+            false => id.scheduled_at > schedule.watermark,
+        };
+        match (gap.survivors.get(&id), self.firing(id)) {
+            (Some(known), _) => !known.is_adopted && known.attempt == attempt,
+            (None, _) if gap.survivors.len() >= self.capacities.unreported => false,
+            (None, Some(live)) => {
+                live.definition.target.queue().is_some() && live.lease().is_none() && live.attempt < attempt
+            }
+            (None, None) => {
+                schedule.definition.target.queue().is_some() && gap.covers(id.scheduled_at) && is_undecided()
+            }
+        }
     }
 }

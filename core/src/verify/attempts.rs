@@ -18,6 +18,8 @@ pub(super) struct AttemptTracker {
     /// Firings that ended in the current log entry. They still count as unfinished when its decisions are
     /// checked.
     ended_now: Vec<FiringId>,
+    /// True if the cluster can have been restored. Then a firing can end as `unknown` without an attempt.
+    pub(super) is_restored: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -131,7 +133,10 @@ impl AttemptTracker {
                 )
             });
         };
-        let violation = tracked.attempt_ended(attempt, report, outcome).filter(|_| tracked.is_in_scope);
+        let is_unknown = matches!(outcome, AfterAttempt::End { state: FiringResult::Unknown, .. });
+        let is_of_gap = self.is_restored && is_unknown && report.is_none() && attempt == tracked.attempt;
+        let violation =
+            tracked.attempt_ended(attempt, report, outcome).filter(|_| tracked.is_in_scope && !is_of_gap);
         tracked.is_running = false;
         tracked.is_unreported = report.is_none();
         match outcome {

@@ -16,7 +16,7 @@ impl ScheduleTracker {
         if !self.is_in_scope {
             return;
         }
-        (cx.place, cx.at) = (Some(part.place), part.at);
+        (cx.place, cx.at, self.held_until) = (Some(part.place), part.at, None);
         if self.state == TrackedState::Unknown || self.series(cx).is_none() {
             cx.findings.counts.unverified += 1;
             self.cursor = self.cursor.max(part.to);

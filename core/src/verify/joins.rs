@@ -10,7 +10,7 @@ use crate::definition::ScheduleName;
 use crate::event::{AfterAttempt, Event, EventRow};
 use crate::firing::{FiringId, FiringResult};
 use crate::id::{LogIndex, ScheduleUid};
-use crate::join::Period;
+use crate::period::Period;
 use crate::time::Timestamp;
 
 /// The most successes of one upstream schedule that are remembered until their follow-ups are decided.
@@ -21,9 +21,11 @@ const KEPT_SUCCESSES: usize = 10_000;
 pub(super) struct JoinTracker {
     /// The names that a schedule runs after, or has run after.
     upstream: BTreeSet<ScheduleName>,
-    /// The recent successes of those, with their names.
-    successes: BTreeMap<ScheduleUid, (ScheduleName, BTreeSet<FiringId>)>,
+    /// The recent successes of those, with their names. True for a late one, which has replaced a failure.
+    successes: BTreeMap<ScheduleUid, (ScheduleName, BTreeMap<FiringId, bool>)>,
     periods: BTreeMap<ScheduleUid, BTreeMap<Timestamp, TrackedPeriod>>,
+    /// The schedules that have run on every worker. One success does not complete them.
+    on_every_worker: BTreeSet<ScheduleName>,
     /// The log entry that last dropped a follow-up.
     dropped_in: LogIndex,
 }
@@ -32,13 +34,19 @@ pub(super) struct JoinTracker {
 struct TrackedPeriod {
     succeeded: BTreeSet<ScheduleName>,
     has_started: bool,
+    /// Whether a success can be followed by further results that count.
+    can_wait: bool,
 }
 
 impl Verifier {
     /// Follows the rows that concern `after`.
     pub(super) fn track_joins(&mut self, place: RowPosition, row: &EventRow) {
         match &row.event {
-            Event::Defined { uid, definition, .. } | Event::ScheduleCheckpoint { uid, definition, .. } => {
+            Event::Defined { uid, name, definition, .. }
+            | Event::ScheduleCheckpoint { uid, name, definition, .. } => {
+                self.joins
+                    .on_every_worker
+                    .extend(definition.target.is_for_every_worker().then(|| name.clone()));
                 self.joins.upstream.extend(definition.upstream().iter().cloned());
                 if definition.upstream().is_empty() {
                     self.joins.periods.remove(uid);
@@ -49,18 +57,18 @@ impl Verifier {
                 outcome: AfterAttempt::End { state: FiringResult::Succeeded, .. },
                 ..
             } => {
-                self.remember_success(*firing);
+                self.remember_success(*firing, false);
             }
             Event::ReportedLate { firing, correction, .. }
                 if correction.0.is_some_and(|correction| correction.to == FiringResult::Succeeded) =>
             {
-                self.remember_success(*firing);
+                self.remember_success(*firing, true);
             }
             Event::FollowUpDropped { .. } => self.joins.dropped_in = place.index,
             Event::Deleted { uid, .. } => drop(self.joins.periods.remove(uid)),
             Event::Joined { uid, period, cause, missing, firing, .. } => {
                 let is_decided = firing.is_some() || self.joins.dropped_in == place.index;
-                let violation = self.joined(*uid, *period, *cause, missing.is_empty(), is_decided);
+                let violation = self.joined(*uid, *period, *cause, missing, (firing.is_some(), is_decided));
                 let tracker = self.schedules.get(uid).filter(|tracker| tracker.is_in_scope);
                 if let (Some((kind, what)), Some(tracker)) = (violation, tracker)
                     && self.checker.scope.covers(row.at)
@@ -79,18 +87,18 @@ impl Verifier {
         }
     }
 
-    fn remember_success(&mut self, firing: FiringId) {
+    fn remember_success(&mut self, firing: FiringId, is_late: bool) {
         if self.joins.upstream.is_empty() {
             return;
         }
         let name = self.schedules.get(&firing.uid).map(|tracker| &tracker.name);
         let Some(name) = name.filter(|name| self.joins.upstream.contains(name)) else { return };
         let (_, recent) =
-            self.joins.successes.entry(firing.uid).or_insert_with(|| (name.clone(), BTreeSet::new()));
+            self.joins.successes.entry(firing.uid).or_insert_with(|| (name.clone(), BTreeMap::new()));
         if recent.len() >= KEPT_SUCCESSES {
             recent.pop_first();
         }
-        recent.insert(firing);
+        recent.insert(firing, is_late);
     }
 
     fn joined(
@@ -98,21 +106,33 @@ impl Verifier {
         uid: ScheduleUid,
         period: Period,
         cause: FiringId,
-        starts: bool,
-        is_decided: bool,
+        awaited: &[ScheduleName],
+        (has_firing, is_decided): (bool, bool),
     ) -> Option<PartialViolation> {
+        let starts = awaited.is_empty();
         let periods = self.joins.periods.entry(uid).or_default();
         if periods.len() > self.checker.scope.capacities.periods {
             periods.pop_first();
         }
         let tracked = periods.entry(period.from).or_default();
-        let success = self.joins.successes.get(&cause.uid).filter(|(_, recent)| recent.contains(&cause));
+        let success = self.joins.successes.get(&cause.uid).filter(|(_, recent)| recent.contains_key(&cause));
+        // The follow-up of the failure comes before that of the late success.
+        tracked.can_wait |= success.is_some_and(|(name, recent)| recent[&cause] && awaited.contains(name));
         tracked.succeeded.extend(success.map(|(name, _)| name.clone()));
-        let upstream = self.schedules.get(&uid)?.definition.upstream();
+        // A later failure takes a success back.
+        if let Some(failed) =
+            self.schedules.get(&cause.uid).filter(|it| success.is_none() && awaited.contains(&it.name))
+        {
+            tracked.succeeded.remove(&failed.name);
+        }
+        let definition = &self.schedules.get(&uid)?.definition;
+        let (upstream, after) = (definition.upstream(), definition.policy.after.0.as_ref());
+        tracked.can_wait |= after.is_some_and(|after| after.waits_for_last.0)
+            || awaited.iter().any(|name| self.joins.on_every_worker.contains(name));
         let missing = upstream.iter().find(|name| !tracked.succeeded.contains(name));
         // Checkpoints do not repeat periods, so a success can be in a deleted row.
         let is_complete = self.first_row_at.is_none_or(|first| first < period.from);
-        let had_started = std::mem::replace(&mut tracked.has_started, starts);
+        let had_started = std::mem::replace(&mut tracked.has_started, starts && has_firing);
         match missing {
             _ if had_started => {
                 Some((ViolationKind::Doubled, "was decided again for a period that had started".into()))
@@ -121,6 +141,7 @@ impl Verifier {
                 ViolationKind::Phantom,
                 format!("started for a period in which {name} had not succeeded"),
             )),
+            None if !starts && tracked.can_wait => None,
             None if !(starts && is_decided) => {
                 Some((ViolationKind::Missing, "did not start, although all of `after` had succeeded".into()))
             }

@@ -53,6 +53,7 @@ impl Verifier {
             | Event::WatermarkSet { uid, .. } => self.state_changed(place, row, *uid),
             Event::BackfillCreated { id, uid, plan, .. } => self.backfills.begin(*id, *uid, *plan),
             Event::BackfillEnded { .. } => self.backfill_ended(place, row),
+            Event::Restored { .. } => self.checker.work.is_restored = true,
             Event::CheckpointCompleted { from } => self.is_midway &= *from < self.first_index,
             Event::CalendarPut { name, calendar, .. } => self.checker.rules.put(name, calendar, row.at),
             Event::CalendarDeleted { name, .. } => self.checker.rules.remove(name),
@@ -62,7 +63,13 @@ impl Verifier {
             Event::TzdbVersionSet { version: zones } | Event::CheckpointStarted { zones, .. } => {
                 self.checker.rules.compare(zones);
             }
-            Event::TimersChanged { .. } | Event::Joined { .. } => {}
+            Event::Held { uid, until, .. } => {
+                self.check_ranges_of(*uid);
+                if let Some(tracker) = self.schedules.get_mut(uid) {
+                    tracker.held_until = tracker.held_until.max(Some(*until));
+                }
+            }
+            Event::TimersChanged { .. } | Event::Joined { .. } | Event::PeriodAssigned { .. } => {}
             // These events are not checked.
             Event::LeaderEpoch { .. }
             | Event::NodeJoined { .. }
@@ -92,6 +99,7 @@ impl Verifier {
             | Event::MaintenanceDeleted { .. }
             | Event::LimitsSet { .. }
             | Event::RecipientsSet { .. }
+            | Event::RestoreReleased { .. }
             | Event::UserRequest { .. } => {}
         }
     }

@@ -81,6 +81,8 @@ pub(super) struct ScheduleTracker {
     /// Scheduled times up to this one need no decision, because the schedule had finished.
     excused: Timestamp,
     pub(super) due: Option<Due>,
+    /// The planned end of a hold in which its times wait, if none was decided since.
+    pub(super) held_until: Option<Timestamp>,
 }
 
 /// A definition from a change or a checkpoint.
@@ -113,6 +115,7 @@ impl ScheduleTracker {
             fired: 0,
             excused: Timestamp::from_millis(i64::MIN),
             due: None,
+            held_until: None,
         };
         tracker.switch_to(version, cx);
         tracker
@@ -236,7 +239,7 @@ impl ScheduleTracker {
     /// Handles the end of the ledger. Undecided times up to `horizon` are missing; later ones are pending.
     pub(super) fn close(&mut self, horizon: Timestamp, end: Timestamp, cx: &mut CheckContext<'_>) {
         // A new definition can have past times. They are decided soon after it, not before.
-        if self.defined_at <= horizon {
+        if self.defined_at <= horizon && self.held_until <= Some(horizon) {
             self.report_missing(horizon, "although it is overdue", cx);
             self.cursor = self.cursor.max(horizon);
         }

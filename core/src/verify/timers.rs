@@ -52,7 +52,10 @@ impl Verifier {
                 }
             }
             Event::Resumed { uid, .. } | Event::AttemptEnded { firing: FiringId { uid, .. }, .. } => {
-                self.timers.get_mut(uid).into_iter().for_each(|tracker| tracker.active_at = row.at);
+                self.timers.get_mut(uid).into_iter().for_each(|it| it.active_at = it.active_at.max(row.at));
+            }
+            Event::Held { uid, until, .. } => {
+                self.timers.get_mut(uid).into_iter().for_each(|it| it.active_at = it.active_at.max(*until));
             }
             Event::Deleted { uid, .. } => drop(self.timers.remove(uid)),
             _ => {}

@@ -5,7 +5,9 @@
 mod bug_reports;
 #[path = "../world/dice.rs"]
 mod dice;
+mod hold_pairs;
 mod overlap_rules;
 mod random;
 mod scripts;
 mod transcript;
+mod week;

@@ -17,8 +17,11 @@ fn story() -> (Ledger, [usize; 2]) {
     let mut story = Story::begin_with(Machine::at_version(FormatVersion::NEWEST), every(10));
     let name = |name| ScheduleName::parse(name).unwrap();
     let mut report = Arc::unwrap_or_clone(of_specs(Vec::new()));
-    Arc::make_mut(&mut report.policy).after =
-        Since(Some(After { schedules: [name("a"), name("b")].into(), period: None }));
+    Arc::make_mut(&mut report.policy).after = Since(Some(After {
+        schedules: [name("a"), name("b")].into(),
+        period: None,
+        waits_for_last: Since(false),
+    }));
     for (own, definition) in [("b", every(15)), ("report", Arc::new(report))] {
         let put = story.planner.put(
             &story.machine,
@@ -52,7 +55,10 @@ fn a_second_start_an_early_one_and_a_missing_one_are_found() {
     assert_eq!(kinds(&never), [ViolationKind::Missing]);
     let mut early = valid;
     for place in [first, last] {
-        let Event::Joined { missing, period, .. } = &mut early[place].1.event else { unreachable!() };
+        let Event::Joined { missing, period, cause, firing, .. } = &mut early[place].1.event else {
+            unreachable!()
+        };
+        firing.get_or_insert(*cause);
         missing.clear();
         // The ledger must hold the whole period.
         period.from = s(5);

@@ -108,6 +108,9 @@ pub struct RerunDeadLettersResponse {
     /// run again. They stay until they are discarded.
     #[serde(default)]
     pub notifications: u32,
+    /// The number of selected dead letters whose schedule starts by itself when those in its `after` have succeeded.
+    #[serde(default)]
+    pub waiting: u32,
     /// The number of selected dead letters that this request did not process.
     pub remaining: u32,
 }

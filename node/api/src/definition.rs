@@ -63,6 +63,10 @@ pub struct ScheduleDefinition {
     /// The times at which a period of `after` begins. The default is midnight in the time zone of its first schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<Spec>,
+    /// Which result of each schedule in `after` counts: the `first` success in the period (the default), or its `last` time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(pattern = "^(first|last)$")]
+    pub wait_for: Option<String>,
     /// The first possible scheduled time, inclusive.
     pub start_at: Option<Rfc3339>,
     /// The last possible scheduled time, inclusive.
@@ -210,6 +214,7 @@ impl From<&CoreDefinition> for ScheduleDefinition {
             if_excluded: if_excluded_name(window.if_excluded.0),
             after: definition.upstream().iter().map(ToString::to_string).collect(),
             period: policy.after.0.as_ref().and_then(|after| after.period.as_ref()).map(Spec::from),
+            wait_for: policy.after.0.as_ref().filter(|after| after.waits_for_last.0).map(|_| "last".into()),
             start_at: window.start_at.map(Rfc3339),
             end_at: window.end_at.map(Rfc3339),
             max_firings: *max_firings,

@@ -1,5 +1,6 @@
 //! Firings as JSON: the decision, the attempts and the result.
 
+use super::after::Period;
 use campanile_core::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder as CoreHolder, Lease};
 use campanile_core::firing::FiringId;
 use campanile_core::id::{RerunNumber, ScheduleUid};
@@ -41,6 +42,9 @@ pub struct Firing {
     /// The key of its timer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timer: Option<String>,
+    /// The period that it runs for, if its schedule has `after` or follows one that has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
     /// The payload that the trigger, timer or re-run gave. Left out if the firing has the payload of its schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<Payload>,
@@ -74,6 +78,29 @@ pub struct Firing {
     pub discarded: Option<Discarded>,
     /// The attempts to deliver the firing.
     pub attempts: Vec<Attempt>,
+}
+
+/// What it takes to run a firing again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RerunPlan {
+    /// The firings that a re-run repeats: this one, or those upstream that have failed.
+    pub runs: Vec<RerunTarget>,
+    /// The upstream schedules that have not succeeded for its period.
+    pub missing: Vec<String>,
+    /// The schedules that run after this one, directly or not.
+    pub then: Vec<String>,
+    /// The id of an unfinished re-run of it, or of an unfinished upstream firing that it waits for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running: Option<String>,
+}
+
+/// A firing that a re-run repeats.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RerunTarget {
+    /// Its schedule, `namespace/name`.
+    pub schedule: String,
+    /// Its id.
+    pub firing: String,
 }
 
 /// A follow-up that was not started.

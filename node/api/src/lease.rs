@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::after::Period;
 use campanile_core::attempt::{self, MAX_OUTPUT};
 use campanile_core::definition::MAX_WORKER_LABELS;
 pub use campanile_core::retry::MAX_RETRY_AFTER;
@@ -122,6 +123,9 @@ pub struct LeasedFiring {
     /// The key of the timer that caused the firing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timer: Option<String>,
+    /// The period that it runs for, if its schedule has `after` or follows one that has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
 }
 
 /// Extends a lease.

@@ -5,6 +5,7 @@ mod references;
 use campanile_core::attempt::{AttemptEnd, AttemptResult};
 use campanile_core::backfill::BackfillState;
 use campanile_core::event::{AfterAttempt, Event, EventRow as CoreRow};
+use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 use utoipa::ToSchema;
@@ -12,6 +13,7 @@ use utoipa::ToSchema;
 pub use references::hex;
 pub use references::{FiringRef, QueueRate, TimerRef};
 
+use super::after::Period;
 use super::backfill::{backfill_id, backfill_state_name};
 use super::definition::ScheduleDefinition;
 use super::firing::{LeaseHolder, outcome_name};
@@ -589,6 +591,35 @@ facts! {
         /// True if they were removed.
         removed: bool = *is_removed,
         /// The user who made the change.
+        by: String = by.to_string(),
+    }
+    /// Times or timers of a schedule are due, and wait for the end of a freeze or of the pause of its queue.
+    Held { uid, until } => {
+        /// The uid of the schedule.
+        uid: String = uid.to_string(),
+        /// The planned end. `null` if there is none.
+        until: Option<Rfc3339> = Some(*until).filter(|until| *until != Timestamp::NEVER).map(Rfc3339),
+    }
+    /// A firing belongs to a period (`after`).
+    PeriodAssigned { firing, period } => {
+        /// The firing.
+        #[serde(flatten)]
+        firing: FiringRef = firing.into(),
+        /// The period.
+        period: Period = (*period).into(),
+    }
+    /// The cluster was restored from a backup.
+    Restored { from, is_held } => {
+        /// The time of the backup.
+        from: Rfc3339 = Rfc3339(*from),
+        /// True if nothing starts until a user releases it.
+        held: bool = *is_held,
+    }
+    /// A user ended the hold of a restored cluster.
+    RestoreReleased { is_skipped, by } => {
+        /// True if the work between the backup and the restore does not run.
+        skipped: bool = *is_skipped,
+        /// The user.
         by: String = by.to_string(),
     }
 }

@@ -34,6 +34,9 @@ pub struct MaintenanceRequest {
     pub from: Option<Rfc3339>,
     /// The end, exclusive. At most 366 days after the start.
     pub until: Rfc3339,
+    /// If true, a freeze skips no time. It ends like an outage: the `catch_up` of each schedule decides what runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub catch_up: bool,
 }
 
 /// A freeze or a silence.
@@ -73,6 +76,7 @@ impl From<&CoreMaintenance> for MaintenanceRequest {
             note: window.note.to_string(),
             from: Some(Rfc3339(window.from)),
             until: Rfc3339(window.until),
+            catch_up: window.catch_up.0,
         }
     }
 }
@@ -107,9 +111,10 @@ impl FromJson for MaintenanceRequest {
             if let Err(why) = check_printable(&note, MAX_NOTE, false) {
                 fields.add_error("note", why, "shorten it to one line");
             }
+            let catch_up = fields.read("catch_up").unwrap_or(false);
             let until =
                 fields.required("until", "is missing", "the end, such as \"2027-01-09T06:00:00Z\"")?;
-            Some(Self { namespace, labels, note, from, until })
+            Some(Self { namespace, labels, note, from, until, catch_up })
         })
     }
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::exclusion::Exclusion;
+use super::hold::Hold;
 use super::object_reader::{FromJson, Json};
 use super::schedule::Warning;
 use super::spec::{Spec, read_specs};
@@ -83,6 +84,9 @@ pub struct UpcomingRun {
     /// The effect of daylight saving time: `normal`, `moved_from_gap`, `first_pass` or `second_pass`.
     #[schema(pattern = "^(normal|moved_from_gap|first_pass|second_pass)$")]
     pub note: String,
+    /// What holds this time of a stored schedule, as far as is planned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Hold>,
 }
 
 impl UpcomingRun {
@@ -95,6 +99,7 @@ impl UpcomingRun {
             local: campanile_core::cron::local_text(occurrence.at, time_zone)
                 .unwrap_or_else(|| scheduled_at.to_string()),
             note: occurrence.note.as_str().into(),
+            hold: None,
         }
     }
 }

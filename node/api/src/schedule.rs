@@ -2,6 +2,7 @@
 //!
 //! `campanile_server::service` computes the status.
 
+use super::hold::Hold;
 use crate::health::Health;
 use campanile_core::definition::Definition as CoreDefinition;
 use campanile_core::firing::FiringResult;
@@ -97,6 +98,12 @@ pub struct ScheduleStatus {
     /// The silence that mutes the messages about it now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silence: Option<Box<Maintenance>>,
+    /// The pause, the freezes and the pause of a queue that hold it now, or are planned to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holds: Vec<Hold>,
+    /// The schedules of its namespace that run after it. Left out in lists of schedules.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dependents: Vec<String>,
     /// With `after`: the last period in which one of those schedules has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<PeriodStatus>,

@@ -59,12 +59,18 @@ pub struct RerunFiringRequest {
     /// Replaces the overlap policy of the definition.
     #[schema(value_type = Option<String>, pattern = "^(allow|skip|queue_one|queue_all|replace|terminate)$")]
     pub overlap: Option<Overlap>,
+    /// Fails with `overlap` while another re-run of the same scheduled time has not ended. The default is `false`.
+    #[schema(required = false)]
+    pub if_idle: bool,
+    /// Runs this firing, although a schedule in its `after` has not succeeded for the period. The default is `false`.
+    #[schema(required = false)]
+    pub ignore_upstream: bool,
 }
 
 from_json!(PauseRequest { note, until, replace, waiting } => |pause, fields| check_note(&pause.note, fields));
 from_json!(ResumeRequest { catch_up });
 from_json!(TriggerRequest { payload, overlap, scheduled_at });
-from_json!(RerunFiringRequest { payload, overlap });
+from_json!(RerunFiringRequest { payload, overlap, if_idle, ignore_upstream });
 
 impl FromJson for WaitingFirings {
     fn from_json(json: Json<'_>) -> Option<Self> {

@@ -139,6 +139,15 @@ pub struct TimerExplanation {
     pub firings: Vec<Firing>,
 }
 
+/// The timers with one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FoundTimers {
+    /// One item for each schedule in which the key waits, has fired or was cancelled.
+    pub items: Vec<TimerExplanation>,
+    /// False if not all schedules were searched.
+    pub complete: bool,
+}
+
 /// Returns why a text is not a key.
 #[must_use]
 pub fn key_error(key: &str) -> Option<String> {

@@ -3,8 +3,6 @@
 //! The scheduled times are computed here from the definitions. A cluster with 10,000 schedules therefore
 //! needs ten requests, and one for each calendar.
 
-mod after;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -14,6 +12,8 @@ use std::sync::Arc;
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::describe::{describe, describe_definition, describe_moves};
+use campanile_core::earliest::Chains;
+use campanile_core::hold::{Kind, Times};
 use campanile_core::occurrences::{Occurrences, ParseCache};
 use campanile_core::spec::{Exclusion, Window};
 use campanile_core::time::{Span, Timestamp};
@@ -22,13 +22,15 @@ use serde_json::{Value, json};
 
 use super::Io;
 use super::args::{self, Connect, Format, Output};
-use super::connection::{connect, has_code, name_of, path_of};
+use super::connection::{connect, has_code, name_of, path_of, typed};
 use super::error::CliError;
 use super::explain_cron::CalendarMap;
 use super::format::{escape_control, field};
 use super::manifest::read_all;
 use super::table::{Column, TablePrinter, TableSpec};
 use campanile_api::calendar::read_calendar;
+use campanile_api::hold::times_name;
+use campanile_api::maintenance::Maintenance;
 use campanile_api::object_reader::read;
 use campanile_api::output::grouped;
 use campanile_api::parse_definition;
@@ -95,7 +97,10 @@ static AGENDA: TableSpec = TableSpec {
 pub(super) async fn run(args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let (client, from) = (connect(&args.connect)?, args.after.unwrap_or(io.now));
     let mut agenda = Agenda::new(&client, io.now, from..from + args.length);
+    // Files need no cluster, and an older one has no freezes.
     if args.files.is_empty() {
+        let freezes = super::maintenance::read_all(&client, "/v1/freezes").await.unwrap_or_default();
+        agenda.freezes = freezes.into_iter().map(typed).collect::<Result<_, _>>()?;
         agenda.add_cluster(args.namespace.as_deref(), &args.label, io).await?;
     } else {
         agenda.add_files(&args, io).await?;
@@ -135,6 +140,7 @@ struct Agenda<'a> {
     dependents: Vec<(ScheduleName, Definition, Timestamp)>,
     /// The schedules of the files. They count in place of those of the cluster.
     in_files: BTreeMap<ScheduleName, Value>,
+    freezes: Vec<Maintenance>,
 }
 
 /// One run, or all runs of a schedule that runs often.
@@ -145,6 +151,8 @@ struct Entry {
     schedule: Rc<str>,
     /// The specs in English.
     text: Rc<str>,
+    /// The name of the freeze that holds it, and what that does.
+    freeze: Option<(String, Times)>,
 }
 
 impl<'a> Agenda<'a> {
@@ -160,6 +168,7 @@ impl<'a> Agenda<'a> {
             inactive: 0,
             dependents: Vec::new(),
             in_files: BTreeMap::new(),
+            freezes: Vec::new(),
         }
     }
 
@@ -214,9 +223,7 @@ impl<'a> Agenda<'a> {
             return Ok(());
         };
         if schedule["after"].as_array().is_some_and(|after| !after.is_empty()) {
-            let name = args::name(&name_of(schedule)).map_err(|why| CliError::usage(why, ""))?;
-            let definition =
-                parse_definition::read(&JsonBody::from_value(schedule.clone()), &name).map_err(rejected)?;
+            let (name, definition) = definition_of(schedule)?;
             self.dependents.push((name, definition, from));
             return Ok(());
         }
@@ -240,16 +247,39 @@ impl<'a> Agenda<'a> {
             .map(|run| run.at)
             .take(usize::try_from(left).unwrap_or(usize::MAX).min(LISTED + 1))
             .collect();
-        let name: Rc<str> = name_of(schedule).into();
         let text: Rc<str> =
             (describe(&specs, &exclude, &mut self.texts) + describe_moves(window.if_excluded.0)).into();
-        let entry = |at, count| Entry { at, count, schedule: name.clone(), text: text.clone() };
-        if times.len() > LISTED {
-            self.entries.push(entry(times[0], series.count(before, self.until).min(left)));
-        } else {
-            self.entries.extend(times.into_iter().map(|at| entry(at, 1)));
-        }
+        let name = name_of(schedule);
+        let definition = match self.freezes.is_empty() {
+            true => None,
+            false => Some(definition_of(schedule)?.1),
+        };
+        let entry = |at, count| self.entry(&name, definition.as_ref(), (at, count), &text);
+        let entries = match times.len() > LISTED {
+            true => vec![entry(times[0], series.count(before, self.until).min(left))],
+            false => times.into_iter().map(|at| entry(at, 1)).collect(),
+        };
+        self.entries.extend(entries);
         Ok(())
+    }
+
+    /// Returns an entry with the freeze that holds its time, or one of its times.
+    fn entry(
+        &self,
+        name: &str,
+        definition: Option<&Definition>,
+        (at, count): (Timestamp, u64),
+        text: &Rc<str>,
+    ) -> Entry {
+        let last = if count > 1 { self.until } else { at };
+        let namespace = name.split('/').next().unwrap_or_default();
+        let holds = self.freezes.iter().filter_map(|Maintenance { name, window, .. }| {
+            let definition = definition.filter(|it| window.selector().matches(namespace, it))?;
+            let covers = window.from.is_none_or(|from| from.0 <= last) && at < window.until.0;
+            covers.then(|| (name.clone(), Kind::of_freeze(window.catch_up).times_of(definition)))
+        });
+        let freeze = holds.max_by_key(|(_, times)| *times == Times::Skipped);
+        Entry { at, count, schedule: name.into(), text: text.clone(), freeze }
     }
 
     /// Adds the schedules with `after`, at the earliest time at which they can start.
@@ -269,15 +299,15 @@ impl<'a> Agenda<'a> {
         }
         for (name, definition, from) in dependents {
             let text: Rc<str> = describe_definition(&definition, &mut self.texts).into();
-            let (calendars, texts) = (&self.calendars, &mut self.texts);
-            let mut chains =
-                after::Chains { definitions: &definitions, calendars, texts, known: BTreeMap::new() };
-            let starts = chains.starts(&name, from, self.until);
-            let entry = |at, count| Entry { at, count, schedule: name.as_str().into(), text: text.clone() };
-            match starts.len() {
-                count if count > LISTED => self.entries.push(entry(starts[0], count as u64)),
-                _ => self.entries.extend(starts.into_iter().map(|at| entry(at, 1))),
-            }
+            let definition_of = |name: &ScheduleName| definitions.get(name);
+            let starts =
+                Chains::new(&definition_of, &self.calendars, &mut self.texts).starts(&name, from, self.until);
+            let entry = |at, count| self.entry(name.as_str(), Some(&definition), (at, count), &text);
+            let entries = match starts.len() {
+                count if count > LISTED => vec![entry(starts[0].0, count as u64)],
+                _ => starts.into_iter().map(|(at, _)| entry(at, 1)).collect(),
+            };
+            self.entries.extend(entries);
         }
         Ok(())
     }
@@ -355,20 +385,30 @@ impl Entry {
     }
 
     /// Returns the sort key. Single runs of a minute stand together.
-    fn order(&self) -> (i64, bool, Timestamp, &str) {
-        (self.minute(), self.count > 1, self.at, &*self.schedule)
+    fn order(&self) -> (i64, bool, Option<&str>, Timestamp, &str) {
+        (
+            self.minute(),
+            self.count > 1,
+            self.freeze.as_ref().map(|(name, _)| &**name),
+            self.at,
+            &*self.schedule,
+        )
     }
 
     /// Returns true if two single runs belong to the same minute.
     fn shares_line(&self, other: &Self) -> bool {
-        self.count == 1 && other.count == 1 && self.minute() == other.minute()
+        self.count == 1 && other.count == 1 && self.minute() == other.minute() && self.freeze == other.freeze
     }
 
     fn to_json(&self) -> Value {
-        json!({
+        let mut value = json!({
             "scheduled_at": timestamp_text(self.at), "schedule": &*self.schedule, "count": self.count,
             "text": &*self.text,
-        })
+        });
+        if let Some((name, times)) = &self.freeze {
+            value["hold"] = json!({ "kind": "freeze", "name": name, "times": times_name(*times) });
+        }
+        value
     }
 }
 
@@ -377,11 +417,16 @@ fn line(runs: &[Entry], io: &Io<'_>) -> Value {
     let first = &runs[0];
     let at = if runs.len() == 1 { first.at } else { Timestamp::from_millis(first.minute() * 60_000) };
     let times = if first.count > 1 { format!("{} times: ", grouped(first.count)) } else { String::new() };
+    let part = if first.count > 1 { "partly " } else { "" };
+    let held = first.freeze.as_ref().map_or_else(String::new, |(name, times)| match times {
+        Times::Skipped => format!("{part}skipped by the freeze {name}: "),
+        Times::CatchUp | Times::Wait | Times::Overlap => format!("{part}held by the freeze {name}: "),
+    });
     let schedules = runs.iter().map(|run| &*run.schedule).collect();
     let texts = runs.iter().map(|run| &*run.text).collect();
     json!({
         "time": io.short_time(at), "schedules": listed(&schedules, ", "),
-        "text": format!("{times}{}", listed(&texts, "; ")),
+        "text": format!("{held}{times}{}", listed(&texts, "; ")),
     })
 }
 
@@ -393,6 +438,13 @@ fn listed(texts: &BTreeSet<&str>, separator: &str) -> String {
         more => format!(" and {more} more"),
     };
     format!("{}{more}", first.join(separator))
+}
+
+fn definition_of(schedule: &Value) -> Result<(ScheduleName, Definition), CliError> {
+    let name = args::name(&name_of(schedule)).map_err(|why| CliError::usage(why, ""))?;
+    let definition =
+        parse_definition::read(&JsonBody::from_value(schedule.clone()), &name).map_err(rejected)?;
+    Ok((name, definition))
 }
 
 /// Reads the fields of a schedule that its scheduled times depend on.

@@ -11,7 +11,7 @@ use super::error::{CliError, ExitStatus};
 use super::format::{self, field};
 use super::local_time::DAY;
 use super::table::{Column, TablePrinter, TableSpec, pairs};
-use super::{Io, hosts};
+use super::{Io, hosts, release};
 use campanile_client::{ApiRequest, Client};
 
 /// Subcommands of `campanile cluster`.
@@ -30,6 +30,8 @@ pub(super) enum ClusterCommand {
     /// Accept a leader clock that is ahead by more than cluster.max_clock_jump. Check it first: log time
     /// never goes back
     AcceptClock,
+    /// List the work that waits after `restore --hold`; with --run or --skip, start jobs again
+    Release(release::ReleaseArgs),
     /// Remove a node for good; its id cannot be used again
     Remove {
         /// Id of the node
@@ -73,6 +75,7 @@ pub(super) async fn run(args: RemoteArgs<ClusterCommand>, io: &mut Io<'_>) -> Re
             print_one(io, format, &response.body, &done, |io, _| Ok(writeln!(io.out, "{done}")?))
         }
         ClusterCommand::AcceptClock => accept_clock(&client, format, io).await,
+        ClusterCommand::Release(args) => release::run(&client, &args, format, io).await,
         ClusterCommand::Remove { id } => {
             let response = client.send(&ApiRequest::delete(format!("/v1/cluster/nodes/{id}"))).await?;
             print_one(io, format, &response.body, &id.to_string(), |io, _| {

@@ -98,6 +98,7 @@ fn draft(args: &CreateArgs, io: &mut Io<'_>) -> Result<NewSchedule, CliError> {
         on_success: follow_ups(&policy.on_success),
         expect_duration: policy.expect_duration.map(DurationText),
         after: args.after.clone(),
+        wait_for: args.wait_for.clone(),
         period: args
             .period
             .as_deref()

@@ -208,6 +208,11 @@ async fn rerun_many(client: &Client, body: Value, format: Format, io: &mut Io<'_
             "{notices} were not run: notifications about other firings cannot run again; discard them"
         ));
     }
+    if let Some(waiting @ 1..) = done.get("waiting").and_then(Value::as_u64) {
+        io.message(&format!(
+            "{waiting} start by themselves, when the schedules that they run after have succeeded"
+        ));
+    }
     print_remaining(io, &done);
     if refused.is_empty() { Ok(()) } else { Err(CliError::AlreadyReported(ExitStatus::Failed)) }
 }

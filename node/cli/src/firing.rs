@@ -4,6 +4,7 @@ mod cancel;
 
 use std::cmp::Reverse;
 
+use campanile_api::firing::RerunPlan;
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::{Overlap, ScheduleName};
 use campanile_core::time::Timestamp;
@@ -11,7 +12,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::args::{self, Format, RemoteArgs};
-use super::connection::{connect, has_code, path_of, payload, print_list, print_one};
+use super::connection::{connect, has_code, path_of, payload, print_list, print_one, typed};
 use super::error::CliError;
 use super::format::{self, field};
 use super::table::{Column, TablePrinter, TableSpec, pairs};
@@ -32,6 +33,9 @@ pub(super) struct RerunArgs {
     /// Overlap mode, instead of that of the schedule
     #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
     pub(super) overlap: Option<String>,
+    /// Run it although a schedule that it runs after has not succeeded [default: run that one again first]
+    #[arg(long)]
+    pub(super) ignore_upstream: bool,
     /// Wait for the result, at most --timeout; exit code 7 on timeout, 8 if the new firing failed
     #[arg(long)]
     pub(super) wait: bool,
@@ -165,8 +169,35 @@ async fn rerun(client: &Client, args: RerunArgs, format: Format, io: &mut Io<'_>
     if let Some(overlap) = args.overlap {
         body["overlap"] = overlap.into();
     }
-    let call = ApiRequest::post(format!("/v1/firings/{}/rerun", args.id), body).key(args.idempotency_key);
+    let path = format!("/v1/firings/{}/rerun", args.id);
+    if args.ignore_upstream {
+        body["ignore_upstream"] = true.into();
+    }
+    // Older nodes have no plan, and the request itself reports every other error.
+    if let Some(plan) = client.send(&ApiRequest::get(&path)).await.ok().and_then(|it| typed(it.body).ok()) {
+        rerun_effect(&plan, args.ignore_upstream)
+            .iter()
+            .for_each(|text| io.message(&format::escape_control(text)));
+    }
+    let call = ApiRequest::post(path, body).key(args.idempotency_key);
     trigger::fire(client, &call, args.wait, "started again", format, io).await
+}
+
+/// Describes what a re-run does besides the firing itself.
+fn rerun_effect(plan: &RerunPlan, ignores_upstream: bool) -> Option<String> {
+    let (missing, then) = (plan.missing.join(" and "), plan.then.join(", "));
+    let first: Vec<&str> = plan.runs.iter().map(|run| &*run.schedule).collect();
+    match &plan.running {
+        Some(other) if missing.is_empty() => Some(format!("it is already running again as {other}")),
+        _ if missing.is_empty() => None,
+        _ if ignores_upstream && then.is_empty() => Some(format!("it runs without {missing}")),
+        _ if ignores_upstream => Some(format!("it runs without {missing}, and then starts {then}")),
+        _ if first.is_empty() => None,
+        _ => Some(format!(
+            "{} runs again first; this one starts by itself after the success",
+            first.join(" and ")
+        )),
+    }
 }
 
 /// Validates a firing id, because it becomes part of a URL path.

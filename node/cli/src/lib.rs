@@ -51,6 +51,7 @@ mod preview;
 mod progress;
 mod put;
 mod queue;
+mod release;
 mod restore;
 mod revisions;
 mod schedule;

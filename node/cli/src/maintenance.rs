@@ -22,7 +22,7 @@ pub(super) enum MaintenanceCommand {
     #[command(visible_alias = "list")]
     Ls,
     /// Create one, or change it; what you leave out stays
-    Put(MaintenancePutArgs),
+    Put(Box<MaintenancePutArgs>),
     /// End and delete them
     #[command(visible_alias = "delete")]
     Rm {
@@ -80,7 +80,7 @@ pub(super) async fn run(
 }
 
 /// One page has them all, because a cluster has only some hundred.
-async fn read_all(client: &Client, list: &str) -> Result<Vec<Value>, CliError> {
+pub(super) async fn read_all(client: &Client, list: &str) -> Result<Vec<Value>, CliError> {
     let page = client.send(&ApiRequest::get(list).query("limit", "1000")).await?.body;
     Ok(page["items"].as_array().cloned().unwrap_or_default())
 }

@@ -41,8 +41,23 @@ pub(super) fn print(io: &mut Io<'_>, format: Format, preview: &Value) -> Result<
     Ok(())
 }
 
-/// Describes the effect of daylight saving, if there is one.
+/// Describes the hold of a time, and the effect of daylight saving.
 fn note(next: &Value) -> String {
+    let notes = next.get("hold").map(held).into_iter().chain([shift(next)]);
+    notes.filter(|note| !note.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
+/// Describes what a hold does to a scheduled time.
+pub(super) fn held(hold: &Value) -> String {
+    let effect = if hold["times"] == "skipped" { "skipped" } else { "held" };
+    let name = hold["name"].as_str().map(|name| format!(" {name}")).unwrap_or_default();
+    format::escape_control(&format!(
+        "{effect} by the {}{name}",
+        field(hold, "/kind").replace("queue_pause", "pause of the queue")
+    ))
+}
+
+fn shift(next: &Value) -> String {
     match next.get("note").and_then(Value::as_str) {
         None | Some("normal") => String::new(),
         Some("moved_from_gap") => "moved: this local time does not exist, clocks go forward".to_owned(),

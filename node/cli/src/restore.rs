@@ -29,6 +29,9 @@ pub(super) struct RestoreArgs {
     /// wrong and its time is in the future
     #[arg(long, requires = "data")]
     pub(super) definitions_only: bool,
+    /// Start no job until `campanile cluster release` says what becomes of the work since the backup
+    #[arg(long, requires = "data", conflicts_with = "definitions_only")]
+    pub(super) hold: bool,
     /// Read the whole backup and show its contents, without restoring it
     #[arg(long, conflicts_with = "data")]
     pub(super) verify_only: bool,
@@ -45,7 +48,7 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let read = match &args.data {
         None => inspect(&args.file, seen),
         Some(data) if args.definitions_only => stage_definitions(&args.file, data, seen),
-        Some(data) => put(&args.file, data, now, seen),
+        Some(data) => put(&args.file, data, now, args.hold, seen),
     };
     progress.clear(io);
     let contents = read.map_err(|unfit| refused(&args.file, unfit))?;
@@ -53,6 +56,17 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
         return print(io, args.output.format, &contents, &json!({ "file": args.file.display().to_string() }));
     };
     print(io, args.output.format, &contents, &json!({ "data": data.display().to_string() }))?;
+    if let Some(gap) = &contents.gap {
+        if args.output.format == Format::Table && gap.schedules > 0 {
+            writeln!(io.out)?;
+            super::release::print_work(io, gap)?;
+        }
+        if args.hold {
+            io.message("the cluster starts held; continue with `campanile cluster release`");
+        } else if gap.schedules > 0 {
+            io.warn("this work runs again at the start; to decide first, empty the directory and restore with --hold");
+        }
+    }
     if args.definitions_only {
         io.message(
             "restored schedules, calendars, queues and secrets; the new cluster starts with an empty ledger",

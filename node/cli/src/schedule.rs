@@ -146,8 +146,16 @@ pub(super) fn print_separator(io: &mut Io<'_>, format: Format) -> std::io::Resul
 /// Returns the rows of a schedule's table view, without unset fields.
 fn overview(schedule: &Value, etag: Option<&str>) -> Vec<(&'static str, String)> {
     let next = schedule.pointer("/status/next").and_then(Value::as_array);
-    let next =
-        next.map(|next| next.iter().map(format::text).collect::<Vec<_>>().join("\n")).unwrap_or_default();
+    let time = |value: &Value| parse_timestamp(value.as_str()?);
+    let with_hold = |at: &Value| {
+        let covers = |hold: &&Value| {
+            time(&hold["from"]) <= time(at) && time(&hold["until"]).is_none_or(|until| time(at) < Some(until))
+        };
+        let holds = schedule["status"]["holds"].as_array().into_iter().flatten().filter(covers);
+        let hold = holds.max_by_key(|hold| hold["times"] == "skipped");
+        format::text(at) + &hold.map(|hold| format!(", {}", preview::held(hold))).unwrap_or_default()
+    };
+    let next = next.map(|next| next.iter().map(with_hold).collect::<Vec<_>>().join("\n")).unwrap_or_default();
     let last = schedule.pointer("/status/last").filter(|last| last.is_object());
     let last = last.map(|last| format!("{} {}", field(last, "/state"), field(last, "/scheduled_at")));
     let labels = schedule.get("labels").map(|labels| format::fields(labels, &[])).unwrap_or_default();

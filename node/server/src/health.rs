@@ -77,7 +77,7 @@ pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, t
             format!("the namespace {} has reached its limit of firings{skipped}", schedule.name.namespace())
         }
         Reason::TooLate => format!("its time was too old to run{skipped}"),
-        Reason::Dropped => "its only time was in a freeze, and was skipped".into(),
+        Reason::Dropped => "a freeze has skipped its time, and no other follows soon".into(),
         Reason::Undecided => {
             format!("it has been due for {}, and the cluster has not started it", age(trouble.since, now))
         }

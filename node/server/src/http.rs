@@ -50,7 +50,8 @@ mod preview;
 mod query;
 mod queues;
 mod quotas;
-pub(crate) mod response;
+pub(crate) mod release;
+mod response;
 mod schedules;
 mod secrets;
 mod serve;
@@ -60,6 +61,7 @@ mod stats;
 mod timeline;
 mod timers;
 mod tokens;
+mod upcoming;
 mod verify;
 mod workers;
 
@@ -217,6 +219,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(timers::list, timers::change),
         routes!(timers::get, timers::put, timers::cancel),
         routes!(timers::explain),
+        routes!(timers::find),
         routes!(history::set_watermark),
         routes!(history::revisions),
         routes!(backfills::create, backfills::list),
@@ -224,7 +227,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(firings::of_schedule),
         routes!(firings::list),
         routes!(firings::get),
-        routes!(firings::rerun),
+        routes!(firings::plan_rerun, firings::rerun),
         routes!(firings::cancel),
         routes!(output::read),
         routes!(explain::explain),
@@ -232,6 +235,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(outages::get),
         routes!(timeline::timeline),
         routes!(lanes::lanes),
+        routes!(upcoming::upcoming),
         routes!(overview::overview),
         routes!(stats::stats),
         routes!(ledger::rows),
@@ -281,6 +285,8 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(tokens::rotate),
         routes!(backup::take),
         routes!(backup::restore),
+        routes!(release::gap),
+        routes!(release::release),
         routes!(hosts::list),
         routes!(notify::test),
         routes!(notify::list, notify::put_of_cluster, notify::delete_of_cluster),

@@ -6,6 +6,7 @@ mod explain;
 pub mod outages;
 mod stats;
 pub mod timeline;
+mod upcoming;
 
 use campanile_core::time::Timestamp;
 

@@ -74,6 +74,7 @@ fn the_agenda_has_one_line_a_minute_in_local_time() {
     assert_eq!(
         node.lines(),
         [
+            "GET /v1/freezes?limit=1000",
             "GET /v1/schedules?namespace=ops&label=a%3Db&limit=1000",
             "GET /v1/calendars/holidays",
             "GET /v1/schedules?namespace=ops&label=a%3Db&limit=1000&page_token=more",

@@ -252,8 +252,11 @@ fn a_firing_can_be_rerun_or_cancelled() {
         |args: &[&str]| cli(&[["firing"].as_slice(), args, &["--endpoint", &node.url()]].concat());
     let rerun = firing_command(&["rerun", "frg_7", "--payload", "{\"a\":1}", "--overlap", "allow", "--wait"]);
     assert_eq!(rerun.exit, ExitStatus::Done, "{}", rerun.err);
-    assert_eq!(node.lines(), ["POST /v1/firings/frg_7/rerun", "GET /v1/firings/frg_8"]);
-    assert_eq!(node.requests()[0].body, json!({"payload": {"a": 1}, "overlap": "allow"}));
+    assert_eq!(
+        node.lines(),
+        ["GET /v1/firings/frg_7/rerun", "POST /v1/firings/frg_7/rerun", "GET /v1/firings/frg_8"]
+    );
+    assert_eq!(node.requests()[1].body, json!({"payload": {"a": 1}, "overlap": "allow"}));
     assert_eq!(firing_command(&["rerun", "frg_7"]).out, "frg_8\n");
     assert_eq!(firing_command(&["cancel", "frg_7", "frg_9"]).out, "cancelled frg_7\ncancelled frg_9\n");
     let conflict = firing_command(&["cancel", "frg_gone"]);

@@ -12,13 +12,16 @@ use campanile_core::command::{
     TimerChange, When,
 };
 use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{Action, Deadline, Definition, ScheduleName, Target, Webhook};
+use campanile_core::definition::{
+    Action, After, Deadline, Definition, Policy, ScheduleName, Target, Webhook,
+};
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::FiringResult;
-use campanile_core::format::Since;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::reply::{Change, Reply};
 use campanile_core::secret::SecretText;
-use campanile_core::time::Span;
+use campanile_core::spec::Spec;
+use campanile_core::time::{Span, Timestamp};
 use campanile_core::timer::TimerLimits;
 use campanile_server::clock::Clock;
 use campanile_server::dispatch::DispatchLimits;
@@ -272,5 +275,27 @@ async fn a_deadline_aborts_a_request_before_its_timeout() {
         _ => None,
     });
     assert_eq!(end, Some(FiringResult::TimedOut));
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_request_of_a_schedule_with_after_has_its_period() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
+    cluster.propose(|_, _| Some(Operation::SetFormatVersion(FormatVersion::NEWEST))).await;
+    let period = Spec::Every { every: Span::from_secs(3_600), anchor: Timestamp::EPOCH };
+    let after = After {
+        schedules: [ScheduleName::parse("a/up").unwrap()].into(),
+        period: Some(period),
+        waits_for_last: Since(false),
+    };
+    let policy = Policy { after: Since(Some(after)), ..Policy::default() };
+    cluster
+        .put("a/b", &Definition { policy: policy.into(), specs: [].into(), ..on_demand(&receiver.url) })
+        .await;
+    let at = cluster.trigger("a/b").await.scheduled_at.as_millis();
+    let sent = receiver.wait_for(1).await.remove(0);
+    let hours =
+        [0, 1].map(|later| timestamp_text(Timestamp::from_millis((at / 3_600_000 + later) * 3_600_000)));
+    assert_eq!([sent.header("campanile-period-from"), sent.header("campanile-period-until")], hours);
     cluster.close().await;
 }

@@ -43,7 +43,7 @@ enum Bound {
     None,
 }
 
-const TABLE: [(&[&str], Bound, &str); 19] = [
+const TABLE: [(&[&str], Bound, &str); 20] = [
     (METRICS, Bound::All, "GET /metrics"),
     (
         ANYONE,
@@ -58,7 +58,7 @@ const TABLE: [(&[&str], Bound, &str); 19] = [
         "GET /v1/schedules GET /v1/firings GET /v1/backfills GET /v1/dead_letters GET /v1/timeline GET /v1/stats \
          GET /v1/lanes GET /v1/overview GET /v1/outages GET /v1/outages/{id} GET /v1/ledger GET /v1/ledger/stream GET /v1/verify GET /v1/audit \
          GET /v1/calendars GET /v1/calendars/{name} POST /v1/preview GET /v1/queues GET /v1/workers \
-         GET /v1/secrets GET /v1/freezes GET /v1/silences GET /v1/namespaces GET /v1/recipients",
+         GET /v1/secrets GET /v1/freezes GET /v1/silences GET /v1/namespaces GET /v1/recipients GET /v1/upcoming GET /v1/timers",
     ),
     (
         READ,
@@ -67,9 +67,10 @@ const TABLE: [(&[&str], Bound, &str); 19] = [
          GET /v1/schedules/{namespace}/{name}/revisions GET /v1/schedules/{namespace}/{name}/firings \
          GET /v1/explain/{namespace}/{name} GET /v1/firings/{id} GET /v1/firings/{id}/output GET /v1/backfills/{id} \
          GET /v1/schedules/{namespace}/{name}/timers GET /v1/schedules/{namespace}/{name}/timers/{key} \
-         GET /v1/explain/{namespace}/{name}/timers/{key}",
+         GET /v1/explain/{namespace}/{name}/timers/{key} GET /v1/firings/{id}/rerun",
     ),
-    (READ, Bound::None, "GET /v1/ledger/export GET /v1/hosts GET /v1/cluster"),
+    (READ, Bound::None, "GET /v1/ledger/export GET /v1/hosts GET /v1/cluster GET /v1/restore/gap"),
+    (OPERATE, Bound::None, "POST /v1/restore/release"),
     (READ, Bound::Prefix, "GET /v1/secrets/{name} GET /v1/queues/{name}"),
     (
         OPERATE,

@@ -57,6 +57,15 @@ fn a_command_gets_its_payload_arguments_and_environment_but_no_credentials() {
 }
 
 #[test]
+fn a_command_is_told_its_period() {
+    let queue = Queue::with([]);
+    queue.push_fields(json!({"period": {"from": "2026-11-30T00:00:00Z", "until": "2026-12-01T00:00:00Z"}}));
+    let node = Node::start(&queue);
+    let _process = Process::shell(&[&node], &[], "echo $CAMPANILE_PERIOD_FROM $CAMPANILE_PERIOD_UNTIL");
+    assert_eq!(queue.settled(1)[0].output().trim(), "2026-11-30T00:00:00Z 2026-12-01T00:00:00Z");
+}
+
+#[test]
 fn the_exit_code_determines_the_outcome() {
     let cases = [
         ("exit 0", "succeeded", ""),

@@ -12,8 +12,9 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::Path;
 
-use campanile_core::command::{Command, LeaderEpoch, Operation};
+use campanile_core::command::{Command, LeaderEpoch, Operation, RecordRestore};
 use campanile_core::event::EventRow;
+use campanile_core::format::{FormatVersion, Needs};
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
 use campanile_core::recreate::{Recreated, recreate};
@@ -24,7 +25,7 @@ use campanile_storage::ledger::{Install, Ledger};
 use campanile_storage::snapshot::SnapshotDir;
 use campanile_storage::{StorageError, files};
 
-use super::{BackupReader, RestoreError, STAGED_DEFINITIONS, restored_log_start};
+use super::{BackupReader, RestoreError, STAGED_DEFINITIONS, STAGED_HELD, restored_log_start};
 use crate::encoding;
 use crate::identity::{self, Identity, Origin};
 use crate::ledger_check;
@@ -76,6 +77,14 @@ fn build(options: &Options, staged: &Path, fresh: &Path) -> Result<Restored, Res
         false => everything(&mut backup, behind, &ledger, options)?,
     };
     let node = write_leader_epoch(&mut machine, &mut ledger, term, now)?;
+    if !staged.ends_with(STAGED_DEFINITIONS) {
+        let restore =
+            RecordRestore { from: backup.machine.clock(), hold: staged.ends_with(STAGED_HELD), needs: Needs };
+        // The backup can have an older format, which knows no gap. This node is the only member that must read the new one.
+        for body in [Operation::SetFormatVersion(options.speaks), Operation::RecordRestore(restore)] {
+            apply(&mut machine, &mut ledger, now, body)?;
+        }
+    }
     let head = ledger.sync()?;
     drop(ledger);
 
@@ -127,7 +136,7 @@ fn definitions(
     }
     let mut ledger = Ledger::open(dir, options.ledger)?;
     for (index, rows) in rows {
-        append(&mut ledger, &machine, index, &rows)?;
+        append(&mut ledger, machine.format_level(), index, &rows)?;
     }
     Ok((machine, ledger))
 }
@@ -151,23 +160,34 @@ fn write_leader_epoch(
         ledger: ledger_check::digest_of(ledger.head()),
         leaderless_since: Some(before).filter(|_| !is_new),
     };
-    let index = LogIndex(machine.applied().0 + 1);
-    let command =
-        Command { at: now.max(before), epoch: machine.epoch(), body: Operation::LeaderEpoch(epoch) };
-    let (_, rows) = machine.apply(index, &command);
-    append(ledger, machine, index, &rows)?;
+    apply(machine, ledger, now, Operation::LeaderEpoch(epoch))?;
     Ok(node)
+}
+
+/// Applies an operation as the next log entry, and appends its rows.
+fn apply(
+    machine: &mut Machine,
+    ledger: &mut Ledger,
+    now: Timestamp,
+    body: Operation,
+) -> Result<(), RestoreError> {
+    let (index, version) = (LogIndex(machine.applied().0 + 1), machine.format_level());
+    let (_, rows) =
+        machine.apply(index, &Command { at: now.max(machine.clock()), epoch: machine.epoch(), body });
+    append(ledger, version, index, &rows)
 }
 
 fn append(
     ledger: &mut Ledger,
-    machine: &Machine,
+    version: FormatVersion,
     index: LogIndex,
     rows: &[EventRow],
 ) -> Result<(), RestoreError> {
-    let encode = |row: &EventRow| versioned::encode(Kind::Event, machine.format_level(), row);
+    let encode = |row: &EventRow| versioned::encode(Kind::Event, version, row);
     let rows = rows.iter().map(encode).collect::<Result<Vec<_>, _>>().map_err(SnapshotError::from)?;
-    ledger.append(index.0, &rows)?;
+    if !rows.is_empty() {
+        ledger.append(index.0, &rows)?;
+    }
     Ok(())
 }
 

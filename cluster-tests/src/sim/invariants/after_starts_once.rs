@@ -1,5 +1,6 @@
 //! A schedule with `after` starts exactly once for each period in which all its upstream schedules have succeeded, or
-//! records why it cannot. The periods are computed here, for the intervals that the workload uses.
+//! records why it cannot. After a failure, or with further results to come, it may wait.
+//! The periods are computed here, for the intervals that the workload uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +21,20 @@ use crate::sim::history::{CommittedEntry, FinalState};
 pub(super) struct AfterStartsOnce {
     /// By schedule and start.
     periods: BTreeMap<(ScheduleUid, Timestamp), Progress>,
-    /// The kinds of the firings that have a cause.
-    caused: BTreeMap<FiringId, FiringKind>,
+    /// The firings that are messages.
+    notifications: BTreeSet<FiringId>,
+    /// The time that each firing runs for, if it is not its own.
+    times: BTreeMap<FiringId, Timestamp>,
+    /// The firings that run on one of several workers.
+    assigned: BTreeSet<FiringId>,
 }
 
 #[derive(Debug, Default)]
 struct Progress {
     successes: BTreeMap<FiringId, ScheduleName>,
     has_started: bool,
+    /// Whether its successes may not be enough.
+    may_wait: bool,
 }
 
 impl Progress {
@@ -37,23 +44,20 @@ impl Progress {
 }
 
 impl AfterStartsOnce {
-    fn succeeded(&mut self, step: &CommittedEntry<'_>, id: FiringId) {
-        let kind = self.caused.get(&id);
-        let is_job = !matches!(kind, Some(FiringKind::Notification(_)));
+    fn ended(&mut self, step: &CommittedEntry<'_>, id: FiringId, result: FiringResult) {
+        let is_job = !self.notifications.contains(&id);
         let Some(upstream) = step.before.schedule(id.uid).filter(|_| is_job) else { return };
-        let of_late = kind.and_then(|kind| kind.cause()).unwrap_or(id).scheduled_at;
-        let at = step.before.firing(id).map_or(of_late, |firing| firing.logical_time()).as_millis();
+        let at = self.times.get(&id).unwrap_or(&id.scheduled_at).as_millis();
         for schedule in step.before.schedules_after(None) {
             if let Some(after) = &schedule.definition.policy.after.0
                 && let Some(Spec::Every { every, .. }) = after.period
                 && after.schedules.contains(&upstream.name)
             {
                 let from = Timestamp::from_millis(at - at % every.as_millis().cast_signed());
-                self.periods
-                    .entry((schedule.uid, from))
-                    .or_default()
-                    .successes
-                    .insert(id, upstream.name.clone());
+                let progress = self.periods.entry((schedule.uid, from)).or_default();
+                let is_success = result == FiringResult::Succeeded;
+                progress.may_wait |= !is_success || after.waits_for_last.0 || self.assigned.contains(&id);
+                progress.successes.extend(is_success.then(|| (id, upstream.name.clone())));
             }
         }
     }
@@ -70,21 +74,20 @@ impl Invariant for AfterStartsOnce {
         let is_dependent = |schedule: &&std::sync::Arc<Schedule>| !schedule.definition.upstream().is_empty();
         for row in step.rows {
             match &row.event {
-                Event::AttemptEnded {
-                    firing,
-                    outcome: AfterAttempt::End { state: FiringResult::Succeeded, .. },
-                    ..
-                } => {
-                    self.succeeded(step, *firing);
+                Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
+                    self.ended(step, *firing, *state);
                 }
-                Event::ReportedLate { firing, correction: Since(Some(correction)), .. }
-                    if correction.to == FiringResult::Succeeded =>
-                {
-                    self.succeeded(step, *firing);
+                Event::ReportedLate { firing, correction: Since(Some(correction)), .. } => {
+                    self.ended(step, *firing, correction.to);
                 }
-                Event::Fired { firing, kind, .. } if kind.cause().is_some() => {
-                    self.caused.insert(*firing, *kind);
-                    if !is_for_further_worker(step, *firing) {
+                Event::WorkerAssigned { firing, .. } => _ = self.assigned.insert(*firing),
+                Event::Fired { firing, kind, .. } => {
+                    let of_cause =
+                        kind.cause().map(|cause| *self.times.get(&cause).unwrap_or(&cause.scheduled_at));
+                    let at = step.after.firing(*firing).map_or(of_cause, |firing| firing.chain_at());
+                    self.times.extend(at.map(|at| (*firing, at)));
+                    self.notifications.extend(matches!(kind, FiringKind::Notification(_)).then_some(*firing));
+                    if kind.cause().is_some() && !is_for_further_worker(step, *firing) {
                         fired.extend(step.before.schedule(firing.uid).filter(is_dependent).map(|_| *firing));
                     }
                 }
@@ -104,7 +107,8 @@ impl Invariant for AfterStartsOnce {
                         true if !is_complete => "not all have succeeded",
                         true if !is_decided => "it has neither a firing nor a reason",
                         starts => {
-                            progress.has_started = starts;
+                            progress.has_started = starts && firing.is_some();
+                            progress.may_wait |= starts;
                             continue;
                         }
                     };
@@ -126,7 +130,7 @@ impl Invariant for AfterStartsOnce {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        for ((uid, from), progress) in self.periods.iter().filter(|(_, progress)| !progress.has_started) {
+        for ((uid, from), progress) in self.periods.iter().filter(|(_, it)| !it.has_started && !it.may_wait) {
             let waits = end
                 .machine
                 .follow_ups()

@@ -55,7 +55,7 @@ impl Invariant for AtLeastOnce {
             .history
             .calls
             .iter()
-            .filter(|call| call.path.ends_with("signal=0") || call.path.ends_with("/0"));
+            .filter(|call| call.path.contains("signal=0") || call.path.ends_with("/0"));
         let outputs: BTreeSet<&str> = successes.filter_map(|call| call.body.as_ref()?.as_str()).collect();
         for (firing, output) in self.pinged.iter().filter(|(_, output)| !outputs.contains(output.trim())) {
             found.add(self.name(), || {

@@ -1,15 +1,22 @@
 //! In a freeze, scheduled times are skipped as `frozen` and no attempt starts. No other time is skipped for that reason.
 //!
-//! A schedule with an unlimited catch-up fires and waits. Notifications are sent, and a job that runs elsewhere cannot be
+//! A freeze with catch-up skips nothing, and no tick decides a time in it. In any other, a schedule with an unlimited
+//! catch-up fires and waits.
+//! Notifications are sent, and a job that runs elsewhere cannot be
 //! held.
 
+use std::sync::Arc;
+
+use campanile_core::command::Operation;
 use campanile_core::definition::CatchUp;
 use campanile_core::event::{Event, SkipReason};
 use campanile_core::id::ScheduleUid;
-use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::{Maintenance, MaintenanceKind};
+use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant, by_plan, expects_ping};
+use super::{Findings, Invariant, by_plan, expects_ping, resumes};
 use crate::sim::history::CommittedEntry;
 
 /// Has no state: an entry that changes a freeze decides and starts nothing.
@@ -25,18 +32,26 @@ impl Invariant for FreezesHold {
         for row in step.rows {
             let wrong = match (by_plan(row), &row.event) {
                 (Some((firing, ..)), _)
-                    if is_frozen(step, firing.uid, firing.scheduled_at) && !waits(step, firing.uid) =>
+                    if skips(step, firing.uid, firing.scheduled_at) && !waits(step, firing.uid) =>
                 {
                     format!("fired {firing:?} in a freeze")
                 }
+                (Some((firing, ..)), _)
+                    if matches!(step.command.body, Operation::Tick(_))
+                        && !resumes(step, firing.uid)
+                        && covering(step, firing.uid, row.at).any(|it| it.catch_up.0)
+                        && !expects_ping(step, firing) =>
+                {
+                    format!("fired {firing:?} in a freeze with catch-up")
+                }
                 (_, Event::Skipped { uid, reason: SkipReason::Frozen(_), from, to, .. })
-                    if !is_frozen(step, *uid, *from) || !is_frozen(step, *uid, *to) =>
+                    if !skips(step, *uid, *from) || !skips(step, *uid, *to) =>
                 {
                     format!("skipped {from:?} to {to:?} of {uid} without a freeze")
                 }
                 // An attempt that ends in its own entry only records why the firing cannot run.
                 (_, Event::AttemptStarted { firing, .. })
-                    if is_frozen(step, firing.uid, row.at)
+                    if covering(step, firing.uid, row.at).next().is_some()
                         && step.after.firing(*firing).is_some_and(|firing| !firing.is_notification())
                         && !expects_ping(step, *firing) =>
                 {
@@ -50,15 +65,31 @@ impl Invariant for FreezesHold {
 }
 
 /// Restates which freezes select a schedule.
-fn is_frozen(step: &CommittedEntry<'_>, uid: ScheduleUid, at: Timestamp) -> bool {
-    let Some(schedule) = step.before.schedule(uid) else { return false };
+pub(super) fn freezes_of<'a>(
+    machine: &'a Machine,
+    schedule: &'a Schedule,
+) -> impl Iterator<Item = &'a Arc<Maintenance>> {
     let labels = &schedule.definition.about.labels;
-    step.before.windows().iter().any(|window| {
+    machine.windows().iter().filter(|window| {
         window.kind == MaintenanceKind::Freeze
-            && (window.from <= at && at < window.until)
             && window.selector.namespace.as_deref().is_none_or(|own| own == schedule.name.namespace())
             && window.selector.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
     })
+}
+
+fn covering<'a>(
+    step: &CommittedEntry<'a>,
+    uid: ScheduleUid,
+    at: Timestamp,
+) -> impl Iterator<Item = &'a Arc<Maintenance>> {
+    let machine = step.before;
+    let all = machine.schedule(uid).into_iter().flat_map(move |schedule| freezes_of(machine, schedule));
+    all.filter(move |window| window.from <= at && at < window.until)
+}
+
+fn skips(step: &CommittedEntry<'_>, uid: ScheduleUid, at: Timestamp) -> bool {
+    let is_watched = step.before.schedule(uid).is_some_and(|it| it.definition.target.ping().is_some());
+    covering(step, uid, at).any(|window| is_watched || !window.catch_up.0)
 }
 
 fn waits(step: &CommittedEntry<'_>, uid: ScheduleUid) -> bool {

@@ -2,13 +2,17 @@
 //! The time without a working majority and the time for failovers are added to the bound.
 //!
 //! The check uses the due index of the state machine. A time is due when it has come, or when its schedule was last
-//! changed, because a resume, a new schedule with a past start or a calendar can add past times.
+//! changed, because a resume, a new schedule with a past start or a calendar can add past times. In a freeze with catch-up, it is
+//! due at the end.
+
+use std::collections::BTreeMap;
 
 use campanile_core::event::{Event, EventRow, SkipReason};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 
+use super::freezes_hold::freezes_of;
 use super::{Bounds, Findings, Invariant, by_plan, is_admitted, moment_of, resumes};
 use crate::sim::history::{CommittedEntry, FinalState, SimMillis};
 
@@ -22,6 +26,8 @@ pub(super) struct NoMissedTime {
     late: Vec<Late>,
     leaderless: Vec<(SimMillis, SimMillis)>,
     observed: SimMillis,
+    /// The last entry that a freeze with catch-up has covered, for each schedule that has waited in one.
+    frozen: BTreeMap<ScheduleUid, Timestamp>,
 }
 
 /// A time that was due for longer than the bound.
@@ -35,7 +41,7 @@ struct Late {
 
 impl NoMissedTime {
     pub(super) const fn new(bounds: Bounds) -> Self {
-        Self { bounds, late: Vec::new(), leaderless: Vec::new(), observed: 0 }
+        Self { bounds, late: Vec::new(), leaderless: Vec::new(), observed: 0, frozen: BTreeMap::new() }
     }
 
     /// The clock of the leader may be behind.
@@ -68,13 +74,22 @@ impl Invariant for NoMissedTime {
         if !is_admitted(step) {
             return;
         }
+        for (uid, last) in &mut self.frozen {
+            let freezes = step.before.schedule(*uid).into_iter().flat_map(|it| freezes_of(step.before, it));
+            let begun = freezes.filter(|it| it.catch_up.0 && it.from <= step.command.at);
+            *last = begun.map(|it| it.until.min(step.command.at)).fold(*last, Timestamp::max);
+        }
         for row in step.rows {
+            if let Event::Held { uid, .. } = row.event {
+                self.frozen.entry(uid).or_insert(Timestamp::EPOCH);
+            }
             if matches!(row.event, Event::LeaderEpoch { .. }) {
                 let from = self.observed.max(step.seen.saturating_sub(self.bounds.failover.as_millis()));
                 self.leaderless.push((from, step.seen));
             }
             let Some((uid, scheduled_at)) = decided(step, row) else { continue };
-            let due = moment_of(due_since(step.before, uid, scheduled_at), step.now, step.seen);
+            let thawed = self.frozen.get(&uid).map_or(scheduled_at, |last| scheduled_at.max(*last));
+            let due = moment_of(due_since(step.before, uid, thawed), step.now, step.seen);
             if due + self.bound() < step.seen && self.late.len() < KEPT {
                 self.late.push(Late { uid, scheduled_at, due, decided: Some(step.seen) });
             }

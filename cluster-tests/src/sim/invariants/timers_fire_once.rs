@@ -12,6 +12,7 @@ use campanile_core::id::{LogIndex, ScheduleUid};
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 
+use super::freezes_hold::freezes_of;
 use super::{Bounds, Findings, Invariant};
 use crate::sim::history::{CommittedEntry, FinalState};
 
@@ -102,7 +103,11 @@ impl Invariant for TimersFireOnce {
             };
             let can_fire_from = (*at).max(schedule.updated_at).max(machine.current_leader().since);
             let has_room = schedule.unfinished < machine.capacities().unfinished;
-            if !schedule.is_paused() && has_room && can_fire_from + self.bounds.lateness < machine.clock() {
+            let queue = schedule.definition.target.queue().and_then(|name| machine.queue(name));
+            let is_held = schedule.is_paused()
+                || queue.is_some_and(|queue| queue.paused.is_some())
+                || freezes_of(machine, schedule).any(|it| it.until + self.bounds.lateness >= machine.clock());
+            if !is_held && has_room && can_fire_from + self.bounds.lateness < machine.clock() {
                 found.add(self.name(), || format!("the timer {key} of {uid} has not fired at {at:?}"));
             }
         }

@@ -71,7 +71,7 @@ impl SimRun {
         let file = cluster.folder.path().join("backup.campanile");
         std::fs::write(&file, &backup.file).expect("a temporary file can be written");
         let data = cluster.sim_nodes[0].disk().folder();
-        put(&file, data, self.time.now(), drop).map_err(|error| error.to_string())?;
+        put(&file, data, self.time.now(), false, drop).map_err(|error| error.to_string())?;
         cluster.sim_nodes.iter().for_each(SimNode::start);
 
         let ends = self.time.moment() + RESTORED_FOR.as_millis() as u64;

@@ -45,6 +45,9 @@ fn window(kind: &str, rng: &mut Rng, now: Timestamp) -> Request {
     if rng.percent(40) {
         body["labels"] = generators::labels(rng);
     }
+    if kind == "freezes" && rng.percent(40) {
+        body["catch_up"] = true.into();
+    }
     Request::with("PUT", path, body)
 }
 

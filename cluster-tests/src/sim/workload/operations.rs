@@ -131,6 +131,7 @@ fn dependent(rng: &mut Rng) -> Request {
             let mut body = generators::manual(rng);
             body["after"] = json!([format!("job-{number}"), format!("job-{}", number + 1)]);
             body["period"] = json!({ "every": generators::seconds(10 + 4 * number) });
+            body["wait_for"] = if number == 5 { "last" } else { "first" }.into();
             Request::with("PUT", path, body)
         }
     }

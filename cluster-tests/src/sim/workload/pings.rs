@@ -16,15 +16,18 @@ pub(super) fn draw(rng: &mut Rng, known: &Known) -> Vec<Request> {
         let trigger = Request::with("POST", format!("{path}/trigger"), trigger);
         requests.extend(std::iter::repeat_n(trigger, 1 + rng.below(2) as usize));
     }
+    let run = rng.pick(&["", "", "&rid=a", "&rid=b"]);
     if rng.percent(30) {
-        requests.push(Request::with("POST", format!("{path}/ping?signal=start"), json!("")));
+        requests.push(Request::with("POST", format!("{path}/ping?signal=start{run}"), json!("")));
     }
     requests.push(match (rng.below(10), known.ping_path(rng)) {
         (0, _) => Request::bare("POST", format!("{path}/ping_url")),
         (1..4, Some(secret)) => {
             Request::with("POST", format!("{secret}/{}", signal(rng)), names::mark(rng).into())
         }
-        _ => end(&path, rng),
+        _ => {
+            Request::with("POST", format!("{path}/ping?signal={}{run}", signal(rng)), names::mark(rng).into())
+        }
     });
     requests
 }

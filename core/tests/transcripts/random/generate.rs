@@ -44,6 +44,10 @@ const LINES: &[(u64, &str)] = &[
     (1, "idle-tick"),
     (1, "leader node=(1|2|3)[ since=<earlier>]"),
     (1, "restart"),
+    (2, "back-up"),
+    (1, "clock <later>\nrestore[ hold]"),
+    (1, "release[ skip]<request>"),
+    (3, "(extend <lost-attempt> ttl=(5s|30s)|settle <lost-attempt> <result>)"),
     (1, "format-level <next-version>"),
     (1, "(admit peer<request>|identities (1|2) (1|2)|compare-ledger|record backup<request>)"),
     (1, "(restate most=(1|2|9)|drop-before <checkpoint>)"),
@@ -60,6 +64,10 @@ const LINES: &[(u64, &str)] = &[
     (1, "(delete-calendar (c|d|e)<condition><request>|zones (2025a|2025b))"),
     (2, "refresh"),
     // Firings
+    (
+        1,
+        "put a/x <in-queue> lane=k<policy>\nput a/y <times> <in-queue> lane=k overlap=(skip|queue_all)\nclock <soon>\ntrigger a/x",
+    ),
     (5, "trigger <known><overrides><request>"),
     (2, "trigger-at <known> scheduled_at=(<earlier>|<now>|<second>)<overrides><request>"),
     (3, "rerun <fired><overrides><request>"),
@@ -69,8 +77,9 @@ const LINES: &[(u64, &str)] = &[
     ),
     (3, "(step|step|steps|cancel-backfill <backfill><request>)"),
     (2, "cancel (<live>|<fired>)<request>"),
+    (2, "repair <dead-letter>"),
     (1, "discard <dead-letter><request>"),
-    (6, "ping <schedule> (start|ok|fail)<request>"),
+    (6, "ping <schedule> (start|ok|fail)[ rid=(1|2|3)]<request>"),
     // Attempts
     (2, "begin (<next-attempt>|<old-attempt>)[ lease=1s]"),
     (2, "settle <old-attempt> <result>[ output=text]"),
@@ -96,7 +105,7 @@ const LINES: &[(u64, &str)] = &[
     (1, "(rotate-token (t|u) hash=2 id=(2|3)[ keep=5s]|delete-token (t|u)<request>)"),
     (
         2,
-        "(freeze|freeze|silence) (f|g|h)[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
+        "(freeze (f|g|h)[ catch-up]|freeze (f|g|h)[ catch-up]|silence (f|g|h))[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
     ),
     (1, "delete-(freeze|freeze|silence) (f|g|h)<condition><request>"),
     (1, "limit (a|b|c)[ schedules=2][ timers=(1|3)][ firings=(1|3)]<request>"),
@@ -129,7 +138,7 @@ const PARTS: &[(&str, &str)] = &[
         "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=1][ if-absent]|cancel=(k1|k2))",
     ),
     ("definition", "(<times>|<times>|<times>|<after>|) <target><policy><actions>"),
-    ("after", "after=(a/x|a/y|a/x,a/y|a/y,b/x)[ period=(2s|10s|1m)]"),
+    ("after", "after=(a/x|a/y|a/x,a/y|a/y,b/x)[ period=(2s|10s|1m)][ wait-for-last]"),
     (
         "times",
         "(every=(2s|5s|20s)|every=(2s|5s|20s)|at=(<soon>|<later>|<earlier>))[ exclude=(c|c|c|d)[ next-day]]\
@@ -221,7 +230,9 @@ impl Generator {
         let template = self.lines[self.dice.below(self.lines.len() as u64) as usize];
         let line = self.expand(template, runner)?;
         let is_one_command = !line.contains('\n')
-            && !["clock", "leader", "restart", "steps"].iter().any(|it| line.starts_with(it));
+            && !["clock", "leader", "restart", "steps", "back-up", "repair"]
+                .iter()
+                .any(|it| line.starts_with(it));
         if is_one_command && line.contains(" key=") {
             self.keyed.push(line.clone());
         }
@@ -324,6 +335,10 @@ impl Generator {
             "old-attempt" => {
                 let (firing, attempt) = self.pick(recent().filter_map(started))?;
                 format!("{} attempt={attempt}", words(firing))
+            }
+            "lost-attempt" => {
+                let (firing, attempt) = self.pick(runner.audit.rules.lost.attempts.iter().rev().take(4))?;
+                format!("{} attempt={attempt}", words(*firing))
             }
             _ => panic!("a template has the unknown name {name}"),
         })

@@ -17,6 +17,8 @@ use campanile_storage::{Kind, codec};
 use serde::Serialize;
 use strum::VariantNames;
 
+use super::rules::Rules;
+
 /// One applied log entry.
 pub struct Entry<'a> {
     pub before: &'a Machine,
@@ -30,8 +32,9 @@ pub struct Entry<'a> {
 pub type Case = (&'static str, &'static str);
 
 /// What the entries so far have shown.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct Audit {
+    pub rules: Rules,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
     pub staged: Vec<LogIndex>,
@@ -45,10 +48,13 @@ pub struct Audit {
 }
 
 /// A request that must not act again.
+#[derive(Clone)]
 struct Accepted {
     reply: Reply,
     until: Timestamp,
     is_of_client: bool,
+    /// Whether a full table may have dropped its key.
+    may_be_dropped: bool,
 }
 
 /// Returns all cases that a log can have. The lists come from the types, so a new variant is demanded at once.
@@ -99,6 +105,7 @@ impl Audit {
         self.a_repeated_request_acts_once(entry);
         self.health_follows_the_results(entry);
         self.tables_have_their_sizes(entry);
+        self.rules.check(entry);
         self.note_cases(entry);
     }
 
@@ -145,7 +152,9 @@ impl Audit {
                 continue;
             };
             let name = (request.by.clone(), key.text.clone());
-            match self.accepted.get(&name).filter(|first| now < first.until) {
+            match self.accepted.get_mut(&name).filter(|first| now < first.until) {
+                // Nothing shows whether it has acted again, so its key has the old lifetime or a new one.
+                Some(first) if first.may_be_dropped => first.until = first.until.max(now + key.keep),
                 Some(first) => assert!(
                     first.reply == reply && (entry.command.body.request().is_none() || entry.rows.is_empty()),
                     "a repeated request has acted again: {name:?}"
@@ -154,24 +163,29 @@ impl Audit {
                 None if reply == Reply::Leased(Vec::new()) && entry.command.body.request().is_none() => {}
                 None => {
                     let is_of_client = key.keep > Span::from_secs(60);
-                    self.accepted.insert(name, Accepted { reply, until: now + key.keep, is_of_client });
+                    self.accepted.insert(
+                        name,
+                        Accepted { reply, until: now + key.keep, is_of_client, may_be_dropped: false },
+                    );
                 }
             }
         }
-        self.forget_what_may_be_dropped(entry.after);
+        self.note_what_may_be_dropped(entry.after);
     }
 
     /// A full table may drop the keys of a client that has half of it. Before version 6, it may drop any key.
-    fn forget_what_may_be_dropped(&mut self, machine: &Machine) {
+    fn note_what_may_be_dropped(&mut self, machine: &Machine) {
         let (keys, most) = (machine.requests(), machine.capacities().replies);
         let has_half = |user: &str| {
             keys.iter().filter(|(key, cached)| key.starts_with(user) && !cached.is_short.0).count()
                 >= most / 2
         };
-        self.accepted.retain(|(user, _), first| match machine.format_level().0 {
-            ..6 => first.is_of_client && keys.len() < most,
-            6.. => !(first.is_of_client && has_half(user)),
-        });
+        for ((user, _), first) in &mut self.accepted {
+            first.may_be_dropped |= match machine.format_level().0 {
+                ..6 => !first.is_of_client || keys.len() >= most,
+                6.. => first.is_of_client && has_half(user),
+            };
+        }
     }
 
     /// Health is right where the ledger leaves no doubt, and no reported problem ends without a notice.

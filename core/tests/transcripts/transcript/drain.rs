@@ -95,6 +95,10 @@ fn succeed(runner: &mut Runner, firing: &Firing) {
             runner.execute(&format!("begin {which} attempt={}", firing.attempt.0 + 1));
         } else if let Some(schedule) = runner.machine.schedule(firing.id.uid) {
             runner.execute(&format!("ping {} ok", schedule.name));
+            // No ping goes to a time before one that has had a ping.
+            if runner.machine.firing(firing.id).is_some() {
+                runner.execute(&format!("cancel {which}"));
+            }
         }
     }
     if let Some(lease) = runner.machine.firing(firing.id).and_then(|firing| firing.lease()) {

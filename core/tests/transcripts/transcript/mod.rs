@@ -7,6 +7,8 @@ mod notices;
 mod orders;
 mod past_times;
 mod queues;
+mod restore;
+mod rules;
 pub mod script;
 mod show;
 mod teams;
@@ -52,6 +54,8 @@ pub struct Runner {
     pub rows: Vec<(RowPosition, EventRow)>,
     /// Checks each log entry.
     pub audit: audit::Audit,
+    /// The last backup.
+    backup: Option<restore::Backup>,
     /// Whether the rows and replies are formatted. Without them, a script runs twice as fast.
     pub has_output: bool,
     /// Why the planner rejected the last request.
@@ -71,6 +75,7 @@ impl Default for Runner {
             past: past_times::Ledger::default(),
             rows: Vec::new(),
             audit: audit::Audit::default(),
+            backup: None,
             has_output: true,
             refusal: None,
             options: PlannerOptions::default(),
@@ -115,6 +120,10 @@ impl Runner {
             "leader" => self.become_leader(&words),
             "restart" => self.restart(),
             "recreate" => self.recreate(),
+            "back-up" => restore::back_up(self),
+            "restore" => restore::restore(self, &words),
+            "gap" => restore::gap(self),
+            "repair" => past_times::repair(self, &words),
             "hold" => self.hold(&words),
             "apply" => self.apply_held(&words),
             "work" => show::work(&self.machine, self.now()),
@@ -239,6 +248,7 @@ impl Runner {
         self.verify();
         let Recreated { machine, rows, refused } =
             recreate(&self.machine, self.machine.applied(), self.clock);
+        self.backup = None;
         self.audit.recreated(&self.machine, &machine, &refused);
         let placed = rows.into_iter().flat_map(|(index, rows)| {
             (0..).zip(rows).map(move |(n, row)| (RowPosition { index, n }, row)).collect::<Vec<_>>()

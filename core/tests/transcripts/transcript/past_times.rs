@@ -12,16 +12,18 @@ use campanile_core::firing::FiringId;
 use campanile_core::format::Since;
 use campanile_core::id::{BackfillId, RerunNumber, ScheduleUid};
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError};
-use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
+use campanile_core::{query, repair};
 
-use super::{Runner, Words, instant, shown, verbs};
+use super::{Runner, Words, instant, show, shown, verbs};
 
 /// The firing history, collected from the ledger rows of the script.
+#[derive(Clone)]
 pub struct Ledger {
     runs: BTreeMap<(ScheduleUid, Timestamp), RerunNumber>,
     workers: BTreeMap<FiringId, Arc<str>>,
     timers: BTreeMap<FiringId, Box<str>>,
+    causes: BTreeMap<(ScheduleUid, Timestamp), FiringId>,
     /// Rows before this time are no longer known.
     since: Timestamp,
 }
@@ -32,6 +34,7 @@ impl Default for Ledger {
             runs: BTreeMap::new(),
             workers: BTreeMap::new(),
             timers: BTreeMap::new(),
+            causes: BTreeMap::new(),
             since: Timestamp::from_millis(i64::MIN),
         }
     }
@@ -44,7 +47,8 @@ impl Ledger {
                 Event::Fired { firing, timer: Since(Some(key)), .. } => {
                     self.timers.insert(*firing, key.clone());
                 }
-                Event::Fired { firing, .. } => {
+                Event::Fired { firing, kind, .. } => {
+                    self.causes.extend(kind.cause().map(|cause| ((firing.uid, firing.scheduled_at), cause)));
                     let highest = self.runs.entry((firing.uid, firing.scheduled_at)).or_insert(firing.run);
                     *highest = firing.run.max(*highest);
                 }
@@ -71,6 +75,10 @@ impl FiringHistory for Ledger {
         let last = FiringId { run: RerunNumber(*firing.run.all_runs().end()), ..firing };
         let (highest, _) = self.timers.range(firing..=last).next_back()?;
         Some((self.timers.get(&firing)?.clone(), highest.run))
+    }
+
+    fn cause(&self, firing: FiringId) -> Option<FiringId> {
+        self.causes.get(&(firing.uid, firing.scheduled_at)).copied().filter(|_| !firing.run.is_of_timer())
     }
 
     fn known_since(&self) -> Timestamp {
@@ -203,4 +211,16 @@ fn backfill(backfill: &Backfill) -> String {
         backfill.succeeded,
         backfill.failed
     )
+}
+
+/// `repair FIRING`: does what "run again" does.
+pub fn repair(runner: &mut Runner, words: &Words) -> Vec<String> {
+    let firing = verbs::firing(runner, words);
+    let chain_at = runner.past.causes(firing).last().map(|first| first.scheduled_at);
+    let repair = repair::of(&runner.machine, firing, chain_at);
+    if let Some(running) = repair.running {
+        return vec![format!("{} runs already", show::id(running))];
+    }
+    let lines = repair.runs.iter().map(|id| format!("rerun {}", verbs::firing_words(&runner.machine, *id)));
+    lines.collect::<Vec<_>>().iter().flat_map(|line| runner.execute(line)).collect()
 }

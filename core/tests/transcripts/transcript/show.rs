@@ -5,7 +5,7 @@ use campanile_core::cron::tzdb_version;
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::{FiringId, FiringKind, Phase};
-use campanile_core::id::{LogIndex, RerunNumber};
+use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::reply::{
@@ -158,6 +158,12 @@ fn event_text(event: &Event) -> String {
         Event::RecipientsSet { namespace, is_removed, by, .. } => {
             format!("recipients of {namespace:?} removed={is_removed} by={by}")
         }
+        Event::Held { uid, until, .. } => format!("held {uid} until {}", shown(*until)),
+        Event::PeriodAssigned { firing, period, .. } => {
+            format!("period of {} {}..{}", id(*firing), shown(period.from), shown(period.until))
+        }
+        Event::Restored { from, is_held, .. } => format!("restored from {} held={is_held}", shown(*from)),
+        Event::RestoreReleased { is_skipped, by, .. } => format!("released skip={is_skipped} by={by}"),
         Event::UserRequest { by, origin, operation } => {
             format!("request {operation} by={by} from {} through node {}", origin.address, origin.node)
         }
@@ -274,8 +280,7 @@ fn lease_text(lease: &Lease) -> String {
 
 pub fn id(firing: FiringId) -> String {
     let run = if firing.run.shown() > 0 { format!("#{}", firing.run.shown()) } else { String::new() };
-    let timer = (0..100).find(|place| RerunNumber::of_timer(*place).all_runs() == firing.run.all_runs());
-    let timer = timer.map(|place| format!("/{place}")).unwrap_or_default();
+    let timer = timers::place(firing).map(|place| format!("/{place}")).unwrap_or_default();
     format!("{}@{}{timer}{run}", firing.uid, shown(firing.scheduled_at))
 }
 

@@ -5,7 +5,7 @@ use campanile_core::command::{
     DeleteMaintenance, Operation, PutMaintenance, RecordPing, SetLimits, SetRecipients,
 };
 use campanile_core::definition::{After, ScheduleName};
-use campanile_core::format::Needs;
+use campanile_core::format::{Needs, Since};
 use campanile_core::join::JoinState;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::{MaintenanceKind, Selector};
@@ -22,7 +22,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
     let kind =
         if words.verb().ends_with("freeze") { MaintenanceKind::Freeze } else { MaintenanceKind::Silence };
     Some(match words.verb() {
-        // `freeze NAME [namespace=N] [label=L] [from=…] until=…`
+        // `freeze NAME [namespace=N] [label=L] [from=…] until=… [catch-up]`
         "freeze" | "silence" => Operation::PutMaintenance(PutMaintenance {
             kind,
             name: words.word(1).into(),
@@ -33,6 +33,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
             note: "".into(),
             from: words.value("from").map(instant),
             until: instant(words.value("until").expect("until=")),
+            catch_up: Since(words.flag("catch-up")),
             condition,
             request,
             needs,
@@ -54,7 +55,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
             let (namespace, settings) = (Some(words.word(1).into()), notices::settings(words));
             Operation::SetRecipients(SetRecipients { namespace, settings, condition, request, needs })
         }
-        // `ping NAME start|ok|fail`
+        // `ping NAME start|ok|fail [rid=N]`
         "ping" => {
             let result = if words.flag("ok") { AttemptResult::Succeeded } else { AttemptResult::Refused };
             let report = AttemptReport {
@@ -68,6 +69,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
             Operation::RecordPing(RecordPing {
                 uid,
                 report: (!words.flag("start")).then_some(report),
+                run: Since(words.number("rid")),
                 request,
                 needs,
             })
@@ -76,13 +78,13 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
     })
 }
 
-/// `after=A,B [period=1h]`.
+/// `after=A,B [period=1h] [wait-for-last]`.
 pub fn after(words: &Words) -> Option<After> {
     let schedules =
         words.value("after")?.split(',').map(|name| ScheduleName::parse(name).expect("a name")).collect();
     let period =
         words.value("period").map(|every| Spec::Every { every: span(every), anchor: Timestamp::EPOCH });
-    Some(After { schedules, period })
+    Some(After { schedules, period, waits_for_last: Since(words.flag("wait-for-last")) })
 }
 
 /// `periods NAME`: how far each period of a schedule is.

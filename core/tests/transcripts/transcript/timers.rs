@@ -6,8 +6,9 @@ use campanile_core::command::{
     ChangeTimers, ClaimDeployment, LeaseOps, Operation, SetTimer, StageSchedules, TimerChange, When,
 };
 use campanile_core::deployment::DeploymentId;
+use campanile_core::firing::FiringId;
 use campanile_core::format::{Needs, Since};
-use campanile_core::id::LogIndex;
+use campanile_core::id::{LogIndex, RerunNumber};
 use campanile_core::machine::Machine;
 use campanile_core::reply::TimersChanged;
 use campanile_core::staged::StagedPart;
@@ -75,4 +76,10 @@ pub fn all(machine: &Machine, words: &Words) -> Vec<String> {
     let usage = machine.timer_usage();
     let lines = timers.map(|timer| format!("{} {} {:?}", timer.key, shown(timer.at), timer.payload));
     lines.chain([format!("{} in all, {} bytes", usage.count, usage.bytes)]).collect()
+}
+
+/// Returns the place of a timer among those of its millisecond, if the firing is of one.
+pub fn place(firing: FiringId) -> Option<u32> {
+    let [first, second] = [0, 1].map(|place| RerunNumber::of_timer(place).0);
+    firing.run.is_of_timer().then(|| (firing.run.0 - first) / (second - first))
 }

@@ -27,7 +27,9 @@ use campanile_core::spec::IfExcluded;
 use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
 
-use super::{Runner, Words, instant, notices, orders, past_times, queues, shown, teams, timers, tokens};
+use super::{
+    Runner, Words, instant, notices, orders, past_times, queues, restore, shown, teams, timers, tokens,
+};
 
 /// Plans the operation of a line, at the current time of the script.
 pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
@@ -110,6 +112,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             .or_else(|| tokens::plan(words))
             .or_else(|| timers::plan(words))
             .or_else(|| teams::plan(runner, words))
+            .or_else(|| restore::plan(words))
             .or_else(|| orders::plan(runner, words)),
     }
 }
@@ -308,9 +311,7 @@ pub fn firing(runner: &Runner, words: &Words) -> FiringId {
 pub fn firing_words(machine: &Machine, id: FiringId) -> String {
     let schedule =
         machine.schedule(id.uid).map_or_else(|| format!("uid={}", id.uid.0), |it| it.name.to_string());
-    let is_place = |place: &u32| RerunNumber::of_timer(*place).all_runs() == id.run.all_runs();
-    let timer = if id.run.is_of_timer() { (0..).find(is_place) } else { None };
-    let timer = timer.map(|place| format!(" timer={place}")).unwrap_or_default();
+    let timer = timers::place(id).map(|place| format!(" timer={place}")).unwrap_or_default();
     let run = if id.run.shown() > 0 { format!(" run={}", id.run.shown()) } else { String::new() };
     format!("{schedule} scheduled_at={}{timer}{run}", shown(id.scheduled_at))
 }

@@ -49,6 +49,9 @@ pub(crate) struct CreateArgs {
     /// Period of --after in place of the day: a duration, or a cron pattern for its start
     #[arg(long, value_name = "DURATION|PATTERN", requires = "after")]
     pub(super) period: Option<String>,
+    /// Wait for the first success of each schedule of --after in the period, or for its last time [default: first]
+    #[arg(long, value_name = "WHICH", value_parser = ["first", "last"], requires = "after")]
+    pub(super) wait_for: Option<String>,
     /// Calendar on whose days the schedule does not run; repeat it for several
     #[arg(long, value_name = "CALENDAR", value_parser = segment)]
     pub(super) exclude_calendar: Vec<String>,

@@ -47,11 +47,15 @@ pub(crate) struct MaintenancePutArgs {
     /// Let an active one stop now, and begin again at its new start
     #[arg(long)]
     postpone: bool,
+    /// What a freeze does with its scheduled times: skip them, or let the catch-up rule of each schedule decide at the end
+    /// [default: skip]
+    #[arg(long, value_name = "CHOICE", value_parser = ["skip", "catch-up"])]
+    times: Option<String>,
     /// The reason
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     /// YAML or JSON file with namespace, labels, from, until and note; `-` reads standard input
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["namespace", "label", "from", "note"])]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["namespace", "label", "from", "note", "times"])]
     file: Option<PathBuf>,
 }
 
@@ -99,6 +103,9 @@ fn of_flags(args: &MaintenancePutArgs, old: Option<&Maintenance>, now: Timestamp
     let planned = old.and_then(|old| old.window.from).map_or(now, |from| from.0.max(now));
     let until = end(from.unwrap_or(planned));
     let mut body = json!({ "note": args.note, "from": from.map(Rfc3339), "until": until.map(Rfc3339) });
+    if let Some(times) = &args.times {
+        body["catch_up"] = (times == "catch-up").into();
+    }
     if args.namespace.is_some() || !args.label.is_empty() {
         (body["namespace"], body["labels"]) = (json!(args.namespace), args.label.iter().cloned().collect());
     }
@@ -128,7 +135,8 @@ fn complete(
     }
     if let Some(old) = old.map(|old| json!(old.window)) {
         let selection = ["namespace", "labels"].into_iter().filter(|_| !names_selection);
-        for field in selection.chain(["note", "from", "until"]) {
+        let rule = old.get("catch_up").map(|_| "catch_up");
+        for field in selection.chain(["note", "from", "until"]).chain(rule) {
             if body[field].is_null() {
                 body[field] = old[field].clone();
             }
@@ -146,7 +154,11 @@ fn is_active(window: Option<&Maintenance>) -> bool {
 
 /// The change is made, so an error is only a warning.
 async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, io: &mut Io<'_>) {
-    let Maintenance { state, window: MaintenanceRequest { namespace, labels, from, until, .. }, .. } = new;
+    let Maintenance {
+        state,
+        window: MaintenanceRequest { namespace, labels, from, until, catch_up, .. },
+        ..
+    } = new;
     let times = from.map_or(io.now, |from| from.0.max(io.now))..until.0;
     let labels: Vec<(String, String)> = labels.into_iter().collect();
     let plural = |count: u64, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
@@ -157,7 +169,12 @@ async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, 
         Ok((schedules, times)) => {
             let (schedules, times) = (plural(schedules, "schedule"), plural(times, "scheduled time"));
             io.message(&match kind {
-                MaintenanceKind::Freeze => format!("it is {state}, and holds {schedules} with {times}"),
+                MaintenanceKind::Freeze if catch_up => {
+                    format!("it is {state}, and holds {schedules} with {times}; at its end, catch_up decides about them")
+                }
+                MaintenanceKind::Freeze => format!(
+                    "it is {state}, and holds {schedules} with {times}, which it skips; --times catch-up would keep them"
+                ),
                 MaintenanceKind::Silence => format!("it is {state}, and mutes {schedules}"),
             });
         }

@@ -48,12 +48,23 @@ pub(super) async fn run(
     }
     check_exist(client, args.names.iter().map(path_of)).await?;
     for name in &args.names {
+        warn_of_dependents(client, name, &args.names, io).await;
         if !args.dry_run {
             client.send(&ApiRequest::delete(path_of(name))).await?;
         }
         print(io, format, name, args.dry_run)?;
     }
     Ok(())
+}
+
+/// Warns of the schedules that run after one, and are not deleted with it.
+async fn warn_of_dependents(client: &Client, name: &ScheduleName, deleted: &[ScheduleName], io: &mut Io<'_>) {
+    let Ok(schedule) = client.send(&ApiRequest::get(path_of(name))).await else { return };
+    let dependents =
+        schedule.body["status"]["dependents"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    for dependent in dependents.filter(|dependent| deleted.iter().all(|name| name.as_str() != *dependent)) {
+        io.warn(&format!("{dependent} runs after {name}, and does not start without it; change its `after`"));
+    }
 }
 
 async fn by_filter(
@@ -71,8 +82,9 @@ async fn by_filter(
             format!("this deletes {} schedule{plural}, and the dead letters of each", listed.len());
         confirm_or_fail(io, question, "check them with --dry-run, then add --yes")?;
     }
-    let mut result = Ok(());
+    let (mut result, names) = (Ok(()), Vec::from_iter(listed.iter().map(|(name, _)| name.clone())));
     for (name, version) in &listed {
+        warn_of_dependents(client, name, &names, io).await;
         if args.dry_run || delete_unchanged(client, name, version).await? {
             print(io, format, name, args.dry_run)?;
         } else {

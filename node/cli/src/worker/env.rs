@@ -42,6 +42,11 @@ pub(super) fn set_variables(command: &mut Command, leased: &LeasedFiring) {
     if let Some(cause) = &leased.cause {
         command.env("CAMPANILE_CAUSE", cause);
     }
+    if let Some(period) = leased.period {
+        command
+            .env("CAMPANILE_PERIOD_FROM", period.from.to_string())
+            .env("CAMPANILE_PERIOD_UNTIL", period.until.to_string());
+    }
     if let Some(key) = &leased.timer {
         // A variable ends at a zero byte.
         command.env("CAMPANILE_TIMER", key.replace('\0', "\u{fffd}"));

@@ -85,6 +85,12 @@ impl Job {
         self.leased.timer.as_deref()
     }
 
+    /// Returns the period that the firing runs for, if its schedule has `after` or follows one that has.
+    #[must_use]
+    pub fn period(&self) -> Option<campanile_api::after::Period> {
+        self.leased.period
+    }
+
     /// Reads the payload. A firing without one has `null`.
     ///
     /// # Errors

@@ -7,8 +7,11 @@ use campanile_core::definition::Target;
 use campanile_core::event::{AfterAttempt, BY_CATCH_UP, Event, EventRow, SkipReason};
 use campanile_core::firing::{Firing as Live, FiringId, FiringKind, FiringResult, Phase};
 use campanile_core::format::Since;
+use campanile_core::gap::MAY_HAVE_RUN;
+use campanile_core::hold::Hold;
 use campanile_core::id::{LogIndex, Revision};
 use campanile_core::machine::Machine;
+use campanile_core::period::Period;
 use campanile_core::reply::DecidedFiring;
 use campanile_core::time::Timestamp;
 use campanile_storage::ledger::Position;
@@ -35,6 +38,9 @@ pub(super) struct FiringBuilder {
     worker: Option<Arc<str>>,
     payload: Option<Box<str>>,
     timer: Option<Box<str>>,
+    period: Option<Period>,
+    /// It ended as `unknown` while no attempt was running.
+    is_doubted: bool,
     cancel_requested_at: Option<Timestamp>,
     cancelled_by: Option<Box<str>>,
     /// It ended at its deadline while no attempt was running.
@@ -75,6 +81,7 @@ impl FiringBuilder {
                 self.skipped = Some((*reason, SkippedRange { from: Rfc3339(*from), count: *count }));
             }
             Event::WorkerAssigned { worker, .. } => self.worker = Some(worker.clone()),
+            Event::PeriodAssigned { period, .. } => self.period = Some(*period),
             Event::AttemptStarted { lease, .. } => self.attempts.push(Attempt::started(lease)),
             Event::CancelRequested { .. } => self.cancel_requested_at = Some(row.at),
             Event::Cancelled { by, .. } => self.cancelled_by = Some(by.clone()),
@@ -90,6 +97,7 @@ impl FiringBuilder {
                 if let AfterAttempt::End { state, .. } = outcome {
                     self.end = Some(end_state_name(*state));
                     self.overdue = !ran && report.is_none() && *state == FiringResult::TimedOut;
+                    self.is_doubted = !ran && *state == FiringResult::Unknown;
                 }
             }
             Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. } => {
@@ -184,6 +192,7 @@ impl FiringBuilder {
                 .or(live.and_then(|live| live.worker.as_deref()))
                 .map(|name| name.to_string()),
             timer: self.timer.or_else(|| live?.timer.0.clone()).map(Into::into),
+            period: self.period.or_else(|| live?.period()).map(Into::into),
             payload: self.payload.or_else(|| live?.payload.clone()).map(Payload),
             state: state.into(),
             reason,
@@ -243,13 +252,12 @@ impl FiringBuilder {
         if let Some((reason, _)) = &self.skipped {
             return Some(reason.as_str().to_owned());
         }
-        if self.end.is_none() && live.is_some_and(|live| live.is_on_hold.0) {
-            return Some(pending::ON_HOLD.to_owned());
-        }
-        if self.end.is_none()
-            && let Some(held) = live.filter(|live| live.phase == Phase::Blocked)
+        if let Some(live) = live.filter(|_| self.end.is_none())
+            && let Some(hold) = pending::lasting_hold(machine, live, now)
         {
-            return Some(pending::held(machine, held));
+            let text = pending::of_hold(machine, &live.definition, hold);
+            // Programs compare these texts. Only that of a freeze has a subject.
+            return Some(if matches!(hold, Hold::Freeze(_)) { text } else { text.replacen("it ", "", 1) });
         }
         if self.overdue {
             return Some(self.deadline_reason(machine));
@@ -266,9 +274,7 @@ impl FiringBuilder {
             ("running", _) if cancel_requested_at.is_some() => {
                 Some("it is being cancelled, so that a newer firing can start".to_owned())
             }
-            ("queued" | "waiting", _) if live.is_some_and(|live| machine.freeze_of(live, now).is_some()) => {
-                live.map(|live| pending::waiting_reason(machine, live, now, &[], false))
-            }
+            ("unknown", _) if self.is_doubted => Some(MAY_HAVE_RUN.to_owned()),
             ("queued", _) => live.map(|live| match &live.definition.target {
                 Target::Webhook(webhook) => format!("waits to be sent to {}", webhook.host()),
                 Target::Queue(_) | Target::Command(_) | Target::Ping(..) | Target::Backup(..) => {

@@ -92,6 +92,13 @@ impl FiringHistory for LedgerPast<'_> {
         })
     }
 
+    fn cause(&self, firing: FiringId) -> Option<FiringId> {
+        self.find_cause(firing).unwrap_or_else(|problem| {
+            self.failed.borrow_mut().get_or_insert(problem);
+            None
+        })
+    }
+
     fn known_since(&self) -> Timestamp {
         self.known_since
     }
@@ -104,6 +111,15 @@ impl LedgerPast<'_> {
                 self.records.row_of(&entry)?.map(|row| row.event)
             {
                 return Ok(Some(worker));
+            }
+        }
+        Ok(None)
+    }
+
+    fn find_cause(&self, firing: FiringId) -> Result<Option<FiringId>, Problem> {
+        for entry in self.records.firing_entries(firing, *firing.run.all_runs().start())? {
+            if let Some(Event::Fired { kind, .. }) = self.records.row_of(&entry)?.map(|row| row.event) {
+                return Ok(kind.cause());
             }
         }
         Ok(None)

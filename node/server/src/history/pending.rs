@@ -7,7 +7,8 @@ use std::sync::Arc;
 use campanile_core::attempt::Holder;
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::{Definition, QueueTarget, Target};
-use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
+use campanile_core::firing::{Firing, Phase};
+use campanile_core::hold::{self, Hold};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::Maintenance;
 use campanile_core::query::{self, QueueLimit};
@@ -16,7 +17,7 @@ use campanile_core::time::{Span, Timestamp};
 
 use campanile_api::webhook_host::WebhookHost;
 
-/// The maximum number of firings that are searched for those that block another.
+/// The maximum number of firings that are searched for those that fill a worker.
 const LOOKED_AT: usize = 1_000;
 /// A shorter wait in a queue is normal.
 const SHOWN_AFTER: Span = Span::from_secs(5);
@@ -24,7 +25,7 @@ const SHOWN_AFTER: Span = Span::from_secs(5);
 const NAMED_JOBS: usize = 3;
 
 /// Describes a firing that a pause holds.
-pub(crate) const ON_HOLD: &str = "is held until its schedule is resumed";
+const ON_HOLD: &str = "is held until its schedule is resumed";
 
 /// Describes what a firing is waiting for at `now`. `hosts` are the webhook hosts as this node sees them.
 /// `lacks_worker` means that no worker that can run it has asked for work.
@@ -36,13 +37,11 @@ pub(crate) fn waiting_reason(
     lacks_worker: bool,
 ) -> String {
     let next = firing.attempt.0 + 1;
+    if let Some(hold) = lasting_hold(machine, firing, now) {
+        return of_hold(machine, &firing.definition, hold);
+    }
     match (&firing.phase, &firing.definition.target) {
-        _ if firing.is_on_hold.0 => format!("it {ON_HOLD}"),
-        (Phase::Blocked, _) => format!("it {}", held(machine, firing)),
         (Phase::Running(_), _) => format!("attempt {} is running", firing.attempt),
-        _ if let Some(freeze) = machine.freeze_of(firing, now) => {
-            format!("it waits for the end of {}", window(freeze))
-        }
         (_, Target::Ping(..)) => format!("it waits for a ping until {}", timestamp_text(firing.begin_by)),
         (Phase::Waiting { until }, _) if *until > now => {
             format!("attempt {next} starts at {}", timestamp_text(*until))
@@ -59,6 +58,30 @@ pub(crate) fn waiting_reason(
                 _ => "no node has sent it yet".to_owned(),
             }
         }
+    }
+}
+
+/// Returns the hold of a firing, unless it is one of its queue. Those count only once the firing is ready.
+pub(crate) fn lasting_hold<'a>(machine: &'a Machine, firing: &'a Firing, now: Timestamp) -> Option<Hold<'a>> {
+    hold::of_firing(machine, firing, now)
+        .filter(|hold| !matches!(hold, Hold::QueuePause(..) | Hold::QueueLimit(_)))
+}
+
+/// Describes a hold on the work of a definition.
+pub(crate) fn of_hold(machine: &Machine, definition: &Definition, hold: Hold<'_>) -> String {
+    match hold {
+        Hold::Pause(_) => format!("it {ON_HOLD}"),
+        Hold::QueuePause(queue, _) => of_limit(machine, definition, queue, QueueLimit::Paused),
+        Hold::Freeze(freeze) => format!("it waits for the end of {}", window(freeze)),
+        Hold::Overlap(Some(other)) | Hold::Key(other) => format!("it waits for {other} to settle"),
+        Hold::Overlap(None) => "it waits for the firings before it to settle".to_owned(),
+        Hold::QueueLimit(limit) => definition
+            .target
+            .queue()
+            .map(|queue| of_limit(machine, definition, queue, limit))
+            .unwrap_or_default(),
+        Hold::NamespaceLimit => "its namespace has reached its limit of firings".to_owned(),
+        Hold::Upstream(name) => format!("it waits for {name}"),
     }
 }
 
@@ -107,8 +130,16 @@ pub(crate) fn schedule_reason(machine: &Machine, schedule: &Schedule, now: Times
 
 /// Describes a pause or a limit that keeps workers from leasing the firings of a definition.
 pub(crate) fn limit_reached(machine: &Machine, definition: &Definition, now: Timestamp) -> Option<String> {
-    let name = definition.target.queue()?;
-    Some(match query::queue_limit(machine, definition, now)? {
+    Some(of_limit(
+        machine,
+        definition,
+        definition.target.queue()?,
+        query::queue_limit(machine, definition, now)?,
+    ))
+}
+
+fn of_limit(machine: &Machine, definition: &Definition, name: &Arc<str>, limit: QueueLimit) -> String {
+    match limit {
         QueueLimit::Paused => format!("queue {name:?} is paused"),
         QueueLimit::InFlight(limit) => {
             let leased = machine.due().queued().counts(name).leased;
@@ -121,7 +152,7 @@ pub(crate) fn limit_reached(machine: &Machine, definition: &Definition, now: Tim
             let key = definition.concurrency_key.as_deref().unwrap_or_default();
             format!("queue {name:?} runs as many firings with the key {key:?} as it allows")
         }
-    })
+    }
 }
 
 /// Describes what the state knows against a lease: a limit, the namespaces of the queue, or workers that are away.
@@ -200,22 +231,4 @@ fn with_labels(target: &QueueTarget) -> String {
     let needs: Vec<String> =
         labels.into_iter().chain(target.handler().map(|name| format!("the handler {name}"))).collect();
     if needs.is_empty() { String::new() } else { format!(" with {}", needs.join(" and ")) }
-}
-
-/// Describes what a blocked firing is waiting for.
-pub(crate) fn held(machine: &Machine, held: &Firing) -> String {
-    match blocked_by(machine, held) {
-        Some(other) => format!("waits for {other} to settle"),
-        None => "waits for the firings before it to settle".to_owned(),
-    }
-}
-
-/// Returns a firing that blocks this one: of its schedule, or with its concurrency key.
-fn blocked_by(machine: &Machine, held: &Firing) -> Option<FiringId> {
-    let of_schedule = machine.live_firings_of(held.id.uid).take(LOOKED_AT);
-    let own = of_schedule.filter(|live| live.phase != Phase::Blocked).map(|live| live.id).next();
-    own.or_else(|| match held.concurrency_group() {
-        ConcurrencyGroup::Own(_) => None,
-        ConcurrencyGroup::Key(key) => machine.due().keyed(&key).next(),
-    })
 }

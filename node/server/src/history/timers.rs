@@ -29,6 +29,15 @@ pub(crate) struct TimerRecord {
 }
 
 impl HistoryStore {
+    /// Returns false if no timer of a schedule with this key has fired or was cancelled. Reads only the index.
+    pub(crate) fn may_know_timer(&self, uid: ScheduleUid, key: &str) -> Result<bool, Problem> {
+        Ok(self
+            .entries(timers_of(uid), None, window_of(key), Order::Descending)
+            .next()
+            .transpose()?
+            .is_some())
+    }
+
     /// Returns the past of a key. `None` if no schedule had the name, as far as the ledger reaches back.
     pub(crate) fn timer_record(
         &self,
@@ -39,8 +48,7 @@ impl HistoryStore {
         let mut reader = HistoryReader::new(self, machine);
         let Some((uid, _)) = reader.incarnation(name, machine.clock())? else { return Ok(None) };
         let mut record = TimerRecord { uid, firings: Vec::new(), cancelled: None };
-        let window = Window { after: Some(timer_hash(key) - 1), before: Some(timer_hash(key) + 1) };
-        for row in self.rows(timers_of(uid), window, Order::Descending).take(MAX_ROWS) {
+        for row in self.rows(timers_of(uid), window_of(key), Order::Descending).take(MAX_ROWS) {
             let row = row?;
             match row.event {
                 _ if record.firings.len() == MAX_FIRINGS => break,
@@ -57,4 +65,8 @@ impl HistoryStore {
         }
         Ok(Some(record))
     }
+}
+
+fn window_of(key: &str) -> Window {
+    Window { after: Some(timer_hash(key) - 1), before: Some(timer_hash(key) + 1) }
 }

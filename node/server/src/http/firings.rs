@@ -1,9 +1,11 @@
 //! `/v1/firings`: lists, shows, reruns and cancels firings.
 
+use crate::service::firing_commands::RerunOrder;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use campanile_api::firing::RerunPlan;
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::FiringId;
 
@@ -103,9 +105,32 @@ pub(crate) async fn get(
     .await
 }
 
+/// Show what it takes to run a firing again.
+#[utoipa::path(
+    get, path = "/v1/firings/{id}/rerun", operation_id = "plan_rerun", tag = "firings",
+    params(
+        ("id" = String, Path, description = "The id of the firing: `frg_` and 32 characters."),
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses((status = 200, description = "What a re-run would do.", body = RerunPlan)),
+)]
+pub(crate) async fn plan_rerun(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    Path(id): Path<String>,
+    consistency: Consistency,
+) -> ApiResult {
+    let (id, namespaces) = (id_of(&id)?, principal.namespaces());
+    principal.check_firing(&app, id).await?;
+    read_state(&app, consistency, move |service, machine| service.rerun_plan(machine, id, &namespaces)).await
+}
+
 /// Run a firing again.
 ///
 /// Creates a new firing for the same scheduled time, with the current definition.
+///
+/// If a schedule in its `after` has not succeeded for the period, the failed firings upstream run instead. The response is
+/// the first of them, and this schedule starts after their success.
 #[utoipa::path(
     post, path = "/v1/firings/{id}/rerun", operation_id = "rerun_firing", tag = "firings",
     params(
@@ -124,8 +149,11 @@ pub(crate) async fn rerun(
 ) -> ApiResult {
     let id = id_of(&id)?;
     principal.check_firing(&app, id).await?;
-    let RerunFiringRequest { payload, overlap } = read_json(&app, body, read).await?;
-    let fired = app.service.rerun(&caller, id, overrides(payload, overlap)).await?;
+    let RerunFiringRequest { payload, overlap, if_idle, ignore_upstream } =
+        read_json(&app, body, read).await?;
+    let (instead, namespaces) = (overrides(payload, overlap), principal.namespaces());
+    let fired =
+        app.service.rerun(&caller, id, RerunOrder { instead, if_idle, ignore_upstream, namespaces }).await?;
     Ok(json(StatusCode::ACCEPTED, &app.service.decided(&fired)))
 }
 

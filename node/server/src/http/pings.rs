@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, RawQuery, Request, State};
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::{Extension, Router};
@@ -40,18 +40,21 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub(super) struct Recorder(pub(super) Router);
 
-/// Receives the request of a job at its secret URL. Ignores parameters such as `rid`.
+/// Receives the request of a job at its secret URL. Ignores all parameters but `rid`.
 pub(super) async fn receive(
     State(app): State<App>,
     Extension(Recorder(recorder)): Extension<Recorder>,
     Path(path): Path<BTreeMap<String, String>>,
+    RawQuery(query): RawQuery,
     body: Body,
 ) -> ApiResult {
     let name = app.service.pinged_schedule(path.get("uuid").map_or("", String::as_str)).await?;
     let signal = path.get("signal").map_or("0", String::as_str);
     Signal::parse(signal)?;
     let access = Access { scopes: vec![Scope::Operate], namespaces: vec![name.namespace().into()] };
-    let request = Request::post(format!("/v1/schedules/{name}/ping?signal={signal}"))
+    let run = query.iter().flat_map(|query| query.split('&')).find(|pair| pair.starts_with("rid="));
+    let run = run.map(|pair| format!("&{pair}")).unwrap_or_default();
+    let request = Request::post(format!("/v1/schedules/{name}/ping?signal={signal}{run}"))
         .header(header::CONTENT_TYPE, "text/plain")
         .extension(Principal::new("campanile (ping)".into(), Arc::new(access)))
         .body(Body::from(read_output(body).await))
@@ -86,6 +89,7 @@ async fn read_output(body: Body) -> Vec<u8> {
         ("namespace" = String, Path),
         ("name" = String, Path),
         ("signal" = Option<String>, Query, description = "`start`, `fail`, `log`, or an exit code. The default is `0`."),
+        ("rid" = Option<String>, Query, description = "The id of the run, the same for its start and its result."),
     ),
     request_body(
         content((Option<Vec<u8>> = "application/octet-stream"), (Option<Vec<u8>> = "text/plain")),
@@ -101,8 +105,9 @@ pub(crate) async fn record(
     body: Bytes,
 ) -> ApiResult {
     let signal = Signal::parse(params.one("signal")?.as_deref().unwrap_or("0"))?;
+    let run = params.one("rid")?;
     params.reject_unknown()?;
-    app.service.record_ping(&caller, &name, signal, &body).await?;
+    app.service.record_ping(&caller, &name, (signal, run.as_deref()), &body).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

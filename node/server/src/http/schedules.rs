@@ -281,7 +281,7 @@ pub(crate) async fn next(
     let next = app.service.run_blocking(move |service| {
         let schedule = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;
         let after = after.unwrap_or_else(|| service.now());
-        service.next(&machine, &schedule.definition, after, count)
+        service.next(&machine, schedule, after, count)
     });
     ok(&next.await?)
 }

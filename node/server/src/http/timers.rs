@@ -8,6 +8,7 @@ use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use campanile_api::timer::FoundTimers;
 use campanile_core::command::{Precondition, TimerChange};
 use campanile_core::definition::ScheduleName;
 use campanile_core::timer::Timer as CoreTimer;
@@ -228,6 +229,28 @@ pub(crate) async fn explain(
 ) -> ApiResult {
     search_ledger(&app, consistency, move |service, machine| {
         service.reports().explain_timer(machine, &name, &key)
+    })
+    .await
+}
+
+/// Find a timer by its key in any schedule, also after it has fired.
+///
+/// It finds each timer that waits. For the others, it searches 5,000 schedules, first those that have had timers lately.
+#[utoipa::path(
+    get, path = "/v1/timers", operation_id = "find_timers", tag = "timers",
+    params(
+        ("key" = String, Query, description = "The whole key."),
+        ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses((status = 200, description = "At most 100 timers.", body = FoundTimers)),
+)]
+pub(crate) async fn find(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+    let key = params.one("key")?.ok_or_else(|| Problem::bad_request("name the timer: add ?key=KEY"))?;
+    let namespaces = params.namespaces()?;
+    let consistency = params.finish_read()?;
+    search_ledger(&app, consistency, move |service, machine| {
+        service.reports().find_timers(machine, &key, &namespaces)
     })
     .await
 }

@@ -16,13 +16,13 @@ mod timer;
 mod verdict;
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::hold::{self, Hold, Times};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::{Maintenance, MaintenanceKind};
 use campanile_core::time::Timestamp;
 
 use super::Reports;
 use crate::history::occurrence::{ActiveDefinition, OccurrenceRecord, SkipRecord};
-use crate::history::pending::waiting_reason;
+use crate::history::pending::{of_hold, waiting_reason};
 use crate::history::schedule_state::ScheduleAt;
 use campanile_api::after::PeriodStatus;
 use campanile_api::explain::{
@@ -47,8 +47,8 @@ struct ExplainContext<'a> {
     watermark_now: Option<Timestamp>,
     /// What the first run waits for, if it has not ended.
     pending: Option<String>,
-    /// The freeze that covers the time, if it still exists.
-    freeze: Option<&'a Maintenance>,
+    /// What holds the time, as far as that is still known, with its effect and its description.
+    hold: Option<(Hold<'a>, Times, String)>,
     /// With `after`: the period that contains the time, if another schedule has ended in it.
     period: Option<PeriodStatus>,
     /// True if there is a leader.
@@ -103,9 +103,11 @@ impl Reports<'_> {
             english: &english,
             watermark_now,
             pending: live.map(|live| waiting_reason(machine, live, now, hosts, lacks_worker)),
-            freeze: schedule
-                .and_then(|live| machine.windows().of(MaintenanceKind::Freeze, live, at))
-                .map(|freeze| &**freeze),
+            hold: schedule.and_then(|live| {
+                let hold = hold::of_schedule(machine, live, at)
+                    .or_else(|| hold::of_next(machine, live, now).filter(|_| at <= now))?;
+                Some((hold, hold.kind().times_of(&live.definition), of_hold(machine, &live.definition, hold)))
+            }),
             period: schedule
                 .and_then(|live| Some(PeriodStatus::of(machine.joins().at(live.uid, at)?, &live.definition))),
             is_led,

@@ -132,6 +132,7 @@ impl Service {
         let of_user = NamespaceCheck::new(machine, namespaces);
         let now = self.now().max(machine.clock());
         check_deployment(machine, order, now)?;
+        let set = order.schedules.iter().map(|(name, definition)| (name, &**definition)).collect();
         for (place, (name, definition)) in order.schedules.iter().enumerate() {
             let pointer = format!("/schedules/{place}");
             let current = machine.named(name).map(|schedule| &**schedule);
@@ -151,7 +152,7 @@ impl Service {
                 continue;
             }
             let series = self.series(machine, definition)?;
-            let found_warnings = self.warnings(machine, current, definition, &series);
+            let found_warnings = self.warnings(machine, current, definition, &series, &set);
             warnings.extend(
                 found_warnings
                     .into_iter()

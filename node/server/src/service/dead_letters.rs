@@ -12,12 +12,14 @@ use campanile_core::dead_letter::DeadLetterRecord;
 use campanile_core::firing::{FiringId, FiringKind};
 use campanile_core::machine::Machine;
 use campanile_core::plan::FiringOverrides;
+use campanile_core::repair;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::Service;
+use super::firing_commands::{RerunOrder, is_firing_specific};
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError};
 use crate::history::NamespaceFilter;
@@ -26,7 +28,7 @@ use campanile_api::dead_letter::{
     RerunDeadLettersResponse, RerunFailure, RerunFiring,
 };
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
-use campanile_api::problem::{Code, Problem};
+use campanile_api::problem::Problem;
 
 /// Maximum number of runs in one discard command. Each takes 20 bytes of the 100 KiB that an entry may have.
 const DISCARD_BATCH: usize = 2_000;
@@ -160,7 +162,7 @@ impl Service {
             if some.is_empty() {
                 break;
             }
-            let each = some.iter().map(|id| self.rerun_dead_letter(caller, *id, order));
+            let each = some.iter().map(|id| self.rerun_dead_letter(caller, *id, order, &which.namespaces));
             let mut failed = None;
             for outcome in join_all(each).await {
                 match outcome {
@@ -182,8 +184,13 @@ impl Service {
         let notices = which.newest(&view, None).filter(is_notice).count();
         done.notifications = u32::try_from(notices).unwrap_or(u32::MAX);
         let refused = u32::try_from(done.refused.len()).unwrap_or(u32::MAX);
+        let waits = |letter: &&Arc<DeadLetterRecord>| {
+            let repair = repair::of(&view, letter.firing, letter.chain_time());
+            !is_notice(letter) && !repair.missing.is_empty() && repair.running.is_some()
+        };
+        done.waiting = u32::try_from(which.newest(&view, None).filter(waits).count()).unwrap_or(u32::MAX);
         done.remaining =
-            self.count_matching(&which).saturating_sub(refused).saturating_sub(done.notifications);
+            self.count_matching(&which).saturating_sub(refused + done.notifications + done.waiting);
         Ok(done)
     }
 
@@ -210,10 +217,12 @@ impl Service {
         caller: &Caller,
         id: FiringId,
         order: &RerunDeadLettersRequest,
+        namespaces: &NamespaceFilter,
     ) -> Result<Result<RerunFiring, RerunFailure>, WriteError> {
         let firing = id.to_string();
         let instead = FiringOverrides { overlap: order.overlap, ..FiringOverrides::default() };
-        match self.rerun(&caller.for_step(&firing), id, instead).await {
+        let order = RerunOrder { instead, namespaces: namespaces.clone(), ..RerunOrder::default() };
+        match self.rerun(&caller.for_step(&firing), id, order).await {
             Ok(fired) => Ok(Ok(RerunFiring { firing, as_firing: fired.id.to_string() })),
             Err(WriteError::Problem(problem)) if is_firing_specific(problem.code) => {
                 Ok(Err(RerunFailure { firing, why: problem.detail }))
@@ -224,7 +233,7 @@ impl Service {
 }
 
 /// Returns the dead letters that can be re-run, oldest first. Returns one per timer, or scheduled time and worker, because a re-run
-/// repeats the scheduled time and not a single run.
+/// repeats the scheduled time and not a single run. One that has only reported a failure upstream gives way to that.
 fn oldest(machine: &Machine, which: &DeadLetterSelection) -> Vec<FiringId> {
     let mut seen = BTreeSet::new();
     let letters = which.newest(machine, None);
@@ -233,14 +242,16 @@ fn oldest(machine: &Machine, which: &DeadLetterSelection) -> Vec<FiringId> {
         let FiringId { uid, scheduled_at, run } = letter.firing;
         seen.insert((uid, scheduled_at, *run.all_runs().start(), letter.worker.clone()))
     });
-    let mut all: Vec<FiringId> = newest_runs.map(|letter| letter.firing).collect();
-    all.reverse();
-    all
-}
-
-/// Returns true if a problem concerns only this run, and not the cluster.
-const fn is_firing_specific(code: Code) -> bool {
-    matches!(code, Code::Conflict | Code::Overlap | Code::NotFound | Code::InvalidSchedule)
+    let is_own =
+        |id: &FiringId| machine.schedule(id.uid).is_some_and(|it| which.namespaces.includes(&it.name));
+    let repaired = |letter: &Arc<DeadLetterRecord>| {
+        let mut repair = repair::of(machine, letter.firing, letter.chain_time());
+        repair.runs.retain(is_own);
+        // Nothing can be done upstream. Its re-run is refused, and says why.
+        if repair.runs.is_empty() && repair.running.is_none() { vec![letter.firing] } else { repair.runs }
+    };
+    let (all, mut chosen): (Vec<FiringId>, _) = (newest_runs.flat_map(repaired).collect(), BTreeSet::new());
+    all.into_iter().rev().filter(|id| chosen.insert(*id)).collect()
 }
 
 fn discarded(reply: &Reply) -> Result<u32, WriteError> {

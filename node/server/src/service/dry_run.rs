@@ -100,7 +100,7 @@ impl Service {
         });
         let [old, new] = diff::without_paused(current, Some(definition), [old, Some(new)]);
         let (next, cut) = upcoming(&series, &definition.specs, now, DEFAULT_COUNT, &work);
-        let mut warnings = self.warnings(machine, current, definition, &series);
+        let mut warnings = self.warnings(machine, current, definition, &series, &lint::after::Set::new());
         warnings.extend(lint::of_change(current, definition));
         warnings.extend(lint::of_actions(machine, definition));
         warnings.extend(lint::of_calendars(machine, definition, now));
@@ -122,6 +122,7 @@ impl Service {
         current: Option<&Schedule>,
         definition: &Definition,
         series: &Occurrences,
+        set: &lint::after::Set<'_>,
     ) -> Vec<Warning> {
         let now = self.now().max(machine.clock());
         let bare =
@@ -129,11 +130,12 @@ impl Service {
         let mut found = self.planners.with(|planner| {
             let texts = planner.parse_cache();
             let mut found = lint::of_specs(&definition.specs, texts, now);
-            found.extend(lint::after::of(machine, definition, texts, now));
+            found.extend(lint::after::of(machine, set, definition, texts, now));
             found.extend(bare.iter().flat_map(|bare| lint::exclusions::of(definition, bare, texts, now)));
             found
         });
         found.extend(lint::of_parts(definition, current, series, bare.as_ref(), now));
+        found.extend(lint::of_ping(definition));
         found.extend(self.notify_warning(current, definition));
         found
     }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use campanile_core::command::{CancelFiring, Operation, Precondition};
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::FiringId;
-use campanile_core::plan::{FiringOverrides, PlanError, WriteTarget};
+use campanile_core::machine::Machine;
+use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
+use campanile_core::repair::{self, Repair};
 use campanile_core::reply::{DecidedFiring, Reply};
 use campanile_core::time::Timestamp;
 
@@ -13,16 +15,56 @@ use super::Service;
 use super::schedules::{expect_fired, unexpected};
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError};
 use super::write_with_history::{FieldPointers, PlanWithHistory, plan_problem};
-use crate::history;
-use campanile_api::firing::Firing;
+use crate::history::{self, NamespaceFilter};
+use campanile_api::firing::{Firing, RerunPlan, RerunTarget};
 use campanile_api::problem::{Code, Problem};
 
 /// Both pointers name `/scheduled_at`, the only time in the body.
 const PLACES: FieldPointers = FieldPointers { from: "/scheduled_at", to: "/scheduled_at" };
 
+/// How a firing runs again.
+#[derive(Debug, Clone, Default)]
+pub struct RerunOrder {
+    /// Replaces values of the definition.
+    pub instead: FiringOverrides,
+    /// Whether an unfinished re-run of the same time refuses it.
+    pub if_idle: bool,
+    /// Whether it runs although its upstream schedules have not succeeded.
+    pub ignore_upstream: bool,
+    /// The namespaces whose failed firings can run in its place.
+    pub namespaces: NamespaceFilter,
+}
+
 impl Service {
-    /// Runs the scheduled time of a firing again, with the current definition. A payload that the firing got from its
-    /// trigger is kept, unless `instead` has another.
+    /// Returns what [`Service::rerun`] would do, without the schedules of other namespaces. Slow.
+    ///
+    /// # Errors
+    /// `not_found`; `internal` if the ledger cannot be read.
+    pub fn rerun_plan(
+        &self,
+        machine: &Machine,
+        id: FiringId,
+        namespaces: &NamespaceFilter,
+    ) -> Result<RerunPlan, Problem> {
+        self.history_store().firing(machine, id)?.ok_or_else(|| no_such_firing(id))?;
+        let repair = self
+            .history_store()
+            .with_past_firings(machine, |past| repair::of(machine, id, chain_at(id, past)))?;
+        let name_of =
+            |id: &FiringId| Some(&machine.schedule(id.uid)?.name).filter(|name| namespaces.includes(name));
+        let target =
+            |id: &FiringId| Some(RerunTarget { schedule: name_of(id)?.to_string(), firing: id.to_string() });
+        let then = name_of(&id).map(|name| repair::downstream(machine, name)).unwrap_or_default();
+        Ok(RerunPlan {
+            runs: repair.runs.iter().filter_map(target).collect(),
+            missing: repair.missing.iter().map(ToString::to_string).collect(),
+            then: then.iter().filter(|name| namespaces.includes(name)).map(ToString::to_string).collect(),
+            running: repair.running.filter(|id| name_of(id).is_some()).map(|id| id.to_string()),
+        })
+    }
+
+    /// Runs the scheduled time of a firing again, with the current definition. If it has only reported a failure upstream,
+    /// the failed firings run in its place, and the first of them is returned.
     ///
     /// # Errors
     /// As [`Service::write`]; `not_found`; `conflict` if the run cannot be repeated; `overlap` if another run is
@@ -31,16 +73,46 @@ impl Service {
         self: &Arc<Self>,
         caller: &Caller,
         id: FiringId,
-        instead: FiringOverrides,
+        order: RerunOrder,
+    ) -> Result<DecidedFiring, WriteError> {
+        let first = self.rerun_one(caller, id, order.clone()).await?;
+        if first.id.uid != id.uid {
+            let (machine, namespaces) = (self.cluster_handle().state(), order.namespaces.clone());
+            let plan = self
+                .run_blocking_for_write(move |service| service.rerun_plan(&machine, id, &namespaces))
+                .await?;
+            for RerunTarget { firing, .. } in plan.runs {
+                let Ok(other) = firing.parse() else { continue };
+                match self.rerun_one(&caller.for_step(&firing), other, order.clone()).await {
+                    // It stays a dead letter, and the firing that has started is the answer.
+                    Err(WriteError::Problem(problem)) if is_firing_specific(problem.code) => {}
+                    written => drop(written?),
+                }
+            }
+        }
+        Ok(first)
+    }
+
+    /// Creates one firing. It keeps a payload that the earlier one got from its trigger, unless the order has another.
+    async fn rerun_one(
+        self: &Arc<Self>,
+        caller: &Caller,
+        id: FiringId,
+        order: RerunOrder,
     ) -> Result<DecidedFiring, WriteError> {
         let request = caller.request();
         let history = self.history_store().clone();
         let plan: PlanWithHistory = Arc::new(move |planner, _, machine, past| {
+            let id = match first_to_run(machine, id, &order, past) {
+                Ok(id) => id,
+                Err(problem) => return PlanOutcome::Refuse(problem),
+            };
             let kept = match history.firing(machine, id) {
                 Ok(firing) => firing.and_then(|firing| firing.payload).map(|payload| payload.0),
                 Err(problem) => return PlanOutcome::Refuse(problem),
             };
-            let instead = FiringOverrides { payload: instead.payload.clone().or(kept), ..instead };
+            let instead =
+                FiringOverrides { payload: order.instead.payload.clone().or(kept), ..order.instead };
             match planner.rerun(machine, id, instead, request.clone(), past) {
                 Ok(body) => PlanOutcome::Propose(Box::new(body)),
                 Err(PlanError::NotFired) => PlanOutcome::Refuse(no_such_firing(id)),
@@ -140,6 +212,49 @@ impl Service {
 #[must_use]
 pub(crate) fn no_such_firing(id: FiringId) -> Problem {
     Problem::not_found(format!("there is no firing {id}, or it is older than the ledger's retention"))
+}
+
+/// Returns true if a problem concerns only this run, and not the cluster.
+pub(super) const fn is_firing_specific(code: Code) -> bool {
+    matches!(code, Code::Conflict | Code::Overlap | Code::NotFound | Code::InvalidSchedule)
+}
+
+fn chain_at(id: FiringId, past: &dyn FiringHistory) -> Option<Timestamp> {
+    past.causes(id).last().map(|first| first.scheduled_at)
+}
+
+/// Returns the firing that must run again first, so that this one can.
+fn first_to_run(
+    machine: &Machine,
+    id: FiringId,
+    order: &RerunOrder,
+    past: &dyn FiringHistory,
+) -> Result<FiringId, Problem> {
+    let Repair { runs, missing, running } = repair::of(machine, id, chain_at(id, past));
+    if missing.is_empty() || order.ignore_upstream {
+        let other = order
+            .if_idle
+            .then(|| repair::unfinished_rerun(machine, id, chain_at(id, past), past.worker(id).as_deref()))
+            .flatten();
+        return other.map_or(Ok(id), |other| {
+            Err(Problem::new(
+                Code::Overlap,
+                format!("firing {id} already runs again as {other}; wait for its result"),
+            ))
+        });
+    }
+    let is_own =
+        |run: &FiringId| machine.schedule(run.uid).is_some_and(|it| order.namespaces.includes(&it.name));
+    if let Some(first) = runs.into_iter().find(is_own).filter(|_| order.instead.payload.is_none()) {
+        return Ok(first);
+    }
+    let missing = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
+    let (code, remedy) = match running {
+        Some(_) => (Code::Overlap, "it starts by itself after the run that is under way"),
+        None => (Code::Conflict, "run that for a time in the period, and this starts by itself"),
+    };
+    let force = "to run it anyway, use ignore_upstream (--ignore-upstream)";
+    Err(Problem::new(code, format!("{missing} has not succeeded for the period of {id}: {remedy}; {force}")))
 }
 
 fn cannot_rerun(refusal: &PlanError, id: FiringId) -> Problem {

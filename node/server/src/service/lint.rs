@@ -58,6 +58,19 @@ pub(super) fn of_parts(
     .collect()
 }
 
+/// Warns of an interval whose job runs elsewhere. That job has its own phase, which the times of the interval do not follow.
+pub(super) fn of_ping(definition: &Definition) -> Option<Warning> {
+    let grace = definition.target.ping()?.grace;
+    let place = definition.specs.iter().position(
+        |spec| matches!(spec, Spec::Every { every, anchor } if *every > grace && *anchor == Timestamp::EPOCH),
+    )?;
+    let message = format!(
+        "a ping must come within {grace} after each of these times; for a job at any phase, leave out specs and set \
+         expect_success_within"
+    );
+    Some(warning("ping_phase", &format!("/specs/{place}/every"), message))
+}
+
 /// Warns if the schedule stays paused after the change.
 pub(super) fn of_change(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
     let current = current.filter(|current| !definition.paused && current.is_paused_after(definition))?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use campanile_core::command::{DeleteMaintenance, Operation, Precondition, PutMaintenance};
-use campanile_core::format::Needs;
+use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
 
@@ -43,6 +43,12 @@ impl Service {
         condition: Precondition,
         request: &MaintenanceRequest,
     ) -> Result<WrittenResource<Maintenance>, WriteError> {
+        if request.catch_up && kind == MaintenanceKind::Silence {
+            let (pointer, detail) = ("/catch_up".into(), "a silence holds no job".into());
+            let error =
+                FieldError { pointer, detail, hint: "leave it out, or use a freeze".into(), column: None };
+            return Err(Problem::validation(Code::InvalidSchedule, vec![error]).into());
+        }
         let command = PutMaintenance {
             kind,
             name: name.into(),
@@ -50,6 +56,7 @@ impl Service {
             note: request.note.as_str().into(),
             from: request.from.map(|from| from.0),
             until: request.until.0,
+            catch_up: Since(request.catch_up),
             condition,
             request: caller.request(),
             needs: Needs,

@@ -9,14 +9,16 @@ use std::time::Duration;
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{Operation, Precondition, RecordPing};
 use campanile_core::definition::ScheduleName;
-use campanile_core::format::Needs;
+use campanile_core::format::{Needs, Since};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
+use campanile_core::ping::{self, Owner, Request};
 use campanile_core::reply::Reply;
 use campanile_core::schedule::Schedule;
 use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 use campanile_raft::runtime;
+use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
@@ -133,12 +135,12 @@ impl Service {
             .then(|| name.clone())
     }
 
-    /// Records a ping with the output of its job.
+    /// Records a ping with the id and the output of its run.
     pub(crate) async fn record_ping(
         self: &Arc<Self>,
         caller: &Caller,
         name: &ScheduleName,
-        signal: Signal,
+        (signal, run): (Signal, Option<&str>),
         output: &[u8],
     ) -> Result<(), WriteError> {
         let uid = with_ping(&self.cluster.state(), name)?.uid;
@@ -158,8 +160,10 @@ impl Service {
             }),
         };
         let has_output = report.is_some();
-        self.wait_for_next_firing(uid, has_output).await;
-        let command = RecordPing { uid, report, request: caller.request(), needs: Needs };
+        // Until all nodes are upgraded, a ping counts without its id.
+        let run = run.filter(|id| !id.is_empty() && self.cluster.state().format_level().0 >= 6).map(run_hash);
+        self.wait_for_next_firing(uid, Request { is_result: has_output, run, at: self.now() }).await;
+        let command = RecordPing { uid, report, run: Since(run), request: caller.request(), needs: Needs };
         let reply =
             self.propose_named(caller, ("schedule", name.as_str()), Operation::RecordPing(command)).await?;
         if let Reply::Leased(attempts) = reply
@@ -172,14 +176,17 @@ impl Service {
     }
 
     /// Waits for a scheduled time that is about to be decided, unless the ping belongs to an earlier one.
-    async fn wait_for_next_firing(&self, uid: ScheduleUid, is_end: bool) {
+    async fn wait_for_next_firing(&self, uid: ScheduleUid, request: Request) {
         let machine = self.cluster.state();
         let next_at = |machine: &Machine| machine.schedule(uid).and_then(|schedule| schedule.next_at);
         let Some(at) = next_at(&machine).filter(|at| *at <= self.now() + EARLY) else { return };
         // A firing that has waited for longer was missed. The ping is nearer to the next one.
-        let is_current = machine.firing_for_ping(uid, is_end).is_some_and(|open| {
-            open.lease().is_some() || self.now().since(open.id.scheduled_at) < at.since(self.now())
-        });
+        let is_current = match ping::owner(&machine, uid, request) {
+            Owner::Firing(open) if request.is_result && open.lease().is_some() => true,
+            Owner::Firing(open) => request.at.since(open.id.scheduled_at) < at.since(request.at),
+            Owner::Ended => true,
+            Owner::Unexpected => false,
+        };
         if !is_current {
             self.wait_for_state(Instant::now() + LONGEST_WAIT, |machine| next_at(machine) != Some(at)).await;
         }
@@ -191,6 +198,11 @@ fn with_ping<'a>(machine: &'a Machine, name: &ScheduleName) -> Result<&'a Arc<Sc
     let conflict =
         || Problem::new(Code::Conflict, format!("{name} expects no pings: give it the target `ping`"));
     schedule.definition.target.ping().map(|_| schedule).ok_or_else(conflict)
+}
+
+/// The letters of a UUID can have either case.
+fn run_hash(id: &str) -> u64 {
+    u64::from_be_bytes(*Sha256::digest(id.to_ascii_lowercase()).first_chunk().expect("32 bytes"))
 }
 
 fn key_name(schedule: &ScheduleName) -> String {

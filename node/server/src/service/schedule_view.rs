@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use campanile_api::after::PeriodStatus;
 use campanile_api::health::Health;
+use campanile_api::hold::Hold;
 use campanile_api::maintenance::Maintenance;
 use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
 use campanile_core::health::{self, Judge};
+use campanile_core::hold;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
@@ -63,7 +65,9 @@ impl Service {
             Detail::Summary => None,
         };
         let warnings = (depth == Detail::Full).then(|| {
-            let of_series = |series| self.warnings(machine, Some(schedule), &schedule.definition, series);
+            let of_series = |series| {
+                self.warnings(machine, Some(schedule), &schedule.definition, series, &lint::after::Set::new())
+            };
             let found = series.as_ref().map(of_series).unwrap_or_default();
             let calendars = lint::of_calendars(machine, &schedule.definition, self.now());
             found
@@ -115,6 +119,11 @@ impl Service {
             waiting_reason: waiting_since.and_then(|_| pending::schedule_reason(machine, schedule, now)),
             freeze: window(MaintenanceKind::Freeze),
             silence: window(MaintenanceKind::Silence),
+            holds: hold::planned(machine, schedule)
+                .filter(|hold| hold.until() > now)
+                .map(|hold| Hold::of(hold, &schedule.definition))
+                .collect(),
+            dependents: if depth == Detail::Full { dependents(machine, schedule) } else { Vec::new() },
             period: machine
                 .joins()
                 .of(schedule.uid)
@@ -162,20 +171,26 @@ impl Service {
         Some(shown)
     }
 
-    /// Returns the next scheduled times after `after`, with their daylight saving shifts. Slow.
+    /// Returns the next scheduled times after `after`, with their daylight saving shifts and holds. Slow.
     ///
     /// # Errors
     /// `invalid_schedule` if this node's time zone data cannot evaluate it.
     pub fn next(
         &self,
         machine: &Machine,
-        definition: &Definition,
+        schedule: &Schedule,
         after: Timestamp,
         count: usize,
     ) -> Result<UpcomingRuns, Problem> {
+        let definition = &*schedule.definition;
         let specs = &definition.specs;
         let series = self.series(machine, definition)?;
-        let (items, cut) = upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
+        let (mut items, cut) = upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
+        let now = self.now();
+        for run in items.iter_mut().filter(|run| run.scheduled_at.0 >= now) {
+            run.hold = hold::of_schedule(machine, schedule, run.scheduled_at.0)
+                .map(|hold| Hold::of(hold, definition));
+        }
         let warnings = cut.then(|| lint::cut_short(items.len())).into_iter().collect();
         let text = self.planners.english(definition);
         Ok(UpcomingRuns { items, text, warnings })
@@ -211,6 +226,12 @@ impl Service {
             warnings: found,
         })
     }
+}
+
+/// The reader may have no access to other namespaces, so they are left out.
+fn dependents(machine: &Machine, schedule: &Schedule) -> Vec<String> {
+    let all = machine.joins().dependents(&schedule.name).filter_map(|uid| machine.schedule(uid));
+    all.filter(|it| it.name.namespace() == schedule.name.namespace()).map(|it| it.name.to_string()).collect()
 }
 
 /// Adds the last results to the view of a schedule.

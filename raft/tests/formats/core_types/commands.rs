@@ -158,6 +158,7 @@ pub(crate) fn commands() -> Vec<Command> {
             scheduled_at: at(3),
             payload: Some("1".into()),
             overlap: Some(Overlap::Replace),
+            period: Since::default(),
             request: plain(),
         }),
         Operation::AdmitNode(AdmitNode {
@@ -186,6 +187,7 @@ pub(crate) fn commands() -> Vec<Command> {
             payload: None,
             overlap: None,
             worker: Some("host/1".into()),
+            runs_for: Since::default(),
             request: plain(),
             timer: Since::default(),
         }),

@@ -3,7 +3,7 @@
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::*;
 use campanile_core::firing::FiringId;
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::*;
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
@@ -80,6 +80,7 @@ fn trigger(scheduled_at: Timestamp) -> Operation {
         scheduled_at,
         payload: Some("1".into()),
         overlap: None,
+        period: Since::default(),
         request: plain(),
     })
 }

@@ -14,9 +14,9 @@ use campanile_core::event::{DropReason, Event, SkipReason};
 use campanile_core::follow_up::FollowUpId;
 use campanile_core::format::{Needs, Since};
 use campanile_core::id::{LogIndex, Revision, ScheduleUid};
-use campanile_core::join::Period;
 use campanile_core::maintenance::{Maintenance, MaintenanceKind, Selector};
 use campanile_core::namespace::Limits;
+use campanile_core::period::Period;
 use campanile_core::spec::{IfExcluded, Spec, Window};
 use campanile_core::time::Span;
 
@@ -52,6 +52,7 @@ pub(super) fn operations() -> Vec<Operation> {
             note,
             from: Some(from),
             until,
+            catch_up: Since(false),
             condition,
             request: plain(),
             needs,
@@ -67,6 +68,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::RecordPing(RecordPing {
             uid: ScheduleUid(1),
             report: Some(report()),
+            run: Since(None),
             request: plain(),
             needs,
         }),
@@ -94,6 +96,7 @@ fn definition() -> Definition {
     let after = After {
         schedules: [name()].into(),
         period: Some(Spec::Every { every: Span::from_secs(4), anchor: at(1) }),
+        waits_for_last: Since(false),
     };
     Definition {
         policy: Arc::new(Policy {
@@ -124,6 +127,7 @@ fn window(kind: MaintenanceKind) -> Maintenance {
         note: "n".into(),
         from: at(2),
         until: at(3),
+        catch_up: Since(false),
         updated_index: LogIndex(4),
         updated_by: "ann".into(),
     }

@@ -1,12 +1,24 @@
 //! A command or event for everything that format version 6 adds.
 
-use campanile_core::command::{Command, OpenProblem, Operation, UpdateProblems};
-use campanile_core::event::EventRow;
-use campanile_core::format::Needs;
+use std::sync::Arc;
+
+use campanile_core::command::{
+    Command, OpenProblem, Operation, PutMaintenance, PutSchedule, RecordPing, RecordRestore, ReleaseRestore,
+    Rerun, Trigger, UpdateProblems,
+};
+use campanile_core::definition::{Definition, Policy};
+use campanile_core::event::{Event, EventRow};
+use campanile_core::firing::RunsFor;
+use campanile_core::format::{Needs, Since};
 use campanile_core::id::{Epoch, LogIndex, ScheduleUid};
+use campanile_core::period::Period;
 use campanile_core::problem::{ClusterProblem, Reason};
 
-use super::values::at;
+use super::values::{at, firing, plain};
+
+fn period() -> Period {
+    Period { from: at(2), until: at(4) }
+}
 
 pub(super) fn commands() -> Vec<Command> {
     let uid = ScheduleUid(7);
@@ -28,9 +40,46 @@ pub(super) fn commands() -> Vec<Command> {
         outage_from: Some(at(3)),
         needs: Needs,
     };
-    vec![Command { at: at(4), epoch: Epoch(1), body: Operation::UpdateProblems(update) }]
+    let new = [
+        Operation::UpdateProblems(update),
+        Operation::RecordRestore(RecordRestore { from: at(1), hold: true, needs: Needs }),
+        Operation::ReleaseRestore(ReleaseRestore { skip: true, request: plain(), needs: Needs }),
+    ];
+    let older =
+        super::commands::commands().into_iter().map(|command| command.body).chain(super::teams::operations());
+    let all = new.into_iter().chain(older.filter_map(with_new_fields));
+    all.map(|body| Command { at: at(4), epoch: Epoch(1), body }).collect()
+}
+
+fn with_new_fields(older: Operation) -> Option<Operation> {
+    Some(match older {
+        Operation::PutMaintenance(put) => {
+            Operation::PutMaintenance(PutMaintenance { catch_up: Since(true), ..put })
+        }
+        Operation::RecordPing(ping) => Operation::RecordPing(RecordPing { run: Since(Some(5)), ..ping }),
+        Operation::Trigger(trigger) => {
+            Operation::Trigger(Trigger { period: Since(Some(period())), ..trigger })
+        }
+        Operation::Rerun(rerun) => {
+            let runs_for = Since(RunsFor { chain_at: Some(at(3)), period: Some(period()) });
+            Operation::Rerun(Rerun { runs_for, ..rerun })
+        }
+        Operation::PutSchedule(put) => {
+            let mut policy = Policy::clone(&put.definition.policy);
+            policy.after.0.as_mut()?.waits_for_last = Since(true);
+            let definition = Definition { policy: Arc::new(policy), ..Definition::clone(&put.definition) };
+            Operation::PutSchedule(PutSchedule { definition: Arc::new(definition), ..put })
+        }
+        _ => return None,
+    })
 }
 
 pub(super) fn rows() -> Vec<EventRow> {
-    Vec::new()
+    let events = [
+        Event::Held { uid: ScheduleUid(7), until: at(5), needs: Needs },
+        Event::PeriodAssigned { firing: firing(), period: period(), needs: Needs },
+        Event::Restored { from: at(1), is_held: true, needs: Needs },
+        Event::RestoreReleased { is_skipped: true, by: "ann".into(), needs: Needs },
+    ];
+    events.map(|event| EventRow { at: at(4), event }).into()
 }

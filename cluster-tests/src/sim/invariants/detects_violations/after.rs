@@ -17,7 +17,14 @@ fn joined() -> HistoryBuilder {
     let period = Some(Spec::Every { every: Span::from_secs(60), anchor: Timestamp::EPOCH });
     let mut next = every(
         60,
-        Policy { after: Since(Some(After { schedules: [name("n/a")].into(), period })), ..Policy::default() },
+        Policy {
+            after: Since(Some(After {
+                schedules: [name("n/a")].into(),
+                period,
+                waits_for_last: Since(false),
+            })),
+            ..Policy::default()
+        },
     );
     next.specs = Default::default();
     builder.put("n/next", next, None);

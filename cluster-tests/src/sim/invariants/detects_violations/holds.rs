@@ -3,7 +3,7 @@
 use campanile_core::command::{Operation, Precondition, PutMaintenance, SetLimits};
 use campanile_core::definition::Policy;
 use campanile_core::event::Event;
-use campanile_core::format::Needs;
+use campanile_core::format::{Needs, Since};
 use campanile_core::maintenance::{MaintenanceKind, Selector};
 use campanile_core::namespace::Limits;
 
@@ -19,6 +19,7 @@ fn frozen() -> HistoryBuilder {
         note: "".into(),
         from: Some(instant(15_000)),
         until: instant(25_000),
+        catch_up: Since(false),
         condition: Precondition::None,
         request: request(None),
         needs: Needs,

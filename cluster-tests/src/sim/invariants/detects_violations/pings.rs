@@ -4,7 +4,7 @@ use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{Operation, RecordPing};
 use campanile_core::definition::{Action, Definition, Ping, Policy, Target};
 use campanile_core::event::Event;
-use campanile_core::format::Needs;
+use campanile_core::format::{Needs, Since};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
@@ -35,6 +35,7 @@ fn watched() -> HistoryBuilder {
     builder.commit(Operation::RecordPing(RecordPing {
         uid,
         report: Some(report),
+        run: Since(None),
         request: request(None),
         needs: Needs,
     }));

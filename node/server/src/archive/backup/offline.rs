@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use campanile_core::machine::Machine;
+use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::time::Timestamp;
 use campanile_raft::restore::{BackupReader, RestoreError, StagedBackup, check_not_future};
 use campanile_storage::ledger::{Head, Position};
@@ -12,6 +13,7 @@ use serde::Serialize;
 
 use super::{BackupHeader, KIND};
 use campanile_api::ledger::hex;
+use campanile_api::restore::RestoreGap;
 use campanile_api::time::Rfc3339;
 
 /// The number of bytes in one read.
@@ -38,13 +40,25 @@ pub struct BackupSummary {
     pub hash: String,
     /// Bytes of the file.
     pub bytes: u64,
+    /// The work that a restore repeats.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<RestoreGap>,
 }
 
 /// Reads a whole backup and returns its content. Calls `report_progress` with the number of bytes that were read.
 ///
 /// # Errors
 /// The first problem in the file.
-pub fn inspect(file: &Path, mut report_progress: impl FnMut(u64)) -> Result<BackupSummary, RestoreError> {
+pub fn inspect(file: &Path, report_progress: impl FnMut(u64)) -> Result<BackupSummary, RestoreError> {
+    inspect_at(file, None, report_progress)
+}
+
+/// Like [`inspect`]. With the time of a restore, it also lists the work up to then.
+fn inspect_at(
+    file: &Path,
+    now: Option<Timestamp>,
+    mut report_progress: impl FnMut(u64),
+) -> Result<BackupSummary, RestoreError> {
     let input = open(file)?;
     let mut seed = BackupReader::open(BufReader::with_capacity(PIECE, input))?;
     let mut bytes = 0;
@@ -53,11 +67,16 @@ pub fn inspect(file: &Path, mut report_progress: impl FnMut(u64)) -> Result<Back
         report_progress(read);
         Ok(())
     })?;
-    Ok(contents(&seed, bytes))
+    let machine = seed.machine();
+    let gap = now.map(|now| now.max(machine.clock())).map(|now| {
+        let work = Planner::new(PlannerOptions::default()).gap_work(machine, now, now);
+        RestoreGap::of(Rfc3339(machine.clock()), Rfc3339(now), &work)
+    });
+    Ok(BackupSummary { gap, ..contents(&seed, bytes) })
 }
 
 /// Copies a backup into an empty data directory and reads the copy to its end. The next start of that node creates a
-/// cluster from it. `now` is the time on this machine's clock.
+/// cluster from it. `now` is the time on this machine's clock. With `hold`, nothing starts until a user releases it.
 ///
 /// # Errors
 /// Like [`inspect`]; also [`RestoreError::NotEmpty`] and [`RestoreError::Future`]. The directory is empty again then.
@@ -65,11 +84,12 @@ pub fn put(
     file: &Path,
     data: &Path,
     now: Timestamp,
+    hold: bool,
     report_progress: impl FnMut(u64),
 ) -> Result<BackupSummary, RestoreError> {
-    let (staging, contents) = copy(file, data, report_progress)?;
+    let (staging, contents) = copy(file, data, Some(now), report_progress)?;
     check_not_future(contents.clock.0, now)?;
-    staging.finish()?;
+    if hold { staging.finish_held() } else { staging.finish() }?;
     Ok(contents)
 }
 
@@ -82,7 +102,7 @@ pub fn stage_definitions(
     data: &Path,
     report_progress: impl FnMut(u64),
 ) -> Result<BackupSummary, RestoreError> {
-    let (staging, contents) = copy(file, data, report_progress)?;
+    let (staging, contents) = copy(file, data, None, report_progress)?;
     staging.finish_definitions()?;
     Ok(contents)
 }
@@ -90,12 +110,13 @@ pub fn stage_definitions(
 fn copy(
     file: &Path,
     data: &Path,
+    now: Option<Timestamp>,
     mut report_progress: impl FnMut(u64),
 ) -> Result<(StagedBackup, BackupSummary), RestoreError> {
     let mut staging = StagedBackup::into_empty(data)?;
     let mut input = BufReader::with_capacity(PIECE, open(file)?);
     io::copy(&mut input, &mut staging).map_err(RestoreError::writing)?;
-    let contents = inspect(&staging.path(), &mut report_progress)?;
+    let contents = inspect_at(&staging.path(), now, &mut report_progress)?;
     Ok((staging, contents))
 }
 
@@ -124,5 +145,6 @@ fn contents<R: Read>(seed: &BackupReader<R>, bytes: u64) -> BackupSummary {
         last_row: head.position.as_ref().map(Position::to_string),
         hash: hex(&head.hash),
         bytes,
+        gap: None,
     }
 }

@@ -46,9 +46,18 @@ pub(super) fn of(
         .0
         .as_deref()
         .map(|key| ("campanile-timer", utf8_percent_encode(key, ESCAPED).to_string()));
+    let period = firing.period().into_iter().flat_map(|period| {
+        [("campanile-period-from", period.from), ("campanile-period-until", period.until)]
+            .map(|(name, at)| (name, timestamp_text(at)))
+    });
     let event = webhook.cloud_events.then(|| cloud_events::headers(&id, order.name.as_str(), &scheduled_at));
-    for (name, value) in
-        ours.into_iter().chain(signature).chain(cause).chain(timer).chain(event.into_iter().flatten())
+    for (name, value) in ours
+        .into_iter()
+        .chain(signature)
+        .chain(cause)
+        .chain(timer)
+        .chain(period)
+        .chain(event.into_iter().flatten())
     {
         headers.insert(HeaderName::from_static(name), value_of(&value)?);
     }

@@ -257,7 +257,10 @@ impl HistoryReader<'_> {
 fn is_under_way(event: &Event) -> bool {
     match event {
         Event::Fired { kind, .. } => !matches!(kind, FiringKind::Notification(_)),
-        Event::WorkerAssigned { .. } | Event::AttemptStarted { .. } | Event::CancelRequested { .. } => true,
+        Event::WorkerAssigned { .. }
+        | Event::PeriodAssigned { .. }
+        | Event::AttemptStarted { .. }
+        | Event::CancelRequested { .. } => true,
         Event::AttemptEnded { outcome, .. } => matches!(outcome, AfterAttempt::Retry { .. }),
         _ => false,
     }

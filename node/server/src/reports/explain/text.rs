@@ -4,7 +4,8 @@ mod fired;
 mod skipped;
 mod specs;
 
-use campanile_core::definition::{CatchUp, Definition};
+use campanile_core::definition::Definition;
+use campanile_core::hold::{Hold, Times};
 
 use super::format::{by_user, format_time, since};
 use super::verdict::Verdict;
@@ -41,6 +42,9 @@ pub(super) fn render(case: &ExplainContext<'_>, hops: &[LatencyStep]) -> String 
     }
     sentences.extend(specs::moves(case));
     sentences.extend(period(case));
+    if let Some((Hold::NamespaceLimit, ..)) = case.hold {
+        sentences.push("Its namespace has reached its limit of firings now.".into());
+    }
     sentences.join(" ")
 }
 
@@ -57,6 +61,10 @@ fn period(case: &ExplainContext<'_>) -> Option<String> {
     Some(match period.state.as_str() {
         "started" => format!(
             "For the period from {from} to {until}, all schedules that it runs after have succeeded, and it was started."
+        ),
+        "skipped" => format!(
+            "For the period from {from} to {until}, it was skipped ({}); a further success upstream tries again.",
+            period.reason.as_deref().unwrap_or_default()
         ),
         "waiting" => format!("For the period from {from} to {until}, it waits for {missing}."),
         _ => format!(
@@ -156,10 +164,12 @@ fn finished(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
 }
 
 fn planned(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    let waits = case.definition().is_some_and(|definition| definition.policy.catch_up == CatchUp::UNLIMITED);
-    sentences.push(match case.freeze.map(pending::window) {
-        Some(freeze) if waits => format!("{}: it waits for the end of {freeze}.", did_not_run(case)),
-        Some(freeze) => format!("{}: it is inside {freeze}.", did_not_run(case)),
+    sentences.push(match &case.hold {
+        Some((Hold::Freeze(freeze), Times::Skipped, _)) => {
+            format!("{}: it is inside {}.", did_not_run(case), pending::window(freeze))
+        }
+        Some((_, Times::CatchUp, why)) => format!("{}: {why}. Then catch_up decides.", did_not_run(case)),
+        Some((.., why)) => format!("{}: {why}.", did_not_run(case)),
         None => format!("{} will run at {}, if nothing changes.", case.name, format_time(case.at)),
     });
     if let Some(until) = case.account.standing.until() {
@@ -175,6 +185,9 @@ fn pending(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
         _ if !case.is_led => {
             "There is no leader now. The next leader will decide it late, with the same scheduled time."
                 .to_owned()
+        }
+        _ if let Some((Hold::Freeze(freeze), Times::CatchUp, _)) = &case.hold => {
+            format!("It waits for the end of {}. Then catch_up decides.", pending::window(freeze))
         }
         Some(mark) => {
             format!(

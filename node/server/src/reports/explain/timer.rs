@@ -1,6 +1,7 @@
 //! Explains what became of a timer.
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::hold::{self, Hold, Timers};
 use campanile_core::machine::Machine;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::{Span, Timestamp};
@@ -8,11 +9,17 @@ use campanile_core::timer::MAX_UNFINISHED;
 
 use super::unknown_schedule;
 use crate::history::timers::TimerRecord;
+use crate::history::{NamespaceFilter, pending};
 use crate::reports::Reports;
 use campanile_api::firing::Firing;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
-use campanile_api::timer::{Timer, TimerExplanation};
+use campanile_api::timer::{FoundTimers, Timer, TimerExplanation};
+
+/// The most schedules whose past is searched for a key.
+const SEARCHED: usize = 5_000;
+/// The most timers that a search returns.
+const FOUND: usize = 100;
 
 impl Reports<'_> {
     /// Explains what happened last to the timer with a key.
@@ -30,7 +37,7 @@ impl Reports<'_> {
         let schedule = machine.schedule(uid);
         let waiting = machine.timers_of(uid).and_then(|set| set.get(key));
         let (verdict, what) = match (waiting.zip(schedule), cancelled, firings.first()) {
-            (Some((timer, schedule)), ..) => ("waiting", waits(timer.at, schedule, self.now())),
+            (Some((timer, schedule)), ..) => ("waiting", waits(machine, timer.at, schedule, self.now())),
             (None, Some((at, by)), _) => ("cancelled", format!("was cancelled by {by} at {}.", Rfc3339(at))),
             (None, None, Some(firing)) => ("fired", fired(firing)),
             (None, None, None) if schedule.is_none() => (
@@ -51,11 +58,51 @@ impl Reports<'_> {
             firings,
         })
     }
+
+    /// Explains the timers with a key, in all schedules of these namespaces.
+    ///
+    /// # Errors
+    /// `internal` if the ledger cannot be read.
+    pub fn find_timers(
+        &self,
+        machine: &Machine,
+        key: &str,
+        namespaces: &NamespaceFilter,
+    ) -> Result<FoundTimers, Problem> {
+        let mut all: Vec<_> =
+            machine.schedules_after(None).filter(|it| namespaces.includes(&it.name)).collect();
+        all.sort_by_cached_key(|schedule| {
+            let timers = machine.timers_of(schedule.uid);
+            let has_had_timers =
+                timers.is_some() || schedule.newest_outcomes().any(|past| past.run.is_of_timer());
+            (
+                timers.and_then(|set| set.get(key)).is_none(),
+                !has_had_timers,
+                !schedule.definition.specs.is_empty(),
+            )
+        });
+        let mut found = FoundTimers { items: Vec::new(), complete: all.len() <= SEARCHED };
+        for schedule in all.into_iter().take(SEARCHED) {
+            let waits = machine.timers_of(schedule.uid).is_some_and(|set| set.get(key).is_some());
+            if waits || self.history.may_know_timer(schedule.uid, key)? {
+                let explanation = self.explain_timer(machine, &schedule.name, key)?;
+                found.items.extend(Some(explanation).filter(|it| it.verdict != "unknown"));
+            }
+            if found.items.len() == FOUND {
+                return Ok(FoundTimers { complete: false, ..found });
+            }
+        }
+        Ok(found)
+    }
 }
 
-fn waits(at: Timestamp, schedule: &Schedule, now: Timestamp) -> String {
+fn waits(machine: &Machine, at: Timestamp, schedule: &Schedule, now: Timestamp) -> String {
+    let keeps = |hold: &Hold<'_>| hold.covers(at.max(now)) && hold.kind().effects().timers == Timers::Stay;
     let why = if schedule.is_paused() {
         " It cannot fire before the schedule is resumed.".to_owned()
+    } else if let Some(hold) = hold::planned(machine, schedule).find(keeps) {
+        let why = pending::of_hold(machine, &schedule.definition, hold);
+        format!(" It cannot fire then, and can still be moved or cancelled: {why}.")
     } else if at <= now && schedule.unfinished >= MAX_UNFINISHED {
         format!(
             " It fires when fewer than {MAX_UNFINISHED} firings of the schedule are unfinished; check its workers."

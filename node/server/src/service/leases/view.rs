@@ -126,5 +126,6 @@ fn show(machine: &Machine, leased: &LeasedFiring, served: &Namespaces) -> Option
         untrusted: firing.definition.has_limited_author.0 && served.is_all(),
         handler: target.queue_target()?.handler().map(str::to_owned),
         timer: firing.timer.0.as_deref().map(str::to_owned),
+        period: firing.period().map(Into::into),
     })
 }

@@ -1,10 +1,13 @@
 //! Warnings for schedules that run after others.
 
+use std::collections::BTreeMap;
+
 use campanile_api::schedule::Warning;
 use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{After, Definition, Jitter};
-use campanile_core::join::Period;
+use campanile_core::definition::{After, Definition, Jitter, ScheduleName};
+use campanile_core::follow_up::MAX_FOLLOW_UP_DEPTH;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
+use campanile_core::period::Period;
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
@@ -14,9 +17,13 @@ use crate::planners::MAX_SEARCH_UNITS;
 /// The number of periods with a scheduled time that are compared. With days, that is more than a month.
 const PERIODS: usize = 40;
 
+/// The definitions that are stored together with one. They count in place of those of the cluster.
+pub(in crate::service) type Set<'a> = BTreeMap<&'a ScheduleName, &'a Definition>;
+
 /// Returns the warnings for a definition with `after`.
 pub(in crate::service) fn of(
     state: &MachineState,
+    set: &Set<'_>,
     definition: &Definition,
     texts: &mut ParseCache,
     now: Timestamp,
@@ -36,26 +43,30 @@ pub(in crate::service) fn of(
             format!("{field} applies to scheduled times, and has no effect with after; set it upstream");
         warning("no_effect", &format!("/{field}"), message)
     });
-    ignored.chain(different_rhythms(state, definition, texts, now)).collect()
+    ignored.chain(different_rhythms(state, set, definition, texts, now)).collect()
 }
 
 /// Warns of the first period in which one upstream schedule has a time, and another has none.
 fn different_rhythms(
     state: &MachineState,
+    set: &Set<'_>,
     definition: &Definition,
     texts: &mut ParseCache,
     now: Timestamp,
 ) -> Option<Warning> {
-    let first_upstream = |own: &&Definition| Some(&*state.named(own.upstream().first()?)?.definition);
-    let spec = After::period_spec(std::iter::successors(Some(definition), first_upstream))?;
+    let named =
+        |name: &ScheduleName| set.get(name).copied().or_else(|| Some(&*state.named(name)?.definition));
+    let first_upstream = |own: &&Definition| named(own.upstream().first()?);
+    // A set can have a circle. It is refused later.
+    let spec = After::period_spec(
+        std::iter::successors(Some(definition), first_upstream).take(MAX_FOLLOW_UP_DEPTH),
+    )?;
     let timed = definition
         .upstream()
         .iter()
-        .filter_map(|name| state.named(name))
-        .filter(|it| !it.definition.specs.is_empty());
-    let all: Vec<_> = timed
-        .filter_map(|it| Some((&it.name, Occurrences::of(&it.definition, state, texts).ok()?)))
-        .collect();
+        .filter_map(|name| Some((name, named(name).filter(|it| !it.specs.is_empty())?)));
+    let all: Vec<_> =
+        timed.filter_map(|(name, it)| Some((name, Occurrences::of(it, state, texts).ok()?))).collect();
     let (work, mut period) = (SearchBudget::up_to(MAX_SEARCH_UNITS / 10), Period::of(&spec, now, texts)?);
     for _ in (0..PERIODS).filter(|_| all.len() > 1) {
         let next = |series: &Occurrences| series.next_of(period.until - Span::from_millis(1), &work);

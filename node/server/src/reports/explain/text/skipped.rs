@@ -2,6 +2,7 @@
 
 use campanile_core::definition::{CatchUpMode, Target};
 use campanile_core::event::SkipReason;
+use campanile_core::hold::Hold;
 use campanile_core::time::Span;
 
 use super::{ExplainContext, did_not_run, note, state_at};
@@ -46,14 +47,13 @@ fn why(case: &ExplainContext<'_>, skip: &SkipRecord) -> String {
         ),
         SkipReason::Backlog => backlog(case, skip),
         SkipReason::NoWorker => no_worker(case),
-        SkipReason::Frozen(_) => {
-            match case.freeze.filter(|freeze| Some(&freeze.name) == skip.freeze.as_ref()) {
-                Some(freeze) => {
-                    format!("It was inside {}, which {} set.", pending::window(freeze), freeze.updated_by)
-                }
-                None => format!("It was inside the freeze {}.", skip.freeze.as_deref().unwrap_or_default()),
+        SkipReason::Frozen(_) => match (&case.hold, skip.freeze.as_deref()) {
+            (Some((Hold::Freeze(freeze), ..)), Some(name)) if *freeze.name == *name => {
+                format!("It was inside {}, which {} set.", pending::window(freeze), freeze.updated_by)
             }
-        }
+            (_, Some(name)) => format!("It was inside the freeze {name}."),
+            (_, None) => "It was in the gap of a restore, which an operator has skipped.".into(),
+        },
         SkipReason::NamespaceLimit(_) => {
             format!(
                 "The namespace {} had as many unfinished firings as its limit allows.",

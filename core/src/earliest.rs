@@ -1,0 +1,92 @@
+//! Estimates when a schedule with `after` starts: when the last of its upstream schedules has had its time in a period.
+
+use std::collections::BTreeMap;
+
+use crate::definition::{After, Definition, ScheduleName};
+use crate::occurrences::{CalendarLookup, Occurrences, ParseCache};
+use crate::period::Period;
+use crate::spec::Spec;
+use crate::time::{Span, Timestamp};
+
+/// The most periods that are visited for one schedule.
+const MAX_PERIODS: usize = 10_000;
+/// The longest chain of schedules that is followed. Files can have a cycle.
+pub const MAX_DEPTH: usize = 16;
+
+/// The schedules with `after`, and those that they follow.
+pub struct Chains<'a, C> {
+    definition_of: &'a dyn Fn(&ScheduleName) -> Option<&'a Definition>,
+    calendars: &'a C,
+    texts: &'a mut ParseCache,
+    /// The times that were computed, by whether they are the last ones.
+    known: BTreeMap<(ScheduleName, Period, bool), Option<Timestamp>>,
+}
+
+impl<'a, C: CalendarLookup> Chains<'a, C> {
+    /// Returns the chains of the schedules that `definition_of` knows.
+    pub fn new(
+        definition_of: &'a dyn Fn(&ScheduleName) -> Option<&'a Definition>,
+        calendars: &'a C,
+        texts: &'a mut ParseCache,
+    ) -> Self {
+        Self { definition_of, calendars, texts, known: BTreeMap::new() }
+    }
+
+    /// Returns the earliest starts of a schedule from `from` to `until`, each with its period.
+    pub fn starts(
+        &mut self,
+        name: &ScheduleName,
+        from: Timestamp,
+        until: Timestamp,
+    ) -> Vec<(Timestamp, Period)> {
+        let (mut starts, mut at) = (Vec::new(), from);
+        let Some(spec) = self.period_spec(name) else { return starts };
+        for _ in 0..MAX_PERIODS {
+            let Some(period) = Period::of(&spec, at, self.texts).filter(|period| period.from <= until) else {
+                break;
+            };
+            let start = self.time_in(name, period, false).filter(|start| (from..=until).contains(start));
+            starts.extend(start.map(|start| (start, period)));
+            at = period.until;
+        }
+        starts
+    }
+
+    /// Returns the first or the last time of a schedule in a period.
+    pub fn time_in(&mut self, name: &ScheduleName, period: Period, is_last: bool) -> Option<Timestamp> {
+        self.search(name, period, is_last, 0)
+    }
+
+    fn search(
+        &mut self,
+        name: &ScheduleName,
+        period: Period,
+        is_last: bool,
+        depth: usize,
+    ) -> Option<Timestamp> {
+        let definition = (self.definition_of)(name).filter(|_| depth < MAX_DEPTH)?;
+        let key = (name.clone(), period, is_last);
+        if let Some(known) = self.known.get(&key) {
+            return *known;
+        }
+        let time = match &definition.policy.after.0 {
+            None => {
+                let series = Occurrences::of(definition, self.calendars, self.texts).ok()?;
+                let millisecond = Span::from_millis(1);
+                let (first, last) =
+                    series.first_and_last_in(period.from - millisecond, period.until - millisecond)?;
+                Some(if is_last { last } else { first })
+            }
+            Some(after) => after.schedules.iter().try_fold(period.from, |latest, name| {
+                Some(latest.max(self.search(name, period, after.waits_for_last.0, depth + 1)?))
+            }),
+        };
+        self.known.insert(key, time);
+        time
+    }
+
+    fn period_spec(&self, name: &ScheduleName) -> Option<Spec> {
+        let first_upstream = |own: &&'a Definition| (self.definition_of)(own.upstream().first()?);
+        After::period_spec(std::iter::successors((self.definition_of)(name), first_upstream).take(MAX_DEPTH))
+    }
+}

@@ -1,0 +1,33 @@
+//! The periods of schedules that run after others (`after`).
+
+use serde::{Deserialize, Serialize};
+
+use crate::occurrences::{NoCalendars, Occurrences, ParseCache};
+use crate::spec::{Spec, Window};
+use crate::time::Timestamp;
+
+/// A day, or another period for which a schedule runs once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Period {
+    /// Its first millisecond.
+    pub from: Timestamp,
+    /// The first millisecond after it.
+    pub until: Timestamp,
+}
+
+impl Period {
+    /// Returns the period that contains `at`, if periods begin at the times of `spec`. `apply` never calls this.
+    #[must_use]
+    pub fn of(spec: &Spec, at: Timestamp, texts: &mut ParseCache) -> Option<Self> {
+        let starts =
+            Occurrences::of_specs(std::slice::from_ref(spec), &[], Window::default(), &NoCalendars, texts)
+                .ok()?;
+        Some(Self { from: starts.prev(at.next_millis())?.at, until: starts.next(at)?.at })
+    }
+
+    /// Returns true if `at` is inside it.
+    #[must_use]
+    pub fn covers(self, at: Timestamp) -> bool {
+        (self.from..self.until).contains(&at)
+    }
+}

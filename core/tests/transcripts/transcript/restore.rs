@@ -1,0 +1,65 @@
+//! Script commands for the loss of a cluster, and its restore from a backup.
+
+use campanile_core::command::{Operation, RecordRestore, ReleaseRestore};
+use campanile_core::format::{FormatVersion, Needs};
+use campanile_core::machine::Machine;
+
+use super::audit::Audit;
+use super::past_times::Ledger;
+use super::rules::Lost;
+use super::verbs::request;
+use super::{Runner, Words};
+
+/// Everything that a restore brings back.
+#[derive(Clone)]
+pub struct Backup {
+    machine: Machine,
+    rows: usize,
+    past: Ledger,
+    audit: Audit,
+}
+
+/// `back-up`.
+pub fn back_up(runner: &mut Runner) -> Vec<String> {
+    let (machine, past, audit) = (runner.machine.clone(), runner.past.clone(), runner.audit.clone());
+    runner.backup = Some(Backup { machine, rows: runner.rows.len(), past, audit });
+    vec![]
+}
+
+/// `restore [hold]`: forgets all that has happened since the backup, and begins as a restored node does.
+pub fn restore(runner: &mut Runner, words: &Words) -> Vec<String> {
+    let Some(Backup { machine, rows, past, mut audit }) = runner.backup.clone() else {
+        return vec!["no backup".into()];
+    };
+    let lost = runner.rows.split_off(rows);
+    audit.rules.lost = Lost::of(&machine, lost.iter().map(|(_, row)| &row.event));
+    audit.cases = std::mem::take(&mut runner.audit.cases);
+    let restore = RecordRestore { from: machine.clock(), hold: words.flag("hold"), needs: Needs };
+    runner.clock = runner.now();
+    (runner.machine, runner.past, runner.audit) = (machine, past, audit);
+    runner.held.clear();
+    runner.execute("leader");
+    runner.execute(&format!("format-level {}", FormatVersion::NEWEST));
+    runner.commit(&runner.command(Operation::RecordRestore(restore)))
+}
+
+/// `release [skip]`.
+pub fn plan(words: &Words) -> Option<Operation> {
+    let release = || ReleaseRestore { skip: words.flag("skip"), request: request(words), needs: Needs };
+    (words.verb() == "release").then(|| Operation::ReleaseRestore(release()))
+}
+
+/// `gap`: the work that the operator decides about.
+pub fn gap(runner: &mut Runner) -> Vec<String> {
+    let Some(until) = runner.machine.held_gap().map(|gap| gap.until) else { return vec!["not held".into()] };
+    let now = runner.now();
+    let all = runner.planner.gap_work(&runner.machine, until, now).into_iter();
+    all.map(|it| {
+        let rule = if it.is_at_most_once { " at-most-once" } else { "" };
+        format!(
+            "{} times={} fires={} timers={:?} unfinished={}{rule}",
+            it.name, it.times, it.fires, it.keys, it.unfinished
+        )
+    })
+    .collect()
+}

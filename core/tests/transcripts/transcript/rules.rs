@@ -1,0 +1,288 @@
+//! The four rules for work that could not run: holds, periods, pings and restores.
+//!
+//! The checks read rows and plain fields of the state. They call none of the code that decides.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use campanile_core::attempt::Holder;
+use campanile_core::command::Operation;
+use campanile_core::definition::{Definition, Delivery, ScheduleName};
+use campanile_core::event::Event;
+use campanile_core::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
+use campanile_core::follow_up::FollowUpAction;
+use campanile_core::id::ScheduleUid;
+use campanile_core::join::JoinState;
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::{Maintenance, MaintenanceKind};
+use campanile_core::period::Period;
+use campanile_core::reply::Reply;
+use campanile_core::schedule::ScheduleState;
+use campanile_core::time::Timestamp;
+
+use super::audit::Entry;
+
+/// A scheduled time or a timer, whatever the id of its firing is.
+type Work = (ScheduleUid, Timestamp, Option<Box<str>>);
+
+/// What the entries so far have shown.
+#[derive(Default, Clone)]
+pub struct Rules {
+    pub lost: Lost,
+    /// The upstream results that were decided for each schedule since its definition, in order.
+    results: BTreeMap<ScheduleUid, Vec<Arc<UpstreamResult>>>,
+    /// The firing of each run with an id.
+    runs: BTreeMap<(ScheduleUid, u64), FiringId>,
+    /// The firing of the run that has begun last.
+    last_begun: BTreeMap<ScheduleUid, FiringId>,
+}
+
+/// What a lost cluster has done after its backup.
+#[derive(Default, Clone)]
+pub struct Lost {
+    /// Its attempts. Their workers can call the restored cluster.
+    pub attempts: Vec<(FiringId, u32)>,
+    started: BTreeSet<Work>,
+    timers: BTreeMap<FiringId, Box<str>>,
+}
+
+impl Lost {
+    pub fn of<'a>(backup: &Machine, events: impl Iterator<Item = &'a Event>) -> Self {
+        // A pause that holds a firing ends only by an operator's word.
+        let waiting = backup.live_firings().filter(|it| it.kind.has_own_time() && !it.is_on_hold.0);
+        let mut keys: BTreeMap<FiringId, Option<Box<str>>> =
+            waiting.map(|it| (it.id, it.timer.0.clone())).collect();
+        let mut lost = Self::default();
+        for event in events {
+            match event {
+                Event::Fired { firing, kind, timer, .. } if kind.has_own_time() => {
+                    keys.insert(*firing, timer.0.clone());
+                    lost.timers.extend(timer.0.clone().map(|key| (*firing, key)));
+                }
+                Event::AttemptStarted { firing, lease } if backup.schedule(firing.uid).is_some() => {
+                    lost.attempts.push((*firing, lease.attempt.0));
+                    lost.started
+                        .extend(keys.get(firing).map(|key| (firing.uid, firing.scheduled_at, key.clone())));
+                }
+                _ => {}
+            }
+        }
+        lost
+    }
+}
+
+impl Rules {
+    pub fn check(&mut self, entry: &Entry<'_>) {
+        if entry.before.format_level().0 >= 6 {
+            nothing_starts_in_a_hold(entry);
+            self.a_period_starts_after_its_upstream(entry);
+            a_firing_has_its_period(entry);
+            self.a_ping_belongs_to_its_run(entry);
+            self.a_restore_repeats_nothing_silently(entry);
+        }
+    }
+
+    /// No period starts whose last result of an upstream schedule, or of one of its machines, is a failure.
+    fn a_period_starts_after_its_upstream(&mut self, entry: &Entry<'_>) {
+        let left: BTreeSet<_> = entry.after.follow_ups().map(|it| it.id).collect();
+        for follow_up in entry.before.follow_ups().filter(|it| !left.contains(&it.id)) {
+            if let FollowUpAction::Join { uid, is_check: false, .. } = follow_up.next {
+                self.results.entry(uid).or_default().push(follow_up.cause.clone());
+            }
+        }
+        for row in entry.rows {
+            match &row.event {
+                Event::Defined { .. } | Event::Deleted { .. } => self.results.clear(),
+                Event::Joined { uid, period, missing, firing: None, .. } if missing.is_empty() => {
+                    let has_row = |it: &Event| matches!(it, Event::Joined { uid: other, period: same, firing: Some(_), .. } if other == uid && same == period);
+                    let join = entry.after.joins().of(*uid).find(|join| join.period == *period);
+                    assert!(
+                        join.is_none_or(|join| join.state != JoinState::Started)
+                            || entry.rows.iter().any(|it| has_row(&it.event)),
+                        "a period has started without a firing"
+                    );
+                }
+                Event::Joined { uid, period, cause, missing, .. } if missing.is_empty() => {
+                    let failure = self.last_failure(entry, *uid, *period, *cause);
+                    assert!(failure.is_none(), "a period has started after a failure: {failure:?}");
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn last_failure(
+        &self,
+        entry: &Entry<'_>,
+        uid: ScheduleUid,
+        period: Period,
+        cause: FiringId,
+    ) -> Option<FiringId> {
+        let upstream = entry.after.schedule(uid)?.definition.upstream();
+        let results = self.results.get(&uid)?;
+        // One tick can decide further results after the start.
+        let results = &results
+            [..=results.iter().position(|it| it.firing == cause && it.state == FiringResult::Succeeded)?];
+        let is_of_period = |at| {
+            entry.after.joins().of(uid).rfind(|it| it.period.covers(at)).is_some_and(|it| it.period == period)
+        };
+        let results: Vec<_> = results
+            .iter()
+            .filter(|it| upstream.contains(&it.schedule) && is_of_period(it.logical_time()))
+            .collect();
+        let replaces = |new: &UpstreamResult, old: &UpstreamResult| {
+            new.schedule == old.schedule
+                && (new.worker.0.is_none()
+                    || new.worker == old.worker
+                    || new.firing.scheduled_at > old.firing.scheduled_at)
+        };
+        let last = results
+            .iter()
+            .enumerate()
+            .filter(|(place, old)| !results[place + 1..].iter().any(|new| replaces(new, old)));
+        last.map(|(_, it)| it).find(|it| it.state != FiringResult::Succeeded).map(|it| it.firing)
+    }
+
+    fn a_ping_belongs_to_its_run(&mut self, entry: &Entry<'_>) {
+        let (Operation::RecordPing(ping), Reply::Leased(leased)) = (&entry.command.body, entry.reply) else {
+            return;
+        };
+        let is_repeated = ping.request.key.is_some() && entry.rows.is_empty();
+        let Some(got) = leased.first().map(|it| it.firing).filter(|_| !is_repeated) else { return };
+        let is_open = |id: &&FiringId| entry.before.firing(**id).is_some_and(|it| it.lease().is_some());
+        if entry.before.schedule(ping.uid).is_none() {
+            return;
+        }
+        let expected = match ping.run.0 {
+            Some(run) => self.runs.get(&(ping.uid, run)),
+            None => self.last_begun.get(&ping.uid).filter(|_| ping.report.is_some()),
+        };
+        assert!(expected.filter(is_open).is_none_or(|id| *id == got), "a ping has gone to another run");
+        if let Some(run) = ping.run.0 {
+            let is_of_other =
+                self.runs.iter().any(|((_, other), id)| *other != run && *id == got && is_open(&id));
+            assert!(!is_of_other, "a ping has gone to a run with another id");
+            self.runs.insert((ping.uid, run), got);
+        }
+        if entry
+            .rows
+            .iter()
+            .any(|row| matches!(row.event, Event::AttemptStarted { firing, .. } if firing == got))
+        {
+            self.last_begun.insert(ping.uid, got);
+        }
+    }
+
+    fn a_restore_repeats_nothing_silently(&self, entry: &Entry<'_>) {
+        for row in entry.rows {
+            match &row.event {
+                Event::Fired { firing, kind: FiringKind::Timer(_), timer, .. } => {
+                    let lost = self.lost.timers.get(firing);
+                    assert!(lost.is_none() || lost == timer.0.as_ref(), "a timer has the id of another");
+                }
+                Event::AttemptStarted { firing, lease } if !is_survivor(&lease.holder) => {
+                    let Some(it) = entry.after.firing(*firing).filter(|it| it.kind.has_own_time()) else {
+                        continue;
+                    };
+                    let work = (firing.uid, firing.scheduled_at, it.timer.0.clone());
+                    let is_first =
+                        lease.attempt.0 == 1 && it.definition.policy.delivery == Delivery::AtMostOnce;
+                    assert!(
+                        !is_first || !self.lost.started.contains(&work),
+                        "at_most_once has started twice: {work:?}"
+                    );
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// In a hold, no timer fires and no attempt starts. A freeze with catch-up lets no tick decide a time.
+fn nothing_starts_in_a_hold(entry: &Entry<'_>) {
+    let (state, now) = (entry.after, entry.after.clock());
+    let freezes = |name: &ScheduleName, definition: &Definition| -> Vec<&Arc<Maintenance>> {
+        let selects = |it: &Maintenance| {
+            it.selector.namespace.as_deref().is_none_or(|namespace| namespace == name.namespace())
+                && it
+                    .selector
+                    .labels
+                    .iter()
+                    .all(|(key, value)| definition.about.labels.get(key) == Some(value))
+        };
+        let freezes = state.windows().iter().filter(|it| it.kind == MaintenanceKind::Freeze);
+        freezes.filter(|it| it.from <= now && now < it.until && selects(it)).collect()
+    };
+    let has_paused_queue = |definition: &Definition| {
+        definition
+            .target
+            .queue()
+            .and_then(|name| state.queue(name))
+            .is_some_and(|queue| queue.paused.is_some())
+    };
+    for row in entry.rows {
+        let (Event::Fired { firing, .. } | Event::AttemptStarted { firing, .. }) = &row.event else {
+            continue;
+        };
+        let Some(schedule) = state.schedule(firing.uid) else { continue };
+        let freezes = freezes(&schedule.name, &schedule.definition);
+        match &row.event {
+            Event::Fired { kind: FiringKind::Timer(_), .. } => {
+                let was_paused = |state: &Machine| {
+                    state
+                        .schedule(firing.uid)
+                        .is_some_and(|it| matches!(it.state, ScheduleState::Paused { .. }))
+                };
+                let is_held = !freezes.is_empty()
+                    || has_paused_queue(&schedule.definition)
+                    || was_paused(state) && was_paused(entry.before);
+                assert!(!is_held, "a timer has fired in a hold");
+            }
+            Event::Fired { kind: FiringKind::Scheduled | FiringKind::CatchUp, .. } => {
+                // A change of the schedule decides its times, and so does the end of its pause. Their firings wait.
+                let is_by_tick = matches!(&entry.command.body, Operation::Tick(tick) if tick.pause_ends.iter().all(|end| end.uid != firing.uid));
+                let is_held =
+                    freezes.iter().any(|it| it.catch_up.0) && schedule.definition.target.ping().is_none();
+                assert!(!is_held || !is_by_tick, "a time has fired in a freeze with catch-up");
+            }
+            Event::AttemptStarted { lease, .. } if !is_survivor(&lease.holder) => {
+                let Some(it) = state.firing(*firing).filter(|it| !it.is_notification()) else { continue };
+                let is_frozen = !freezes.is_empty() && it.definition.target.ping().is_none();
+                assert!(!is_frozen && !has_paused_queue(&it.definition), "an attempt has started in a hold");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A follow-up has the period of its cause, and a firing that `after` has started has one with the time of its cause.
+fn a_firing_has_its_period(entry: &Entry<'_>) {
+    let period_of = |id: FiringId| {
+        entry.rows.iter().find_map(|row| match row.event {
+            Event::PeriodAssigned { firing, period, .. } if firing == id => Some(period),
+            _ => None,
+        })
+    };
+    let joined = |id: FiringId| {
+        entry.rows.iter().find_map(|row| match row.event {
+            Event::Joined { period, firing, .. } if firing == Some(id) => Some(period),
+            _ => None,
+        })
+    };
+    for row in entry.rows {
+        let Event::Fired { firing, .. } = row.event else { continue };
+        let Some(live) = entry.after.firing(firing) else { continue };
+        let period = period_of(firing);
+        assert!(
+            period.is_none_or(|it| it.covers(live.logical_time())),
+            "a firing has the period of another time"
+        );
+        if let Some(expected) = joined(firing).or(live.cause.as_ref().and_then(|cause| cause.period.0)) {
+            assert!(period == Some(expected), "a firing has lost its period");
+        }
+    }
+}
+
+fn is_survivor(holder: &Holder) -> bool {
+    matches!(holder, Holder::Worker(name) if name.contains("restore"))
+}

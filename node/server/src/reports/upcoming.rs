@@ -1,0 +1,174 @@
+//! Answers "what runs tonight?": scheduled times and periods, with their holds and usual durations.
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+
+use campanile_core::definition::ScheduleName;
+use campanile_core::earliest::{Chains, MAX_DEPTH};
+use campanile_core::firing::FiringResult;
+use campanile_core::hold::{self, Hold};
+use campanile_core::id::ScheduleUid;
+use campanile_core::machine::Machine;
+use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
+use campanile_core::period::Period;
+use campanile_core::schedule::{Schedule, ScheduleState};
+use campanile_core::state::MachineState;
+use campanile_core::time::{Span, Timestamp};
+
+use super::Reports;
+use crate::planners::MAX_SEARCH_UNITS;
+use campanile_api::hold::Hold as ShownHold;
+use campanile_api::problem::Problem;
+use campanile_api::time::Rfc3339;
+use campanile_api::upcoming::{Upcoming, UpcomingWork};
+
+/// The most schedules that are evaluated.
+const MAX_SCHEDULES: u64 = 10_000;
+/// The most items of a response.
+const MAX_ITEMS: usize = 1_000;
+/// A schedule with more times than this gets one item.
+const LISTED: usize = 24;
+/// The number of successes from which the usual duration is taken.
+const SAMPLES: usize = 3;
+const MILLISECOND: Span = Span::from_millis(1);
+
+/// The first times of one schedule, each with its hold, and the number of all its times.
+type Times<'a> = (Vec<(Timestamp, Option<Hold<'a>>)>, u64);
+
+impl Reports<'_> {
+    /// Lists the work of the selected schedules in a range that is not in the past. Slow.
+    ///
+    /// # Errors
+    /// `internal` if the ledger cannot be read.
+    pub fn upcoming(
+        &self,
+        machine: &Machine,
+        range: Range<Timestamp>,
+        selects: &dyn Fn(&Schedule) -> bool,
+    ) -> Result<Upcoming, Problem> {
+        let (from, to) = (Rfc3339(range.start), Rfc3339(range.end));
+        let mut found = Upcoming { from, to, schedules: 0, times: 0, complete: true, items: Vec::new() };
+        let (work, mut items) = (SearchBudget::up_to(MAX_SEARCH_UNITS), Vec::new());
+        for schedule in machine.by_name(Bound::Unbounded).filter(|schedule| selects(schedule)) {
+            found.schedules += 1;
+            found.complete &= found.schedules <= MAX_SCHEDULES && !work.is_over();
+            let Some(range) = open_part(schedule, &range).filter(|_| found.complete) else { continue };
+            let (mut times, count) = self.planners.with(|planner| match schedule.definition.upstream() {
+                [] => own_times(machine, schedule, &range, planner.parse_cache(), &work),
+                _ => period_times(machine, schedule, &range, planner.parse_cache()),
+            });
+            found.times += count;
+            let is_frequent = times.len() > LISTED;
+            if is_frequent {
+                let is_planned =
+                    |hold: &Hold<'_>| matches!(hold, Hold::Freeze(it) if range.contains(&it.from));
+                let hold = times.iter().find_map(|(_, hold)| *hold);
+                times =
+                    vec![(times[0].0, hold.or_else(|| hold::planned(machine, schedule).find(is_planned)))];
+            }
+            items.extend(
+                times.into_iter().map(|(at, hold)| (at, schedule, hold, if is_frequent { count } else { 1 })),
+            );
+        }
+        items.sort_by_key(|(at, schedule, ..)| (*at, !schedule.definition.upstream().is_empty()));
+        found.complete &= items.len() <= MAX_ITEMS;
+        let mut usual: BTreeMap<ScheduleUid, Option<u64>> = BTreeMap::new();
+        for (at, schedule, hold, count) in items.into_iter().take(MAX_ITEMS) {
+            let usual_ms = match usual.get(&schedule.uid) {
+                Some(known) => *known,
+                None => *usual.entry(schedule.uid).or_insert(self.usual_ms(machine, schedule)?),
+            };
+            found.items.push(UpcomingWork {
+                schedule: schedule.name.to_string(),
+                at: Rfc3339(at),
+                count,
+                after: schedule.definition.upstream().iter().map(ToString::to_string).collect(),
+                hold: hold.map(|hold| ShownHold::of(hold, &schedule.definition)),
+                usual_ms,
+            });
+        }
+        Ok(found)
+    }
+
+    fn usual_ms(&self, machine: &Machine, schedule: &Schedule) -> Result<Option<u64>, Problem> {
+        let mut durations = Vec::new();
+        for past in
+            schedule.newest_outcomes().filter(|past| past.state == FiringResult::Succeeded).take(SAMPLES)
+        {
+            let attempt =
+                self.history.firing(machine, past.id(schedule.uid))?.and_then(|mut it| it.attempts.pop());
+            durations
+                .extend(attempt.and_then(|it| Some(it.settled_at?.0.since(it.started_at.0).as_millis())));
+        }
+        durations.sort_unstable();
+        Ok(durations.get(durations.len() / 2).copied())
+    }
+}
+
+/// Returns the part of a range in which the state of a schedule lets it have times.
+fn open_part(schedule: &Schedule, range: &Range<Timestamp>) -> Option<Range<Timestamp>> {
+    let from = match schedule.state {
+        ScheduleState::Active => range.start,
+        ScheduleState::Paused { until, .. } => until?.max(range.start),
+        ScheduleState::Errored { .. } | ScheduleState::Finished => return None,
+    };
+    Some(from.max(schedule.watermark.next_millis())..range.end).filter(|part| !part.is_empty())
+}
+
+fn own_times<'a>(
+    state: &'a MachineState,
+    schedule: &'a Schedule,
+    range: &Range<Timestamp>,
+    texts: &mut ParseCache,
+    work: &SearchBudget,
+) -> Times<'a> {
+    let Ok(series) = Occurrences::of(&schedule.definition, state, texts) else { return Times::default() };
+    let (after, until) = (range.start - MILLISECOND, range.end - MILLISECOND);
+    let left = schedule.definition.max_firings.map_or(u64::MAX, |most| most.saturating_sub(schedule.fired));
+    let count = series.count_with(after, until, work).min(left);
+    let next = |after: Timestamp| Some(series.next_of(after, work)?.1.at);
+    let times =
+        std::iter::successors(next(after), |at| next(*at)).take(count.min(LISTED as u64 + 1) as usize);
+    (times.map(|at| (at, hold::of_schedule(state, schedule, at))).collect(), count)
+}
+
+fn period_times<'a>(
+    state: &'a MachineState,
+    schedule: &'a Schedule,
+    range: &Range<Timestamp>,
+    texts: &mut ParseCache,
+) -> Times<'a> {
+    let definition_of = |name: &ScheduleName| Some(&*state.named(name)?.definition);
+    let mut chains = Chains::new(&definition_of, state, texts);
+    let mut starts = chains.starts(&schedule.name, range.start, range.end - MILLISECOND);
+    starts.retain(|(_, period)| {
+        !state.joins().at(schedule.uid, period.from).is_some_and(|join| join.has_started())
+    });
+    let with_hold = |(at, period): &(Timestamp, Period)| {
+        (
+            *at,
+            hold::of_schedule(state, schedule, *at)
+                .or_else(|| held_upstream(state, schedule, *period, &mut chains)),
+        )
+    };
+    (starts.iter().take(LISTED + 1).map(with_hold).collect(), starts.len() as u64)
+}
+
+/// Returns the nearest upstream schedule whose time in a period is held.
+fn held_upstream<'a>(
+    state: &'a MachineState,
+    schedule: &'a Schedule,
+    period: Period,
+    chains: &mut Chains<'_, MachineState>,
+) -> Option<Hold<'a>> {
+    let mut names: Vec<&ScheduleName> = schedule.definition.upstream().iter().collect();
+    for place in 0..MAX_DEPTH * MAX_DEPTH {
+        let name = *names.get(place)?;
+        let upstream = state.named(name)?;
+        if hold::of_schedule(state, upstream, chains.time_in(name, period, false)?).is_some() {
+            return Some(Hold::Upstream(name));
+        }
+        names.extend(upstream.definition.upstream());
+    }
+    None
+}

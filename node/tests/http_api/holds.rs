@@ -1,0 +1,87 @@
+//! Every answer names the same hold: the status, the upcoming work, `explain` and the search for timers.
+
+use campanile_core::time::Span;
+use serde_json::{Value, json};
+
+use crate::fake::{Api, schedule};
+
+/// A job at 02:00, one that runs after it, and a freeze from 01:00 to 03:00.
+async fn frozen_night(catch_up: bool) -> Api {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/night", &schedule(&json!([{"cron": "0 2 * * *"}]))).await;
+    let mut report = schedule(&json!([]));
+    report["after"] = json!(["night"]);
+    api.put("/v1/schedules/a/report", &report).await;
+    let freeze =
+        json!({"from": "2026-12-01T01:00:00Z", "until": "2026-12-01T03:00:00Z", "catch_up": catch_up});
+    assert_eq!(api.put("/v1/freezes/upgrade", &freeze).await.status, 201);
+    api
+}
+
+#[tokio::test]
+async fn a_planned_freeze_is_in_every_answer_with_what_it_does() {
+    for (catch_up, times, sentence) in
+        [(false, "skipped", "it is inside"), (true, "catch_up", "catch_up decides")]
+    {
+        let api = frozen_night(catch_up).await;
+        let hold = json!({
+            "kind": "freeze", "name": "upgrade", "from": "2026-12-01T01:00:00Z", "until": "2026-12-01T03:00:00Z", "times": times,
+        });
+        let status = api.get("/v1/schedules/a/night").await.body["status"].clone();
+        assert_eq!((&status["holds"], &status["dependents"]), (&json!([hold]), &json!(["a/report"])));
+
+        let upcoming = api.get("/v1/upcoming").await.body;
+        let first = &upcoming["items"][0];
+        assert_eq!(
+            (&first["schedule"], &first["at"], &first["hold"]),
+            (&json!("a/night"), &json!("2026-12-01T02:00:00Z"), &hold)
+        );
+
+        assert_eq!(api.get("/v1/schedules/a/night/next").await.body["items"][0]["hold"], hold);
+        let explained = api.get("/v1/explain/a/night?at=2026-12-01T02:00:00Z").await.text;
+        assert!(explained.contains("upgrade") && explained.contains(sentence), "{explained}");
+    }
+}
+
+#[tokio::test]
+async fn upcoming_work_has_its_dependencies_and_refuses_a_wrong_range() {
+    let api = frozen_night(false).await;
+    api.send("DELETE", "/v1/freezes/upgrade", &[], "").await;
+    let items = api.get("/v1/upcoming?to=2026-12-01T12:00:00Z").await.body["items"].clone();
+    let rows: Vec<Value> =
+        items.as_array().unwrap().iter().map(|it| json!([it["schedule"], it["after"]])).collect();
+    assert_eq!(rows, [json!(["a/night", []]), json!(["a/report", ["a/night"]])]);
+    assert_eq!(api.get("/v1/upcoming?namespace=b").await.body["items"], json!([]));
+    for range in ["to=2026-11-30T00:00:00Z", "to=2030-01-01T00:00:00Z", "from=tonight"] {
+        assert_eq!(api.get(&format!("/v1/upcoming?{range}")).await.status, 400, "{range}");
+    }
+}
+
+#[tokio::test]
+async fn a_timer_in_a_freeze_can_be_cancelled_and_is_found_by_its_key() {
+    let api = frozen_night(true).await;
+    api.put("/v1/schedules/a/mail", &schedule(&json!([]))).await;
+    let timers = json!({"set": [{"key": "order-1", "delay": "90m"}, {"key": "order-2", "delay": "90m"}]});
+    api.post("/v1/schedules/a/mail/timers", &timers).await;
+    let state =
+        async |key: &str| api.get(&format!("/v1/timers?key={key}")).await.body["items"][0]["verdict"].clone();
+    api.log.pass(Span::from_secs(6_000));
+    api.log.tick();
+    assert_eq!(state("order-1").await, "waiting");
+
+    api.post("/v1/schedules/a/mail/timers", &json!({"cancel": ["order-1"]})).await;
+    api.log.pass(Span::from_secs(6_000));
+    api.log.tick();
+    assert_eq!(
+        [state("order-1").await, state("order-2").await, state("order-3").await],
+        [json!("cancelled"), json!("fired"), Value::Null]
+    );
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_not_restored_has_nothing_to_release() {
+    let api = Api::leader();
+    assert_eq!(api.get("/v1/restore/gap").await.status, 404);
+    assert_eq!(api.post("/v1/restore/release", &json!({"gap": "skip"})).await.status, 404);
+    assert!(api.post("/v1/restore/release", &json!({})).await.text.contains("gap"));
+}
