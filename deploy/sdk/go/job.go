@@ -65,6 +65,12 @@ func WithResult[T, R any](handler func(ctx context.Context, job *Job, payload T)
 	})
 }
 
+// A Period is the time for which a schedule with `after` runs once. It includes From, and not Until.
+type Period struct {
+	From  time.Time `json:"from"`
+	Until time.Time `json:"until"`
+}
+
 // A Job is one attempt of a firing.
 type Job struct {
 	// Firing is the id of the firing. It is the same in each attempt.
@@ -82,6 +88,8 @@ type Job struct {
 	Kind string `json:"kind"`
 	// Timer is the key of the timer that caused the firing, if one did.
 	Timer string `json:"timer"`
+	// Period is the day, or another period, that the job runs for if its schedule has `after`. Otherwise it is nil.
+	Period *Period `json:"period"`
 	// Handler is the name of the task that runs the firing. It is empty for a job from [App.Handle].
 	Handler string `json:"handler"`
 	// Deadline is the time at which the job must end. It is in the year 9999 if the schedule has no deadline.

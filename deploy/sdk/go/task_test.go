@@ -263,3 +263,21 @@ func TestScheduleOfATaskInheritsItsOptionsAndSurvivesApply(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAJobIsToldItsPeriod(t *testing.T) {
+	t.Parallel()
+	ctx, app := context.Background(), &campanile.App{Name: "shop", Client: startNode(t).Client}
+	jobs := make(chan *campanile.Job, 1)
+	app.Task("report", campanile.TaskOptions{}, func(_ context.Context, job *campanile.Job) error {
+		jobs <- job
+		return nil
+	})
+	start(t, app)
+	hourly := map[string]any{"after": []string{"load"}, "period": map[string]any{"every": "1h"}}
+	must(app.Schedules().Update(ctx, "report", hourly))
+	must(app.Schedules().Trigger(ctx, "report", nil))
+	job := receive(t, jobs)
+	if from := job.ScheduledAt.Truncate(time.Hour); !job.Period.From.Equal(from) || job.Period.Until.Sub(from) != time.Hour {
+		t.Errorf("%+v at %v", job.Period, job.ScheduledAt)
+	}
+}

@@ -44,6 +44,13 @@ def test_a_result_is_reported_with_the_output(fake_node: StartNode) -> None:
     assert node.bodies("settle") == [{"outcome": "succeeded", "output": output, "error": ""}]
 
 
+def test_a_job_is_told_its_period(fake_node: StartNode) -> None:
+    period = {"from": "2025-12-31T00:00:00Z", "until": "2026-01-01T00:00:00Z"}
+    node = fake_node(lease=[(200, [{**LEASED, "period": period}]), (200, [])])
+    run_once(lambda job: " ".join(f"{at:%Y-%m-%d}" for at in job.period or ()), node)
+    assert node.bodies("settle")[0]["output"] == "2025-12-31 2026-01-01\n"
+
+
 def raise_exit(job: Job) -> None:
     raise SystemExit(3)
 

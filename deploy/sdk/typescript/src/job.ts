@@ -64,6 +64,8 @@ export class Job<Payload = unknown> {
   readonly payload: Payload;
   /** The key of the timer that caused the firing, if one did. */
   readonly timer: string | undefined;
+  /** The day, or another period, that it runs for if its schedule has `after`. */
+  readonly period: { readonly from: Date; readonly until: Date } | undefined;
   readonly scheduledAt: Date;
   /** Number of the attempt. The first is 1. */
   readonly attempt: number;
@@ -86,6 +88,8 @@ export class Job<Payload = unknown> {
     this.name = leased.schedule;
     this.payload = leased.payload as Payload;
     this.timer = leased.timer ?? undefined;
+    const period = leased.period;
+    this.period = period ? { from: new Date(period.from), until: new Date(period.until) } : undefined;
     this.scheduledAt = new Date(leased.scheduled_at);
     this.attempt = leased.attempt;
     this.idempotencyKey = leased.firing;

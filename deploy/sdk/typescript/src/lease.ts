@@ -24,6 +24,8 @@ export interface LeasedFiring {
   readonly handler?: string | null;
   /** The key of the timer that caused the firing. */
   readonly timer?: string | null;
+  /** The period of a schedule with `after`. */
+  readonly period?: { readonly from: string; readonly until: string } | null;
   /** True if the job continues while no node extends the lease. Old nodes leave it out. */
   readonly may_outlive_lease?: boolean;
 }

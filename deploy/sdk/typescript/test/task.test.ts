@@ -150,3 +150,17 @@ test("a schedule calls its task, inherits its options and survives an apply", LI
   await schedules.delete("report-42");
   assert.equal(await schedules.get("report-42"), undefined);
 });
+
+test("a job is told its period", LIMIT, async (t) => {
+  const app = application("period", node.url);
+  const jobs: Job[] = [];
+  const task = app.task("report", {}, (job) => void jobs.push(job));
+  await app.schedules.put("hourly", task, NEVER);
+  await app.schedules.update("hourly", { specs: [], after: ["load"], period: { every: "1h" } });
+  await app.schedules.trigger("hourly");
+  const stop = start(t, app);
+  await until(t, () => jobs.length === 1);
+  await stop();
+  const from = Math.floor(Number(jobs[0]?.scheduledAt) / 3_600_000) * 3_600_000;
+  assert.deepEqual(jobs[0]?.period, { from: new Date(from), until: new Date(from + 3_600_000) });
+});

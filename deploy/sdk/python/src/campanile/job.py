@@ -57,6 +57,8 @@ class Job:
     output: JobOutput = field(default_factory=JobOutput, repr=False, compare=False)
     timer: str | None = None
     """The key of the timer that has fired."""
+    period: tuple[datetime, datetime] | None = None
+    """The start and the end of the day, or of another period, that it runs for if its schedule has `after`."""
 
     def log(self, text: object) -> None:
         """Adds a line to the output of the run, which can be read while the job runs.
@@ -73,6 +75,7 @@ class Job:
 
 def read_job(leased: Mapping[str, Any]) -> Job:
     """Creates the job of a lease that a node has granted."""
+    period = leased.get("period")
     return Job(
         payload=leased.get("payload"),
         schedule=leased["schedule"],
@@ -85,4 +88,5 @@ def read_job(leased: Mapping[str, Any]) -> Job:
         labels=leased.get("labels") or {},
         traceparent=leased.get("traceparent") or "",
         timer=leased.get("timer"),
+        period=(parse_time(period["from"]), parse_time(period["until"])) if period else None,
     )
