@@ -74,7 +74,8 @@ fn random_sequences_find_the_known_bugs() {
 
     let bugs = [
         (Mutant::BlockedCountKept, "blocked firings, but has"),
-        (Mutant::OwnKeysEvicted, "a repeated request has acted again"),
+        // The table overflows one entry before it drops a key. The simulation sees the request that acts again.
+        (Mutant::OwnKeysEvicted, "a table is too large"),
     ];
     for (bug, expected) in bugs {
         let failures = search(1, SEQUENCES, || mutant::set(Some(bug))).failures;
