@@ -12,7 +12,7 @@ use crate::command::{
     SetTimer, TimerChange, When,
 };
 use crate::definition::Definition;
-use crate::event::EventRow;
+use crate::event::{BY_RESTORE, EventRow};
 use crate::format::{Needs, Since};
 use crate::id::LogIndex;
 use crate::machine::Machine;
@@ -111,7 +111,9 @@ impl Recreated {
             };
             self.apply(namespace, at, Operation::SetLimits(set));
         }
-        for window in old.windows.iter().filter(|window| window.until > old.clock.max(at)) {
+        // The hold of an earlier restore has no work left to hold.
+        let windows = old.windows.iter().filter(|window| &*window.updated_by != BY_RESTORE);
+        for window in windows.filter(|window| window.until > old.clock.max(at)) {
             let Maintenance { kind, name, selector, note, from, until, catch_up, updated_by, .. } =
                 Maintenance::clone(window);
             let (from, request) = (Some(from), by(&updated_by));

@@ -170,15 +170,31 @@ impl Audit {
                 }
             }
         }
-        self.note_what_may_be_dropped(entry.after);
+        self.note_what_may_be_dropped(entry);
     }
 
     /// A full table may drop the keys of a client that has half of it. Before version 6, it may drop any key.
-    fn note_what_may_be_dropped(&mut self, machine: &Machine) {
+    fn note_what_may_be_dropped(&mut self, entry: &Entry<'_>) {
+        let machine = entry.after;
         let (keys, most) = (machine.requests(), machine.capacities().replies);
+        let count = |machine: &Machine, user: &str| {
+            machine
+                .requests()
+                .iter()
+                .filter(|(key, cached)| key.starts_with(user) && !cached.is_short.0)
+                .count()
+        };
+        // In a batch, a later request can drop the key of an earlier one.
+        let batch = requests(entry);
+        let added = |user: &str| {
+            batch[..batch.len().saturating_sub(1)]
+                .iter()
+                .filter(|(it, _)| it.key.is_some() && *it.by == *user)
+                .count()
+        };
         let has_half = |user: &str| {
-            keys.iter().filter(|(key, cached)| key.starts_with(user) && !cached.is_short.0).count()
-                >= most / 2
+            count(machine, user) >= most / 2
+                || added(user) > 0 && count(entry.before, user) + added(user) >= most / 2
         };
         for ((user, _), first) in &mut self.accepted {
             first.may_be_dropped |= match machine.format_level().0 {

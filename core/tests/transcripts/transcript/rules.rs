@@ -265,7 +265,12 @@ fn a_firing_has_its_period(entry: &Entry<'_>) {
     };
     let joined = |id: FiringId| {
         entry.rows.iter().find_map(|row| match row.event {
-            Event::Joined { period, firing, .. } if firing == Some(id) => Some(period),
+            // With `every_worker`, the row names one firing of several.
+            Event::Joined { period, firing: Some(first), .. }
+                if (first.uid, first.scheduled_at) == (id.uid, id.scheduled_at) && !id.run.is_of_timer() =>
+            {
+                Some(period)
+            }
             _ => None,
         })
     };
