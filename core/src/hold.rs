@@ -1,8 +1,8 @@
 //! Holds: the reasons why work that is due does not start.
 //!
-//! [`of_schedule`] and [`of_firing`] are the only places that answer "may this start?". [`Kind::effects`] says what each hold
-//! does. The state machine, [`crate::health`], the API and the manual read both. `apply` does so for format version 6, so a
-//! change of the effects on times or timers needs a new version.
+//! [`of_schedule`] and [`of_firing`] say what holds work, and [`Kind::effects`] says what each hold does. `apply` reads the
+//! effects of pauses and freezes on times and timers, so a change of those needs a new format version. The other effects
+//! describe what the machine and [`crate::health`] do; the manual shows them all.
 
 use std::sync::Arc;
 

@@ -27,6 +27,14 @@ const fn target_name(target: &Target) -> &'static str {
     }
 }
 
+/// Returns true if a definition has all of these labels. Without a value, any value matches.
+pub(crate) fn has_labels(definition: &Definition, labels: &[(String, Option<String>)]) -> bool {
+    labels.iter().all(|(key, value)| {
+        let found = definition.about.labels.get(key.as_str());
+        found.is_some_and(|found| value.as_deref().is_none_or(|wanted| **found == *wanted))
+    })
+}
+
 /// Filter, order and page of a list of schedules.
 #[derive(Debug, Clone)]
 pub struct ScheduleFilter {
@@ -102,15 +110,9 @@ impl ScheduleFilter {
         state: &ScheduleState,
     ) -> bool {
         let about = &definition.about;
-        let has = |(key, value): &(String, Option<String>)| {
-            about
-                .labels
-                .get(key.as_str())
-                .is_some_and(|found| value.as_deref().is_none_or(|wanted| **found == *wanted))
-        };
         self.state.as_deref().is_none_or(|wanted| state_name(state) == wanted)
             && self.target.is_none_or(|wanted| target_name(&definition.target) == wanted)
-            && self.labels.iter().all(has)
+            && has_labels(definition, &self.labels)
             && self.q.as_ref().is_none_or(|wanted| {
                 let labels = about.labels.iter().flat_map(|(key, value)| [&**key, &**value]);
                 let zones = definition.specs.iter().map(Spec::time_zone);

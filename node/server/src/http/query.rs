@@ -54,6 +54,15 @@ impl QueryParams {
         self.given.remove(name).unwrap_or_default()
     }
 
+    /// Returns each `label`, which is `key=value` or only a key.
+    pub(crate) fn labels(&mut self) -> Vec<(String, Option<String>)> {
+        let split = |text: String| match text.split_once('=') {
+            Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
+            None => (text, None),
+        };
+        self.all("label").into_iter().map(split).collect()
+    }
+
     /// Returns a parameter that can occur only once. An empty value counts as left out.
     pub(crate) fn one(&mut self, name: &'static str) -> Result<Option<String>, Problem> {
         let mut values = self.all(name);

@@ -8,6 +8,7 @@ use campanile_core::time::Span;
 use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
+use crate::schedule_lookup::has_labels;
 use campanile_api::problem::Problem;
 use campanile_api::upcoming::Upcoming;
 
@@ -37,20 +38,10 @@ pub(crate) async fn upcoming(State(app): State<App>, mut params: QueryParams) ->
         )
         .into());
     }
-    let (namespaces, labels) = (params.namespaces()?, params.all("label"));
+    let (namespaces, labels) = (params.namespaces()?, params.labels());
     let consistency = params.finish_read()?;
     let selects = move |schedule: &Schedule| {
-        let has = |label: &String| {
-            let (key, value) =
-                label.split_once('=').map_or((&**label, None), |(key, value)| (key, Some(value)));
-            schedule
-                .definition
-                .about
-                .labels
-                .get(key)
-                .is_some_and(|own| value.is_none_or(|value| **own == *value))
-        };
-        namespaces.includes(&schedule.name) && labels.iter().all(has)
+        namespaces.includes(&schedule.name) && has_labels(&schedule.definition, &labels)
     };
     search_ledger(&app, consistency, move |service, machine| {
         service.reports().upcoming(machine, from..to, &selects)

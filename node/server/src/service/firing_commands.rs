@@ -230,11 +230,12 @@ fn first_to_run(
     order: &RerunOrder,
     past: &dyn FiringHistory,
 ) -> Result<FiringId, Problem> {
-    let Repair { runs, missing, running } = repair::of(machine, id, chain_at(id, past));
+    let chain_at = chain_at(id, past);
+    let Repair { runs, missing, running } = repair::of(machine, id, chain_at);
     if missing.is_empty() || order.ignore_upstream {
         let other = order
             .if_idle
-            .then(|| repair::unfinished_rerun(machine, id, chain_at(id, past), past.worker(id).as_deref()))
+            .then(|| repair::unfinished_rerun(machine, id, chain_at, past.worker(id).as_deref()))
             .flatten();
         return other.map_or(Ok(id), |other| {
             Err(Problem::new(

@@ -46,7 +46,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
     let sorted = sort.is_some();
     let filter = ScheduleFilter {
         namespaces: params.namespaces()?,
-        labels: params.all("label").into_iter().map(label).collect(),
+        labels: params.labels(),
         state: params.enum_value("state", &STATES)?.map(str::to_owned),
         status,
         target: params.enum_value("target", &TARGETS)?,
@@ -87,11 +87,4 @@ pub(crate) enum ListAnswer {
     Schedules(Page<Schedule>),
     /// With `as_of`: the schedules at that time.
     AsOf(Page<ScheduleAsOf>),
-}
-
-fn label(text: String) -> (String, Option<String>) {
-    match text.split_once('=') {
-        Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
-        None => (text, None),
-    }
 }
