@@ -1,6 +1,7 @@
 //! Judges the unfinished firings of a schedule, and the work that it has lost since its last success.
 
 use super::{Judge, LONG_PATIENCE, Reason, Trouble};
+use crate::attempt::Holder;
 use crate::firing::{Firing, FiringKind, Phase};
 use crate::problem::{Arrears, Loss};
 use crate::query;
@@ -61,6 +62,15 @@ impl Judge<'_> {
             && !workers.any(|(_, it)| !it.is_away && it.profile.serves(schedule))
     }
 
+    /// Returns true if the worker of an attempt is away, or has lost it and nobody is left for the next one.
+    fn has_lost_its_worker(self, schedule: &Schedule, firing: &Firing) -> bool {
+        match firing.lease().map(|lease| &lease.holder) {
+            Some(Holder::Worker(name)) => self.state.roster().away_for(schedule).any(|away| away == name),
+            Some(Holder::Node(_)) => false,
+            None => firing.has_lost(firing.attempt) && self.has_only_away_workers(schedule, firing),
+        }
+    }
+
     fn is_limited(self, firing: &Firing) -> bool {
         firing.ready_at().is_some_and(|at| at <= self.now)
             && query::queue_limit(self.state, &firing.definition, self.now).is_some()
@@ -107,6 +117,7 @@ impl Judge<'_> {
             return Some(self.explain(schedule, Reason::Stuck, due_since(alone), Some(alone)));
         }
         let reason = match (loss, oldest) {
+            (_, Some(firing)) if self.has_lost_its_worker(schedule, firing) => Reason::WorkerAway,
             (_, Some(firing)) if failed_attempts(firing) > 0 => Reason::Retrying,
             (_, Some(firing)) if self.is_limited(firing) => Reason::QueueLimit,
             (Some(loss), _) => loss.reason,

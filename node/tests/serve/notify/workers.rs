@@ -100,11 +100,12 @@ fn a_stopped_worker_gives_one_message_while_it_is_away_and_one_when_it_is_back()
     let setting = Setting::new();
     let _node = setting.start(SPEEDUP);
     let worker = setting.worker("db1");
+    setting.wait_for_workers(1);
+    // In this order, so that the result does not depend on whether it dies with a lease. `health_worker.txt` has that case.
+    drop(worker);
     for name in ["one", "two"] {
         setting.text(&["schedule", "create", name, "--every", "1s", "--command", "true"]);
     }
-    setting.wait_for_workers(1);
-    drop(worker);
     setting.wait_for_messages();
     std::thread::sleep(SILENCE);
     assert_eq!(setting.subjects(), ["worker db1 is away"]);
