@@ -7,6 +7,7 @@ use campanile_api::cluster::{Cluster, ClusterProblem};
 use campanile_api::health::Health;
 use campanile_api::overview::{Overview, ScheduleCounts};
 use campanile_api::problem::Code;
+use campanile_api::restore::RestoreGap;
 use campanile_api::time::Rfc3339;
 use campanile_client::{ApiRequest, Client};
 use campanile_core::health::Reason;
@@ -24,6 +25,8 @@ use super::format::escape_control;
 const READ: u64 = 1_000;
 /// The most problems on the screen. The other formats have all that were read.
 const SHOWN: usize = 6;
+/// The reason of the item for a cluster that is held after a restore.
+const RESTORED: &str = "restored";
 
 /// Arguments of `campanile status`.
 #[derive(Debug, Args)]
@@ -98,8 +101,27 @@ async fn read(client: &Client, namespace: Option<&str>) -> Result<Status, CliErr
     }
     // The first line has the stop.
     let problems = problems.into_iter().filter(|problem| problem.kind != ClusterProblem::JOBS_STOPPED);
-    let attention = problems.map(of_cluster).chain(by_cause(&unhealthy)).collect();
+    let restore = if jobs_run == Some(true) { held_restore(client).await? } else { None };
+    let attention = restore.into_iter().chain(problems.map(of_cluster)).chain(by_cause(&unhealthy)).collect();
     Ok(Status { jobs_run, summary, schedules: overview.schedules, attention })
+}
+
+/// Returns an item if the cluster is held after a restore. Its schedules then count as held, and not as unhealthy.
+async fn held_restore(client: &Client) -> Result<Option<Item>, CliError> {
+    match client.send(&ApiRequest::get("/v1/restore/gap")).await {
+        Err(error) if has_code(&error, Code::NotFound) => Ok(None),
+        response => {
+            let gap: RestoreGap = typed(response?.body)?;
+            Ok(Some(Item {
+                subject: "cluster".into(),
+                reason: RESTORED.into(),
+                detail: "it is held after a restore, and starts nothing until it is released".into(),
+                since: Some(gap.until),
+                holds_up: Vec::new(),
+                next: "campanile cluster release".into(),
+            }))
+        }
+    }
 }
 
 fn of_cluster(ClusterProblem { kind, detail, .. }: ClusterProblem) -> Item {
@@ -152,6 +174,7 @@ fn next_command(name: &str, health: &Health) -> String {
 
 fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
     let verdict = match status.jobs_run {
+        Some(true) if status.attention.iter().any(|item| item.reason == RESTORED) => "No jobs start.",
         Some(true) => "Jobs run.",
         Some(false) => "No jobs run.",
         None => "The cluster has a majority.",

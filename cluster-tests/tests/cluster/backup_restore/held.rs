@@ -43,6 +43,12 @@ async fn a_held_cluster_repeats_only_what_the_operator_asks_for() {
         cluster.wait_ready().await;
         let listed = run(&cluster, &["cluster", "release"]);
         assert!(listed.stdout.contains("gap/at_most_once") && listed.stderr.contains("is held"), "{listed}");
+        wait_for("the status to name the hold", WITHIN, async || {
+            let status = run_to_end(cluster.command(&["status"])).stdout;
+            (status.starts_with("No jobs start.") && status.contains("$ campanile cluster release"))
+                .then_some(())
+        })
+        .await;
         assert_eq!(receiver.calls().len(), before.len(), "a held cluster starts nothing");
 
         run(&cluster, &["cluster", "release", choice]);
