@@ -40,6 +40,9 @@ use crate::view::AppliedState;
 /// The maximum size of a command: that of a log entry without its header.
 pub const COMMAND_LIMIT: usize = ENTRY_LIMIT - ENTRY_HEADER;
 
+/// The proposals in flight that only ticks can have, so that no flood of writes refuses one. A leader has two at a time.
+pub(crate) const TICK_PLACES: usize = 4;
+
 /// Why a proposal has no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
@@ -74,6 +77,8 @@ pub struct ProposerContext {
     pub(crate) comparer: LedgerChecker,
     pub(crate) fatal: Fatal,
     pub(crate) in_flight: Arc<Semaphore>,
+    /// The [`TICK_PLACES`].
+    pub(crate) for_ticks: Arc<Semaphore>,
     pub(crate) stamps: TimestampLimiter,
     /// The interval between two heartbeats.
     pub(crate) heartbeat: Duration,
@@ -84,7 +89,10 @@ pub struct ProposerContext {
 impl ProposerContext {
     /// Submits a proposal to openraft, for this term only, without waiting.
     pub(crate) fn submit(&self, term: Term, command: &Command) -> Result<PendingProposal, ProposeError> {
-        let place = Arc::clone(&self.in_flight).try_acquire_owned().map_err(|_| ProposeError::Busy)?;
+        let is_tick = matches!(command.body, Operation::Tick(_));
+        let mut rooms = is_tick.then_some(&self.for_ticks).into_iter().chain([&self.in_flight]);
+        let place =
+            rooms.find_map(|room| Arc::clone(room).try_acquire_owned().ok()).ok_or(ProposeError::Busy)?;
         let proposal = Proposal::encode(self.view.machine().format_level(), command).map_err(not_encoded)?;
         if proposal.bytes().len() > COMMAND_LIMIT {
             return Err(ProposeError::TooLarge { bytes: proposal.bytes().len() });

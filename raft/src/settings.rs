@@ -97,7 +97,7 @@ pub struct Options {
     pub keep_entries: u64,
     /// How often this node checks whether its disk still holds the text of a removed secret.
     pub erase_every: Duration,
-    /// The maximum number of proposals in flight. Further ones fail with [`crate::ProposeError::Busy`].
+    /// The maximum number of proposals in flight, apart from those of ticks. Further ones fail with [`crate::ProposeError::Busy`].
     pub in_flight: usize,
     /// The options of the ledger files.
     pub ledger: LedgerOptions,

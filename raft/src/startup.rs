@@ -45,7 +45,7 @@ use crate::local::Local;
 use crate::log::LogAdapter;
 use crate::peer_service::{PeerService, Services};
 use crate::prerelease;
-use crate::proposer::ProposerContext;
+use crate::proposer::{ProposerContext, TICK_PLACES};
 use crate::quarantine;
 use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
@@ -281,6 +281,7 @@ async fn run(
         comparer: comparer(),
         fatal: fatal.clone(),
         in_flight: Arc::new(Semaphore::new(options.in_flight)),
+        for_ticks: Arc::new(Semaphore::new(TICK_PLACES)),
         stamps: TimestampLimiter {
             node: NodeId(node),
             peers: Arc::clone(&peers),

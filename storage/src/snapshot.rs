@@ -23,6 +23,8 @@ const HEADER: usize = 8 + 2 + 8 + 4 + 8 + 4;
 const KEPT: usize = 2;
 /// The size of the writes of a body.
 const BUFFER: usize = 256 << 10;
+/// A body is synced after this many bytes. A sync of the log on the same disk can wait for all that is not synced.
+const SYNC_STEP: u64 = 8 << 20;
 const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".snap";
 
@@ -66,7 +68,11 @@ pub struct BodyWriter<'a> {
 impl Write for BodyWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.written.is_ok() {
-            self.written = self.file.write_all(bytes);
+            let is_step = (self.len + bytes.len() as u64) / SYNC_STEP > self.len / SYNC_STEP;
+            self.written = self
+                .file
+                .write_all(bytes)
+                .and_then(|()| if is_step { self.file.sync_data() } else { Ok(()) });
             (self.len, self.crc) = (self.len + bytes.len() as u64, crc32c::crc32c_append(self.crc, bytes));
         }
         Ok(bytes.len())

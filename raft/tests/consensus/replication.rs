@@ -58,6 +58,17 @@ async fn timestamps_never_decrease_even_if_the_clock_goes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tick_has_room_when_other_commands_have_none() {
+    let mut cluster = Cluster::started_with(1, Disk::Memory, |options| options.in_flight = 8).await;
+    let (_, proposer) = cluster.leader().await;
+    let other = || proposer.submit(cluster.now(), |_, _| Some(Operation::LeaseOps(Default::default())));
+    while other().is_ok() {}
+    let pending = proposer.submit(cluster.now(), tick).unwrap().unwrap();
+    assert!(matches!(within(pending.reply()).await, Ok(Reply::TickResult(_))));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_number_of_commands_in_flight_is_limited() {
     let mut cluster = Cluster::started_with(1, Disk::Memory, |options| options.in_flight = 8).await;
     let (_, proposer) = cluster.leader().await;
