@@ -110,6 +110,85 @@ async fn a_team_uses_what_has_its_prefix_and_nothing_of_others() {
 }
 
 #[tokio::test]
+async fn only_an_admin_changes_runs_or_deletes_a_backup_schedule() {
+    let api = Api::with_authenticator(authenticator());
+    let backup = with(&json!({"target": {"backup": {"to": "/tmp"}}, "labels": {"app": "ops"}}));
+    assert_eq!(send(&api, "admin", "PUT /v1/schedules/a/backup", &backup).await.status, 201);
+    api.log.pass(Span::from_secs(1));
+    let firing = send(&api, "admin", "POST /v1/schedules/a/backup/trigger", &json!({})).await.body;
+    let rerun = format!("POST /v1/firings/{}/rerun", firing["id"].as_str().unwrap());
+    let set = |mut schedule: Value| {
+        (schedule["namespace"], schedule["name"]) = (json!("a"), json!("backup"));
+        json!({"schedules": [schedule]})
+    };
+    for (request, body) in [
+        ("PATCH /v1/schedules/a/backup", json!({"specs": [{"every": "1s"}]})),
+        ("PUT /v1/schedules/a/backup", minutely()),
+        ("POST /v1/apply", set(minutely())),
+        ("DELETE /v1/schedules/a/backup", Value::Null),
+        ("POST /v1/schedules/a/backup/pause", json!({})),
+        ("POST /v1/schedules/a/backup/trigger", json!({})),
+        ("PUT /v1/schedules/a/backup/timers/k", json!({"delay": "1s"})),
+        (&rerun, json!({})),
+        ("PUT /v1/schedules/a/other", with(&json!({"on_success": {"schedule": "backup"}}))),
+    ] {
+        api.log.pass(Span::from_secs(1));
+        let response = send(&api, "write", request, &body).await;
+        assert!(
+            response.status == 403 && response.text.contains("scope admin"),
+            "{request}: {}",
+            response.text
+        );
+    }
+    let unchanged = send(&api, "write", "POST /v1/apply", &set(backup)).await;
+    assert_eq!(unchanged.status, 200, "{}", unchanged.text);
+}
+
+#[tokio::test]
+async fn a_team_chooses_no_payload_for_the_secret_of_another() {
+    let api = Api::with_authenticator(authenticator());
+    for (owner, is_allowed) in [("a", true), ("z", false)] {
+        let (secret, path) = (format!("{owner}.key"), format!("/v1/schedules/a/{owner}"));
+        send(&api, "admin", &format!("PUT /v1/secrets/{secret}"), &json!({"secret": "hunter2"})).await;
+        let target =
+            json!({"webhook": {"url": "https://a.example", "headers": {"x-key": {"secret": secret}}}});
+        send(&api, "admin", &format!("PUT {path}"), &with(&json!({"target": target, "overlap": "allow"})))
+            .await;
+        api.log.pass(Span::from_secs(1));
+        let firing = send(&api, "admin", &format!("POST {path}/trigger"), &json!({"payload": 1})).await.body;
+        let rerun = format!("POST /v1/firings/{}/rerun", firing["id"].as_str().unwrap());
+        for (request, body, is_allowed) in [
+            (format!("POST {path}/trigger"), json!({"payload": 2}), is_allowed),
+            (format!("PUT {path}/timers/k"), json!({"delay": "1h", "payload": 2}), is_allowed),
+            (
+                format!("POST {path}/timers"),
+                json!({"set": [{"key": "k", "delay": "1h", "payload": 2}]}),
+                is_allowed,
+            ),
+            (rerun.clone(), json!({"payload": 2}), is_allowed),
+            (format!("POST {path}/trigger"), json!({}), true),
+            (format!("PUT {path}/timers/k"), json!({"delay": "1h"}), true),
+            (rerun, json!({}), true),
+        ] {
+            api.log.pass(Span::from_secs(1));
+            let response = send(&api, "write@a", &request, &body).await;
+            let is_expected = if is_allowed { response.status.is_success() } else { response.status == 403 };
+            assert!(is_expected, "{request} {body}: {}", response.text);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_team_cannot_sign_off_the_worker_of_another() {
+    let api = Api::with_authenticator(authenticator());
+    send(&api, "worker@z", "POST /v1/queues/shared/lease", &json!({"worker": "w", "wait": "0s"})).await;
+    for (user, status) in [("worker@a", 403), ("worker@z", 204), ("worker@z", 204)] {
+        let response = send(&api, user, "DELETE /v1/queues/shared/workers/w", &Value::Null).await;
+        assert_eq!(response.status, status, "{user}: {}", response.text);
+    }
+}
+
+#[tokio::test]
 async fn a_limit_refuses_what_exceeds_it_and_names_the_remedy() {
     let api = Api::leader();
     api.put("/v1/schedules/a/one", &minutely()).await;

@@ -130,6 +130,7 @@ fn caller(
 ) -> Result<Caller, Problem> {
     Ok(Caller {
         principal: principal.name.as_str().into(),
+        namespaces: principal.namespaces(),
         origin: client.map(|Extension(client)| client.origin(app.service.cluster_handle().node())),
         key: RequestKey::of(None, app.service.now())?,
         fingerprint: fingerprint(action, "", &[]),

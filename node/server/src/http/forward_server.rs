@@ -80,6 +80,7 @@ async fn handle_frame(handlers: Router, service: &Arc<Service>, frame: &Bytes) -
     let path = forwarded.head.uri.split('?').next().unwrap_or_default();
     let caller = Caller {
         principal: by.as_str().into(),
+        namespaces: (&forwarded.head.access).into(),
         origin: origin.clone(),
         key: if *key_of_client {
             RequestKey::Client(key.as_str().into())

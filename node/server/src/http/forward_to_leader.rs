@@ -100,6 +100,7 @@ impl ForwardableWrite {
         let client = parts.extensions.get::<ClientAddress>();
         let caller = Caller {
             principal: name.into(),
+            namespaces: (&*access).into(),
             origin: client.map(|client| client.origin(app.service.cluster_handle().node())),
             fingerprint: fingerprint(parts.method.as_str(), parts.uri.path(), &body),
             deadline: Instant::now() + time_limit(app.service.options().write_timeout, &body),

@@ -45,6 +45,7 @@ pub(crate) async fn list(
 /// Sign a worker off.
 ///
 /// A worker calls this when it stops, and leaves the list of workers. A permanent worker is still expected back.
+/// The token must have all namespaces that the worker serves.
 #[utoipa::path(
     delete, path = "/v1/queues/{name}/workers/{worker}", operation_id = "sign_off_worker", tag = "leases",
     params(
@@ -55,10 +56,20 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn sign_off(
     State(app): State<App>,
+    Extension(principal): Extension<Principal>,
     Path(path): Path<(String, String)>,
     _: NoParams,
 ) -> ApiResult {
-    app.service.sign_off(worker_key(path)?);
+    let worker = worker_key(path)?;
+    if !principal.access.covers_all()
+        && let Some(served) = app.service.namespaces_of(&worker).await
+    {
+        if served.is_all() {
+            principal.check_all_namespaces(&format!("the worker {}", worker.1))?;
+        }
+        served.0.iter().try_for_each(|namespace| principal.check_namespace(namespace))?;
+    }
+    app.service.sign_off(worker);
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

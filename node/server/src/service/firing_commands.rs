@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::write::guard::check_payload;
 use campanile_core::command::{CancelFiring, Operation, Precondition};
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::FiringId;
@@ -107,6 +108,12 @@ impl Service {
                 Ok(id) => id,
                 Err(problem) => return PlanOutcome::Refuse(problem),
             };
+            let chosen = order.instead.payload.as_deref();
+            if let Some(Err(problem)) =
+                machine.schedule(id.uid).map(|it| check_payload(machine, &order.namespaces, it, chosen))
+            {
+                return PlanOutcome::Refuse(problem);
+            }
             let kept = match history.firing(machine, id) {
                 Ok(firing) => firing.and_then(|firing| firing.payload).map(|payload| payload.0),
                 Err(problem) => return PlanOutcome::Refuse(problem),
@@ -216,7 +223,7 @@ pub(crate) fn no_such_firing(id: FiringId) -> Problem {
 
 /// Returns true if a problem concerns only this run, and not the cluster.
 pub(super) const fn is_firing_specific(code: Code) -> bool {
-    matches!(code, Code::Conflict | Code::Overlap | Code::NotFound | Code::InvalidSchedule)
+    matches!(code, Code::Conflict | Code::Overlap | Code::NotFound | Code::InvalidSchedule | Code::Forbidden)
 }
 
 fn chain_at(id: FiringId, past: &dyn FiringHistory) -> Option<Timestamp> {

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use super::write::guard::check_payload;
 use campanile_core::command::{ChangeTimers, Operation, StageSchedules, TimerChange};
 use campanile_core::definition::ScheduleName;
 use campanile_core::format::Since;
@@ -58,6 +59,7 @@ impl Service {
         if changes.iter().any(|change| change.set.is_some()) {
             self.disk.check_space()?;
         }
+        self.check_timers(caller, &name, changes)?;
         let (mut first, mut rest) = split_part(changes);
         let (mut staged, mut _turn) = (None, None);
         if !rest.is_empty() {
@@ -82,6 +84,19 @@ impl Service {
             Ok(changed) => changed.map_err(|rejection| refusal(&name, rejection)),
             Err(undone) => Err(self.submit_error(undone).await.into()),
         }
+    }
+
+    fn check_timers(
+        &self,
+        caller: &Caller,
+        name: &ScheduleName,
+        changes: &[TimerChange],
+    ) -> Result<(), Problem> {
+        let machine = self.cluster_handle().state();
+        let payloads = changes.iter().filter_map(|change| Some(&*change.set.as_ref()?.payload));
+        machine
+            .named(name)
+            .map_or(Ok(()), |schedule| check_payload(&machine, &caller.namespaces, schedule, payloads))
     }
 
     async fn stage_timers(

@@ -81,6 +81,14 @@ impl Service {
         self.workers.record(worker, Announcement { has_left: true, ..Announcement::default() });
     }
 
+    /// Returns the namespaces that a worker serves. `None` if it is not listed.
+    pub(crate) async fn namespaces_of(&self, worker: &WorkerKey) -> Option<Namespaces> {
+        let query =
+            WorkerQuery { queue: Some(worker.0.clone()), limit: MAX_WORKERS, ..WorkerQuery::default() };
+        let mut found = self.find_workers(&query).await.into_iter();
+        found.find(|seen| seen.name == worker.1 && !seen.said.has_left).map(|seen| seen.said.namespaces)
+    }
+
     /// Forgets a permanent worker.
     ///
     /// # Errors

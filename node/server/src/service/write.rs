@@ -10,6 +10,7 @@
 //! therefore be sent again.
 
 mod caller;
+pub(super) mod guard;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -113,7 +114,9 @@ impl Service {
             }
             self.refuse_jump()?;
             let prepared =
-                match tokio::time::timeout_at(caller.deadline, self.prepare(now, &plan, is_short)).await {
+                match tokio::time::timeout_at(caller.deadline, self.prepare(caller, now, &plan, is_short))
+                    .await
+                {
                     Ok(prepared) => prepared?,
                     Err(_) => return Err(slow().into()),
                 };
@@ -154,15 +157,17 @@ impl Service {
     /// Plans for `now`, or for the log's time if that is later. Returns `None` if the millisecond is taken.
     async fn prepare(
         self: &Arc<Self>,
+        caller: &Caller,
         now: Timestamp,
         plan: &PlanWithService,
         is_short: bool,
     ) -> Result<Option<Prepared>, Problem> {
-        let (plan, machine) = (plan.clone(), self.cluster_handle().state());
+        let (plan, user, machine) = (plan.clone(), caller.namespaces.clone(), self.cluster_handle().state());
         self.run_for_write(is_short, move |service| {
             let at = now.max(machine.clock());
             service.planners.with(|planner| match plan(service, planner, at, &machine) {
                 PlanOutcome::Propose(body) => {
+                    guard::check(&machine, &user, &body)?;
                     service.disk.check(&body)?;
                     Ok(Some(planner.prepare(&machine, at, *body)))
                 }

@@ -11,6 +11,7 @@ use campanile_raft::runtime;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
+use crate::history::NamespaceFilter;
 use campanile_api::problem::Problem;
 
 /// How long the reply to a client's key is remembered: 24 hours.
@@ -30,6 +31,8 @@ const MAX_KEY: usize = 255;
 pub struct Caller {
     /// The principal.
     pub principal: Box<str>,
+    /// What it can change.
+    pub namespaces: NamespaceFilter,
     /// From where the request came. `None` for calls within the process.
     pub origin: Option<Origin>,
     /// The idempotency key. It is the same in every retry.
@@ -171,6 +174,7 @@ mod tests {
     fn client_keys_never_equal_generated_keys_and_invalid_keys_are_rejected() {
         let caller = |key| Caller {
             principal: "a".into(),
+            namespaces: NamespaceFilter::default(),
             origin: None,
             key,
             fingerprint: [0; 16],
