@@ -3,6 +3,8 @@
 //! They decide what `apply` does, so all replicas must have the same ones. The product has only the defaults, and no setting
 //! changes them. Tests choose tiny ones, so that a short run fills every table.
 
+use std::sync::Arc;
+
 use crate::{backfill, calendar, dead_letter, definition, deployment, id, idempotency, join, maintenance};
 use crate::{namespace, notice, queue, roster, secret, staged, timer, token, unreported};
 
@@ -15,6 +17,8 @@ pub const MAX_LIVE_WORKERS: usize = 1_000;
 pub const KEPT_CHECKPOINTS: usize = 64;
 /// The maximum number of namespaces with their own numbers of ended firings. Further ones are counted together.
 const MAX_NAMESPACES: usize = 200;
+/// The number of waiting firings of timers up to which a queue keeps the order of their times.
+const QUEUED_TIMERS: usize = 100;
 
 /// The most entries of each table. The constant of its default says what happens when it is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +79,8 @@ pub struct Capacities {
     pub checkpoints: usize,
     /// Leases that one log entry grants.
     pub leases_per_entry: usize,
+    /// Firings of timers that wait in a queue, above which other firings get every second lease.
+    pub queued_timers: usize,
 }
 
 impl Default for Capacities {
@@ -108,6 +114,7 @@ impl Default for Capacities {
             staged_sets: staged::MAX_SETS,
             checkpoints: KEPT_CHECKPOINTS,
             leases_per_entry: id::MAX_LEASES_PER_ENTRY,
+            queued_timers: QUEUED_TIMERS,
         }
     }
 }
@@ -121,6 +128,23 @@ pub struct Fill {
     pub len: usize,
     /// Its capacity.
     pub capacity: usize,
+    /// The most entries that it can have. A table with [shares](crate::shares::Room) can exceed its capacity.
+    pub most: usize,
+}
+
+/// Who fills a table that all namespaces share.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SharedFill {
+    /// The name of its field in [`Capacities`].
+    pub table: &'static str,
+    /// Its entries.
+    pub len: usize,
+    /// The holder with the most entries, and their number.
+    pub largest: Option<(Arc<str>, usize)>,
+    /// How close that holder is to losing or being refused an entry, in percent.
+    pub percent: usize,
+    /// The entries that it has dropped. A table that refuses a request drops none.
+    pub dropped: u64,
 }
 
 impl Capacities {
@@ -157,6 +181,7 @@ impl Capacities {
             staged_sets: most,
             checkpoints: most,
             leases_per_entry: most,
+            queued_timers: most,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Dead letters: firings that failed permanently.
 //!
-//! The list keeps the newest [`MAX_DEAD_LETTERS`]. An entry is removed when the firing is run again or
+//! The list keeps [`MAX_DEAD_LETTERS`], in [shares](crate::shares). An entry is removed when the firing is run again or
 //! discarded. The ledger keeps the full history.
 
 use imbl::{OrdMap, OrdSet};
@@ -13,6 +13,7 @@ use crate::definition::ScheduleName;
 use crate::firing::{FiringId, FiringKind, FiringResult};
 use crate::format::Since;
 use crate::id::{AttemptNumber, RerunNumber, ScheduleUid};
+use crate::shares::{Room, Shares};
 use crate::time::Timestamp;
 
 /// The maximum number of dead letters.
@@ -60,6 +61,9 @@ impl DeadLetterRecord {
 pub struct DeadLetters {
     by_firing: OrdMap<FiringId, Arc<DeadLetterRecord>>,
     by_end: OrdSet<(Timestamp, FiringId)>,
+    pub(crate) shares: Shares<(Timestamp, FiringId)>,
+    /// The number that the full list has dropped, since format version 6.
+    pub(crate) dropped: u64,
 }
 
 impl DeadLetters {
@@ -101,15 +105,18 @@ impl DeadLetters {
         self.by_firing.range(of_schedule(uid)).map(|(_, letter)| letter)
     }
 
-    /// Adds a dead letter. Removes the oldest one if there are more than `most`.
-    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, most: usize) {
+    /// Adds a dead letter. A full list drops one.
+    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, room: Room) {
         self.remove(letter.firing);
         self.by_end.insert((letter.ended_at, letter.firing));
+        self.shares.insert(letter.schedule.namespace(), (letter.ended_at, letter.firing));
         self.by_firing.insert(letter.firing, letter);
-        if self.by_firing.len() > most
-            && let Some((_, oldest)) = self.by_end.remove_min()
-        {
-            self.by_firing.remove(&oldest);
+        if self.by_firing.len() > room.size {
+            let oldest = if room.has_shares { self.shares.next_to_evict() } else { self.by_end.get_min() };
+            if let Some((_, firing)) = oldest.copied() {
+                self.remove(firing);
+            }
+            self.dropped += u64::from(room.has_shares);
         }
     }
 
@@ -117,6 +124,7 @@ impl DeadLetters {
         let removed = self.by_firing.remove(&firing);
         if let Some(letter) = &removed {
             self.by_end.remove(&(letter.ended_at, firing));
+            self.shares.remove(letter.schedule.namespace(), &(letter.ended_at, firing));
         }
         removed.is_some()
     }
@@ -161,6 +169,8 @@ fn of_schedule(uid: ScheduleUid) -> RangeInclusive<FiringId> {
 mod tests {
     use super::*;
 
+    const ROOM: Room = Room { size: MAX_DEAD_LETTERS, has_shares: true };
+
     fn letter(uid: u64, scheduled_at: i64, ended_at: i64) -> Arc<DeadLetterRecord> {
         Arc::new(DeadLetterRecord {
             firing: FiringId {
@@ -192,7 +202,7 @@ mod tests {
         // The firings that ended last have the earliest scheduled times.
         let all = MAX_DEAD_LETTERS as i64 + 5;
         for n in 0..all {
-            letters.enter(letter(7, all - n, n), MAX_DEAD_LETTERS);
+            letters.enter(letter(7, all - n, n), ROOM);
         }
         assert_eq!(letters.len(), MAX_DEAD_LETTERS);
         let oldest = letters.iter().map(|letter| letter.ended_at.as_millis()).min();
@@ -206,9 +216,9 @@ mod tests {
     fn dead_letters_are_unique_and_removed_by_scheduled_time_or_schedule() {
         let mut letters = DeadLetters::default();
         for (uid, scheduled_at) in [(1, 10), (1, 20), (2, 10), (u64::MAX, 10)] {
-            letters.enter(letter(uid, scheduled_at, 50), MAX_DEAD_LETTERS);
+            letters.enter(letter(uid, scheduled_at, 50), ROOM);
         }
-        letters.enter(letter(1, 20, 60), MAX_DEAD_LETTERS);
+        letters.enter(letter(1, 20, 60), ROOM);
         assert_eq!((letters.len(), ends(&letters, None, 9)), (4, vec![60, 50, 50, 50]));
         letters.remove_runs(letter(1, 20, 0).firing, None);
         letters.remove_schedule(ScheduleUid(u64::MAX));

@@ -21,7 +21,13 @@ use crate::time::Timestamp;
 
 pub use queued::{Counts, QueueIndex, WorkerRef};
 use queued::{QueueKey, Requirement};
-pub use sends::{DispatchIndex, WaitingCounts};
+pub use sends::{DispatchIndex, HostIndex, WaitingCounts};
+
+/// No firing has a lower id.
+const FIRST: FiringId =
+    FiringId { uid: ScheduleUid(0), scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
+
+type Schedules = OrdMap<ScheduleUid, Arc<Schedule>>;
 
 /// The due indexes. They are separate, so that an entry of a schedule takes only 16 bytes. A long backlog of
 /// firings does not slow down ticks.
@@ -42,6 +48,8 @@ pub struct DueIndex {
     timers: OrdSet<(Timestamp, ScheduleUid)>,
     /// The same entries by schedule.
     next_timers: OrdMap<ScheduleUid, Timestamp>,
+    /// For the end of a freeze: when the waits end that it can have caused.
+    waits: OrdSet<(Timestamp, FiringId)>,
     /// For dispatchers: firings that nodes send.
     sends: DispatchIndex,
     /// For workers: firings in queues.
@@ -70,10 +78,13 @@ impl DueIndex {
     }
 
     /// Adds a firing to the index of its phase.
-    pub(crate) fn enter_firing(&mut self, firing: &Firing) {
+    pub(crate) fn enter_firing(&mut self, firing: &Firing, schedules: &Schedules) {
         let id = firing.id;
         if let Some(at) = deadline_of(firing) {
             self.deadlines.insert((at, id));
+        }
+        if let Some(until) = wait_of(firing) {
+            self.waits.insert((until, id));
         }
         match &firing.phase {
             Phase::Blocked => {
@@ -89,7 +100,12 @@ impl DueIndex {
             Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
             Phase::Waiting { .. } | Phase::Ready => match place_of(firing) {
                 WaitsIn::Queue(slot) => self.queued.enter_waiting(slot, earliest_start(firing), id),
-                WaitsIn::Host(host) => self.sends.enter(host, earliest_start(firing), id, firing.kind),
+                WaitsIn::Host(host) => self.sends.enter(
+                    (namespace_of(id, schedules), host),
+                    earliest_start(firing),
+                    id,
+                    firing.kind,
+                ),
                 WaitsIn::Nowhere => {}
             },
         }
@@ -99,10 +115,13 @@ impl DueIndex {
     }
 
     /// Removes a firing. Its state must be the same as when it was added.
-    pub(crate) fn leave_firing(&mut self, firing: &Firing) {
+    pub(crate) fn leave_firing(&mut self, firing: &Firing, schedules: &Schedules) {
         let id = firing.id;
         if let Some(at) = deadline_of(firing) {
             self.deadlines.remove(&(at, id));
+        }
+        if let Some(until) = wait_of(firing) {
+            self.waits.remove(&(until, id));
         }
         match &firing.phase {
             Phase::Blocked => {
@@ -118,7 +137,12 @@ impl DueIndex {
             Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
             Phase::Waiting { .. } | Phase::Ready => match place_of(firing) {
                 WaitsIn::Queue(slot) => self.queued.leave_waiting(slot, earliest_start(firing), id),
-                WaitsIn::Host(host) => self.sends.leave(host, earliest_start(firing), id, firing.kind),
+                WaitsIn::Host(host) => self.sends.leave(
+                    (namespace_of(id, schedules), host),
+                    earliest_start(firing),
+                    id,
+                    firing.kind,
+                ),
                 WaitsIn::Nowhere => {}
             },
         }
@@ -245,15 +269,15 @@ impl DueIndex {
 
     /// Returns the blocked firings of a concurrency group, in the order of their decision.
     pub fn blocked_in<'a>(&'a self, group: &'a ConcurrencyGroup) -> impl Iterator<Item = FiringId> + 'a {
-        let first = FiringId {
-            uid: ScheduleUid(0),
-            scheduled_at: Timestamp::from_millis(i64::MIN),
-            run: RerunNumber(0),
-        };
         self.held
-            .range((group.clone(), LogIndex(0), first)..)
+            .range((group.clone(), LogIndex(0), FIRST)..)
             .take_while(move |(other, _, _)| other == group)
             .map(|(_, _, id)| *id)
+    }
+
+    /// Returns the firings that a freeze with this end can hold.
+    pub(crate) fn waiting_until(&self, until: Timestamp) -> impl Iterator<Item = FiringId> {
+        self.waits.range((until, FIRST)..).take_while(move |(at, _)| *at == until).map(|(_, id)| *id)
     }
 
     /// Returns the number of blocked firings.
@@ -264,12 +288,7 @@ impl DueIndex {
 
     /// Returns the unblocked firings of all schedules with this concurrency key.
     pub fn keyed<'a>(&'a self, key: &'a Arc<str>) -> impl Iterator<Item = FiringId> + 'a {
-        let first = FiringId {
-            uid: ScheduleUid(0),
-            scheduled_at: Timestamp::from_millis(i64::MIN),
-            run: RerunNumber(0),
-        };
-        self.keyed.range((key.clone(), first)..).take_while(move |(other, _)| other == key).map(|(_, id)| *id)
+        self.keyed.range((key.clone(), FIRST)..).take_while(move |(other, _)| other == key).map(|(_, id)| *id)
     }
 
     /// Returns when each backfill can create more firings, the earliest first.
@@ -327,6 +346,18 @@ fn slot_of(firing: &Firing) -> Option<QueueKey> {
     match place_of(firing) {
         WaitsIn::Queue(slot) => Some(slot),
         WaitsIn::Host(_) | WaitsIn::Nowhere => None,
+    }
+}
+
+/// Returns the namespace of a firing, or an empty text if its schedule was deleted.
+fn namespace_of(id: FiringId, schedules: &Schedules) -> &str {
+    schedules.get(&id.uid).map_or("", |schedule| schedule.name.namespace())
+}
+
+const fn wait_of(firing: &Firing) -> Option<Timestamp> {
+    match firing.phase {
+        Phase::Waiting { until } if !firing.has_own_wait.0 => Some(until),
+        _ => None,
     }
 }
 

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, ScheduleName};
@@ -59,4 +60,92 @@ pub enum FollowUpAction {
         /// The format version that has this action.
         needs: Needs<5>,
     },
+}
+
+/// The schedule that gets the firing of a follow-up.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Follower {
+    Named(ScheduleName),
+    Known(ScheduleUid),
+}
+
+impl FollowUp {
+    fn follower(&self) -> Follower {
+        match &self.next {
+            FollowUpAction::Trigger(name) => Follower::Named(name.clone()),
+            FollowUpAction::Notify { .. } => Follower::Known(self.from),
+            FollowUpAction::Join { uid, .. } => Follower::Known(*uid),
+        }
+    }
+}
+
+/// All pending follow-ups. Those of one follower are decided in order, and followers do not wait for each other.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct FollowUps {
+    by_id: OrdMap<FollowUpId, Arc<FollowUp>>,
+    by_follower: OrdMap<Follower, OrdSet<FollowUpId>>,
+    by_origin: OrdSet<(ScheduleUid, FollowUpId)>,
+    /// The first one of each follower.
+    firsts: OrdSet<FollowUpId>,
+}
+
+impl FollowUps {
+    pub(crate) fn get(&self, id: FollowUpId) -> Option<&Arc<FollowUp>> {
+        self.by_id.get(&id)
+    }
+
+    /// Returns all, the oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<FollowUp>> {
+        self.by_id.values()
+    }
+
+    /// Returns those for one follower, the oldest first.
+    pub(crate) fn of_follower<'a>(
+        &'a self,
+        follower: &Follower,
+    ) -> impl Iterator<Item = &'a Arc<FollowUp>> + use<'a> {
+        self.by_follower.get(follower).into_iter().flatten().map(|id| &self.by_id[id])
+    }
+
+    /// Returns those that the firings of one schedule have caused, the oldest first.
+    pub(crate) fn of_origin(&self, uid: ScheduleUid) -> impl Iterator<Item = &Arc<FollowUp>> {
+        let from_first = self.by_origin.range((uid, FollowUpId { index: LogIndex(0), place: 0 })..);
+        from_first.take_while(move |(other, _)| *other == uid).map(|(_, id)| &self.by_id[id])
+    }
+
+    /// Returns up to `most`, the oldest first. Each of the followers that have waited longest gets an equal part.
+    pub(crate) fn next(&self, most: usize) -> Vec<&Arc<FollowUp>> {
+        let each = (most / self.firsts.len().max(1)).max(1);
+        let followers = self.firsts.iter().take(most).map(|id| self.by_id[id].follower());
+        let mut next: Vec<_> =
+            followers.flat_map(|follower| self.of_follower(&follower).take(each)).collect();
+        next.sort_unstable_by_key(|follow_up| follow_up.id);
+        next
+    }
+
+    pub(crate) fn insert(&mut self, follow_up: Arc<FollowUp>) {
+        let id = follow_up.id;
+        self.change_follower(follow_up.follower(), |ids| _ = ids.insert(id));
+        self.by_origin.insert((follow_up.from, id));
+        self.by_id.insert(id, follow_up);
+    }
+
+    pub(crate) fn remove(&mut self, id: FollowUpId) -> Option<Arc<FollowUp>> {
+        let follow_up = self.by_id.remove(&id)?;
+        self.change_follower(follow_up.follower(), |ids| _ = ids.remove(&id));
+        self.by_origin.remove(&(follow_up.from, id));
+        Some(follow_up)
+    }
+
+    fn change_follower(&mut self, follower: Follower, change: impl FnOnce(&mut OrdSet<FollowUpId>)) {
+        let mut ids = self.by_follower.remove(&follower).unwrap_or_default();
+        if let Some(first) = ids.get_min() {
+            self.firsts.remove(first);
+        }
+        change(&mut ids);
+        if let Some(first) = ids.get_min().copied() {
+            self.firsts.insert(first);
+            self.by_follower.insert(follower, ids);
+        }
+    }
 }

@@ -140,7 +140,9 @@ fn backfills_are_valid(machine: &Machine) -> Result<(), String> {
         backfill_is_valid(machine, backfill).map_err(|why| format!("backfill {id} {why}"))?;
     }
     let ended = machine.backfills().count() - running.len();
-    if running.len() > machine.capacities.running_backfills || ended > machine.capacities.ended_backfills {
+    if running.len() > machine.room(machine.capacities.running_backfills).most()
+        || ended > machine.capacities.ended_backfills
+    {
         return Err(format!("too many backfills: {} running, {ended} ended", running.len()));
     }
     Ok(())
@@ -222,7 +224,7 @@ fn due_index_matches_state(machine: &Machine) -> Result<(), String> {
     }
     machine.secrets_after(None).for_each(|(name, secret)| due.enter_secret(name, secret));
     machine.schedules.values().for_each(|schedule| due.insert(schedule));
-    machine.live_firings().for_each(|firing| due.enter_firing(firing));
+    machine.live_firings().for_each(|firing| due.enter_firing(firing, &machine.schedules));
     machine.timers.keys().for_each(|uid| due.set_next_timer(*uid, machine.next_timer_of(*uid)));
     machine.backfills.values().for_each(|backfill| due.enter_backfill(backfill));
     machine.success_due.iter().for_each(|(uid, at)| due.enter_success(Some(*at), *uid));

@@ -19,7 +19,9 @@ mod lru;
 
 mod packed;
 
-mod shares;
+pub mod shares;
+
+pub mod places;
 
 pub mod mutant;
 

@@ -14,9 +14,10 @@ use crate::firing::FiringId;
 use crate::format::Since;
 use crate::id::{LogIndex, ScheduleUid};
 use crate::problem::Reason;
+use crate::shares::{Room, Shares};
 use crate::time::Timestamp;
 
-/// The maximum number of notices. Above it, events of further schedules are only counted.
+/// The size of the table of notices. Above the [share](crate::shares) of a namespace, its further events are only counted.
 pub const MAX_NOTICES: usize = 10_000;
 /// The maximum number of workers that one notice names.
 pub const MAX_NAMED_WORKERS: usize = 10;
@@ -117,13 +118,16 @@ impl Notice {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notices {
     entries: OrdMap<(ScheduleUid, NoticeKind), Arc<Notice>>,
+    /// Without the notices of the cluster, which always have room.
+    pub(crate) shares: Shares<(ScheduleUid, NoticeKind)>,
     dropped: u64,
 }
 
 impl Notices {
     pub(crate) fn restore(entries: Vec<Arc<Notice>>, dropped: u64) -> Self {
-        let entries = entries.into_iter().map(|notice| ((notice.uid, notice.kind), notice)).collect();
-        Self { entries, dropped }
+        let mut notices = Self { dropped, ..Self::default() };
+        entries.into_iter().for_each(|notice| notices.insert(notice));
+        notices
     }
 
     /// Returns the notice of a schedule.
@@ -149,7 +153,7 @@ impl Notices {
         self.entries.is_empty()
     }
 
-    /// Returns the number of events that were not recorded, because there were [`MAX_NOTICES`]. It never
+    /// Returns the number of events that were not recorded, because they had no room. It never
     /// decreases.
     #[must_use]
     pub fn dropped(&self) -> u64 {
@@ -157,7 +161,7 @@ impl Notices {
     }
 
     /// Adds the events of `notice` to the notice of the same schedule and kind.
-    pub(crate) fn add(&mut self, notice: Notice, most: usize) {
+    pub(crate) fn add(&mut self, notice: Notice, room: Room) {
         let key = (notice.uid, notice.kind);
         if let Some(known) = self.entries.get_mut(&key) {
             let known = Arc::make_mut(known);
@@ -175,29 +179,44 @@ impl Notices {
             let (in_a_row, is_silenced) =
                 (known.in_a_row.max(notice.in_a_row), known.is_silenced.min(notice.is_silenced));
             *known = Notice { since, first_at, count, workers, in_a_row, is_silenced, about, ..notice };
-        } else if self.entries.len() < most {
-            self.entries.insert(key, Arc::new(notice));
+        } else if self.has_room_for(&notice, room) {
+            self.insert(Arc::new(notice));
         } else {
             self.dropped = self.dropped.saturating_add(notice.count);
         }
     }
 
     /// Returns true if [`Notices::add`] would keep the events of a notice.
-    pub(crate) fn has_room_for(&self, uid: ScheduleUid, kind: NoticeKind, most: usize) -> bool {
-        self.entries.len() < most || self.entries.contains_key(&(uid, kind))
+    pub(crate) fn has_room_for(&self, notice: &Notice, room: Room) -> bool {
+        notice.uid == Notice::CLUSTER
+            || self.shares.admits(notice.schedule.namespace(), room)
+            || self.entries.contains_key(&(notice.uid, notice.kind))
+    }
+
+    fn insert(&mut self, notice: Arc<Notice>) {
+        let key = (notice.uid, notice.kind);
+        if notice.uid != Notice::CLUSTER {
+            self.shares.insert(notice.schedule.namespace(), key);
+        }
+        self.entries.insert(key, notice);
     }
 
     /// Removes a notice if all its events were reported.
     pub(crate) fn remove(&mut self, reported: &ReportedNotice) -> bool {
         let key = (reported.uid, reported.kind);
-        let is_complete = self.entries.get(&key).is_some_and(|notice| notice.reported() == *reported);
-        is_complete && self.entries.remove(&key).is_some()
+        let Some(notice) = self.entries.get(&key).filter(|notice| notice.reported() == *reported) else {
+            return false;
+        };
+        self.shares.remove(notice.schedule.namespace(), &key);
+        self.entries.remove(&key).is_some()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const ROOM: Room = Room { size: MAX_NOTICES, has_shares: true };
 
     fn notice(uid: u64, index: u64) -> Notice {
         let at = Timestamp::from_millis(index as i64);
@@ -221,9 +240,9 @@ mod tests {
     #[test]
     fn events_of_one_schedule_are_one_notice_that_is_removed_only_as_a_whole() {
         let mut notices = Notices::default();
-        notices.add(notice(1, 5), MAX_NOTICES);
+        notices.add(notice(1, 5), ROOM);
         let reported = notices.iter().next().expect("a notice").reported();
-        notices.add(notice(1, 9), MAX_NOTICES);
+        notices.add(notice(1, 9), ROOM);
         let all = notices.get(ScheduleUid(1), NoticeKind::Failed).expect("a notice").clone();
         assert_eq!(
             (all.since, all.count, all.first_at.as_millis(), all.last_at.as_millis()),
@@ -238,10 +257,10 @@ mod tests {
     #[test]
     fn events_above_the_limit_are_counted() {
         let mut notices = Notices::default();
-        for uid in 0..MAX_NOTICES as u64 + 3 {
-            notices.add(notice(uid, 1), MAX_NOTICES);
+        for uid in 1..=MAX_NOTICES as u64 + 3 {
+            notices.add(notice(uid, 1), ROOM);
         }
-        notices.add(notice(0, 2), MAX_NOTICES);
+        notices.add(notice(1, 2), ROOM);
         assert_eq!((notices.len(), notices.dropped()), (MAX_NOTICES, 3));
     }
 }

@@ -26,7 +26,7 @@ pub fn next_due(state: &MachineState) -> Option<Timestamp> {
 /// Returns when the next firing is ready for a node to send. Reads one firing per host.
 #[must_use]
 pub fn next_work(state: &MachineState) -> Option<Timestamp> {
-    state.due().sends().hosts().map(|(_, at)| at).min()
+    state.due().sends().first_at()
 }
 
 /// Returns the firings that nodes can send now, the longest waiting first. It iterates over all of them, so
@@ -47,8 +47,9 @@ pub(crate) fn next_in_queue(
     name: &Arc<str>,
     taker: Taker<'_>,
     now: Timestamp,
+    flood: usize,
 ) -> Option<FiringId> {
-    state.due().queued().next_ready(name, taker.0, now, &is_served(state, name, Some(taker)))
+    state.due().queued().next_ready(name, taker.0, now, flood, &is_served(state, name, Some(taker)))
 }
 
 /// Returns when a firing of a queue can be leased, by this worker or by any. `None` if that first needs a change of the

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use crate::capacity::Capacities;
 use crate::command::{
     ChangeTimers, Command, Decision, LeaseOps, Operation, PauseQueue, PauseSchedule, Precondition,
     PutCalendar, PutMaintenance, PutQueue, PutSchedule, PutSecret, RequestMeta, SetLimits, SetRecipients,
@@ -53,16 +54,23 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
         // An older version may not have all fields of the definitions.
         format_level: old.format_level,
         tokens: tokens.collect(),
-        capacities: old.capacities.clone(),
+        // A share depends on the order in which a table was filled, and nothing that had room may be refused.
+        capacities: Arc::new(Capacities {
+            calendars: 2 * old.calendars.len(),
+            queues: 2 * old.queues.len(),
+            secrets: 2 * old.secrets.len(),
+            windows: 2 * old.windows.iter().count(),
+            ..*old.capacities
+        }),
         ..MachineState::default()
     });
     let mut new = Recreated { machine, rows: Vec::new(), refused: Vec::new() };
-    for (name, calendar) in &old.calendars {
+    for (name, calendar) in old.calendars.iter() {
         let (calendar, request) = (calendar.calendar.clone(), by("campanile"));
         let put = PutCalendar { name: Box::from(&**name), calendar, condition: Precondition::None, request };
         new.apply(name, at, Operation::PutCalendar(put));
     }
-    for (name, secret) in &old.secrets {
+    for (name, secret) in old.secrets.iter() {
         let mut put = |text, keep_previous| {
             let (condition, request) = (Precondition::None, by(&secret.updated_by));
             let put = PutSecret { name: name.clone(), text, keep_previous, condition, request };
@@ -77,7 +85,7 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
             put(secret.current.clone(), Span::ZERO);
         }
     }
-    for (name, queue) in &old.queues {
+    for (name, queue) in old.queues.iter() {
         let (settings, request) = (queue.settings.clone(), by(&queue.updated_by));
         let put = PutQueue { name: name.clone(), settings, condition: Precondition::None, request };
         new.apply(name, at, Operation::PutQueue(put));
@@ -90,7 +98,7 @@ pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated
         new.create(schedule, old.timers_of(schedule.uid), at);
     }
     new.copy_settings(old, at);
-    new
+    Recreated { machine: new.machine.with_capacities(*old.capacities), ..new }
 }
 
 impl Recreated {

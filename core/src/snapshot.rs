@@ -34,10 +34,11 @@ use crate::queue::Queue;
 use crate::roster::{Roster, RosterSnapshot};
 use crate::schedule::Schedule;
 use crate::secret::Secret;
+use crate::shares::Room;
 use crate::staged::StagedSets;
 use crate::state::{
-    CalendarEntry, CalendarState, Deferred, EndedFirings, Leader, MachineState, RemovedSecrets,
-    RetentionState, WorkerGroup,
+    CalendarEntry, CalendarState, Deferred, EndedFirings, Leader, LiveNamespaces, MachineState,
+    RemovedSecrets, RetentionState, WorkerGroup,
 };
 use crate::time::Timestamp;
 use crate::timer::{SkimmedTimers, TimerSet};
@@ -93,6 +94,8 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     deferred: Since<6, Deferred>,
     pings: Since<6, OrdMap<ScheduleUid, PingLog>>,
     gap: Since<6, Option<Gap>>,
+    dropped_letters: Since<6, u64>,
+    live_namespaces: Since<6, LiveNamespaces>,
 }
 
 type TimerLists<const KEEPS: bool> = List<(ScheduleUid, Arc<TimerSet>), KEEPS, (ScheduleUid, SkimmedTimers)>;
@@ -179,6 +182,8 @@ impl MachineSnapshot {
             deferred: Since(state.deferred.clone()),
             pings: Since(state.pings.clone()),
             gap: Since(state.gap.clone()),
+            live_namespaces: Since(state.live_namespaces.clone()),
+            dropped_letters: Since(state.dead_letters.dropped),
             limits: Since(state.quotas.iter().map(|(name, quota)| (name.clone(), quota.limits)).collect()),
             recipients: Since(state.recipients.clone()),
             timers: Since(state.timers.iter().map(|(uid, set)| (*uid, set.clone())).collect()),
@@ -244,7 +249,6 @@ impl MachineSnapshot {
             clock: self.clock,
             current_leader: self.current_leader,
             next_node: self.next_node,
-            calendars: self.calendars.into_iter().collect(),
             rules: self.rules,
             keeping: self.keeping,
             format_level: self.format_level,
@@ -264,13 +268,16 @@ impl MachineSnapshot {
             deferred: self.deferred.0,
             pings: self.pings.0,
             gap: self.gap.0,
+            live_namespaces: self.live_namespaces.0,
             ..MachineState::default()
         };
+        self.calendars.into_iter().for_each(|(name, calendar)| state.calendars.insert(name, calendar));
         self.secrets.into_iter().for_each(|(name, secret)| state.insert_secret(&name, secret));
         for (name, queue) in self.queues {
             state.insert_queue(&name, Arc::unwrap_or_clone(queue));
         }
-        self.letters.into_iter().for_each(|letter| state.dead_letters.enter(letter, usize::MAX));
+        self.letters.into_iter().for_each(|letter| state.dead_letters.enter(letter, Room::UNLIMITED));
+        state.dead_letters.dropped = self.dropped_letters.0;
         for (firing, attempt) in self.unreported {
             state.unreported.insert(firing, attempt, usize::MAX);
         }

@@ -32,7 +32,7 @@ use crate::definition::{Definition, ScheduleName, Target};
 use crate::deployment::{DeploymentId, Deployments};
 use crate::due::DueIndex;
 use crate::firing::{Firing, FiringId};
-use crate::follow_up::{FollowUp, FollowUpId};
+use crate::follow_up::FollowUps;
 use crate::format::FormatVersion;
 use crate::gap::{self, Gap};
 use crate::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
@@ -49,6 +49,7 @@ use crate::queue::Queue;
 use crate::roster::Roster;
 use crate::schedule::Schedule;
 use crate::secret::Secret;
+use crate::shares::{Named, Room};
 use crate::spec::Exclusion;
 use crate::staged::StagedSets;
 use crate::time::Timestamp;
@@ -64,6 +65,7 @@ pub use retention::{Checkpoint, CheckpointProgress, RetentionState};
 pub use secrets::RemovedSecrets;
 pub use timers::TimerUsage;
 pub use workers::WorkerGroup;
+pub(crate) use workers::{LiveNamespaces, group_of};
 
 pub use crate::capacity::{KEPT_CHECKPOINTS, MAX_LIVE_WORKERS, MAX_WORKER_SELECTIONS};
 
@@ -90,9 +92,9 @@ pub struct MachineState {
     pub(crate) deployments: Deployments,
     pub(crate) requests: IdempotencyCache,
     pub(crate) backfills: OrdMap<BackfillId, Arc<Backfill>>,
-    pub(crate) calendars: OrdMap<Arc<str>, Arc<CalendarEntry>>,
-    pub(crate) queues: OrdMap<Arc<str>, Arc<Queue>>,
-    pub(crate) secrets: OrdMap<Arc<str>, Arc<Secret>>,
+    pub(crate) calendars: Named<CalendarEntry>,
+    pub(crate) queues: Named<Queue>,
+    pub(crate) secrets: Named<Secret>,
     pub(crate) removed_secrets: RemovedSecrets,
     pub(crate) tokens: OrdMap<Arc<str>, Arc<Token>>,
     /// Firings that failed permanently.
@@ -105,7 +107,7 @@ pub struct MachineState {
     pub(crate) lost: LostFirings,
     pub(crate) roster: Roster,
     /// Pending follow-ups of ended firings.
-    pub(crate) chains: OrdMap<FollowUpId, Arc<FollowUp>>,
+    pub(crate) chains: FollowUps,
     pub(crate) joins: Joins,
     pub(crate) windows: Windows,
     pub(crate) deferred: Deferred,
@@ -122,6 +124,7 @@ pub struct MachineState {
     pub(crate) staged: StagedSets,
     /// The live workers of schedules with `deliver: every_worker`, by name.
     pub(crate) live_workers: OrdMap<WorkerGroup, Arc<[Arc<str>]>>,
+    pub(crate) live_namespaces: LiveNamespaces,
     /// Calendars and time zones, on which planning depends.
     pub(crate) rules: CalendarState,
     /// The retention state of the ledger.
@@ -177,9 +180,9 @@ impl Default for MachineState {
             deployments: Deployments::default(),
             requests: IdempotencyCache::default(),
             backfills: OrdMap::new(),
-            calendars: OrdMap::new(),
-            queues: OrdMap::new(),
-            secrets: OrdMap::new(),
+            calendars: Named::default(),
+            queues: Named::default(),
+            secrets: Named::default(),
             removed_secrets: RemovedSecrets::default(),
             tokens: OrdMap::new(),
             dead_letters: DeadLetters::default(),
@@ -187,7 +190,7 @@ impl Default for MachineState {
             unreported: Unreported::default(),
             lost: LostFirings::default(),
             roster: Roster::default(),
-            chains: OrdMap::new(),
+            chains: FollowUps::default(),
             joins: Joins::default(),
             windows: Windows::default(),
             deferred: Deferred::default(),
@@ -200,6 +203,7 @@ impl Default for MachineState {
             success_due: OrdMap::new(),
             staged: StagedSets::default(),
             live_workers: OrdMap::new(),
+            live_namespaces: OrdMap::new(),
             rules: CalendarState::default(),
             keeping: RetentionState::default(),
             format_level: FormatVersion::OLDEST,
@@ -374,6 +378,12 @@ impl MachineState {
         &self.capacities
     }
 
+    /// Returns the room of a table of this size that namespaces share.
+    #[must_use]
+    pub const fn room(&self, size: usize) -> Room {
+        Room { size, has_shares: self.format_level.0 >= 6 }
+    }
+
     pub(crate) fn set_capacities(&mut self, capacities: Capacities) {
         if *self.capacities != capacities {
             self.capacities = Arc::new(capacities);
@@ -401,7 +411,11 @@ impl MachineState {
             usage.schedules -= 1;
             usage.firings -= u64::from(unfinished);
         });
+        // The index of webhooks has the firings of a deleted schedule without their namespace.
+        let left: Vec<Arc<Firing>> = self.live_firings_of(uid).cloned().collect();
+        left.iter().for_each(|firing| self.due.leave_firing(firing, &self.schedules));
         let schedule = self.schedules.remove(&uid)?;
+        left.iter().for_each(|firing| self.due.enter_firing(firing, &self.schedules));
         self.due.remove(&schedule);
         self.index_definition(uid, Some(&schedule.definition), None);
         self.names.set(&schedule.name, None);

@@ -122,6 +122,7 @@ fn tiny_capacities(rng: &mut Rng) -> Capacities {
         staged_sets,
         checkpoints,
         leases_per_entry,
+        queued_timers,
     } = &mut capacities;
     let tables = [
         notices,
@@ -149,6 +150,7 @@ fn tiny_capacities(rng: &mut Rng) -> Capacities {
         staged_sets,
         checkpoints,
         leases_per_entry,
+        queued_timers,
     ];
     for size in tables {
         if rng.percent(50) {

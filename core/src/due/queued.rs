@@ -7,6 +7,8 @@
 //! Firings that need certain workers are grouped by this requirement, and each group has its own order. A
 //! lease compares the first firings of the groups whose requirement the worker meets. A queue has at most
 //! [`crate::state::MAX_WORKER_SELECTIONS`] requirements for labels and handlers.
+//!
+//! In each group, the firings of timers have their own order. So a lease can find the others behind a flood of timers.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -27,6 +29,23 @@ type Group = Option<Arc<Requirement>>;
 
 /// Selects among the firings of a queue.
 type Accepts<'a> = &'a dyn Fn(FiringId) -> bool;
+
+/// The firings of one group that can be leased next.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Order {
+    timers: OrdSet<Place>,
+    others: OrdSet<Place>,
+}
+
+impl Order {
+    const fn part(&mut self, (_, _, id): Place) -> &mut OrdSet<Place> {
+        if id.run.is_of_timer() { &mut self.timers } else { &mut self.others }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.timers.is_empty() && self.others.is_empty()
+    }
+}
 
 /// A condition for the worker that leases a firing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +85,7 @@ impl WorkerRef<'_> {
 pub struct QueueIndex {
     /// The firings that can be leased next: all without a key, and the first of each key below its limit. No queue
     /// and no group is empty.
-    order: OrdMap<Arc<str>, OrdMap<Group, OrdSet<Place>>>,
+    order: OrdMap<Arc<str>, OrdMap<Group, Order>>,
     /// All waiting firings with a key.
     of_key: OrdSet<(Key, Group, Place)>,
     /// The firing of each key and group that is in `order`.
@@ -216,12 +235,15 @@ impl QueueIndex {
     }
 
     fn enter_order(&mut self, queue: Arc<str>, group: Group, place: Place) {
-        self.order.entry(queue).or_default().entry(group).or_default().insert(place);
+        self.order.entry(queue).or_default().entry(group).or_default().part(place).insert(place);
     }
 
     fn leave_order(&mut self, queue: &str, group: &Group, place: Place) {
         let Some(groups) = self.order.get_mut(queue) else { return };
-        if groups.get_mut(group).is_some_and(|places| places.remove(&place).is_some() && places.is_empty()) {
+        if groups
+            .get_mut(group)
+            .is_some_and(|order| order.part(place).remove(&place).is_some() && order.is_empty())
+        {
             groups.remove(group);
         }
         if groups.is_empty() {
@@ -275,17 +297,25 @@ impl QueueIndex {
     }
 
     /// Returns the firing that a worker leases next, if one can start at `now`. Each firing that `accepts` rejects
-    /// costs a step.
+    /// costs a step. Of equal priorities, timers come last if more than `flood` of them wait.
     #[must_use]
     pub fn next_ready(
         &self,
         queue: &Arc<str>,
         worker: WorkerRef<'_>,
         now: Timestamp,
+        flood: usize,
         accepts: Accepts<'_>,
     ) -> Option<FiringId> {
         let first = |places| by_priority(places, accepts).find(|(_, at, _)| *at <= now);
-        self.groups_for(queue, Some(worker)).filter_map(first).min().map(|(_, _, id)| id)
+        let (mut timer, mut other, mut timers) = (None, None, 0);
+        for order in self.groups_for(queue, Some(worker)) {
+            timer = timer.into_iter().chain(first(&order.timers)).min();
+            other = other.into_iter().chain(first(&order.others)).min();
+            timers += order.timers.len();
+        }
+        let yields = |timer: &Place| timers > flood && other.is_some_and(|other: Place| other.0 == timer.0);
+        timer.filter(|timer| !yields(timer)).into_iter().chain(other).min().map(|(_, _, id)| id)
     }
 
     /// Returns when the next firing can be leased: by this worker, or by any worker that meets its
@@ -298,6 +328,7 @@ impl QueueIndex {
         accepts: Accepts<'_>,
     ) -> Option<Timestamp> {
         self.groups_for(queue, worker)
+            .flat_map(|order| [&order.timers, &order.others])
             .flat_map(|places| by_priority(places, accepts))
             .map(|(_, at, _)| at)
             .min()
@@ -308,7 +339,7 @@ impl QueueIndex {
         &'a self,
         queue: &str,
         worker: Option<WorkerRef<'a>>,
-    ) -> impl Iterator<Item = &'a OrdSet<Place>> + use<'a> {
+    ) -> impl Iterator<Item = &'a Order> + use<'a> {
         let groups = self.order.get(queue);
         let is_named = |group: &Group| matches!(group.as_deref(), Some(Requirement::Name(_)));
         let is_met = move |group: &Group| match (group.as_deref(), worker) {
@@ -322,7 +353,7 @@ impl QueueIndex {
             .and_then(|(groups, worker)| groups.get(&Some(Arc::new(Requirement::Name(worker.name.clone())))));
         let others =
             groups.into_iter().flatten().take_while(move |(group, _)| worker.is_none() || !is_named(group));
-        others.filter(move |(group, _)| is_met(group)).map(|(_, places)| places).chain(own)
+        others.filter(move |(group, _)| is_met(group)).map(|(_, order)| order).chain(own)
     }
 }
 

@@ -1,6 +1,6 @@
-//! An index of the firings that nodes send, by target host and by schedule.
+//! An index of the firings that nodes send, by namespace, target host and schedule.
 //!
-//! If a host or a schedule is at its limit, the dispatcher skips all of its firings in one step.
+//! If one of these is at its limit, the dispatcher skips all of its firings in one step.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::firing::{FiringId, FiringKind};
 use crate::id::{RerunNumber, ScheduleUid};
+use crate::schedule::Schedule;
 use crate::time::Timestamp;
 
 const EARLIEST: Timestamp = Timestamp::from_millis(i64::MIN);
@@ -15,8 +16,8 @@ const EARLIEST: Timestamp = Timestamp::from_millis(i64::MIN);
 /// The index of all hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DispatchIndex {
-    /// The hosts with waiting firings.
-    hosts: OrdMap<Arc<str>, HostIndex>,
+    /// The hosts with waiting firings of each namespace.
+    namespaces: OrdMap<Arc<str>, OrdMap<Arc<str>, HostIndex>>,
 }
 
 /// The numbers of waiting firings of one schedule to one host.
@@ -28,9 +29,9 @@ pub struct WaitingCounts {
     pub scheduled: u32,
 }
 
-/// The firings that wait for one host. The entries hold only numbers, because each change copies a node of a tree.
+/// The firings of one namespace that wait for one host. The entries hold only numbers, because each change copies a node of a tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct HostIndex {
+pub struct HostIndex {
     /// The numbers of firings of each schedule, ordered by when the first of them can start.
     heads: OrdMap<(Timestamp, ScheduleUid), WaitingCounts>,
     firings: OrdSet<Entry>,
@@ -46,63 +47,104 @@ struct Entry {
 }
 
 impl DispatchIndex {
-    pub(super) fn enter(&mut self, host: &str, at: Timestamp, id: FiringId, kind: FiringKind) {
-        match self.hosts.get_mut(host) {
+    pub(super) fn enter(
+        &mut self,
+        (namespace, host): (&str, &str),
+        at: Timestamp,
+        id: FiringId,
+        kind: FiringKind,
+    ) {
+        match self.namespaces.get_mut(namespace).and_then(|hosts| hosts.get_mut(host)) {
             Some(index) => index.enter(at, id, kind),
-            None => self.hosts.entry(host.into()).or_default().enter(at, id, kind),
+            None => {
+                let hosts = self.namespaces.entry(namespace.into()).or_default();
+                hosts.entry(host.into()).or_default().enter(at, id, kind);
+            }
         }
     }
 
-    pub(super) fn leave(&mut self, host: &str, at: Timestamp, id: FiringId, kind: FiringKind) {
-        let Some(index) = self.hosts.get_mut(host) else { return };
+    pub(super) fn leave(
+        &mut self,
+        (namespace, host): (&str, &str),
+        at: Timestamp,
+        id: FiringId,
+        kind: FiringKind,
+    ) {
+        let Some(hosts) = self.namespaces.get_mut(namespace) else { return };
+        let Some(index) = hosts.get_mut(host) else { return };
         index.leave(at, id, kind);
         if index.firings.is_empty() {
-            self.hosts.remove(host);
+            hosts.remove(host);
+        }
+        if hosts.is_empty() {
+            self.namespaces.remove(namespace);
         }
     }
 
     /// Returns the numbers of firings of a schedule that wait for a host.
     #[must_use]
-    pub fn length(&self, host: &str, uid: ScheduleUid) -> WaitingCounts {
-        let counts = self.hosts.get(host).and_then(|index| index.heads.get(&(index.head(uid)?, uid)));
-        counts.copied().unwrap_or_default()
+    pub fn length(&self, host: &str, schedule: &Schedule) -> WaitingCounts {
+        let index = self.namespaces.get(schedule.name.namespace()).and_then(|hosts| hosts.get(host));
+        index.map(|index| index.length(schedule.uid)).unwrap_or_default()
     }
 
     /// Returns the number of firings that wait for a host.
     #[must_use]
     pub fn waiting_for(&self, host: &str) -> u64 {
-        self.hosts.get(host).map_or(0, |index| index.firings.len() as u64)
+        self.namespaces
+            .values()
+            .filter_map(|hosts| hosts.get(host))
+            .map(|index| index.firings.len() as u64)
+            .sum()
     }
 
-    /// Returns the hosts with waiting firings, each with the time at which the first one can start.
-    pub fn hosts(&self) -> impl Iterator<Item = (&Arc<str>, Timestamp)> {
-        self.hosts.iter().filter_map(|(host, index)| index.heads.get_min().map(|((at, _), _)| (host, *at)))
+    /// Returns the namespaces with waiting firings, each with its hosts.
+    pub fn namespaces(
+        &self,
+    ) -> impl Iterator<Item = (&Arc<str>, impl Iterator<Item = (&Arc<str>, &HostIndex)>)> {
+        self.namespaces.iter().map(|(namespace, hosts)| (namespace, hosts.iter()))
     }
 
-    /// Returns the schedules with firings for a host, ordered by when the first of them can start.
-    pub fn schedules(&self, host: &str) -> impl Iterator<Item = (Timestamp, ScheduleUid)> {
-        self.hosts.get(host).into_iter().flat_map(|index| index.heads.keys().copied())
-    }
-
-    /// Returns the firings of a schedule for a host, ordered by when they can start.
-    pub fn of_schedule(&self, host: &str, uid: ScheduleUid) -> impl Iterator<Item = (Timestamp, FiringId)> {
-        let from_first = self.hosts.get(host).map(|index| index.firings.range(Entry::first_of(uid)..));
-        from_first.into_iter().flatten().take_while(move |entry| entry.uid == uid).map(Entry::firing)
+    /// Returns when the first firing can start. Visits every host.
+    #[must_use]
+    pub fn first_at(&self) -> Option<Timestamp> {
+        self.hosts().filter_map(|index| index.heads.get_min()).map(|((at, _), _)| *at).min()
     }
 
     /// Returns the number of firings. Visits every host.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.hosts.values().map(|index| index.firings.len()).sum()
+        self.hosts().map(|index| index.firings.len()).sum()
     }
 
-    /// Returns all firings, grouped by host and schedule.
+    /// Returns all firings, grouped by namespace, host and schedule.
     pub fn iter(&self) -> impl Iterator<Item = (Timestamp, FiringId)> {
-        self.hosts.values().flat_map(|index| &index.firings).map(Entry::firing)
+        self.hosts().flat_map(|index| &index.firings).map(Entry::firing)
+    }
+
+    fn hosts(&self) -> impl Iterator<Item = &HostIndex> {
+        self.namespaces.values().flat_map(OrdMap::values)
     }
 }
 
 impl HostIndex {
+    /// Returns the schedules, ordered by when their first firing can start.
+    pub fn schedules(&self) -> impl Iterator<Item = (Timestamp, ScheduleUid)> {
+        self.heads.keys().copied()
+    }
+
+    /// Returns the firings of a schedule, ordered by when they can start.
+    pub fn of_schedule(&self, uid: ScheduleUid) -> impl Iterator<Item = (Timestamp, FiringId)> {
+        self.firings
+            .range(Entry::first_of(uid)..)
+            .take_while(move |entry| entry.uid == uid)
+            .map(Entry::firing)
+    }
+
+    fn length(&self, uid: ScheduleUid) -> WaitingCounts {
+        self.head(uid).and_then(|at| self.heads.get(&(at, uid))).copied().unwrap_or_default()
+    }
+
     fn enter(&mut self, at: Timestamp, id: FiringId, kind: FiringKind) {
         let before = self.head(id.uid);
         let after = before.map_or(at, |before| before.min(at));
@@ -178,34 +220,36 @@ mod tests {
     }
 
     #[test]
-    fn hosts_and_schedules_are_ordered_by_their_first_firing() {
-        let (a, b): (Arc<str>, Arc<str>) = ("a".into(), "b".into());
+    fn the_schedules_of_a_host_are_ordered_by_their_first_firing() {
+        let (a, b, of_other) = (("shop", "a"), ("shop", "b"), ("bank", "a"));
         let at = Timestamp::from_millis;
         let mut sends = DispatchIndex::default();
         let firings = [
-            (&a, 1, 50, FiringKind::Scheduled),
-            (&a, 1, 10, FiringKind::Manual),
-            (&a, 2, 20, FiringKind::Scheduled),
-            (&b, 1, 5, FiringKind::Scheduled),
-            (&b, 3, 7, FiringKind::CatchUp),
+            (a, 1, 50, FiringKind::Scheduled),
+            (a, 1, 10, FiringKind::Manual),
+            (a, 2, 20, FiringKind::Scheduled),
+            (b, 1, 5, FiringKind::Scheduled),
+            (b, 3, 7, FiringKind::CatchUp),
+            (of_other, 4, 8, FiringKind::Scheduled),
         ];
         for (host, uid, millis, kind) in firings {
             sends.enter(host, at(millis), id(uid, millis), kind);
         }
-        assert_eq!(sends.hosts().collect::<Vec<_>>(), [(&a, at(10)), (&b, at(5))]);
+        assert_eq!((sends.first_at(), sends.waiting_for("a"), sends.waiting_for("b")), (Some(at(5)), 4, 2));
+        let index = &sends.namespaces["shop"]["a"];
         assert_eq!(
-            sends.schedules(&a).collect::<Vec<_>>(),
+            index.schedules().collect::<Vec<_>>(),
             [(at(10), ScheduleUid(1)), (at(20), ScheduleUid(2))]
         );
-        assert_eq!(sends.length(&a, ScheduleUid(1)), WaitingCounts { all: 2, scheduled: 1 });
-        assert_eq!((sends.waiting_for(&a), sends.waiting_for(&b)), (3, 2));
-        sends.leave(&a, at(10), id(1, 10), FiringKind::Manual);
+        assert_eq!(index.length(ScheduleUid(1)), WaitingCounts { all: 2, scheduled: 1 });
+        sends.leave(a, at(10), id(1, 10), FiringKind::Manual);
+        let index = &sends.namespaces["shop"]["a"];
         assert_eq!(
-            sends.schedules(&a).collect::<Vec<_>>(),
+            index.schedules().collect::<Vec<_>>(),
             [(at(20), ScheduleUid(2)), (at(50), ScheduleUid(1))]
         );
-        assert_eq!(sends.of_schedule(&a, ScheduleUid(1)).collect::<Vec<_>>(), [(at(50), id(1, 50))]);
-        assert_eq!(sends.length(&a, ScheduleUid(1)), WaitingCounts { all: 1, scheduled: 1 });
+        assert_eq!(index.of_schedule(ScheduleUid(1)).collect::<Vec<_>>(), [(at(50), id(1, 50))]);
+        assert_eq!(index.length(ScheduleUid(1)), WaitingCounts { all: 1, scheduled: 1 });
         for (host, uid, millis, kind) in firings.into_iter().filter(|firing| firing.2 != 10) {
             sends.leave(host, at(millis), id(uid, millis), kind);
         }

@@ -18,6 +18,7 @@ use crate::id::{BackfillId, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::reply::{Rejection, Reply};
 use crate::schedule::ScheduleVersion;
+use crate::shares::ADMIN;
 use crate::time::{Span, Timestamp};
 
 /// Creates a backfill for the scheduled times in `(after, until]`.
@@ -117,7 +118,7 @@ fn check_plan(plan: &BackfillPlan, decided: Timestamp) -> Result<(), Rejection> 
     Ok(())
 }
 
-/// Checks that no other backfill of the schedule runs, and that the cluster is below its limit.
+/// Checks that no other backfill of the schedule runs, and that its namespace has room.
 fn check_limit(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Result<(), Rejection> {
     let running = || cx.state.backfills().filter(|backfill| backfill.is_running());
     if let Some(other) = running().find(|backfill| backfill.uid == uid) {
@@ -126,13 +127,12 @@ fn check_limit(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Result<(), Rejection>
             format!("backfill {id} of this schedule runs: wait until it has ended, or cancel it").into(),
         ));
     }
-    if running().count() >= cx.capacities().running_backfills {
+    let namespace_of = |uid| cx.state.schedule(uid).map_or(ADMIN, |schedule| schedule.name.namespace());
+    let (room, namespace) = (cx.room(|sizes| sizes.running_backfills), namespace_of(uid));
+    let held = running().filter(|other| !room.has_shares || namespace_of(other.uid) == namespace).count();
+    if !room.admits(namespace, held, running().count()) {
         return Err(Rejection::Limit(
-            format!(
-                "{} backfills run: wait until one has ended, or cancel one",
-                cx.capacities().running_backfills
-            )
-            .into(),
+            format!("{held} backfills run: wait until one has ended, or cancel one").into(),
         ));
     }
     Ok(())

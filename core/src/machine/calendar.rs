@@ -85,12 +85,11 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutCalendar) -> Result<Re
             return Ok(Reply::Calendar(Change::Unchanged, known.updated_index));
         }
         Some(_) => Change::Changed,
-        None if cx.state.calendars.len() >= cx.capacities().calendars => {
-            return Err(Rejection::Limit(
-                format!("more than {} calendars", cx.capacities().calendars).into(),
-            ));
+        None => {
+            let room = cx.room(|sizes| sizes.calendars);
+            cx.state.calendars.check_room(&command.name, room, "calendars").map_err(Rejection::Limit)?;
+            Change::Created
         }
-        None => Change::Created,
     };
     let entry = CalendarEntry {
         calendar: command.calendar.clone(),
@@ -132,7 +131,7 @@ pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteCalendar) -> Res
     if current.is_none() {
         return Ok(Reply::Deleted(false));
     }
-    cx.state.calendars.remove(&*command.name);
+    cx.state.calendars.remove(&command.name);
     cx.emit(Event::CalendarDeleted { name: command.name.clone(), by: command.request.by.clone() });
     Ok(Reply::Deleted(true))
 }

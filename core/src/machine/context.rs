@@ -3,6 +3,7 @@
 use crate::capacity::Capacities;
 use crate::event::Event;
 use crate::firing::CommitPoint;
+use crate::shares::Room;
 use crate::state::MachineState;
 use crate::time::Timestamp;
 
@@ -29,6 +30,11 @@ impl ApplyContext<'_> {
 
     pub(super) fn capacities(&self) -> &Capacities {
         &self.state.capacities
+    }
+
+    /// Returns the room of a table that namespaces share.
+    pub(super) fn room(&self, size: impl FnOnce(&Capacities) -> usize) -> Room {
+        self.state.room(size(self.capacities()))
     }
 
     /// Returns true if this log entry can grant another lease.

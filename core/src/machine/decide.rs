@@ -215,7 +215,7 @@ fn is_backlog_full(cx: &ApplyContext<'_>, schedule: &Schedule) -> bool {
         return false;
     }
     let Target::Webhook(webhook) = &schedule.definition.target else { return false };
-    cx.state.due().sends().length(webhook.host(), schedule.uid).scheduled >= most
+    cx.state.due().sends().length(webhook.host(), schedule).scheduled >= most
 }
 
 /// Skips one scheduled time. Extends the previous ledger row if it has the same reason and nothing in between

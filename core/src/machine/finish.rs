@@ -128,7 +128,8 @@ fn record_end(
             timer: firing.timer.clone(),
             chain_at: Since(firing.chain_at().filter(|_| cx.since(6))),
         };
-        cx.state.dead_letters.enter(Arc::new(letter), cx.state.capacities.dead_letters);
+        let room = cx.room(|sizes| sizes.dead_letters);
+        cx.state.dead_letters.enter(Arc::new(letter), room);
     }
     // A notification has no follow-ups.
     if !firing.is_notification() {

@@ -35,7 +35,7 @@ pub struct FireFollowUp {
 /// it is stale: already decided, its schedule changed, or its scheduled time is taken. Then the leader plans
 /// it again.
 pub(super) fn fire(cx: &mut ApplyContext<'_>, item: &FireFollowUp) -> bool {
-    let Some(follow_up) = cx.state.chains.get(&item.id).cloned() else { return false };
+    let Some(follow_up) = cx.state.chains.get(item.id).cloned() else { return false };
     let is_decided = match (cx.state.follower(&follow_up).cloned(), &follow_up.next) {
         (None, _) => {
             lifecycle::emit_dropped(cx, &follow_up, DropReason::NoSchedule);

@@ -8,7 +8,7 @@ use crate::cron::timestamp_text;
 use crate::definition::ScheduleName;
 use crate::event::Event;
 use crate::firing::{FiringId, FiringResult, UpstreamResult};
-use crate::follow_up::{FollowUp, FollowUpAction};
+use crate::follow_up::{FollowUp, FollowUpAction, Follower};
 use crate::format::Needs;
 use crate::id::ScheduleUid;
 use crate::join::{Join, JoinState};
@@ -100,7 +100,7 @@ fn is_pending(
             && counts(other.cause.firing, other.cause.logical_time())
     };
     cx.state.live_firings_of(upstream.uid).any(|it| it.worker.is_some() && counts(it.id, it.logical_time()))
-        || cx.state.follow_ups().any(is_undecided)
+        || cx.state.chains.of_follower(&Follower::Known(dependent.uid)).any(is_undecided)
 }
 
 /// Returns true if an upstream schedule has a scheduled time, a firing or a result for the period that is still open.
@@ -118,13 +118,15 @@ fn can_still_succeed(cx: &ApplyContext<'_>, name: &ScheduleName, period: Period,
             }
     };
     let mut firings = cx.state.live_firings_of(upstream.uid).filter(|firing| !firing.is_notification());
+    let followers = [Follower::Named(name.clone()), Follower::Known(upstream.uid)];
     let own_period = cx.state.joins.at(upstream.uid, current.cause.logical_time());
     cx.state.first_undecided(upstream).is_some_and(|at| at < period.until)
         || firings.any(|firing| period.covers(firing.logical_time()))
         || own_period.is_some_and(|join| {
             matches!(join.state, JoinState::Waiting { .. }) && join.period.until <= period.until
         })
-        || cx.state.follow_ups().any(is_on_its_way)
+        || followers.iter().flat_map(|follower| cx.state.chains.of_follower(follower)).any(is_on_its_way)
+        || cx.state.chains.of_origin(upstream.uid).any(is_on_its_way)
 }
 
 /// Stores a period, and records it with the firing that it has caused.

@@ -159,7 +159,10 @@ pub(super) fn take(
 /// Returns the next firing for a worker, unless the queue is paused or at its limit.
 fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Firing>> {
     let (queued, name) = (cx.state.due().queued(), &command.queue);
-    let id = query::next_in_queue(cx.state, name, command.taker(), cx.commit.at)?;
+    // In a flood of timers, other firings get every second lease. The time decides for an entry with a single lease.
+    let is_turn_of_others = (cx.commit.at.as_millis() % 2 == 0) == cx.leases_given.is_multiple_of(2);
+    let flood = if cx.since(6) && is_turn_of_others { cx.capacities().queued_timers } else { usize::MAX };
+    let id = query::next_in_queue(cx.state, name, command.taker(), cx.commit.at, flood)?;
     let leased = queued.counts(name).leased;
     let is_open = cx.state.queue(name).is_none_or(|queue| {
         queue.paused.is_none() && queue.settings.max_in_flight.is_none_or(|most| leased < most)

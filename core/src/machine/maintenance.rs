@@ -8,13 +8,14 @@ use super::context::ApplyContext;
 use super::phase::{self, Wait};
 use super::{defer, notice};
 use crate::event::Event;
-use crate::firing::{Firing, Phase};
+use crate::firing::Firing;
 use crate::format::{Needs, Since};
 use crate::hold::{self, Hold, Times};
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
 use crate::reply::{Change, Rejection, Reply};
 use crate::schedule::Schedule;
+use crate::shares::holder_of;
 use crate::time::Timestamp;
 
 /// Creates or replaces a freeze or a silence.
@@ -99,17 +100,21 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
     }
     let is_other = |window: &&Arc<Maintenance>| (window.kind, &window.name) != (new.kind, &new.name);
     let open = || cx.state.windows.iter().filter(is_other).filter(|window| window.until > cx.commit.at);
-    let namespace = new.selector.namespace.as_ref();
+    let (room, holder) = (cx.room(|sizes| sizes.windows), holder_of(&new.name));
+    let own = || open().filter(|other| !room.has_shares || holder_of(&other.name) == holder);
+    let (namespace, most) = (new.selector.namespace.as_ref(), cx.capacities().windows_per_namespace);
     let of_namespace =
-        open().filter(|other| namespace.is_some() && other.selector.namespace.as_ref() == namespace);
-    let (most, place) = if of_namespace.count() >= cx.capacities().windows_per_namespace {
-        (cx.capacities().windows_per_namespace, "namespace")
-    } else if open().count() >= cx.capacities().windows {
-        (cx.capacities().windows, "cluster")
-    } else {
+        own().filter(|other| namespace.is_some() && other.selector.namespace.as_ref() == namespace);
+    let why = if of_namespace.count() >= most {
+        format!("the namespace has {most} freezes and silences; delete one").into()
+    } else if room.admits(holder, own().count(), open().count()) {
         return Ok(());
+    } else if room.has_shares {
+        room.refusal(holder, own().count(), "freezes and silences")
+    } else {
+        format!("the cluster has {} freezes and silences; delete one", room.size).into()
     };
-    Err(Rejection::Limit(format!("the {place} has {most} freezes and silences; delete one").into()))
+    Err(Rejection::Limit(why))
 }
 
 pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteMaintenance) -> Result<Reply, Rejection> {
@@ -130,10 +135,7 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, kind: MaintenanceKind, name: &st
 /// Ends the wait of the firings that a freeze held, unless a freeze still does.
 fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
     if old.kind == MaintenanceKind::Freeze && old.covers(cx.commit.at) {
-        let held = cx
-            .state
-            .live_firings()
-            .filter(|firing| firing.phase == Phase::Waiting { until: old.until } && !firing.has_own_wait.0);
+        let held = cx.state.due().waiting_until(old.until).filter_map(|id| cx.state.firing(id));
         for firing in held.cloned().collect::<Vec<_>>() {
             phase::postpone(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at), Wait::Hold);
         }

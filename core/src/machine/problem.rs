@@ -17,6 +17,7 @@ use crate::maintenance::MaintenanceKind;
 use crate::notice::{About, Notice};
 use crate::problem::{ClusterProblem, Problem, Reason};
 use crate::reply::Reply;
+use crate::shares::Room;
 use crate::time::Timestamp;
 
 /// The changes of health that the leader has found.
@@ -122,17 +123,21 @@ pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
         own => own.is_none_or(|own| own.includes(notice.kind)),
     };
     if is_wanted {
-        cx.state.notices.add(notice, cx.state.capacities.notices);
+        let room = cx.room(|sizes| sizes.notices);
+        cx.state.notices.add(notice, room);
     }
+}
+
+fn has_room_for(cx: &ApplyContext<'_>, notice: &Notice) -> bool {
+    cx.state.notices.has_room_for(notice, cx.room(|sizes| sizes.notices))
 }
 
 /// Reports that a schedule is unhealthy, unless its problem already has this event. Failures are counted in any case.
 ///
-/// In a silence, and while the table of notices is full, the problem does not open. The leader finds it afterwards.
+/// In a silence, and while its namespace has no room for notices, the problem does not open. The leader finds it afterwards.
 pub(super) fn open(cx: &mut ApplyContext<'_>, mut notice: Notice, reason: Reason, since: Timestamp) {
     let (uid, kind, index) = (notice.uid, notice.kind, cx.commit.index);
-    let can_report =
-        !notice.is_silenced.0 && cx.state.notices.has_room_for(uid, kind, cx.state.capacities.notices);
+    let can_report = !notice.is_silenced.0 && has_room_for(cx, &notice);
     let known = cx.state.problems.of(uid).cloned();
     let is_new = known.as_ref().is_none_or(|problem| problem.is_muted || !problem.events.contains(&kind));
     let reported_in_a_row = known.as_ref().filter(|_| !is_new).map_or(0, |problem| problem.in_a_row);
@@ -153,17 +158,18 @@ pub(super) fn open(cx: &mut ApplyContext<'_>, mut notice: Notice, reason: Reason
     }
 }
 
-/// Reports the end of the problem of a schedule. `text` says why, if it was no success. While the table of notices is full,
+/// Reports the end of the problem of a schedule. `text` says why, if it was no success. Without room for the notice,
 /// the problem stays.
 pub(super) fn close(cx: &mut ApplyContext<'_>, uid: ScheduleUid, text: Option<&str>) {
     let Some(problem) = cx.state.problems.of(uid).cloned() else { return };
     let only_waited = problem.events == [NoticeKind::Waiting(Needs)];
     let kind = if only_waited { NoticeKind::Served(Needs) } else { NoticeKind::Recovered };
-    if text.is_none() && !cx.state.notices.has_room_for(uid, kind, cx.state.capacities.notices) {
+    let notice = notice_of(cx, uid, kind);
+    if text.is_none() && notice.as_ref().is_some_and(|notice| !has_room_for(cx, notice)) {
         return;
     }
     cx.state.problems.reported.remove(&uid);
-    let (Some(notice), Some(schedule)) = (notice_of(cx, uid, kind), cx.state.schedule(uid)) else { return };
+    let (Some(notice), Some(schedule)) = (notice, cx.state.schedule(uid)) else { return };
     let has_succeeded =
         text.is_none() && !only_waited && schedule.last_success_at().is_some_and(|at| at >= problem.since);
     let success =
@@ -210,7 +216,7 @@ fn update_cluster(cx: &mut ApplyContext<'_>, problems: &[ClusterProblem]) {
             let name = ScheduleName::parse("campanile/cluster").expect("a valid name");
             let about = Since(About { texts: vec![problem.text.clone()], ..About::default() });
             // These two notices have room also in a full table.
-            cx.state.notices.add(Notice { about, ..blank(cx, Notice::CLUSTER, name, kind) }, usize::MAX);
+            cx.state.notices.add(Notice { about, ..blank(cx, Notice::CLUSTER, name, kind) }, Room::UNLIMITED);
         }
     }
 }

@@ -191,19 +191,18 @@ fn change_queue(
     let moment = cx.commit;
     let mut queue = match cx.state.queue(name) {
         Some(known) => Queue::clone(known),
-        None if cx.state.queues.len() >= cx.capacities().queues => {
-            return Err(Rejection::Limit(
-                format!("more than {} queues with settings", cx.capacities().queues).into(),
-            ));
+        None => {
+            let room = cx.room(|sizes| sizes.queues);
+            cx.state.queues.check_room(name, room, "queues with settings").map_err(Rejection::Limit)?;
+            Queue {
+                settings: QueueSettings::default(),
+                paused: None,
+                bucket: None,
+                updated_at: moment.at,
+                updated_index: moment.index,
+                updated_by: by.into(),
+            }
         }
-        None => Queue {
-            settings: QueueSettings::default(),
-            paused: None,
-            bucket: None,
-            updated_at: moment.at,
-            updated_index: moment.index,
-            updated_by: by.into(),
-        },
     };
     change(&mut queue, moment.at);
     let queue = Queue { updated_at: moment.at, updated_index: moment.index, updated_by: by.into(), ..queue };
@@ -228,10 +227,11 @@ pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Resu
             let previous = (known.current.clone(), keep_until);
             (Change::Changed, Some(previous).filter(|(_, until)| *until > moment.at), known.created_at)
         }
-        None if cx.state.secrets.len() >= cx.capacities().secrets => {
-            return Err(Rejection::Limit(format!("more than {} secrets", cx.capacities().secrets).into()));
+        None => {
+            let room = cx.room(|sizes| sizes.secrets);
+            cx.state.secrets.check_room(&command.name, room, "secrets").map_err(Rejection::Limit)?;
+            (Change::Created, None, moment.at)
         }
-        None => (Change::Created, None, moment.at),
     };
     let by = &command.request.by;
     cx.emit(Event::SecretPut {

@@ -8,9 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::refusal::Refusal;
 use crate::definition::{Definition, Overlap, WorkerSelection};
+use crate::format::Since;
 use crate::id::ScheduleUid;
+use crate::queue::Namespaces;
 use crate::reply::{Rejection, Reply};
 use crate::schedule::Schedule;
+use crate::state::group_of;
 
 /// Changes the list of live workers that schedules with `deliver: every_worker` use. The leader knows from all
 /// nodes which workers ask for work.
@@ -24,11 +27,14 @@ pub struct UpdateWorkers {
     pub added: Vec<Arc<str>>,
     /// The names of workers that do so no longer.
     pub removed: Vec<Arc<str>>,
+    /// Listed workers that serve other namespaces than before. A new one serves all.
+    pub namespaces: Since<6, Vec<(Arc<str>, Namespaces)>>,
 }
 
 pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateWorkers) -> Reply {
     let group = (command.queue.clone(), command.selection.clone());
-    Reply::Changed(cx.state.update_live_workers(&group, &command.added, &command.removed))
+    let has_other_names = cx.state.update_live_workers(&group, &command.added, &command.removed);
+    Reply::Changed(cx.state.update_live_namespaces(&group, &command.namespaces.0) || has_other_names)
 }
 
 /// Checks that a queue does not get too many selections of workers if the definition replaces that of `before`.
@@ -90,6 +96,12 @@ fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Ve
         cx.state.roster.workers().get(&(queue.clone(), name.clone()))
     };
     let listed = cx.state.workers_of(&schedule.definition).into_iter().flat_map(|names| names.iter());
-    let serving = listed.filter(|name| known(name).is_none_or(|worker| worker.profile.serves(schedule)));
+    let group = group_of(&schedule.definition);
+    let serves = |name: &&Arc<str>| {
+        let served = group.as_ref().and_then(|group| cx.state.live_namespaces(group, name));
+        served.is_none_or(|served| served.includes(schedule.name.namespace()))
+            && known(name).is_none_or(|worker| worker.profile.serves(schedule))
+    };
+    let serving = listed.filter(serves);
     serving.cloned().partition(|name| known(name).is_none_or(|worker| !worker.is_away))
 }

@@ -16,6 +16,7 @@ use crate::firing::FiringId;
 use crate::follow_up::MAX_FOLLOW_UP_DEPTH;
 use crate::id::{RerunNumber, ScheduleUid};
 use crate::occurrences::Occurrences;
+use crate::places::Places;
 use crate::schedule::Schedule;
 use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
@@ -114,7 +115,7 @@ impl Planner {
         }))
     }
 
-    /// Plans the next steps of up to `most` backfills that are due, the longest waiting first. They belong to
+    /// Plans the next steps of up to `most` backfills that are due: namespaces in turn, the longest waiting first. They belong to
     /// different schedules, so no step makes another one stale. Call it again after the steps are applied,
     /// because more can be due.
     pub fn step_backfills(
@@ -124,13 +125,13 @@ impl Planner {
         past: &dyn FiringHistory,
         most: usize,
     ) -> Vec<StepBackfill> {
-        let due = state.due().backfills().take_while(|(at, _)| *at <= now).take(most);
-        due.filter_map(|(_, id)| {
+        let due = state.due().backfills().take_while(|(at, _)| *at <= now).filter_map(|(_, id)| {
             let backfill = state.backfill(id)?;
             let schedule = state.schedule(backfill.uid)?;
-            Some(self.step(state, backfill, schedule, past))
-        })
-        .collect()
+            Some((schedule.name.namespace(), (backfill, schedule)))
+        });
+        let chosen = Places::new(most).in_turn(due).into_iter().take(most);
+        chosen.map(|(_, (backfill, schedule))| self.step(state, backfill, schedule, past)).collect()
     }
 
     fn step(

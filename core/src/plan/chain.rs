@@ -20,10 +20,10 @@ use crate::time::{Span, Timestamp};
 const MAX_PER_TICK: usize = 500;
 
 impl Planner {
-    /// Plans the pending follow-ups in the order in which their firings ended. Those without a free
+    /// Plans the next follow-ups of each schedule, in the order in which their firings ended. Those without a free
     /// millisecond wait for the next tick.
     pub(super) fn plan_follow_ups(&mut self, state: &MachineState, now: Timestamp) -> Vec<FireFollowUp> {
-        let due: Vec<&Arc<FollowUp>> = state.follow_ups().take(MAX_PER_TICK).collect();
+        let due = state.chains.next(MAX_PER_TICK.min(self.options.instants_per_tick));
         let mut pending: BTreeMap<ScheduleUid, i64> = BTreeMap::new();
         for schedule in due.iter().filter_map(|follow_up| target(state, follow_up)) {
             *pending.entry(schedule.uid).or_default() += 1;

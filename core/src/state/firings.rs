@@ -17,7 +17,7 @@ impl MachineState {
     }
 
     pub(crate) fn insert_firing(&mut self, firing: Firing) {
-        self.due.enter_firing(&firing);
+        self.due.enter_firing(&firing, &self.schedules);
         self.count_firing(&firing, 1);
         let before = self.firings.insert(firing.id, Arc::new(firing));
         assert!(before.is_none(), "a firing was decided twice");
@@ -27,9 +27,9 @@ impl MachineState {
     pub(crate) fn change_firing(&mut self, id: FiringId, change: impl FnOnce(&mut Firing)) {
         let Some(firing) = self.firings.get_mut(&id).map(Arc::make_mut) else { return };
         let was_blocked = firing.phase == Phase::Blocked;
-        self.due.leave_firing(firing);
+        self.due.leave_firing(firing, &self.schedules);
         change(firing);
-        self.due.enter_firing(firing);
+        self.due.enter_firing(firing, &self.schedules);
         let by = i32::from(firing.phase == Phase::Blocked) - i32::from(was_blocked);
         if by != 0 {
             self.update_unindexed(id.uid, |schedule| add(&mut schedule.held, by));
@@ -38,7 +38,7 @@ impl MachineState {
 
     pub(crate) fn remove_firing(&mut self, id: FiringId) -> Option<Arc<Firing>> {
         let firing = self.firings.remove(&id)?;
-        self.due.leave_firing(&firing);
+        self.due.leave_firing(&firing, &self.schedules);
         self.count_firing(&firing, -1);
         Some(firing)
     }

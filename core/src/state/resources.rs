@@ -127,7 +127,7 @@ impl MachineState {
 
     /// Returns the pending follow-ups, in the order in which their firings ended.
     pub fn follow_ups(&self) -> impl Iterator<Item = &Arc<FollowUp>> {
-        self.chains.values()
+        self.chains.iter()
     }
 
     /// Returns the schedule that gets the firing of a follow-up.
@@ -169,22 +169,18 @@ impl MachineState {
 
     pub(crate) fn insert_follow_up(&mut self, chain: Arc<FollowUp>) {
         self.update_unindexed(chain.from, |schedule| schedule.pending_follow_ups += 1);
-        self.chains.insert(chain.id, chain);
+        self.chains.insert(chain);
     }
 
     pub(crate) fn remove_follow_up(&mut self, id: FollowUpId) -> Option<Arc<FollowUp>> {
-        let chain = self.chains.remove(&id)?;
+        let chain = self.chains.remove(id)?;
         self.update_unindexed(chain.from, |schedule| schedule.pending_follow_ups -= 1);
         Some(chain)
     }
 
     /// Removes and returns the pending follow-ups of a schedule that is about to be deleted.
     pub(crate) fn remove_follow_ups_of(&mut self, uid: ScheduleUid) -> Vec<Arc<FollowUp>> {
-        if self.schedule(uid).is_none_or(|schedule| schedule.pending_follow_ups == 0) {
-            return Vec::new();
-        }
-        let ids: Vec<FollowUpId> =
-            self.follow_ups().filter(|chain| chain.from == uid).map(|chain| chain.id).collect();
+        let ids: Vec<FollowUpId> = self.chains.of_origin(uid).map(|chain| chain.id).collect();
         ids.into_iter().filter_map(|id| self.remove_follow_up(id)).collect()
     }
 }

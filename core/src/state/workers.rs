@@ -1,17 +1,27 @@
 //! The workers that schedules ask for: how many schedules use each selection, and the live workers for
 //! `deliver: every_worker`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
 use super::MachineState;
 use crate::definition::{Definition, DeliverTo, WorkerSelection};
+use crate::queue::Namespaces;
 use crate::schedule::Schedule;
 
 /// A queue, and the workers that schedules select in it.
 pub type WorkerGroup = (Arc<str>, Arc<WorkerSelection>);
+
+/// The live workers of each group that serve only some namespaces. No map is empty.
+pub(crate) type LiveNamespaces = OrdMap<WorkerGroup, OrdMap<Arc<str>, Namespaces>>;
+
+/// Returns the workers that a schedule selects. `None` if any worker of a queue, or none, can run it.
+pub(crate) fn group_of(definition: &Definition) -> Option<WorkerGroup> {
+    let target = definition.target.queue_target()?;
+    Some((target.queue.clone(), target.workers.clone()?))
+}
 
 impl MachineState {
     /// Returns the groups of workers that get one firing each. The leader keeps their lists up to date.
@@ -29,8 +39,33 @@ impl MachineState {
     /// Returns the workers that get a firing of each scheduled time. `None` if there is no such list: any one
     /// worker can run the schedule, or the leader has not collected them yet.
     pub(crate) fn workers_of(&self, definition: &Definition) -> Option<&Arc<[Arc<str>]>> {
-        let target = definition.target.queue_target()?;
-        self.live_workers(&(target.queue.clone(), target.workers.clone()?))
+        self.live_workers(&group_of(definition)?)
+    }
+
+    /// Returns the namespaces that a live worker serves. `None` is all.
+    #[must_use]
+    pub fn live_namespaces(&self, group: &WorkerGroup, name: &str) -> Option<&Namespaces> {
+        self.live_namespaces.get(group)?.get(name)
+    }
+
+    /// Sets the namespaces of live workers, and forgets those of others. Returns `false` if nothing changes.
+    pub(crate) fn update_live_namespaces(
+        &mut self,
+        group: &WorkerGroup,
+        changes: &[(Arc<str>, Namespaces)],
+    ) -> bool {
+        let before = self.live_namespaces.remove(group).unwrap_or_default();
+        let live = self.live_workers.get(group).cloned().unwrap_or_default();
+        let all: BTreeMap<_, _> = before.clone().into_iter().chain(changes.iter().cloned()).collect();
+        let after: OrdMap<Arc<str>, Namespaces> = all
+            .into_iter()
+            .filter(|(name, served)| !served.is_all() && live.binary_search(name).is_ok())
+            .collect();
+        let has_changed = after != before;
+        if !after.is_empty() {
+            self.live_namespaces.insert(group.clone(), after);
+        }
+        has_changed
     }
 
     /// Returns the number of firings that a scheduled time of the schedule creates. `None` if it must wait for
@@ -68,6 +103,7 @@ impl MachineState {
             let group = (queue.clone(), workers.clone());
             if !self.worker_groups.contains_key(&group) {
                 self.live_workers.remove(&group);
+                self.live_namespaces.remove(&group);
             }
         }
     }

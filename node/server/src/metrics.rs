@@ -10,6 +10,7 @@ mod process;
 mod queues;
 mod requests;
 mod schedules;
+mod tables;
 mod visibility;
 
 use std::sync::Arc;
@@ -36,6 +37,7 @@ pub use process::register_process;
 pub use queues::register_queues;
 pub use requests::register_requests;
 pub use schedules::{register_ended_firings, register_schedules};
+pub use tables::register_tables;
 pub use visibility::visible_to;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]

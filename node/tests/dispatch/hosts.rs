@@ -184,3 +184,20 @@ async fn a_recovered_host_receives_waiting_requests_at_a_growing_rate() {
     assert_eq!(seconds, [11, 20, 40, 80, 149]);
     cluster.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_open_circuit_of_one_namespace_does_not_hold_the_requests_of_another() {
+    let (cluster, host) = unreachable_host(20).await;
+    cluster.put("other/o", &on_demand(&format!("http://{host}/other"))).await;
+    let mut fired = Vec::new();
+    for _ in 0..5 {
+        fired.push(cluster.trigger("other/o").await);
+    }
+    // As probes, the older firings would come first, and five would take half a minute.
+    let is_started = |events: &[Event], id| {
+        events.iter().any(|event| matches!(event, Event::AttemptStarted { firing, .. } if *firing == id))
+    };
+    cluster.events(|events| fired.iter().all(|id| is_started(events, *id))).await;
+    assert_eq!(cluster.limiter().open_circuits(), 1, "hosts are counted, not namespaces");
+    cluster.close().await;
+}

@@ -144,3 +144,32 @@ async fn a_slow_request_does_not_keep_an_old_state_in_memory() {
     cluster.settled(1).await;
     cluster.close().await;
 }
+
+/// Gives the namespace `b` two schedules with 40 firings each for a path that hangs.
+async fn hang(cluster: &TestCluster, receiver: &Receiver) {
+    for name in ["b/one", "b/two"] {
+        cluster.put(name, &on_demand(&format!("{}/slow", receiver.url))).await;
+        for _ in 0..40 {
+            cluster.trigger(name).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namespace_whose_requests_hang_leaves_places_of_the_host_and_of_the_node() {
+    for (in_flight, per_host) in [(256, 18), (18, 256)] {
+        let cluster = TestCluster::with_limits(DispatchLimits { in_flight, per_host });
+        let receiver = Receiver::holding("/slow", ok).await;
+        hang(&cluster, &receiver).await;
+        receiver.wait_for(16).await;
+        cluster.put("a/quick", &on_demand(&format!("{}/quick", receiver.url))).await;
+        for _ in 0..10 {
+            cluster.trigger("a/quick").await;
+        }
+        let requests = receiver.wait_for(26).await;
+        assert_eq!(requests.iter().filter(|request| request.path == "/quick").count(), 10);
+        receiver.release(1_000);
+        cluster.settled(90).await;
+        cluster.close().await;
+    }
+}

@@ -76,8 +76,13 @@ fn update(api: &Api, added: &[&str], removed: &[&str]) {
     let names = |names: &[&str]| names.iter().map(|name| Arc::from(*name)).collect();
     let selection =
         Arc::new(WorkerSelection { deliver: DeliverTo::EveryWorker, ..WorkerSelection::default() });
-    let body =
-        UpdateWorkers { queue: "hosts".into(), selection, added: names(added), removed: names(removed) };
+    let body = UpdateWorkers {
+        queue: "hosts".into(),
+        selection,
+        added: names(added),
+        removed: names(removed),
+        namespaces: Default::default(),
+    };
     let reply = api.log.commit(|_, _| Some(Operation::UpdateWorkers(body)));
     assert_eq!(reply, Some(Reply::Changed(true)));
 }

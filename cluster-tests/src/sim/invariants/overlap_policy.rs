@@ -102,7 +102,7 @@ fn wrong_skip(step: &CommittedEntry<'_>, uid: ScheduleUid) -> Option<String> {
 /// Returns how many on-time firings of a schedule wait to be sent, and how many may.
 fn unsent(machine: &Machine, schedule: &Schedule) -> Option<(u32, u32)> {
     let Target::Webhook(webhook) = &schedule.definition.target else { return None };
-    let length = machine.due().sends().length(webhook.host(), schedule.uid);
+    let length = machine.due().sends().length(webhook.host(), schedule);
     Some((length.scheduled, schedule.definition.policy.max_unsent()))
 }
 

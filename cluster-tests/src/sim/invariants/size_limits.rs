@@ -41,10 +41,10 @@ impl SizeLimits {
 
     fn check_machine(&self, machine: &Machine, found: &mut Findings) {
         let index = machine.applied().0;
-        for Fill { table, len, capacity } in machine.fills() {
+        for Fill { table, len, most, .. } in machine.fills() {
             // A command deletes the replies above the limit before it adds its own.
             let added = if table == "replies" { 64 } else { 0 };
-            self.check(table, len, capacity + added, index, found);
+            self.check(table, len, most + added, index, found);
         }
         for schedule in machine.schedules_after(None) {
             let outcomes = schedule.newest_outcomes().count();

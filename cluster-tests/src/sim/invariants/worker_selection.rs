@@ -78,10 +78,15 @@ fn left_out<'a>(step: &CommittedEntry<'a>, uid: ScheduleUid, workers: &BTreeSet<
         .target
         .queue_target()
         .filter(|_| schedule.definition.target.is_for_every_worker())?;
-    let live = step.before.live_workers(&(target.queue.clone(), target.workers.clone()?))?;
+    let group = (target.queue.clone(), target.workers.clone()?);
+    let live = step.before.live_workers(&group)?;
     let serves = |name: &&std::sync::Arc<str>| {
         let known = step.before.roster().workers().get(&(target.queue.clone(), (*name).clone()));
-        known.is_none_or(|worker| worker.profile.namespaces.includes(schedule.name.namespace()))
+        let mut served = known
+            .map(|it| &it.profile.namespaces)
+            .into_iter()
+            .chain(step.before.live_namespaces(&group, name));
+        served.all(|served| served.includes(schedule.name.namespace()))
     };
     live.iter().filter(serves).map(|name| &**name).find(|name| !workers.contains(name))
 }

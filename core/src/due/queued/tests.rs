@@ -30,6 +30,7 @@ fn next(queued: &QueueIndex, name: &str, pairs: &[(&str, &str)], now: i64) -> Op
         &"q".into(),
         WorkerRef { name: &name.into(), labels: &labels(pairs), handlers: &[] },
         at(now),
+        usize::MAX,
         &|_| true,
     )
 }

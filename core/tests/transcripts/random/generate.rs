@@ -60,8 +60,8 @@ const LINES: &[(u64, &str)] = &[
     (1, "set put <name> <definition> ; (put <name> <definition>|delete <known>)<request>"),
     (1, "stage[ set=<staged>] put <name> <definition>[ label=app][ ; delete <schedule>]"),
     (1, "apply-staged set=<staged>[ label=app]<request>"),
-    (1, "calendar (c|d|e) (spans=<now>..<later>|dates=2026-01-01)<condition><request>"),
-    (1, "(delete-calendar (c|d|e)<condition><request>|zones (2025a|2025b))"),
+    (1, "calendar (c|d|e|<owned>) (spans=<now>..<later>|dates=2026-01-01)<condition><request>"),
+    (1, "(delete-calendar (c|d|e|<owned>)<condition><request>|zones (2025a|2025b))"),
     (2, "refresh"),
     // Firings
     (
@@ -90,24 +90,30 @@ const LINES: &[(u64, &str)] = &[
     (1, "(stage-timers <changes>|timer <known> staged=<staged> cancel=k9<request>)"),
     (1, "claim <name> (v1|v2|v3)[ force]<request>"),
     // Queues and workers
-    (1, "put-queue <queue>[ max=(1|2)][ per-key=2][ rate=(1|3)/2s][ namespace=a]<condition><request>"),
+    (
+        1,
+        "put-queue (<queue>|<queue>|<owned>)[ max=(1|2)][ per-key=2][ rate=(1|3)/2s][ namespace=a]<condition><request>",
+    ),
     (1, "(delete-queue <queue><condition>|pause-queue <queue>|resume-queue <queue>)<request>"),
-    (3, "workers <queue>[ needs=gpu][ added=(w|w,v|w,v,u)][ removed=(w|v)]"),
+    (3, "workers <queue>[ needs=gpu][ added=(w|w,v|w,v,u)[ namespace=(a|b)]][ removed=(w|v)]"),
     (
         2,
         "roster <queue> (present=(w|v,u)[ has=gpu][ namespace=a]|away=(w|v)|forgotten=w|(waiting|served)=<schedule>)",
     ),
     (1, "forget-worker <queue> (w|v)<request>"),
     // Secrets, tokens and namespaces
-    (1, "put-secret (s|t|u) text=(one|two)[ keep=5s]<condition><request>"),
-    (1, "(delete-secret (s|t|u)<condition><request>|reencrypt s seen=<secret> text=three[ previous=four])"),
+    (1, "put-secret (s|t|u|<owned>) text=(one|two)[ keep=5s]<condition><request>"),
+    (
+        1,
+        "(delete-secret (s|t|u|<owned>)<condition><request>|reencrypt s seen=<secret> text=three[ previous=four])",
+    ),
     (1, "create-token (t|u|v) hash=1 id=(1|2)[ scope=read][ expires=<later>]"),
     (1, "(rotate-token (t|u) hash=2 id=(2|3)[ keep=5s]|delete-token (t|u)<request>)"),
     (
         2,
-        "(freeze (f|g|h)[ catch-up]|freeze (f|g|h)[ catch-up]|silence (f|g|h))[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
+        "(freeze (f|g|h)[ catch-up]|freeze (f|g|h)[ catch-up]|silence (f|g|h|<owned>))[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
     ),
-    (1, "delete-(freeze|freeze|silence) (f|g|h)<condition><request>"),
+    (1, "delete-(freeze|freeze|silence) (f|g|h|<owned>)<condition><request>"),
     (1, "limit (a|b|c)[ schedules=2][ timers=(1|3)][ firings=(1|3)]<request>"),
     (1, "recipients (a|b|c)[ notify=failed[ notify-secret=s]]<condition><request>"),
     (2, "reported"),
@@ -118,6 +124,7 @@ const LINES: &[(u64, &str)] = &[
 const PARTS: &[(&str, &str)] = &[
     ("name", "(a/x|a/x|a/y|a/y|a/z|b/x|b/y|c/x)"),
     ("known", "(<schedule>|<schedule>|<schedule>|<schedule>|<schedule>|<name>)"),
+    ("owned", "(a|a|b|c).(x|y|z)"),
     ("queue", "(q|q|q|p|r)"),
     ("overlap", "(allow|skip|queue_one|queue_all|replace|terminate)"),
     ("overrides", "[ overlap=<overlap>][ payload=1]"),

@@ -18,6 +18,7 @@ use serde::Serialize;
 use strum::VariantNames;
 
 use super::rules::Rules;
+use super::shares;
 
 /// One applied log entry.
 pub struct Entry<'a> {
@@ -106,6 +107,7 @@ impl Audit {
         self.health_follows_the_results(entry);
         self.tables_have_their_sizes(entry);
         self.rules.check(entry);
+        shares::check(entry);
         self.note_cases(entry);
     }
 
@@ -254,7 +256,7 @@ impl Audit {
         let is_old = entry.before.format_level().0 < 6;
         for fill in entry.after.fills() {
             assert!(
-                fill.len <= fill.capacity || is_old && fill.table == "replies",
+                fill.len <= fill.most || is_old && fill.table == "replies",
                 "a table is too large: {fill:?}"
             );
             if fill.len >= fill.capacity {

@@ -10,6 +10,7 @@ mod queues;
 mod restore;
 mod rules;
 pub mod script;
+mod shares;
 mod show;
 mod teams;
 mod timers;

@@ -141,9 +141,13 @@ fn workers(words: &Words) -> UpdateWorkers {
         deliver: DeliverTo::EveryWorker,
         handler: Since(words.value("handler").map(Into::into)),
     };
+    let served = words.value("namespace").map(|_| namespaces(words));
     UpdateWorkers {
         queue: words.word(1).into(),
         selection: Arc::new(selection),
+        namespaces: Since(
+            served.iter().flat_map(|it| names("added").into_iter().map(|name| (name, it.clone()))).collect(),
+        ),
         added: names("added"),
         removed: names("removed"),
     }
@@ -252,7 +256,7 @@ pub fn queue(machine: &Machine, now: Timestamp, words: &Words) -> Vec<String> {
         "queue {name} waiting={} leased={} first={} opens={}{}",
         counts.waiting,
         counts.leased,
-        queued.next_ready(&name, worker, now, &|_| true).map_or("none".into(), id),
+        queued.next_ready(&name, worker, now, usize::MAX, &|_| true).map_or("none".into(), id),
         query::queue_opens_at(machine, &name, None, now).map_or("never".into(), shown),
         if paused { " paused" } else { "" },
     )]

@@ -1,4 +1,4 @@
-//! Circuit breakers of one node. Hosts that do not respond get fewer requests, so that they do not use up the permits.
+//! Circuit breakers of one namespace on one node. Hosts that do not respond get fewer requests, so that they do not use up the permits.
 //!
 //! ```text
 //!            THRESHOLD requests in a row without an answer        the pause is over
@@ -201,10 +201,15 @@ impl Breakers {
         }
     }
 
-    /// Returns the number of circuits that are open or half open.
+    /// Returns the hosts whose circuits are open or half open.
+    pub fn open_hosts(&self) -> impl Iterator<Item = &str> {
+        self.hosts.iter().filter(|(_, known)| known.is_down()).map(|(host, _)| &**host)
+    }
+
+    /// Returns true if no host has failed recently.
     #[must_use]
-    pub fn open_count(&self) -> usize {
-        self.hosts.values().filter(|known| known.is_down()).count()
+    pub fn is_empty(&self) -> bool {
+        self.hosts.is_empty()
     }
 
     /// Returns every host that is failing or has just recovered, by name.

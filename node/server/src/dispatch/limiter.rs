@@ -1,17 +1,22 @@
 //! Limits how many webhook requests this node sends at once, in total and per host.
 //!
+//! Namespaces share both kinds of [`Places`], and each has its own circuit breakers. So the paths of one team can hang on a
+//! host that other teams use too.
+//!
 //! A running request holds a [`RequestPermit`]. A run holds an [`InFlightGuard`] until its result is applied, so that
 //! it is not started twice. Both are released on drop. The guard also has the signal to cancel the attempt
 //! ([`super::cancellation`]). The state machine rejects a duplicate start anyway.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::due::HostIndex;
 use campanile_core::firing::{Firing, FiringId};
 use campanile_core::id::{AttemptNumber, ScheduleUid};
 use campanile_core::machine::Machine;
+use campanile_core::places::Places;
 use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
 use tokio::sync::Notify;
@@ -22,7 +27,7 @@ use super::breaker::{BreakerDecision, BreakerState, Breakers, Probe, RequestResu
 use super::cancellation::StopSignal;
 use super::next_attempt;
 
-/// Maximum number of schedules that one check visits: about a millisecond.
+/// Maximum number of schedules of a namespace that one check visits: about a millisecond.
 const SCAN: usize = 4_096;
 /// Maximum number of runs without an applied result, as a multiple of the maximum number of requests. Above it, nothing
 /// starts.
@@ -44,7 +49,7 @@ pub struct DispatchLimiter {
     taken: Arc<SharedState>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SharedState {
     book: Mutex<LimiterState>,
     /// Notified when a permit or a guard is released.
@@ -53,17 +58,18 @@ struct SharedState {
 
 #[derive(Debug, Default)]
 struct LimiterState {
-    seats: usize,
+    places: Places,
     hosts: HashMap<Arc<str>, Host>,
     claims: BTreeMap<FiringId, Arc<StopSignal>>,
-    breakers: Breakers,
+    /// By namespace. None is empty.
+    breakers: BTreeMap<Arc<str>, Breakers>,
     unanswered: Unanswered,
 }
 
 /// The running requests to one host.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Host {
-    seats: usize,
+    places: Places,
     of: HashMap<ScheduleUid, usize>,
 }
 
@@ -79,12 +85,26 @@ pub(super) enum Selection {
 }
 
 /// The runs that a check has found.
-struct Candidates {
-    candidates: Vec<(Timestamp, FiringId, Arc<str>)>,
+#[derive(Default)]
+struct Candidates<'a> {
+    candidates: Vec<Candidate<'a>>,
     /// True if a run has no free permit.
     full: bool,
-    /// Number of schedules that may still be visited.
+    /// Number of schedules of the present namespace that may still be visited.
     scan: usize,
+}
+
+struct Candidate<'a> {
+    at: Timestamp,
+    id: FiringId,
+    route: Route<'a>,
+}
+
+/// A namespace, and a host that it sends to.
+#[derive(Clone, Copy)]
+struct Route<'a> {
+    namespace: &'a Arc<str>,
+    host: &'a Arc<str>,
 }
 
 /// A run that can start, with its permit and its guard.
@@ -100,6 +120,7 @@ pub(super) struct ReadyFiring {
 #[derive(Debug)]
 pub(super) struct RequestPermit {
     taken: Arc<SharedState>,
+    namespace: Arc<str>,
     host: Arc<str>,
     uid: ScheduleUid,
     probe: Option<Probe>,
@@ -118,10 +139,11 @@ impl DispatchLimiter {
     /// Creates a limiter without running requests.
     #[must_use]
     pub fn new(limits: DispatchLimits) -> Self {
-        Self { limits, taken: Arc::default() }
+        let book = LimiterState { places: Places::new(limits.in_flight), ..LimiterState::default() };
+        Self { limits, taken: Arc::new(SharedState { book: Mutex::new(book), freed: Arc::default() }) }
     }
 
-    /// Returns up to `most` runs that can start at `now`, with permits, oldest first. `is_preferred` returns whether
+    /// Returns up to `most` runs that can start at `now`, with permits: namespaces in turn, and the oldest first. `is_preferred` returns whether
     /// this node should send a schedule after the given waiting time. Runs are skipped if their host or schedule has no
     /// free permit, or if the circuit is open. They do not delay others.
     pub(super) fn select_ready(
@@ -132,7 +154,7 @@ impl DispatchLimiter {
         is_preferred: impl Fn(ScheduleUid, Span) -> bool,
     ) -> Selection {
         let mut book = self.taken.lock();
-        let free = self.limits.in_flight.saturating_sub(book.seats);
+        let free = self.limits.in_flight - book.places.taken();
         if free == 0 || book.claims.len() >= UNSETTLED * self.limits.in_flight {
             let waits = query::next_work(machine).is_some_and(|at| at <= now);
             return if waits { Selection::Saturated } else { Selection::Idle };
@@ -145,11 +167,13 @@ impl DispatchLimiter {
             found = self.collect(&book, machine, now, is_preferred);
             found.full |= own_is_full;
         }
-        found.candidates.sort_unstable_by_key(|(at, id, _)| (*at, *id));
-        found.full |= found.candidates.len() > free.min(most);
-        let chosen = found.candidates.into_iter().take(free.min(most));
-        let places: Vec<ReadyFiring> =
-            chosen.filter_map(|(_, id, host)| self.acquire(&mut book, machine, id, &host)).collect();
+        found.candidates.sort_unstable_by_key(|found| (found.at, found.id));
+        let wanted = found.candidates.len();
+        let in_turn = book.places.in_turn(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
+        let acquired =
+            in_turn.into_iter().filter_map(|(_, it)| self.acquire(&mut book, machine, it.id, it.route));
+        let places: Vec<ReadyFiring> = acquired.take(most).collect();
+        found.full |= wanted > free.min(most);
         match (places.is_empty(), found.full) {
             (false, _) => Selection::Found(places),
             (true, true) => Selection::Saturated,
@@ -157,38 +181,50 @@ impl DispatchLimiter {
         }
     }
 
-    /// Collects the runs that can be sent now, host by host.
-    fn collect(
+    /// Collects the runs that can be sent now, namespace by namespace and host by host.
+    fn collect<'a>(
         &self,
         book: &LimiterState,
-        machine: &Machine,
+        machine: &'a Machine,
         now: Timestamp,
         sends: impl Fn(ScheduleUid, Span) -> bool,
-    ) -> Candidates {
-        let mut found = Candidates { candidates: Vec::new(), full: false, scan: SCAN };
-        for (host, at) in machine.due().sends().hosts() {
-            if at <= now && found.scan > 0 {
-                self.look_at(book, machine, host, now, &sends, &mut found);
+    ) -> Candidates<'a> {
+        let mut found = Candidates::default();
+        for (namespace, hosts) in machine.due().sends().namespaces() {
+            found.scan = if book.places.room_for(namespace) > 0 { SCAN } else { 0 };
+            for (host, waiting) in hosts {
+                self.look_at(book, machine, (Route { namespace, host }, waiting), now, &sends, &mut found);
+                if found.scan == 0 && found.full {
+                    break;
+                }
             }
         }
         found
     }
 
-    /// Collects the runs for one host, as long as permits are free.
-    fn look_at(
+    /// Returns how many more requests a namespace can have to a host, apart from its breaker.
+    fn room_at(&self, book: &LimiterState, route: Route<'_>) -> usize {
+        match book.hosts.get(route.host) {
+            Some(host) => host.places.room_for(route.namespace),
+            None => Places::new(self.limits.per_host).room_for(route.namespace),
+        }
+    }
+
+    /// Collects the runs of a namespace for one host, as long as permits are free.
+    fn look_at<'a>(
         &self,
         book: &LimiterState,
         machine: &Machine,
-        host: &Arc<str>,
+        (route, waiting): (Route<'a>, &HostIndex),
         now: Timestamp,
         sends: &impl Fn(ScheduleUid, Span) -> bool,
-        found: &mut Candidates,
+        found: &mut Candidates<'a>,
     ) {
-        let taken = book.hosts.get(host);
-        let free = self.limits.per_host.saturating_sub(taken.map_or(0, |taken| taken.seats));
-        let mut room = free.min(book.breakers.capacity(host, Instant::now()));
+        let taken = book.hosts.get(route.host);
+        let allowed = book.breakers.get(route.namespace).map(|own| own.capacity(route.host, Instant::now()));
+        let mut room = self.room_at(book, route).min(allowed.unwrap_or(usize::MAX));
         let share = self.limits.per_host.div_ceil(2);
-        for (at, uid) in machine.due().sends().schedules(host).take_while(|(at, _)| *at <= now) {
+        for (at, uid) in waiting.schedules().take_while(|(at, _)| *at <= now) {
             if room == 0 || found.scan == 0 {
                 found.full = true;
                 return;
@@ -203,7 +239,7 @@ impl DispatchLimiter {
                 found.full = true;
                 continue;
             }
-            let ready = machine.due().sends().of_schedule(host, uid).take_while(|(at, _)| *at <= now);
+            let ready = waiting.of_schedule(uid).take_while(|(at, _)| *at <= now);
             let ready = ready.filter(|(at, id)| {
                 now.since(*at) >= book.unanswered.wait(*id, || Some(machine.firing(*id)?.attempt))
             });
@@ -215,7 +251,7 @@ impl DispatchLimiter {
                 !claimed(id)
             });
             let before = found.candidates.len();
-            found.candidates.extend(free.by_ref().take(most).map(|(at, id)| (at, id, host.clone())));
+            found.candidates.extend(free.by_ref().take(most).map(|(at, id)| Candidate { at, id, route }));
             let more = free.next().is_some();
             drop(free);
             found.full |= more;
@@ -223,31 +259,37 @@ impl DispatchLimiter {
         }
     }
 
-    /// Acquires a permit. Returns `None` if the circuit of the host is open or the schedule was deleted.
+    /// Acquires a permit. Returns `None` if others have taken the places, the circuit is open or the schedule was deleted.
     fn acquire(
         &self,
         book: &mut LimiterState,
         machine: &Machine,
         id: FiringId,
-        host: &Arc<str>,
+        route: Route<'_>,
     ) -> Option<ReadyFiring> {
+        let Route { namespace, host } = route;
+        if book.places.room_for(namespace) == 0 || self.room_at(book, route) == 0 {
+            return None;
+        }
         let firing = machine.firing(id)?;
         // The run of a deleted schedule is about to be cancelled.
         let name = machine.schedule(id.uid)?.name.clone();
         // Check the breaker last, because it may reserve a probe.
-        let probe = match book.breakers.may_send(host, Instant::now()) {
-            BreakerDecision::RetryAt(_) => return None,
-            gate => gate.probe(),
+        let probe = match book.breakers.get_mut(namespace).map(|own| own.may_send(host, Instant::now())) {
+            Some(BreakerDecision::RetryAt(_)) => return None,
+            gate => gate.and_then(BreakerDecision::probe),
         };
-        book.seats += 1;
-        let taken = book.hosts.entry(host.clone()).or_default();
-        taken.seats += 1;
+        book.places.take(namespace);
+        let new_host = || Host { places: Places::new(self.limits.per_host), of: HashMap::new() };
+        let taken = book.hosts.entry(host.clone()).or_insert_with(new_host);
+        taken.places.take(namespace);
         *taken.of.entry(id.uid).or_default() += 1;
         let line = Arc::new(StopSignal::of(next_attempt(firing)));
         book.claims.insert(id, Arc::clone(&line));
         let taken = Arc::clone(&self.taken);
         let seat = RequestPermit {
             taken,
+            namespace: namespace.clone(),
             host: host.clone(),
             uid: id.uid,
             probe,
@@ -267,23 +309,29 @@ impl DispatchLimiter {
         self.taken.lock().unanswered.retain(keep);
     }
 
-    /// Returns the breakers of the failing hosts, by name.
+    /// Returns the breakers of the failing hosts, by name. Of several namespaces, it is the one with the most failures.
     #[must_use]
     pub fn breakers(&self) -> Vec<BreakerState> {
-        self.taken.lock().breakers.list(Instant::now())
+        let mut all: Vec<_> =
+            self.taken.lock().breakers.values().flat_map(|own| own.list(Instant::now())).collect();
+        all.sort_by(|one, other| one.host.cmp(&other.host).then(other.failures.cmp(&one.failures)));
+        all.dedup_by(|later, first| later.host == first.host);
+        all
     }
 
     /// Returns the number of hosts with an open or half-open circuit.
     #[must_use]
     pub fn open_circuits(&self) -> usize {
-        self.taken.lock().breakers.open_count()
+        let book = self.taken.lock();
+        book.breakers.values().flat_map(Breakers::open_hosts).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns the hosts with running requests and their number, by name.
     #[must_use]
     pub fn hosts(&self) -> Vec<(Arc<str>, usize)> {
         let book = self.taken.lock();
-        let mut hosts: Vec<_> = book.hosts.iter().map(|(host, taken)| (host.clone(), taken.seats)).collect();
+        let mut hosts: Vec<_> =
+            book.hosts.iter().map(|(host, taken)| (host.clone(), taken.places.taken())).collect();
         hosts.sort_unstable();
         hosts
     }
@@ -302,7 +350,7 @@ impl DispatchLimiter {
     /// Returns the number of running requests.
     #[must_use]
     pub fn in_flight(&self) -> usize {
-        self.taken.lock().seats
+        self.taken.lock().places.taken()
     }
 
     /// Waits until no request is running and every report is applied or dropped.
@@ -341,20 +389,24 @@ impl SharedState {
 impl Drop for RequestPermit {
     fn drop(&mut self) {
         let mut book = self.taken.lock();
-        book.seats -= 1;
+        book.places.give_back(&self.namespace);
         if let Some(taken) = book.hosts.get_mut(&self.host) {
-            taken.seats -= 1;
+            taken.places.give_back(&self.namespace);
             if let Some(own) = taken.of.get_mut(&self.uid) {
                 *own -= 1;
                 if *own == 0 {
                     taken.of.remove(&self.uid);
                 }
             }
-            if taken.seats == 0 {
+            if taken.places.taken() == 0 {
                 book.hosts.remove(&self.host);
             }
         }
-        book.breakers.record(&self.host, self.probe, self.ended, Instant::now());
+        let breakers = book.breakers.entry(self.namespace.clone()).or_default();
+        breakers.record(&self.host, self.probe, self.ended, Instant::now());
+        if breakers.is_empty() {
+            book.breakers.remove(&self.namespace);
+        }
         drop(book);
         self.taken.freed.notify_waiters();
     }

@@ -34,7 +34,7 @@ const SLICE: Duration = Duration::from_millis(250);
 const PAUSE: Duration = Duration::from_millis(20);
 /// up to this number of failures (0.64 s). Then a warning is logged.
 const WARN_AFTER_FAILURES: u32 = 6;
-/// Maximum number of backfills that advance at once. The ones that have waited longest go first, so none starves. The
+/// Maximum number of backfills that advance at once. Namespaces take turns, so none starves. The
 /// limit also leaves capacity for other proposals: each step is a log entry of a few kilobytes.
 const MAX_CONCURRENT: usize = 16;
 

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{Operation, UpdateWorkers};
+use campanile_core::format::Since;
+use campanile_core::queue::Namespaces;
 use campanile_core::reply::Reply;
 use campanile_core::state::{MAX_LIVE_WORKERS, WorkerGroup};
 use futures_util::future::BoxFuture;
@@ -58,8 +60,14 @@ pub(super) struct LiveWorkersTask<O> {
     leader_handle: O,
     clock: Clock,
     finder: WorkerFinder,
-    /// When each worker of a group last asked for work.
-    seen: BTreeMap<WorkerGroup, BTreeMap<Arc<str>, Instant>>,
+    seen: BTreeMap<WorkerGroup, BTreeMap<Arc<str>, LastRequest>>,
+}
+
+/// When a worker last asked for work, and for which namespaces.
+#[derive(Debug)]
+struct LastRequest {
+    at: Instant,
+    namespaces: Namespaces,
 }
 
 impl<O: LeaderHandle> LiveWorkersTask<O> {
@@ -101,20 +109,21 @@ impl<O: LeaderHandle> LiveWorkersTask<O> {
         let state = self.leader_handle.state();
         let listed = state.live_workers(group).into_iter().flat_map(|names| names.iter());
         // A new leader does not know when the workers in the list were last seen.
-        let seen = self
-            .seen
-            .entry(group.clone())
-            .or_insert_with(|| listed.map(|name| (name.clone(), now)).collect());
+        let assumed = |name: &Arc<str>| {
+            let namespaces = state.live_namespaces(group, name).cloned().unwrap_or_default();
+            (name.clone(), LastRequest { at: now, namespaces })
+        };
+        let seen = self.seen.entry(group.clone()).or_insert_with(|| listed.map(assumed).collect());
         for worker in found {
             if worker.said.has_left {
                 seen.remove(&worker.name);
                 continue;
             }
             let at = now.checked_sub(Duration::from_millis(worker.idle_ms)).unwrap_or(now);
-            let known = seen.entry(worker.name).or_insert(at);
-            *known = at.max(*known);
+            let at = seen.get(&worker.name).map_or(at, |known| at.max(known.at));
+            seen.insert(worker.name, LastRequest { at, namespaces: worker.said.namespaces });
         }
-        seen.retain(|_, at| now.duration_since(*at) <= LIVE_FOR);
+        seen.retain(|_, last| now.duration_since(last.at) <= LIVE_FOR);
     }
 
     /// Returns the next change of the list of a group. `None` if it is up to date.
@@ -125,23 +134,41 @@ impl<O: LeaderHandle> LiveWorkersTask<O> {
         }
         let listed = state.live_workers(group);
         let before: BTreeSet<&Arc<str>> = listed.into_iter().flat_map(|names| names.iter()).collect();
-        let seen = self.seen.get(group)?.keys();
+        let seen = self.seen.get(group)?;
         // Permanent workers stay in the list while they are away, so that each scheduled time records that.
         let permanent =
             state.roster().workers_in(&group.0).filter(|(_, worker)| group.1.matches(&worker.profile.labels));
-        let all: BTreeSet<&Arc<str>> = seen.chain(permanent.map(|(name, _)| name)).collect();
+        let all: BTreeSet<&Arc<str>> = seen.keys().chain(permanent.map(|(name, _)| name)).collect();
         let live: BTreeSet<&Arc<str>> = all.into_iter().take(state.capacities().live_workers).collect();
         let mut bytes = 0;
-        let mut fits = |name: &&Arc<str>| {
-            bytes += name.len() + 8;
+        let mut fits = |size: usize| {
+            bytes += size + 8;
             bytes <= MAX_BYTES
         };
         let removed: Vec<Arc<str>> =
-            before.difference(&live).copied().take_while(&mut fits).cloned().collect();
-        let added: Vec<Arc<str>> = live.difference(&before).copied().take_while(&mut fits).cloned().collect();
-        let (queue, selection) = group.clone();
-        (listed.is_none() || !added.is_empty() || !removed.is_empty())
-            .then_some(Operation::UpdateWorkers(UpdateWorkers { queue, selection, added, removed }))
+            before.difference(&live).copied().take_while(|name| fits(name.len())).cloned().collect();
+        let (mut added, mut namespaces) = (Vec::new(), Vec::new());
+        for name in live {
+            let known = state.live_namespaces(group, name).cloned().unwrap_or_default();
+            let served = seen.get(name).map(|last| &last.namespaces);
+            let changed = served.filter(|served| **served != known && state.format_level().0 >= 6);
+            let is_new = !before.contains(name);
+            let size_of =
+                |served: &Namespaces| name.len() + 16 + served.0.iter().map(|it| it.len() + 8).sum::<usize>();
+            if (is_new || changed.is_some()) && fits(name.len() + changed.map_or(0, size_of)) {
+                added.extend(is_new.then(|| name.clone()));
+                namespaces.extend(changed.map(|served| (name.clone(), served.clone())));
+            }
+        }
+        let is_news = listed.is_none() || !added.is_empty() || !removed.is_empty() || !namespaces.is_empty();
+        let ((queue, selection), namespaces) = (group.clone(), Since(namespaces));
+        is_news.then_some(Operation::UpdateWorkers(UpdateWorkers {
+            queue,
+            selection,
+            added,
+            removed,
+            namespaces,
+        }))
     }
 
     /// Waits until the lists must be updated, or schedules ask for other workers.

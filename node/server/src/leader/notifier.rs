@@ -5,6 +5,8 @@
 //! ```
 //! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
 //! in memory. So a new leader can repeat a message, but none is lost.
+//!
+//! Each message is sent on its own, in [`Places`] that the namespaces share. So no recipient waits for another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +17,14 @@ use campanile_core::definition::NoticeKind;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
+use campanile_core::places::Places;
+use campanile_core::shares::ADMIN;
 use campanile_core::time::Timestamp;
 use campanile_raft::runtime;
-use futures_util::future::join_all;
-use tokio::time::{Instant, timeout};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::handle::LeaderHandle;
 use super::run_blocking_if;
@@ -32,8 +38,8 @@ use crate::notify::message::{UnsentNotice, compose};
 use crate::notify::{Notifier, Recipient, SendError, silence};
 
 /// Maximum number of messages that are sent at once.
-const MAX_CONCURRENT: usize = 16;
-/// Maximum time for one message. Other recipients wait for it.
+const MAX_CONCURRENT: usize = 32;
+/// Maximum time for one message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait that a recipient can ask for.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
@@ -52,6 +58,8 @@ pub(super) struct NotificationTask<O> {
     records: HistoryStore,
     metrics: Arc<Metrics>,
     recipients: BTreeMap<Recipient, RecipientState>,
+    places: Places,
+    sending: FuturesUnordered<BoxFuture<'static, (Message, Result<(), SendError>)>>,
     /// Number of events that the state had to drop when it was last checked.
     dropped: u64,
 }
@@ -63,6 +71,16 @@ struct RecipientState {
     next_at: Option<Instant>,
     /// Number of failed messages in a row.
     failures: u32,
+    /// Whether a message is on its way.
+    is_sending: bool,
+}
+
+/// The notices for one recipient.
+struct Message {
+    /// The namespace whose place it takes: that of its first notice.
+    namespace: Arc<str>,
+    recipient: Recipient,
+    unsent: Vec<UnsentNotice>,
 }
 
 /// Notices by what happens to them next.
@@ -83,7 +101,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
         metrics: Arc<Metrics>,
     ) -> Self {
         let dropped = leader_handle.state().notices().dropped();
-        Self { leader_handle, clock, notifier, records, metrics, recipients: BTreeMap::new(), dropped }
+        let (recipients, places, sending) =
+            (BTreeMap::new(), Places::new(MAX_CONCURRENT), FuturesUnordered::new());
+        Self { leader_handle, clock, notifier, records, metrics, recipients, places, sending, dropped }
     }
 }
 
@@ -95,11 +115,16 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
             let now = self.clock.now().max(view.clock());
             let outbox = run_blocking_if(view.notices().len() > INLINE, || self.group(&view, now));
             self.remove(outbox.done).await;
-            let due = self.due(outbox.unsent, now);
-            self.send(&view, due, now).await;
+            for message in self.due(outbox.unsent, now) {
+                self.send(&view, message);
+            }
         }
-        tokio::time::sleep(runtime::poll_interval(self.notifier.pace.poll)).await;
-        if view.notices().is_empty() {
+        let next_check = Instant::now() + runtime::poll_interval(self.notifier.pace.poll);
+        while let Ok(Some((message, result))) = timeout_at(next_check, self.sending.next()).await {
+            self.record(&message, result, self.clock.now().max(view.clock()));
+        }
+        sleep_until(next_check).await;
+        if view.notices().is_empty() && self.sending.is_empty() {
             self.leader_handle.wait_applied(view.applied()).await;
         }
     }
@@ -174,12 +199,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
         })
     }
 
-    /// Returns the messages to send now. The others wait for more events, or until the recipient's gap ends.
-    fn due(
-        &self,
-        unsent: BTreeMap<Recipient, Vec<UnsentNotice>>,
-        now: Timestamp,
-    ) -> Vec<(Recipient, Vec<UnsentNotice>)> {
+    /// Returns the messages to send now: namespaces in turn, and first tries before retries. The others wait for more
+    /// events, or until the recipient's gap ends.
+    fn due(&self, unsent: BTreeMap<Recipient, Vec<UnsentNotice>>, now: Timestamp) -> Vec<Message> {
         let pace = self.notifier.pace;
         // While the clock is behind the log, `now` stands still, and so do the jobs.
         let stands_still = now.since(self.clock.now()) >= pace.longest;
@@ -187,50 +209,46 @@ impl<O: LeaderHandle> NotificationTask<O> {
             let last = unsent.iter().map(|unsent| unsent.notice.last_at).max();
             let is_quiet = last.is_some_and(|last| now.since(last) >= pace.quiet);
             let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.longest);
-            let next_at = self.recipients.get(recipient).and_then(|state| state.next_at);
-            (is_quiet || is_old || stands_still) && next_at.is_none_or(|at| at <= Instant::now())
+            (is_quiet || is_old || stands_still)
+                && self.recipients.get(recipient).is_none_or(RecipientState::is_ready)
         };
-        unsent
-            .into_iter()
-            .filter(|(recipient, unsent)| is_due(recipient, unsent))
-            .take(MAX_CONCURRENT)
-            .collect()
+        let mut due: Vec<_> =
+            unsent.into_iter().filter(|(recipient, unsent)| is_due(recipient, unsent)).collect();
+        due.sort_by_key(|(recipient, unsent)| {
+            (self.recipients.get(recipient).map_or(0, |state| state.failures), oldest(unsent))
+        });
+        let by_namespace = due.into_iter().map(|(recipient, unsent)| {
+            let first =
+                unsent.first().map(|unsent| &unsent.notice).filter(|notice| notice.uid != Notice::CLUSTER);
+            (Arc::<str>::from(first.map_or(ADMIN, |notice| notice.schedule.namespace())), (recipient, unsent))
+        });
+        let in_turn = self.places.in_turn(by_namespace).into_iter();
+        in_turn.map(|(namespace, (recipient, unsent))| Message { namespace, recipient, unsent }).collect()
     }
 
-    async fn send(&mut self, view: &Arc<Machine>, due: Vec<(Recipient, Vec<UnsentNotice>)>, now: Timestamp) {
-        let sends = due.iter().map(|(recipient, unsent)| self.send_one(view, recipient, unsent));
-        let results = join_all(sends).await;
-        for ((recipient, unsent), result) in due.into_iter().zip(results) {
-            self.record(&recipient, &unsent, result, now);
+    /// Starts to send a message, if its namespace has a place.
+    fn send(&mut self, view: &Arc<Machine>, message: Message) {
+        if self.places.room_for(&message.namespace) == 0 {
+            return;
         }
-    }
-
-    async fn send_one(
-        &self,
-        view: &Arc<Machine>,
-        recipient: &Recipient,
-        unsent: &[UnsentNotice],
-    ) -> Result<(), SendError> {
-        let is_all_clear = matches!(recipient, Recipient::PagerDuty(_)) && self.is_all_clear(view, recipient);
-        let (notifier, records) = (Arc::clone(&self.notifier), self.records.clone());
-        let (view, unsent, max_events) = (Arc::clone(view), unsent.to_vec(), recipient.max_events());
-        let composed =
-            runtime::blocking(move || compose(&notifier.cluster, unsent, max_events, &records, &view));
-        let message = composed.await.map_err(|error| error.to_string())?;
-        let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &message, is_all_clear)).await;
-        sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
+        self.places.take(&message.namespace);
+        self.recipients.entry(message.recipient.clone()).or_default().is_sending = true;
+        let is_all_clear = matches!(message.recipient, Recipient::PagerDuty(_))
+            && self.is_all_clear(view, &message.recipient);
+        let (notifier, records, view) = (Arc::clone(&self.notifier), self.records.clone(), Arc::clone(view));
+        let sent = async move {
+            let result = deliver(notifier, records, view, &message, is_all_clear).await;
+            (message, result)
+        };
+        self.sending.push(sent.boxed());
     }
 
     /// Records the result of a message. After a failure, the next attempt waits longer.
-    fn record(
-        &mut self,
-        recipient: &Recipient,
-        unsent: &[UnsentNotice],
-        result: Result<(), SendError>,
-        now: Timestamp,
-    ) {
-        let pace = self.notifier.pace;
+    fn record(&mut self, message: &Message, result: Result<(), SendError>, now: Timestamp) {
+        let (Message { namespace, recipient, unsent }, pace) = (message, self.notifier.pace);
+        self.places.give_back(namespace);
         let state = self.recipients.entry(recipient.clone()).or_default();
+        state.is_sending = false;
         let (wait, outcome) = match result {
             Ok(()) => {
                 state.failures = 0;
@@ -267,7 +285,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
     }
 
     /// Removes notices from the state. A notice with new events stays.
-    async fn remove(&self, mut done: Vec<ReportedNotice>) {
+    async fn remove(&mut self, mut done: Vec<ReportedNotice>) {
         // The next step removes the others.
         done.truncate(REMOVED_AT_ONCE);
         if done.is_empty() {
@@ -283,14 +301,33 @@ impl<O: LeaderHandle> NotificationTask<O> {
 impl RecipientState {
     /// Returns false if a new state would have the same effect.
     fn is_needed(&self) -> bool {
-        let waits = self.next_at.is_some_and(|at| at > Instant::now());
-        waits || self.failures > 0 || !self.accepted.is_empty()
+        !self.is_ready() || self.failures > 0 || !self.accepted.is_empty()
+    }
+
+    /// Returns true if the recipient can get a message now.
+    fn is_ready(&self) -> bool {
+        !self.is_sending && self.next_at.is_none_or(|at| at <= Instant::now())
     }
 
     /// Returns how many events of a notice the recipient has accepted.
     fn accepted_of(&self, notice: &Notice) -> u64 {
         self.accepted.get(&(notice.uid, notice.kind)).map_or(0, |reported| reported.count)
     }
+}
+
+async fn deliver(
+    notifier: Arc<Notifier>,
+    records: HistoryStore,
+    view: Arc<Machine>,
+    message: &Message,
+    is_all_clear: bool,
+) -> Result<(), SendError> {
+    let (composer, unsent, max_events) =
+        (Arc::clone(&notifier), message.unsent.clone(), message.recipient.max_events());
+    let composed = runtime::blocking(move || compose(&composer.cluster, unsent, max_events, &records, &view));
+    let composed = composed.await.map_err(|error| error.to_string())?;
+    let sent = timeout(SEND_TIMEOUT, notifier.send(&message.recipient, &composed, is_all_clear)).await;
+    sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
 }
 
 /// Returns true for the end of a problem if the schedule has a new one. It waits, and is sent with the end of that.

@@ -120,6 +120,7 @@ impl MetricsSource {
         register_steps(steps, to);
         metrics::register_queues(&view, now, to);
         metrics::register_schedules(&view, to);
+        metrics::register_tables(&view, to);
         metrics::register_health(self.service.judge(&view), to);
         metrics::register_requests(&view, now, CLIENT_KEY_KEPT, to);
         if self.has_caught_up(&status, is_leader) {

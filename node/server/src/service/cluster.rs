@@ -95,6 +95,7 @@ impl Service {
         let (fitness, now) = (self.cluster_handle().fitness(), self.now());
         let (tolerates_failures, summary) = summary::of(&status.nodes, &progress);
         warnings.extend(cluster_warnings::of(&status, now));
+        warnings.extend(cluster_warnings::full_tables(machine.shared_fills()));
         warnings.extend(self.secret_warnings(machine, &fitness));
         warnings.extend(super::namespace_check::open_queues(machine, now));
         let (ledger, head) = (self.history_store().ledger(), self.history_store().ledger().head());

@@ -1,6 +1,7 @@
 //! Warnings about the cluster for operators. Each contains the values and what to do. The conditions are measured
 //! elsewhere.
 
+use campanile_core::capacity::SharedFill;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::cluster_handle::ClusterStatus;
@@ -8,6 +9,8 @@ use crate::fitness::Cause;
 use campanile_api::cluster::{ClusterProblem, Node};
 use campanile_api::time::Rfc3339;
 
+/// The fill of a shared table that causes a warning, in percent.
+const NEARLY_FULL: usize = 90;
 const DAY: Span = Span::from_secs(24 * 60 * 60);
 /// How long before its end a certificate causes a warning.
 const EXPIRES_SOON: Span = Span::from_secs(30 * 24 * 60 * 60);
@@ -22,6 +25,24 @@ pub(super) fn of(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
     warnings.extend(old_tz(status, now));
     warnings.extend(certificates(status, now).into_iter().map(|problem| problem.detail));
     warnings
+}
+
+/// Warns about shared tables in which a namespace is close to its share.
+pub(super) fn full_tables(fills: Vec<SharedFill>) -> impl Iterator<Item = String> {
+    fills.into_iter().filter(|fill| fill.percent >= NEARLY_FULL).filter_map(|fill| {
+        let ((holder, held), table, len) = (fill.largest?, fill.table.replace('_', " "), fill.len);
+        let holder =
+            if holder.is_empty() { "no namespace".into() } else { format!("the namespace {holder}") };
+        let remedy = match fill.table {
+            "dead_letters" => "run them again or discard them, or the oldest are dropped",
+            "notices" => "check its silences and recipients, or its further messages are late",
+            _ => "remove some, or new ones are refused",
+        };
+        Some(format!(
+            "the table of {table} is {} % full, and {held} of its {len} entries belong to {holder}: {remedy}",
+            fill.percent
+        ))
+    })
 }
 
 pub(super) fn unsound_snapshot(status: &ClusterStatus, why: &str) -> String {
@@ -170,6 +191,24 @@ mod tests {
     #[test]
     fn a_healthy_cluster_has_no_warnings() {
         assert_eq!(starts(&status(&[(0, "2026a"), (-1_000, "2026a"), (1_000, "2026a")])), [""; 0]);
+    }
+
+    #[test]
+    fn a_table_that_is_nearly_full_names_its_largest_holder() {
+        let fill = |percent| SharedFill {
+            table: "calendars",
+            len: 950,
+            largest: Some(("shop".into(), 850)),
+            percent,
+            dropped: 0,
+        };
+        assert_eq!(
+            full_tables(vec![fill(89), fill(90)]).collect::<Vec<_>>(),
+            [
+                "the table of calendars is 90 % full, and 850 of its 950 entries belong to the namespace shop: remove some, or \
+              new ones are refused"
+            ]
+        );
     }
 
     #[test]

@@ -281,6 +281,7 @@ pub(crate) fn commands() -> Vec<Command> {
             selection: selection(),
             added: vec!["host/1".into()],
             removed: vec!["host/2".into()],
+            namespaces: Since::default(),
         }),
         Operation::CreateToken(create_token()),
         Operation::RotateToken(rotate_token()),

@@ -18,7 +18,13 @@ fn on_every_worker() -> HistoryBuilder {
     let mut builder =
         HistoryBuilder::newest_with(Definition { target: Target::Queue(Arc::new(target)), ..queued(10) });
     let (added, removed) = (vec!["v".into(), "w".into()], Vec::new());
-    builder.commit(Operation::UpdateWorkers(UpdateWorkers { queue: "q".into(), selection, added, removed }));
+    builder.commit(Operation::UpdateWorkers(UpdateWorkers {
+        queue: "q".into(),
+        selection,
+        added,
+        removed,
+        namespaces: Default::default(),
+    }));
     builder.tick_at(10_000);
     assert_eq!(builder.take(5, None).len(), 1);
     builder

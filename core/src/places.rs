@@ -1,0 +1,110 @@
+//! How namespaces share a number of places for work in progress, such as the webhook requests of a node.
+//!
+//! Work that has begun cannot give its place back, and can hang for an hour. So a namespace never gets the last places:
+//! it can take one while it has fewer than eight times as many as are free. Alone, it gets eight ninths of them. The
+//! namespace with the fewest places gets the next one that becomes free.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// How many places a namespace can have for each free one.
+const FOR_EACH_FREE: usize = 8;
+
+/// A number of places, and who has them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Places {
+    size: usize,
+    taken: usize,
+    held: BTreeMap<Arc<str>, usize>,
+}
+
+impl Places {
+    /// Creates this number of free places.
+    #[must_use]
+    pub const fn new(size: usize) -> Self {
+        Self { size, taken: 0, held: BTreeMap::new() }
+    }
+
+    /// Returns the number of places that all namespaces have.
+    #[must_use]
+    pub const fn taken(&self) -> usize {
+        self.taken
+    }
+
+    /// Returns how many more places a namespace can take now.
+    #[must_use]
+    pub fn room_for(&self, namespace: &str) -> usize {
+        let limit = (self.size - self.taken).saturating_mul(FOR_EACH_FREE);
+        limit.saturating_sub(self.held_by(namespace)).div_ceil(FOR_EACH_FREE + 1)
+    }
+
+    /// Gives a place to a namespace.
+    ///
+    /// # Panics
+    /// Panics if it has no room.
+    pub fn take(&mut self, namespace: &Arc<str>) {
+        assert!(self.room_for(namespace) > 0, "a namespace takes more than its share");
+        self.taken += 1;
+        *self.held.entry(namespace.clone()).or_default() += 1;
+    }
+
+    /// Frees a place of a namespace.
+    pub fn give_back(&mut self, namespace: &str) {
+        let Some(held) = self.held.get_mut(namespace) else { return };
+        (*held, self.taken) = (*held - 1, self.taken - 1);
+        if *held == 0 {
+            self.held.remove(namespace);
+        }
+    }
+
+    /// Orders work so that the namespaces take turns, and the one with the fewest places begins. Apart from that, the
+    /// order stays.
+    pub fn in_turn<N: AsRef<str> + Ord + Clone, T>(
+        &self,
+        work: impl IntoIterator<Item = (N, T)>,
+    ) -> Vec<(N, T)> {
+        let mut turns = BTreeMap::new();
+        let with_turn = |(namespace, item): (N, T)| {
+            let turn = turns.entry(namespace.clone()).or_insert_with(|| self.held_by(namespace.as_ref()));
+            *turn += 1;
+            (*turn, (namespace, item))
+        };
+        let mut work: Vec<_> = work.into_iter().map(with_turn).collect();
+        work.sort_by_key(|(turn, _)| *turn);
+        work.into_iter().map(|(_, item)| item).collect()
+    }
+
+    fn held_by(&self, namespace: &str) -> usize {
+        self.held.get(namespace).copied().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn take_all(places: &mut Places, namespace: &str) -> usize {
+        let room = places.room_for(namespace);
+        (0..room).for_each(|_| places.take(&namespace.into()));
+        assert_eq!(places.room_for(namespace), 0);
+        room
+    }
+
+    #[test]
+    fn a_namespace_gets_nearly_all_places_but_not_the_last_ones() {
+        let mut places = Places::new(256);
+        assert_eq!(["a", "b", "c"].map(|namespace| take_all(&mut places, namespace)), [228, 25, 3]);
+        places.give_back("a");
+        assert_eq!(["a", "b", "c", "d"].map(|namespace| places.room_for(namespace)), [0, 0, 1, 1]);
+        assert_eq!(take_all(&mut Places::new(1), "a"), 1);
+    }
+
+    #[test]
+    fn namespaces_take_turns_and_the_one_with_the_fewest_places_begins() {
+        let mut places = Places::new(9);
+        places.take(&"a".into());
+        let work = [("a", 1), ("a", 2), ("b", 3), ("b", 4), ("b", 5), ("c", 6)];
+        let order: Vec<i32> = places.in_turn(work).into_iter().map(|(_, number)| number).collect();
+        assert_eq!(order, [3, 6, 1, 4, 2, 5]);
+    }
+}

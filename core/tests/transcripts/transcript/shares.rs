@@ -1,0 +1,109 @@
+//! A namespace within its share loses nothing because of another. The checks count entries, and call no code that decides.
+
+use std::collections::BTreeMap;
+
+use campanile_core::command::Operation;
+use campanile_core::event::Event;
+use campanile_core::notice::Notice;
+use campanile_core::reply::{Rejection, Reply};
+
+use super::audit::Entry;
+
+pub fn check(entry: &Entry<'_>) {
+    if entry.before.format_level().0 >= 6 {
+        only_a_large_holder_is_refused(entry);
+        only_a_large_holder_loses_dead_letters(entry);
+        only_a_large_holder_loses_notices(entry);
+    }
+}
+
+fn prefix(name: &str) -> &str {
+    name.split_once('.').map_or("", |(prefix, _)| prefix)
+}
+
+fn count<'a>(holders: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
+    holders.for_each(|holder| *counts.entry(holder).or_default() += 1);
+    counts
+}
+
+/// Returns true if a holder has fewer entries than are free.
+fn has_room(counts: &BTreeMap<&str, usize>, holder: &str, size: usize) -> bool {
+    counts.get(holder).unwrap_or(&0) + counts.values().sum::<usize>() < 2 * size
+}
+
+fn only_a_large_holder_is_refused(entry: &Entry<'_>) {
+    let (machine, sizes) = (entry.after, entry.after.capacities());
+    // The other limits are those of idempotency keys, and of the windows of one namespace.
+    let Reply::Rejected(Rejection::Limit(why)) = entry.reply else { return };
+    if why.starts_with("the cluster remembers") || why.starts_with("the namespace has") {
+        return;
+    }
+    let (name, names, size): (&str, Vec<&str>, usize) = match &entry.command.body {
+        Operation::PutCalendar(put) => {
+            (&put.name, machine.calendars_after(None).map(|it| &**it.0).collect(), sizes.calendars)
+        }
+        Operation::PutSecret(put) => {
+            (&put.name, machine.secrets_after(None).map(|it| &**it.0).collect(), sizes.secrets)
+        }
+        Operation::PutQueue(put) => (&put.name, machine.queues().map(|it| &**it.0).collect(), sizes.queues),
+        Operation::PutMaintenance(put) => {
+            let open = machine.windows().iter().filter(|it| it.until > machine.clock());
+            (&put.name, open.map(|it| &*it.name).collect(), sizes.windows)
+        }
+        _ => return,
+    };
+    let counts = count(names.into_iter().map(prefix));
+    assert!(!has_room(&counts, prefix(name), size), "a namespace within its share was refused: {name}");
+    assert!(!prefix(name).is_empty() || counts.contains_key(""), "the admin has no room");
+}
+
+/// Whoever loses a dead letter to a full list had at least an equal part of it.
+fn only_a_large_holder_loses_dead_letters(entry: &Entry<'_>) {
+    let (before, after) = (entry.before.dead_letters(), entry.after.dead_letters());
+    let has_ended = |event: &Event| matches!(event, Event::AttemptEnded { .. });
+    // Other rows can remove dead letters for other reasons.
+    if !entry.rows.iter().all(|row| has_ended(&row.event)) {
+        return;
+    }
+    let (added, size) = (entry.rows.len(), entry.after.capacities().dead_letters);
+    let counts = count(before.iter().map(|letter| letter.schedule.namespace()));
+    // The random sequences have three namespaces.
+    let share = size / 3;
+    for lost in before.iter().filter(|letter| added > 0 && after.get(letter.firing).is_none()) {
+        let is_own = |event: &Event| {
+            let Event::AttemptEnded { firing, .. } = event else { return false };
+            entry
+                .before
+                .schedule(firing.uid)
+                .is_some_and(|it| it.name.namespace() == lost.schedule.namespace())
+        };
+        let own = entry.rows.iter().filter(|row| is_own(&row.event)).count();
+        assert!(
+            counts[lost.schedule.namespace()] + own > share,
+            "a namespace within its share has lost a dead letter"
+        );
+    }
+}
+
+/// A failure has its notice, unless the namespace has as many as are free.
+fn only_a_large_holder_loses_notices(entry: &Entry<'_>) {
+    let machine = entry.after;
+    if machine.notices().dropped() == entry.before.notices().dropped() {
+        return;
+    }
+    let of_schedules = machine.notices().iter().filter(|notice| notice.uid != Notice::CLUSTER);
+    let counts = count(of_schedules.map(|notice| notice.schedule.namespace()));
+    for schedule in machine.schedules_after(None).filter(|it| it.definition.policy.notify.is_none()) {
+        let has_failed = entry
+            .before
+            .schedule(schedule.uid)
+            .is_some_and(|it| it.consecutive_failures < schedule.consecutive_failures);
+        assert!(
+            !has_failed
+                || machine.notices().iter().any(|notice| notice.uid == schedule.uid)
+                || !has_room(&counts, schedule.name.namespace(), machine.capacities().notices),
+            "a namespace within its share has lost a notice"
+        );
+    }
+}
