@@ -119,7 +119,11 @@ impl Job {
             Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
                 self.end(*firing, *state, *at)
             }
-            Event::Cancelled { firing, .. } => self.end(*firing, FiringResult::Cancelled, *at),
+            Event::Cancelled { firing, .. } => {
+                // In format version 5, it forgets the failures of machines that have left.
+                self.has_failed &= has_health;
+                self.end(*firing, FiringResult::Cancelled, *at);
+            }
             Event::ReportedLate { correction, .. } if correction.0.is_some() => {
                 (self.has_failed, self.lost) = Default::default()
             }
