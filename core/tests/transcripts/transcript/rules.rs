@@ -233,9 +233,13 @@ fn nothing_starts_in_a_hold(entry: &Entry<'_>) {
                         .schedule(firing.uid)
                         .is_some_and(|it| matches!(it.state, ScheduleState::Paused { .. }))
                 };
+                // A pause can end, and the failure of this timer can begin another, in one entry.
+                let mut earlier = entry.rows.iter().take_while(|other| !std::ptr::eq(*other, row));
+                let has_resumed =
+                    earlier.any(|it| matches!(it.event, Event::Resumed { uid, .. } if uid == firing.uid));
                 let is_held = !freezes.is_empty()
                     || has_paused_queue(&schedule.definition)
-                    || was_paused(state) && was_paused(entry.before);
+                    || was_paused(state) && was_paused(entry.before) && !has_resumed;
                 assert!(!is_held, "a timer has fired in a hold");
             }
             Event::Fired { kind: FiringKind::Scheduled | FiringKind::CatchUp, .. } => {
