@@ -14,14 +14,14 @@ use campanile_storage::log::{LogStore, SledLog};
 use campanile_storage::snapshot::SnapshotDir;
 
 use crate::frozen::{self, Release};
-use crate::stored_data::DIRECTORIES;
+use crate::stored_data::directories;
 
 #[test]
 fn the_logs_use_every_command_and_reply_that_their_release_can_write() {
     for release in frozen::releases() {
         let mut commands = BTreeSet::new();
         let mut replies = cached_replies(release);
-        for name in DIRECTORIES {
+        for name in directories(release) {
             let folder = release.unpack(&format!("{name}.tar.xz"));
             for (command, reply) in replay(&folder.path().join("data")) {
                 commands.insert(command);
@@ -31,7 +31,10 @@ fn the_logs_use_every_command_and_reply_that_their_release_can_write() {
         println!("{} commands: {commands:?}\n{} replies: {replies:?}", commands.len(), replies.len());
         let names = Operation::NAMES[..release.commands].iter().copied();
         let unused: Vec<_> = names.filter(|name| !commands.contains(name)).collect();
-        assert_eq!(unused, Vec::from_iter(knows_one_version(release).then_some("set_format_version")));
+        let mut unreachable = Vec::from_iter(knows_one_version(release).then_some("set_format_version"));
+        // A restore applies this command before it writes the first snapshot, so it is never in a log.
+        unreachable.extend((release.version >= 6).then_some("record_restore"));
+        assert_eq!(unused, unreachable);
         assert_eq!(replies.len(), release.replies);
     }
 }
@@ -40,7 +43,7 @@ fn the_logs_use_every_command_and_reply_that_their_release_can_write() {
 fn the_ledgers_have_every_event_that_their_release_can_write() {
     for release in frozen::releases() {
         let mut types = BTreeSet::new();
-        for name in DIRECTORIES {
+        for name in directories(release) {
             let recorded = release.json(&format!("{name}.json.xz"));
             let rows = recorded["ledger"].as_array().unwrap();
             types.extend(rows.iter().map(|row| row["type"].as_str().unwrap().to_owned()));

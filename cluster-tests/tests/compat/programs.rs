@@ -10,6 +10,11 @@ mod rust_program_4;
 #[path = "../../compat/v5/programs/program.rs"]
 mod rust_program_5;
 
+#[rustfmt::skip]
+#[allow(dead_code, deprecated, clippy::all, reason = "the file is frozen")]
+#[path = "../../compat/v6/programs/program.rs"]
+mod rust_program_6;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -30,6 +35,7 @@ async fn the_rust_programs_work() {
             match release.version {
                 4 => Box::pin(rust_program_4::run("rust-4", &url, &token_file)).await,
                 5 => Box::pin(rust_program_5::run("rust-5", &url, &token_file)).await,
+                6 => Box::pin(rust_program_6::run("rust-6", &url, &token_file)).await,
                 version => panic!("add the program of version {version} as a module"),
             }
         };

@@ -3,6 +3,7 @@
 //! The clock of each node is set to the moment at which the release stopped, so the date of the test does not matter.
 
 mod version_5;
+mod version_6;
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,7 +25,6 @@ use crate::frozen::{self, Release};
 
 /// The directory from which the backup and the export were taken.
 const FULL: &str = "snapshot-and-log";
-pub(crate) const DIRECTORIES: [&str; 2] = [FULL, "log-only"];
 /// The namespaces of [`FULL`]: that of the requests before its snapshot, and that of the same requests after it.
 const PARTS: [&str; 2] = ["snapshot", "log"];
 const WITHIN: Duration = Duration::from_secs(30);
@@ -80,6 +80,15 @@ fn the_export_verifies_with_the_same_report() {
         let released = serde_json::from_str(&release.text("ledger.verified.json")).unwrap();
         frozen::assert_compatible(&frozen::changed("verify", &released, &report));
     }
+}
+
+/// Returns the names of the data directories that together have the commands, replies and events of a release.
+pub(crate) fn directories(release: Release) -> Vec<&'static str> {
+    let mut names = vec![FULL, "log-only"];
+    if release.version >= 6 {
+        names.extend(version_6::RESTORED);
+    }
+    names
 }
 
 /// Returns true if a difference is only that a lease ends later.
@@ -232,6 +241,9 @@ impl Node {
         }
         if self.release.version >= 5 {
             version_5::continue_work(self).await;
+        }
+        if self.release.version >= 6 {
+            version_6::continue_work(self).await;
         }
         self.assert_verifies().await;
     }
