@@ -29,7 +29,9 @@ impl Rfc3339 {
 
 impl std::fmt::Display for Rfc3339 {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str(&cron::timestamp_text(self.0))
+        // A range that begins in the year 9999 can end after it, and RFC 3339 has four digits for the year.
+        const LAST: Timestamp = Timestamp::from_millis(253_402_300_799_999);
+        out.write_str(&cron::timestamp_text(self.0.min(LAST)))
     }
 }
 

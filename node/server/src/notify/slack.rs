@@ -3,7 +3,7 @@
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use serde_json::{Value, json};
 
-use super::message::{DETAILED, commands, headline, last_lines, scheduled_at};
+use super::message::{DETAILED, commands, headline_with, last_lines, scheduled_at};
 
 /// Maximum length of a text block. Slack rejects messages with longer ones.
 const MAX_BLOCK: usize = 3_000;
@@ -50,7 +50,7 @@ fn markup(text: &str) -> Value {
 /// Returns a line for each event, in texts that fit into a block.
 fn lists<'a>(events: impl Iterator<Item = &'a NotifyEvent>) -> Vec<String> {
     let mut lists: Vec<String> = Vec::new();
-    for line in events.map(|event| escape(&headline(event))) {
+    for line in events.map(headline) {
         match lists.last_mut().filter(|list| list.len() + line.len() < MAX_BLOCK) {
             Some(list) => *list += &format!("\n{line}"),
             None => lists.push(line),
@@ -59,8 +59,13 @@ fn lists<'a>(events: impl Iterator<Item = &'a NotifyEvent>) -> Vec<String> {
     lists
 }
 
+/// Returns an event in one line. Its reason is in a code span, in which Markdown has no effect.
+fn headline(event: &NotifyEvent) -> String {
+    escape(&headline_with(event, |reason| format!("`{}`", reason.replace('`', "'"))))
+}
+
 fn details(event: &NotifyEvent) -> String {
-    let mut lines = vec![escape(&headline(event))];
+    let mut lines = vec![headline(event)];
     lines.extend(scheduled_at(event).map(|at| format!("scheduled for {at}")));
     lines.extend(commands(event).into_iter().flatten().map(|command| format!("`{command}`")));
     if let Some(output) = last_lines(event) {
@@ -71,10 +76,14 @@ fn details(event: &NotifyEvent) -> String {
     lines.join("\n")
 }
 
-/// Escapes the characters that start links and mentions. Mattermost finds `@channel` in any text, unless an invisible
-/// character splits it.
+/// Escapes the characters that start links and mentions. Mattermost finds `@channel` and `[text](url)` in any text,
+/// unless an invisible character splits them.
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('@', "@\u{200b}")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('@', "@\u{200b}")
+        .replace("](", "]\u{200b}(")
 }
 
 fn shortened(text: &str) -> &str {
@@ -103,6 +112,15 @@ mod tests {
         assert_eq!(body["blocks"][0]["text"]["verbatim"], true);
         let text = body["blocks"][1]["text"]["text"].as_str().unwrap_or_default();
         assert!((2_990..=3_000).contains(&text.len()), "{}", text.len());
+    }
+
+    #[test]
+    fn the_error_of_a_job_is_not_markdown() {
+        let mut message = sample([("a/x", "failed", 1)]);
+        message.events[0].reason = Some("[reset](https://example.invalid) `*now*`".into());
+        let text = body("https://chat.example.com/hooks/x", &message)["text"].clone();
+        let expected = ": `[reset]\u{200b}(https://example.invalid) '*now*'`\n";
+        assert!(text.as_str().is_some_and(|text| text.contains(expected)), "{text}");
     }
 
     #[test]

@@ -216,6 +216,12 @@ impl SignIn {
                 Ok(Some(info)) => return user_info::add(&self.oidc.options, claims, &info),
                 Err(error) => error,
             };
+        // Otherwise a user with an unverified address would only have to wait for an outage of the issuer.
+        if is_temporary && user_info::lacks_flag(&self.oidc.options, claims) {
+            let detail =
+                format!("cannot ask the OIDC issuer whether your address is verified: {why}; try again");
+            return Err(Problem::new(Code::NotReady, detail));
+        }
         let Err(Problem { code, detail, .. }) = self.oidc.identify(claims) else {
             tracing::warn!(
                 why,

@@ -181,6 +181,42 @@ async fn the_user_info_adds_the_claims_that_the_id_token_lacks() {
     }
 }
 
+/// The ID tokens of Okta's default server have `email`, and only its user info has `email_verified`.
+#[tokio::test]
+async fn an_address_without_a_flag_gives_a_role_only_if_the_user_info_does_not_deny_it() {
+    let issuer = with_all_endpoints(&json!({}), |_, options| {
+        options.user_claim = "sub".into();
+        options.roles = vec![Role {
+            claim: "email".into(),
+            value: "ada@example.com".into(),
+            access: Arc::new(Access::admin()),
+        }];
+    });
+    for (status, info, refusal) in [
+        (200, json!({"sub": "7", "email": "ada@example.com", "email_verified": true}), None),
+        (200, json!({"sub": "7"}), None),
+        (
+            200,
+            json!({"sub": "7", "email": "ada@example.com", "email_verified": false}),
+            Some("has verified it"),
+        ),
+        (
+            200,
+            json!({"sub": "7", "email": "eve@example.com", "email_verified": true}),
+            Some("has verified it"),
+        ),
+        (503, json!({}), Some("whether your address is verified")),
+    ] {
+        issuer.grant(None, &json!({"sub": "7"}));
+        issuer.respond(status, info.clone());
+        let result = issuer.confirmed().await;
+        match refusal {
+            None => assert_eq!(*result.unwrap().user.access, Access::admin(), "{info}"),
+            Some(why) => assert!(failure(result).detail.contains(why), "{info}"),
+        }
+    }
+}
+
 #[tokio::test]
 async fn without_the_user_info_the_id_token_must_be_enough() {
     let (issuer, thin) = (with_all_endpoints(&json!({}), with_a_role_by_domain), json!({"realm": null}));
