@@ -7,6 +7,7 @@ mod catch_up;
 mod held;
 mod invalid_files;
 mod restore_api;
+mod stale;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

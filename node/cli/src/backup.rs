@@ -1,4 +1,4 @@
-//! `campanile backup`: downloads a backup from any node. The file gets its final name only after it was
+//! `campanile backup`: downloads a backup, from a node with a quorum if there is one. The file gets its final name only after it was
 //! checked and synced to disk.
 
 use std::fs::{self, File};
@@ -10,12 +10,15 @@ use clap::Args;
 
 use super::Io;
 use super::args::{Connect, Output};
-use super::connection::connect;
-use super::error::CliError;
+use super::connection::{connect, has_code};
+use super::error::{CliError, ExitStatus};
 use super::progress::Progress;
 use super::restore::{FILE, print, reading};
-use campanile_client::Client;
-use campanile_server::archive::backup::inspect;
+use campanile_api::problem::Code;
+use campanile_api::time;
+use campanile_client::{ApiRequest, Client, Download, Error};
+use campanile_core::time::{Span, Timestamp};
+use campanile_server::archive::backup::{STALE_SINCE, inspect};
 
 /// Arguments of `campanile backup`.
 #[derive(Debug, Args)]
@@ -26,12 +29,16 @@ pub(super) struct BackupArgs {
     /// Output flags for the summary of the backup; only with FILE.
     #[command(flatten)]
     pub(super) output: Output,
+    /// Fail if no quorum confirms that the data is current, instead of writing it with a warning
+    #[arg(long)]
+    pub(super) require_current: bool,
     /// File to write [default: standard output]. Without secrets.key_file, it contains secrets in plain text
     #[arg(value_name = "FILE")]
     pub(super) file: Option<PathBuf>,
 }
 
 const PATH: &str = "/v1/backup";
+const OLD_NODE: &str = "the node runs an older release, which cannot confirm that its data is current";
 const MIB: f64 = 1_048_576.0;
 
 pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliError> {
@@ -43,12 +50,15 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
         )),
         None => {
             // The exit code reports an incomplete download. The caller must then delete the redirected output.
-            client.download_into(PATH, |chunk| io.out.write_all(chunk)).await?;
+            let (download, warning) = open(&client, args.require_current, io.now).await?;
+            download.copy_into(|chunk| io.out.write_all(chunk)).await?;
+            warning.iter().for_each(|warning| io.warn(warning));
             Ok(())
         }
         Some(file) => {
             let unfinished = PartialFile::create(file)?;
-            let bytes = fetch(&client, &unfinished, io).await?;
+            let (download, warning) = open(&client, args.require_current, io.now).await?;
+            let bytes = fetch(download, &unfinished, io).await?;
             let mut progress = Progress::default();
             let contents = inspect(&unfinished.path, |read| reading(&mut progress, io, read, bytes));
             progress.clear(io);
@@ -56,16 +66,54 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
                 CliError::failed(format!("the download is not a complete backup: {error}"), "try again")
             })?;
             unfinished.finish(file)?;
-            print(io, args.output.format, &contents, FILE, file)
+            print(io, args.output.format, &contents, FILE, file)?;
+            warning.iter().for_each(|warning| io.warn(warning));
+            Ok(())
         }
     }
 }
 
-async fn fetch(client: &Client, unfinished: &PartialFile, io: &mut Io<'_>) -> Result<u64, CliError> {
+/// Starts the download at a node that has a quorum. Without one, starts it at any node, and also returns a warning.
+async fn open(
+    client: &Client,
+    require_current: bool,
+    now: Timestamp,
+) -> Result<(Download, Option<String>), CliError> {
+    let error = match client.download(&ApiRequest::get(PATH).query("consistency", "linearizable")).await {
+        Ok(download) => return Ok((download, None)),
+        Err(error) => error,
+    };
+    // Nodes before format version 7 do not know the parameter.
+    let is_old_node = has_code(&error, Code::BadRequest);
+    let lacks_quorum = has_code(&error, Code::NoQuorum) || matches!(error, Error::TimedOut { .. });
+    if require_current && is_old_node {
+        return Err(CliError::failed(OLD_NODE, "upgrade the node, or leave out --require-current"));
+    } else if require_current && lacks_quorum {
+        let detail = format!(
+            "no backup was written, because no quorum has confirmed that the data is current: {error}"
+        );
+        let hint = "to save what this node has, leave out --require-current".into();
+        return Err(CliError::Input { exit: ExitStatus::Unreachable, detail, hint });
+    } else if require_current || !is_old_node && !error.is_retryable() {
+        return Err(error.into());
+    }
+    let download = client.download(&ApiRequest::get(PATH)).await?;
+    let warning = download.header(STALE_SINCE).map(|since| {
+        let age = time::parse(since).map(|since| now.since(since).as_millis() / 1_000);
+        let age = age.map(|seconds| format!(", {} ago", Span::from_secs(seconds))).unwrap_or_default();
+        format!(
+            "THIS BACKUP MAY BE STALE: the node has no quorum, and its data is from {since}{age}; \
+             keep your older backups, and use --require-current in scripts"
+        )
+    });
+    Ok((download, warning.or_else(|| is_old_node.then(|| OLD_NODE.to_owned()))))
+}
+
+async fn fetch(download: Download, unfinished: &PartialFile, io: &mut Io<'_>) -> Result<u64, CliError> {
     let (mut out, mut bytes) = (&unfinished.file, 0_u64);
     let is_watched = io.terminal && io::stderr().is_terminal();
-    let taken = client
-        .download_into(PATH, |chunk| {
+    let taken = download
+        .copy_into(|chunk| {
             bytes += chunk.len() as u64;
             if is_watched {
                 // The total size is unknown, so show only the received bytes.

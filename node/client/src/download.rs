@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{ApiRequest, Client, Error};
+use super::{ApiRequest, Client, Download, Error};
 
 impl Client {
     /// Downloads `path` and passes each chunk to `take`. Returns the number of bytes. Tries other nodes
@@ -14,12 +14,21 @@ impl Client {
     pub async fn download_into(
         &self,
         path: &str,
-        mut take: impl FnMut(&[u8]) -> io::Result<()>,
+        take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<u64, Error> {
-        let mut download = self.download(&ApiRequest::get(path)).await?;
+        self.download(&ApiRequest::get(path)).await?.copy_into(take).await
+    }
+}
+
+impl Download {
+    /// Passes each remaining chunk to `take`. Returns the number of bytes.
+    ///
+    /// # Errors
+    /// [`Error::Interrupted`] if the download ends early or `take` fails; the data so far is then useless.
+    pub async fn copy_into(mut self, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> Result<u64, Error> {
         let mut bytes = 0;
         loop {
-            let chunk = match download.chunk().await {
+            let chunk = match self.chunk().await {
                 Ok(chunk) => chunk,
                 Err(error) => return Err(Error::Interrupted { bytes, why: error.to_string() }),
             };

@@ -45,12 +45,13 @@ impl BackupService {
     }
 
     /// Starts a backup: a file with everything that this node had applied at the start, in chunks. A chunk that is an
-    /// error means that the file is incomplete.
+    /// error means that the file is incomplete. `stale_since` is for [`BackupHeader::stale_since`].
     ///
     /// # Errors
     /// `rate_limited` if another backup is running; `not_ready` if no snapshot can be taken.
     pub async fn begin(
         &self,
+        stale_since: Option<Rfc3339>,
     ) -> Result<(BackupHeader, impl Stream<Item = io::Result<Bytes>> + Send + use<>), Problem> {
         let place = self.permit.clone().try_acquire_owned().map_err(|_| {
             Problem::new(
@@ -60,7 +61,7 @@ impl BackupService {
         })?;
         let image = self.consensus.snapshot_now().await;
         let image = image.map_err(|error| Problem::new(Code::NotReady, error.to_string()))?;
-        let note = self.note(&image);
+        let note = self.note(&image, stale_since);
         let (chunks, received) = mpsc::channel(runtime::blocking_channel_size(IN_FLIGHT));
         let head = serde_json::to_vec(&note).unwrap_or_default();
         runtime::blocking(move || {
@@ -73,7 +74,7 @@ impl BackupService {
         Ok((note, chunks))
     }
 
-    fn note(&self, image: &LocalSnapshot) -> BackupHeader {
+    fn note(&self, image: &LocalSnapshot, stale_since: Option<Rfc3339>) -> BackupHeader {
         BackupHeader {
             kind: KIND.into(),
             format: FORMAT,
@@ -82,6 +83,7 @@ impl BackupService {
             node: self.consensus.node().0,
             made_at: Rfc3339(self.clock.now()).to_string(),
             index: image.index().0,
+            stale_since: stale_since.map(|at| at.to_string()),
         }
     }
 }

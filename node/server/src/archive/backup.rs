@@ -19,6 +19,9 @@ pub const FORMAT: u16 = 1;
 /// The `kind` in the header of a backup.
 pub const KIND: &str = "backup";
 
+/// The HTTP header with [`BackupHeader::stale_since`].
+pub const STALE_SINCE: &str = "campanile-stale-since";
+
 /// The header of a backup, as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHeader {
@@ -36,4 +39,7 @@ pub struct BackupHeader {
     pub made_at: String,
     /// The last log entry in it.
     pub index: u64,
+    /// If no quorum has confirmed that it is current: the time of that entry, in RFC 3339. Later changes may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_since: Option<String>,
 }

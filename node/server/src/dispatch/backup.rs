@@ -62,7 +62,8 @@ async fn store(
         Destination::Directory(directory) => directory,
         Destination::Bucket { .. } => backups.data_dir(),
     };
-    let (header, chunks) = backups.begin().await.map_err(|problem| io::Error::other(problem.detail))?;
+    // This node has just applied the lease of the attempt, so its state is current.
+    let (header, chunks) = backups.begin(None).await.map_err(|problem| io::Error::other(problem.detail))?;
     let stem = format!("{}-{}.{}-", header.cluster, order.name.namespace(), order.name.name());
     let time: String =
         timestamp_text(now).chars().filter(|letter| !"-:".contains(*letter)).take(TIME.len() - 1).collect();

@@ -8,24 +8,30 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
 use super::body::chunks;
-use super::query::NoParams;
+use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, json};
 use super::{App, ClientAddress};
+use crate::archive::backup::STALE_SINCE;
 use crate::auth::Principal;
 use crate::backup::BackupService;
+use crate::service::Consistency;
 use crate::service::audit::{RESTORE, TAKE_BACKUP};
 use crate::service::restore::RestoreService;
 use crate::service::write::{Caller, RequestKey, fingerprint};
 use campanile_api::problem::{Code, Problem};
+use campanile_api::time::Rfc3339;
 
 /// The media type of a backup.
 const MEDIA_TYPE: &str = "application/vnd.campanile.backup";
 /// Maximum time to record a backup or a restore in the audit log.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a backup that may be stale waits for a quorum. After the loss of one, it is the way to save the data.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Backup and restore of a node.
 #[derive(Clone)]
@@ -53,8 +59,15 @@ pub(crate) struct StagedRestore {
 ///
 /// Returns the state and the ledger of this node as one file. Secrets in it are encrypted if the node has
 /// `secrets.key_file`. An incomplete download cannot be restored.
+///
+/// If no quorum confirms that the state is current, the response has the header `Campanile-Stale-Since` with the time of
+/// the last change that it contains.
 #[utoipa::path(
     get, path = "/v1/backup", operation_id = "take_backup", tag = "cluster",
+    params((
+        "consistency" = Option<String>, Query,
+        description = "`linearizable` fails without a quorum. `stale` (default) returns the file in any case.",
+    )),
     responses(
         (status = 200, description = "The backup file.", content_type = "application/vnd.campanile.backup", body = Vec<u8>),
         (status = 429, description = "Another backup of this node is in progress."),
@@ -64,9 +77,20 @@ pub(crate) async fn take(
     State(app): State<App>,
     Extension(principal): Extension<Principal>,
     client: Option<Extension<ClientAddress>>,
-    _: NoParams,
+    mut params: QueryParams,
 ) -> ApiResult {
-    let (note, chunks) = backup_services(&app)?.backups.begin().await?;
+    let must_be_current =
+        params.enum_value("consistency", &["linearizable", "stale"])? == Some("linearizable");
+    params.reject_unknown()?;
+    let backups = &backup_services(&app)?.backups;
+    let confirmed = app.service.replica.read(Consistency::Linearizable);
+    let is_current = if must_be_current {
+        confirmed.await.map(|_| true)?
+    } else {
+        matches!(timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Ok(_)))
+    };
+    let stale_since = (!is_current).then(|| Rfc3339(app.service.cluster_handle().state().clock()));
+    let (note, chunks) = backups.begin(stale_since).await?;
     let caller = caller(&app, &principal, client, TAKE_BACKUP)?;
     // After the loss of a majority, a backup of the last node saves the data. So it must not depend on the record.
     if let Err(error) = app.service.record_action(&caller, TAKE_BACKUP, &own_node(&app)).await {
@@ -83,6 +107,9 @@ pub(crate) async fn take(
     let name = format!("attachment; filename=\"{}-{}.campanile\"", note.cluster, note.index);
     if let Ok(name) = HeaderValue::from_str(&name) {
         headers.insert(header::CONTENT_DISPOSITION, name);
+    }
+    if let Some(Ok(since)) = note.stale_since.as_deref().map(HeaderValue::from_str) {
+        headers.insert(STALE_SINCE, since);
     }
     Ok(response)
 }

@@ -69,8 +69,9 @@ fn inspect_at(
     })?;
     let machine = seed.machine();
     let gap = now.map(|now| now.max(machine.clock())).map(|now| {
-        let work = Planner::new(PlannerOptions::default()).gap_work(machine, now, now);
-        RestoreGap::of(Rfc3339(machine.clock()), Rfc3339(now), &work)
+        let mut planner = Planner::new(PlannerOptions::default());
+        let gap = planner.gap(machine, machine.clock(), now);
+        RestoreGap::of(Rfc3339(gap.from), Rfc3339(gap.until), &planner.gap_work(machine, &gap, now))
     });
     Ok(BackupSummary { gap, ..contents(&seed, bytes) })
 }
