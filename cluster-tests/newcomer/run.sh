@@ -221,7 +221,7 @@ rm -r "node$leader"
 start_node $leader
 exits 0 campanile health --wait 60s
 exits 0 campanile verify --wait
-exits 0 campanile backup nightly.campanile
+exits 0 campanile backup nightly.campanile --require-current
 kill "${nodes[@]}"
 wait "${nodes[@]}" || true
 rm -r node1 node2 node3

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::definition::{After, Definition, ScheduleName};
-use crate::occurrences::{CalendarLookup, Occurrences, ParseCache};
+use crate::occurrences::{CalendarLookup, Occurrences, ParseCache, SearchBudget};
 use crate::period::Period;
 use crate::spec::Spec;
 use crate::time::{Span, Timestamp};
@@ -13,11 +13,19 @@ const MAX_PERIODS: usize = 10_000;
 /// The longest chain of schedules that is followed. Files can have a cycle.
 pub const MAX_DEPTH: usize = 16;
 
+/// The cost of computing a period, or the times of a schedule in one, in the units of a [`SearchBudget`].
+const SEARCH_COST: u64 = 50;
+/// The cost of finding such a result again.
+const LOOKUP_COST: u64 = 2;
+
 /// The schedules with `after`, and those that they follow.
 pub struct Chains<'a, C> {
     definition_of: &'a dyn Fn(&ScheduleName) -> Option<&'a Definition>,
     calendars: &'a C,
     texts: &'a mut ParseCache,
+    budget: &'a SearchBudget,
+    /// The periods that were computed, by their spec and by a time in them. Most schedules have the same few.
+    periods: BTreeMap<Spec, BTreeMap<Timestamp, Option<Period>>>,
     /// The times that were computed, by whether they are the last ones.
     known: BTreeMap<(ScheduleName, Period, bool), Option<Timestamp>>,
 }
@@ -28,11 +36,13 @@ impl<'a, C: CalendarLookup> Chains<'a, C> {
         definition_of: &'a dyn Fn(&ScheduleName) -> Option<&'a Definition>,
         calendars: &'a C,
         texts: &'a mut ParseCache,
+        budget: &'a SearchBudget,
     ) -> Self {
-        Self { definition_of, calendars, texts, known: BTreeMap::new() }
+        Self { definition_of, calendars, texts, budget, periods: BTreeMap::new(), known: BTreeMap::new() }
     }
 
-    /// Returns the earliest starts of a schedule from `from` to `until`, each with its period.
+    /// Returns the earliest starts of a schedule from `from` to `until`, each with its period. The list ends early if the
+    /// budget is used up.
     pub fn starts(
         &mut self,
         name: &ScheduleName,
@@ -41,14 +51,20 @@ impl<'a, C: CalendarLookup> Chains<'a, C> {
     ) -> Vec<(Timestamp, Period)> {
         let (mut starts, mut at) = (Vec::new(), from);
         let Some(spec) = self.period_spec(name) else { return starts };
+        let mut periods = self.periods.remove(&spec).unwrap_or_default();
         for _ in 0..MAX_PERIODS {
-            let Some(period) = Period::of(&spec, at, self.texts).filter(|period| period.from <= until) else {
+            let period = *periods.entry(at).or_insert_with(|| {
+                self.budget.add(SEARCH_COST);
+                Period::of(&spec, at, self.texts)
+            });
+            let Some(period) = period.filter(|period| period.from <= until && !self.budget.is_over()) else {
                 break;
             };
             let start = self.time_in(name, period, false).filter(|start| (from..=until).contains(start));
             starts.extend(start.map(|start| (start, period)));
             at = period.until;
         }
+        self.periods.insert(spec, periods);
         starts
     }
 
@@ -66,16 +82,19 @@ impl<'a, C: CalendarLookup> Chains<'a, C> {
     ) -> Option<Timestamp> {
         let definition = (self.definition_of)(name).filter(|_| depth < MAX_DEPTH)?;
         let key = (name.clone(), period, is_last);
+        self.budget.add(LOOKUP_COST);
         if let Some(known) = self.known.get(&key) {
             return *known;
         }
         let time = match &definition.policy.after.0 {
             None => {
-                let series = Occurrences::of(definition, self.calendars, self.texts).ok()?;
+                self.budget.add(SEARCH_COST);
+                let series = Occurrences::of(definition, self.calendars, self.texts).ok();
                 let millisecond = Span::from_millis(1);
-                let (first, last) =
-                    series.first_and_last_in(period.from - millisecond, period.until - millisecond)?;
-                Some(if is_last { last } else { first })
+                let times = series.and_then(|it| {
+                    it.first_and_last_in(period.from - millisecond, period.until - millisecond)
+                });
+                times.map(|(first, last)| if is_last { last } else { first })
             }
             Some(after) => after.schedules.iter().try_fold(period.from, |latest, name| {
                 Some(latest.max(self.search(name, period, after.waits_for_last.0, depth + 1)?))

@@ -13,7 +13,9 @@ use crate::attempt::{AttemptEnd, Lease};
 use crate::definition::{
     CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName, Target,
 };
+use crate::follow_up::Followers;
 use crate::format::{Needs, Since};
+use crate::gap::MayHaveRun;
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::mutant::{self, Mutant};
 use crate::period::Period;
@@ -158,6 +160,8 @@ pub struct UpstreamResult {
     pub period: Since<6, Option<Period>>,
     /// The only worker of the firing (`deliver: every_worker`).
     pub worker: Since<6, Option<Arc<str>>>,
+    /// Whether a cluster that was lost before a restore may have had this result too.
+    pub may_have_run: Since<7, MayHaveRun>,
 }
 
 /// What a firing runs for, where neither its scheduled time nor its cause says it.
@@ -221,6 +225,10 @@ pub struct Firing {
     pub has_own_wait: Since<6, bool>,
     /// What it runs for. Boxed, because few firings have it.
     pub runs_for: Since<6, Option<Box<RunsFor>>>,
+    /// Whether a cluster that was lost before a restore may have started it.
+    pub may_have_run: Since<7, MayHaveRun>,
+    /// The schedules that `on_success` and `on_failure` named when it was decided.
+    pub followers: Since<7, Option<Box<Followers>>>,
     /// The phase.
     pub phase: Phase,
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, ScheduleName};
 use crate::firing::UpstreamResult;
-use crate::format::Needs;
+use crate::format::{Needs, Since};
 use crate::id::{LogIndex, Revision, ScheduleUid};
 
 /// The maximum number of schedules that the search for a follow-up cycle visits. A longer chain is rejected.
@@ -37,6 +37,19 @@ pub struct FollowUp {
     pub cause: Arc<UpstreamResult>,
     /// The action.
     pub next: FollowUpAction,
+    /// The schedule that a trigger is for. Its name only counts if there is none, or if it has been deleted.
+    pub to: Since<7, Option<ScheduleUid>>,
+}
+
+/// The schedules that the follow-ups of a firing name. A firing keeps its definition, so without their uids a rename would
+/// send its follow-ups nowhere, or to another schedule that has taken the name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Followers(pub(crate) Vec<(ScheduleName, ScheduleUid)>);
+
+impl Followers {
+    pub(crate) fn get(&self, name: &ScheduleName) -> Option<ScheduleUid> {
+        self.0.iter().find(|(other, _)| other == name).map(|(_, uid)| *uid)
+    }
 }
 
 /// The action of a follow-up.
@@ -72,7 +85,9 @@ pub(crate) enum Follower {
 impl FollowUp {
     fn follower(&self) -> Follower {
         match &self.next {
-            FollowUpAction::Trigger(name) => Follower::Named(name.clone()),
+            FollowUpAction::Trigger(name) => {
+                self.to.0.map_or_else(|| Follower::Named(name.clone()), Follower::Known)
+            }
             FollowUpAction::Notify { .. } => Follower::Known(self.from),
             FollowUpAction::Join { uid, .. } => Follower::Known(*uid),
         }

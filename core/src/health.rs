@@ -197,7 +197,7 @@ impl Judge<'_> {
 
     fn lacks_follow_up(self, schedule: &Schedule) -> Option<Trouble> {
         let mut names = schedule.definition.actions().filter_map(Action::schedule);
-        let cause = Some(names.find(|name| self.state.named(name).is_none())?.clone());
+        let cause = Some(names.find(|name| self.state.follower_named(name).is_none())?.clone());
         schedule
             .needs_workers()
             .then(|| Trouble { cause, ..Trouble::new(Reason::FollowUpMissing, schedule.updated_at) })

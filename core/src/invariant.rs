@@ -219,6 +219,11 @@ fn timers_are_valid(machine: &Machine) -> Result<(), String> {
     if let Some(uid) = machine.timers.keys().find(|uid| machine.schedule(**uid).is_none()) {
         return Err(format!("schedule {uid} has timers, but does not exist"));
     }
+    let counted = machine.live_firings().filter(|firing| machine.schedule(firing.id.uid).is_some());
+    let payloads: usize = counted.filter_map(|firing| Some(firing.payload.as_ref()?.len())).sum();
+    if payloads as u64 != machine.payload_usage.bytes {
+        return Err("the size of all payloads is wrong".into());
+    }
     let bytes: u64 = machine.timers.values().map(|set| set.bytes()).sum();
     if bytes == machine.timer_usage.bytes { Ok(()) } else { Err("the size of all timers is wrong".into()) }
 }

@@ -13,6 +13,7 @@ use crate::event::DropReason;
 use crate::firing::{FiringId, FiringResult, UpstreamResult};
 use crate::format::{Needs, Since};
 use crate::id::ScheduleUid;
+use crate::mutant::{self, Mutant};
 use crate::period::Period;
 use crate::time::Timestamp;
 
@@ -84,7 +85,7 @@ impl Join {
         let had_succeeded = self.succeeded.contains(schedule) || self.unsettled.0.contains(schedule);
         self.succeeded.retain(|name| name != schedule);
         self.unsettled.0.retain(|name| name != schedule);
-        if result.state != FiringResult::Succeeded {
+        if result.state != FiringResult::Succeeded && !mutant::is_on(Mutant::PeriodForgetsFailure) {
             self.failures.0.push(Failure {
                 schedule: schedule.clone(),
                 worker: worker.clone(),

@@ -56,6 +56,7 @@ mod cycle;
 mod decide;
 mod defer;
 mod deployment;
+mod dropped;
 mod finish;
 mod follow_up;
 mod format;
@@ -222,7 +223,7 @@ fn apply_idempotent(cx: &mut ApplyContext<'_>, body: &Operation) -> Reply {
 
 fn apply_once(cx: &mut ApplyContext<'_>, body: &Operation) -> Reply {
     let reply = body.apply(cx);
-    restore::doubt_new_firings(cx);
+    restore::resolve_new_firings(cx);
     reply
 }
 

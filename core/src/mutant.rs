@@ -1,4 +1,4 @@
-//! Deliberate bugs that the simulation must detect. Each is at the one place where the product is correct.
+//! Deliberate bugs that the simulation or the random transcripts must detect. Each is at the one place where the product is correct.
 //!
 //! ```text
 //!   correct code ── if mutant::is_on(Mutant::X) { wrong code }       one switch per thread, so for all nodes of a simulation
@@ -52,11 +52,25 @@ pub enum Mutant {
     BlockedCountKept,
     /// A full table of idempotency keys drops the one that expires next, which is that of a node or a worker.
     OwnKeysEvicted,
+    /// Health does not learn of a follow-up that is dropped.
+    DroppedFollowUpUnnoticed,
+    /// Timers fire in a freeze, and while their queue is paused.
+    TimerFiresInHold,
+    /// A period forgets that an upstream schedule has failed after its success.
+    PeriodForgetsFailure,
+    /// After a restore, no `on_success` or `on_failure` job is in doubt.
+    FollowUpNeverInDoubt,
+    /// After a restore, a retry is in doubt although it is due only later.
+    LaterRetryInDoubt,
+    /// The payloads of unfinished firings do not count in the quota of their namespace.
+    PayloadsNotCounted,
+    /// A follow-up finds its schedule only by its present name.
+    FollowUpByName,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 22] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -72,6 +86,13 @@ impl Mutant {
         Self::LateSuccessDropped,
         Self::BlockedCountKept,
         Self::OwnKeysEvicted,
+        Self::DroppedFollowUpUnnoticed,
+        Self::TimerFiresInHold,
+        Self::PeriodForgetsFailure,
+        Self::FollowUpNeverInDoubt,
+        Self::LaterRetryInDoubt,
+        Self::PayloadsNotCounted,
+        Self::FollowUpByName,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -93,6 +114,13 @@ impl Mutant {
             Self::LateSuccessDropped => "late-success-dropped",
             Self::OwnKeysEvicted => "own-keys-evicted",
             Self::BlockedCountKept => "blocked-count-kept",
+            Self::DroppedFollowUpUnnoticed => "dropped-follow-up-unnoticed",
+            Self::TimerFiresInHold => "timer-fires-in-hold",
+            Self::PeriodForgetsFailure => "period-forgets-failure",
+            Self::FollowUpNeverInDoubt => "follow-up-never-in-doubt",
+            Self::LaterRetryInDoubt => "later-retry-in-doubt",
+            Self::PayloadsNotCounted => "payloads-not-counted",
+            Self::FollowUpByName => "follow-up-by-name",
         }
     }
 

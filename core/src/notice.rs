@@ -136,6 +136,12 @@ impl Notices {
         self.entries.get(&(uid, kind))
     }
 
+    /// Returns true if a schedule has a notice of any kind.
+    pub(crate) fn has_any(&self, uid: ScheduleUid) -> bool {
+        // `Failed` is the first kind.
+        self.entries.range((uid, NoticeKind::Failed)..).next().is_some_and(|((other, _), _)| *other == uid)
+    }
+
     /// Returns all notices, in the order of their schedules.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Notice>> {
         self.entries.values()

@@ -30,4 +30,9 @@ impl Period {
     pub fn covers(self, at: Timestamp) -> bool {
         (self.from..self.until).contains(&at)
     }
+
+    /// Returns true if both have a millisecond in common.
+    pub(crate) fn overlaps(self, other: Self) -> bool {
+        self.from < other.until && other.from < self.until
+    }
 }

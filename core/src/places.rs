@@ -1,8 +1,12 @@
-//! How namespaces share a number of places for work in progress, such as the webhook requests of a node.
+//! How namespaces share a number of slots for work in progress, such as the webhook requests of a node.
 //!
-//! Work that has begun cannot give its place back, and can hang for an hour. So a namespace never gets the last places:
-//! it can take one while it has fewer than eight times as many as are free. Alone, it gets eight ninths of them. The
-//! namespace with the fewest places gets the next one that becomes free.
+//! Work that has begun cannot give its slot back, and can hang for an hour. Two rules keep that from stopping the others:
+//!
+//! - A namespace can take a slot while it has fewer than eight times as many as are free. Alone, it gets 89 % of them.
+//! - A namespace without a slot can always take one, even above the total, because a few namespaces that hang can use up
+//!   any share of what is free. So the total is exceeded by at most one slot for each namespace.
+//!
+//! The namespace with the fewest slots gets the next one that becomes free.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +50,13 @@ impl Places {
     /// Returns how many more places a namespace can take now.
     #[must_use]
     pub fn room_for(&self, namespace: &str) -> usize {
-        let limit = (self.size - self.taken).saturating_mul(FOR_EACH_FREE);
+        self.share_of(namespace).max(usize::from(self.held_by(namespace) == 0))
+    }
+
+    /// Like [`Places::room_for`], without the slot above the total. It is for holders whose number has no limit.
+    #[must_use]
+    pub fn share_of(&self, namespace: &str) -> usize {
+        let limit = self.size.saturating_sub(self.taken).saturating_mul(FOR_EACH_FREE);
         limit.saturating_sub(self.held_by(namespace)).div_ceil(FOR_EACH_FREE + 1)
     }
 
@@ -109,6 +119,14 @@ mod tests {
         places.give_back("a");
         assert_eq!(["a", "b", "c", "d"].map(|namespace| places.room_for(namespace)), [0, 0, 1, 1]);
         assert_eq!(take_all(&mut Places::new(1), "a"), 1);
+    }
+
+    #[test]
+    fn a_namespace_without_a_slot_gets_one_after_any_number_of_others() {
+        let mut places = Places::new(64);
+        let taken: Vec<usize> = (0..50).map(|team| take_all(&mut places, &team.to_string())).collect();
+        assert_eq!((&taken[..4], taken[49], places.taken()), (&[57, 7, 1, 1][..], 1, 64 + 48));
+        assert_eq!((places.room_for("new"), places.share_of("new")), (1, 0));
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod prepared;
 mod recompute;
 mod refusal;
 mod rerun;
+mod restore;
 mod set;
 mod watermark;
 mod write;
@@ -27,6 +28,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::command::{Decision, OnTime, PauseEnd, Tick};
 use crate::definition::{CatchUp, Definition, Jitter};
 use crate::format::Since;
+use crate::gap::{Gap, MayHaveRun, Origin};
 use crate::id::{LogIndex, ScheduleUid};
 use crate::mutant::{self, Mutant};
 use crate::occurrences::{Occurrences, ParseCache, SpecError};
@@ -240,7 +242,12 @@ impl Planner {
             let series = planner.series(state, &schedule.definition)?;
             let from = undecided_after(state, schedule);
             let options = planner.options.of(state, schedule);
-            Ok(match state.gap.as_ref().filter(|gap| gap.skipped_by.is_some() && gap.until > from) {
+            let is_skipped = |gap: &&Gap| {
+                gap.skipped_by.is_some()
+                    && gap.classify(state, schedule, Origin::ScheduledTime(from.next_millis()))
+                        == MayHaveRun::Likely
+            };
+            Ok(match state.gap.as_ref().filter(is_skipped) {
                 Some(gap) => catch_up::skip_gap(&options, schedule, &series, (from, gap.until), now),
                 None => catch_up::decide(&options, schedule, &series, from, now),
             })

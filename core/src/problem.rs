@@ -6,8 +6,8 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::definition::NoticeKind;
-use crate::format::Needs;
+use crate::definition::{NoticeKind, ScheduleName};
+use crate::format::{Needs, Since};
 use crate::id::{LogIndex, ScheduleUid};
 use crate::time::{Span, Timestamp};
 
@@ -158,6 +158,8 @@ pub struct Problems {
     arrears: OrdMap<ScheduleUid, Arrears>,
     pub(crate) reported: OrdMap<ScheduleUid, Problem>,
     pub(crate) of_cluster: Vec<ClusterProblem>,
+    /// See [`Problems::incident_name`].
+    pub(crate) incident_names: Since<7, OrdMap<ScheduleUid, ScheduleName>>,
 }
 
 impl Problems {
@@ -171,6 +173,13 @@ impl Problems {
     #[must_use]
     pub fn of(&self, uid: ScheduleUid) -> Option<&Problem> {
         self.reported.get(&uid)
+    }
+
+    /// Returns the name that a renamed task had when its open alerts were sent. A pager identifies an incident by that name,
+    /// so it stays until the end of the last of them has been sent too.
+    #[must_use]
+    pub fn incident_name(&self, uid: ScheduleUid) -> Option<&ScheduleName> {
+        self.incident_names.0.get(&uid)
     }
 
     /// Returns the schedules with a reported problem.

@@ -16,9 +16,9 @@ use crate::dead_letter::DeadLetterRecord;
 use crate::definition::{Definition, ScheduleName};
 use crate::deployment::{Applications, Deployments, Processes};
 use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
-use crate::follow_up::FollowUp;
+use crate::follow_up::{FollowUp, Followers};
 use crate::format::{FormatVersion, Since};
-use crate::gap::Gap;
+use crate::gap::{Gap, MayHaveRun};
 use crate::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid};
 use crate::idempotency::CachedReply;
 use crate::identities::Identities;
@@ -133,6 +133,8 @@ struct LiveFiring {
     is_slow: Since<5, bool>,
     has_own_wait: Since<6, bool>,
     runs_for: Since<6, Option<Box<RunsFor>>>,
+    may_have_run: Since<7, MayHaveRun>,
+    followers: Since<7, Option<Box<Followers>>>,
     phase: Phase,
 }
 
@@ -375,6 +377,8 @@ impl LiveFiring {
             is_slow: firing.is_slow,
             has_own_wait: firing.has_own_wait,
             runs_for: firing.runs_for.clone(),
+            may_have_run: firing.may_have_run,
+            followers: firing.followers.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -407,6 +411,8 @@ impl LiveFiring {
             is_slow: self.is_slow,
             has_own_wait: self.has_own_wait,
             runs_for: self.runs_for,
+            may_have_run: self.may_have_run,
+            followers: self.followers,
             phase,
         }
     }

@@ -65,7 +65,7 @@ pub use ended::EndedFirings;
 pub use resources::RefCounts;
 pub use retention::{Checkpoint, CheckpointProgress, RetentionState};
 pub use secrets::RemovedSecrets;
-pub use timers::TimerUsage;
+pub use timers::ByteUsage;
 pub use workers::WorkerGroup;
 pub(crate) use workers::{LiveNamespaces, group_of};
 
@@ -140,7 +140,9 @@ pub struct MachineState {
     /// Derived: when schedules, leases and firings are due.
     pub(crate) due: DueIndex,
     /// Derived: the number and the size of all timers.
-    pub(crate) timer_usage: TimerUsage,
+    pub(crate) timer_usage: ByteUsage,
+    /// Derived: the number and the size of the payloads of unfinished firings whose schedule exists.
+    pub(crate) payload_usage: ByteUsage,
     /// Derived: the number of schedules that use each calendar.
     pub(crate) calendar_users: RefCounts,
     /// Derived: the number of schedules that use each secret.
@@ -219,7 +221,8 @@ impl Default for MachineState {
             version_4_until: LogIndex(0),
             capacities: Arc::default(),
             due: DueIndex::default(),
-            timer_usage: TimerUsage::default(),
+            timer_usage: ByteUsage::default(),
+            payload_usage: ByteUsage::default(),
             calendar_users: RefCounts::default(),
             secret_users: RefCounts::default(),
             queue_users: RefCounts::default(),
@@ -374,6 +377,13 @@ impl MachineState {
             .and(Some(gap))
     }
 
+    /// Like [`MachineState::held_gap`], unless the freeze has expired by `now`.
+    #[must_use]
+    pub fn held_gap_at(&self, now: Timestamp) -> Option<&Gap> {
+        let freeze = self.windows.get(MaintenanceKind::Freeze, gap::FREEZE)?;
+        self.held_gap().filter(|_| now < freeze.until)
+    }
+
     /// Returns the schedules that write backups.
     pub fn backup_schedules(&self) -> impl Iterator<Item = &Arc<Schedule>> {
         self.backups.iter().filter_map(|uid| self.schedule(*uid))
@@ -434,6 +444,7 @@ impl MachineState {
         // The due index has the firings of a deleted schedule without their namespace.
         let left: Vec<Arc<Firing>> = self.live_firings_of(uid).cloned().collect();
         left.iter().for_each(|firing| self.due.leave_firing(firing, &self.schedules));
+        left.iter().for_each(|firing| self.count_payload(firing, -1));
         let schedule = self.schedules.remove(&uid)?;
         left.iter().for_each(|firing| self.due.enter_firing(firing, &self.schedules));
         self.due.remove(&schedule);

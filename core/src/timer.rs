@@ -40,7 +40,7 @@ impl Timer<'_> {
     }
 }
 
-/// The most bytes of timers that wait.
+/// The most bytes of timers that wait. From format version 7 on, the payloads of unfinished firings count too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimerLimits {
     /// In the whole cluster.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::firing::RunsFor;
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult};
 use crate::format::Since;
+use crate::gap::MayHaveRun;
 use crate::id::AttemptNumber;
 use crate::shares::Keyed;
 use crate::time::Timestamp;
@@ -44,6 +45,7 @@ pub(crate) struct LostFiring {
     /// Its deadline, if the worker continues without a lease.
     pub(crate) continues_until: Option<Timestamp>,
     pub(crate) runs_for: Since<6, RunsFor>,
+    pub(crate) may_have_run: Since<7, MayHaveRun>,
 }
 
 impl LostFiring {
@@ -57,6 +59,7 @@ impl LostFiring {
             worker: firing.worker.as_deref().cloned(),
             continues_until: firing.may_outlive_lease().then(|| firing.deadline()),
             runs_for: Since(if is_version_6 { runs_for } else { RunsFor::default() }),
+            may_have_run: firing.may_have_run,
         }
     }
 }

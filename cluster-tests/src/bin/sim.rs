@@ -103,7 +103,7 @@ fn detect(mutants: &[Mutant], sweep: &Sweep) -> ExitCode {
     }
     println!();
     for (mutant, seed) in &results {
-        let (name, invariant) = (mutant.name(), expected(*mutant));
+        let (name, invariant) = (mutant.name(), expected(*mutant).unwrap_or_default());
         match seed {
             Some(seed) => println!("{name}: seed {seed} violates \"{invariant}\""),
             None => println!("{name}: NOT DETECTED, none of {} seeds violates \"{invariant}\"", sweep.seeds),

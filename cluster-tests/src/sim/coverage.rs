@@ -121,6 +121,7 @@ pub const WANTED: &[&str] = &[
     "absent worker reported",
     "backup taken",
     "cluster restored",
+    "held restore released",
 ];
 
 /// Returns the faults and branches that a sweep with these kinds of faults has not reached.

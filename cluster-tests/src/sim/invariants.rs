@@ -86,6 +86,7 @@ mod verify_agrees;
 mod backups_open;
 
 mod restore_continues;
+mod restore_repeats_nothing;
 
 #[cfg(test)]
 mod detects_violations;
@@ -104,6 +105,7 @@ use super::history::{CommittedEntry, FinalState, SimMillis};
 use super::node_settings::NodeSettings;
 pub use backups_open::BACKUPS_OPEN;
 pub use restore_continues::{RESTORE_CONTINUES, Restore, check_restore};
+pub use restore_repeats_nothing::{RESTORE_REPEATS_NOTHING, check_repeats};
 
 /// An invariant. It sees every committed entry in order, then the final state.
 pub trait Invariant {
@@ -219,7 +221,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(chained_firings::ChainedFirings::default()),
         Box::new(after_starts_once::AfterStartsOnce::default()),
         Box::new(timers_fire_once::TimersFireOnce::new(bounds)),
-        Box::new(freezes_hold::FreezesHold),
+        Box::new(freezes_hold::FreezesHold::default()),
         Box::new(namespace_limits::NamespaceLimits::default()),
         Box::new(worker_selection::WorkerSelection),
         Box::new(trouble_is_reported::TroubleIsReported::new(bounds)),

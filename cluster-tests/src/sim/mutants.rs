@@ -11,12 +11,13 @@ use super::invariants::Findings;
 /// The environment variable with the names of the mutants, separated by spaces, or `all`.
 pub const VARIABLE: &str = "MUTANT";
 
-/// Returns the name of the invariant that must detect a mutant.
+/// Returns the name of the invariant that must detect a mutant. `None` for a bug of a rule that one state machine shows
+/// alone, which the random transcripts of `core` must find.
 ///
 /// Only bugs that make replicas differ may expect a comparison of nodes with the checker.
 #[must_use]
-pub const fn expected(mutant: Mutant) -> &'static str {
-    match mutant {
+pub const fn expected(mutant: Mutant) -> Option<&'static str> {
+    Some(match mutant {
         Mutant::NoDuplicateRefusal => "one firing per identity",
         Mutant::NoEpochCheck => "leader epochs increase",
         Mutant::MarkBeforeCommit => "verify agrees",
@@ -31,13 +32,20 @@ pub const fn expected(mutant: Mutant) -> &'static str {
         Mutant::AcknowledgedBeforeSync | Mutant::HashOrderInApply | Mutant::ImageWithoutRows => {
             "ledgers match"
         }
-    }
+        Mutant::DroppedFollowUpUnnoticed
+        | Mutant::TimerFiresInHold
+        | Mutant::PeriodForgetsFailure
+        | Mutant::FollowUpNeverInDoubt
+        | Mutant::LaterRetryInDoubt
+        | Mutant::PayloadsNotCounted
+        | Mutant::FollowUpByName => return None,
+    })
 }
 
 /// Returns whether the violations of a run include the one that is expected of this mutant.
 #[must_use]
 pub fn is_detected(mutant: Mutant, found: &Findings) -> bool {
-    found.details.iter().any(|(name, _)| *name == expected(mutant))
+    found.details.iter().any(|(name, _)| Some(*name) == expected(mutant))
 }
 
 /// Returns the mutants that the environment requests.
@@ -53,12 +61,16 @@ pub fn asked_for() -> Result<Vec<Mutant>, String> {
 }
 
 fn named(names: &str) -> Result<Vec<Mutant>, String> {
+    let all: Vec<Mutant> = Mutant::ALL.into_iter().filter(|mutant| expected(*mutant).is_some()).collect();
     if names == "all" {
-        return Ok(Mutant::ALL.to_vec());
+        return Ok(all);
     }
-    let known = Mutant::ALL.map(Mutant::name).join(", ");
+    let known = all.iter().map(|mutant| mutant.name()).collect::<Vec<_>>().join(", ");
     let unknown = |name| format!("there is no mutant {name}: use `all`, or some of {known}");
-    names.split_whitespace().map(|name| Mutant::from_name(name).ok_or_else(|| unknown(name))).collect()
+    names
+        .split_whitespace()
+        .map(|name| Mutant::from_name(name).filter(|it| all.contains(it)).ok_or_else(|| unknown(name)))
+        .collect()
 }
 
 /// Enables a mutant, or none, for the run on this thread. Call it before the first node starts.
@@ -87,7 +99,7 @@ mod tests {
 
     #[test]
     fn mutants_are_selected_by_name() {
-        assert_eq!(named("all"), Ok(Mutant::ALL.to_vec()));
+        assert_eq!(named("all"), Ok(Mutant::ALL[..15].to_vec()));
         let two = vec![Mutant::LeaderRestore, Mutant::NoEpochCheck];
         assert_eq!(named("leader-restore no-epoch-check"), Ok(two));
         assert!(named("leader-restore typo").is_err_and(|why| why.contains("no mutant typo")));

@@ -78,6 +78,10 @@ impl Judge<'_> {
 
     /// Work was lost, and no success can come soon.
     fn lost(self, schedule: &Schedule, loss: Loss, is_idle: bool) -> Option<Trouble> {
+        if loss.reason == Reason::FollowUpMissing {
+            let with_name = self.lacks_follow_up(schedule);
+            return with_name.or(Some(Trouble::new(loss.reason, loss.since)));
+        }
         // After another job of its key, a frequent one has its next chance.
         let tries_again = loss.reason == Reason::Stuck
             && schedule.next_at.is_some_and(|at| at < loss.since + LONG_PATIENCE);

@@ -1,14 +1,20 @@
 //! Records the work that a schedule loses, until its next success. [`crate::health`] judges it.
 
 use super::context::ApplyContext;
+use super::notice;
 use crate::definition::{CatchUp, CatchUpMode};
 use crate::event::{DropReason, SkipReason};
 use crate::firing::{Firing, FiringId};
-use crate::health::LONG_PATIENCE;
+use crate::follow_up::{FollowUp, FollowUpAction};
 use crate::id::ScheduleUid;
+use crate::mutant::{self, Mutant};
 use crate::problem::{Arrears, Loss, Reason};
 use crate::spec::Spec;
 use crate::time::{Span, Timestamp};
+
+/// A time that a freeze has skipped is no loss if the next one follows its end this soon. It decides replicated state, so
+/// it must not be one of the grace periods of [`crate::health`], which any release can change.
+const NEXT_TIME_SOON: Span = Span::from_secs(2 * 3_600);
 
 /// Records scheduled times that were skipped.
 pub(super) fn times_skipped(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason: SkipReason, count: u64) {
@@ -42,16 +48,29 @@ pub(super) fn time_frozen(
         && window.is_none_or(|window| freeze_end.since(id.scheduled_at) <= window)
         && definition.target.ping().is_none();
     if matches!(*definition.specs, [Spec::At(_)])
-        || was_wanted && next.is_none_or(|next| next > freeze_end + LONG_PATIENCE)
+        || was_wanted && next.is_none_or(|next| next > freeze_end + NEXT_TIME_SOON)
     {
         lose(cx, id.uid, Loss { since: cx.commit.at, count: 1, reason: Reason::Dropped });
     }
 }
 
-/// Records that a schedule was to follow another one, and got no firing.
-pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason: DropReason) {
+/// Records that a schedule was to follow another one, and got no firing. If it does not exist, the loss is that of the other.
+pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {
+    if mutant::is_on(Mutant::DroppedFollowUpUnnoticed) {
+        return;
+    }
+    let Some(uid) = cx.state.follower(follow_up).map(|follower| follower.uid) else {
+        // A schedule with `after` asks for its follow-ups itself, so none is missed after its deletion.
+        if cx.since(7) && matches!(follow_up.next, FollowUpAction::Trigger(_)) {
+            lose(cx, follow_up.from, Loss { since: cx.commit.at, count: 1, reason: Reason::FollowUpMissing });
+            notice::follow_up_lost(cx, follow_up.cause.firing);
+        }
+        return;
+    };
     let reason = match reason {
-        DropReason::NoSchedule | DropReason::TooOld(_) => return,
+        // A user has deleted the schedule that it follows.
+        DropReason::NoSchedule => return,
+        DropReason::TooOld(_) => Reason::TooLate,
         DropReason::Paused => return held(cx, uid, cx.commit.at),
         DropReason::Errored => Reason::Errored,
         DropReason::Overlap => Reason::Stuck,

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::finish;
-use crate::event::Event;
-use crate::firing::{FiringId, FiringResult};
+use super::dropped::{self, Canceller};
+use super::lifecycle;
+use crate::firing::FiringId;
 use crate::idempotency::RequestMeta;
 use crate::reply::{Rejection, Reply};
 
@@ -20,7 +20,7 @@ pub struct CancelFiring {
 
 pub(super) fn cancel(cx: &mut ApplyContext<'_>, command: &CancelFiring) -> Result<Reply, Rejection> {
     let firing = cx.state.firing(command.firing).cloned().ok_or(Rejection::NotFound)?;
-    cx.emit(Event::Cancelled { firing: firing.id, by: command.request.by.clone() });
-    finish::end_firing(cx, &firing, None, FiringResult::Cancelled);
+    dropped::firing(cx, &firing, Canceller::User(&command.request.by));
+    lifecycle::remove_if_done(cx, firing.id.uid);
     Ok(Reply::FiringCancelled((&*firing).into()))
 }

@@ -30,6 +30,10 @@ impl CycleCheck {
         // The state can still have an older definition of `name`.
         let followers = |of: &ScheduleName, own: Option<&Definition>| -> Vec<ScheduleName> {
             let triggered = own.into_iter().flat_map(Definition::actions).filter_map(Action::schedule);
+            // A former name stands for its task, unless the schedule that is checked is about to take it.
+            let triggered = triggered.map(|next| {
+                cx.state.follower_named(next).filter(|_| next != name).map_or(next, |follower| &follower.name)
+            });
             let dependents = cx.state.joins.dependents(of).filter_map(|uid| cx.state.schedule(uid));
             let dependents =
                 dependents.map(|dependent| &dependent.name).filter(|dependent| *dependent != name);

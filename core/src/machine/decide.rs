@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::start::{NewFiring, admit_and_start};
-use super::{arrears, maintenance, notice, waiting};
+use super::{arrears, dropped, maintenance, waiting};
 use crate::definition::{Overlap, Target};
 use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
-use crate::format::{Needs, Since};
+use crate::format::Needs;
 use crate::id::{LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::reply::TickResult;
 use crate::schedule::{Schedule, ScheduleState};
@@ -106,7 +106,7 @@ pub(super) fn carry_out(cx: &mut ApplyContext<'_>, decision: &Decision, ticked: 
     }
     for skip in &decision.skips {
         ticked.skipped += skip.count;
-        emit_skip(cx, decision, skip);
+        dropped::times(cx, (decision.uid, decision.revision), skip, None);
     }
     if !skip_for_backlog(cx, decision.uid, &decision.fire, &decision.skips, ticked) {
         for (place, fire) in decision.fire.iter().enumerate() {
@@ -118,19 +118,6 @@ pub(super) fn carry_out(cx: &mut ApplyContext<'_>, decision: &Decision, ticked: 
         }
     }
     move_watermark(cx, decision.uid, decision.mark, decision.next_at);
-}
-
-fn emit_skip(cx: &mut ApplyContext<'_>, decision: &Decision, skip: &Skip) {
-    notice::times_skipped(cx, decision.uid, skip.reason, skip.to, skip.count);
-    cx.emit(Event::Skipped {
-        uid: decision.uid,
-        revision: decision.revision,
-        reason: skip.reason,
-        from: skip.from,
-        to: skip.to,
-        count: skip.count,
-        freeze: Since(None),
-    });
 }
 
 /// Fires one scheduled time, unless a freeze, the overlap rule or a limit prevents it. These are checked here
@@ -228,25 +215,17 @@ fn skip_one(
     scheduled_at: Timestamp,
     skips: &[Skip],
 ) {
-    notice::times_skipped(cx, uid, reason, scheduled_at, 1);
-    if let Some(Event::Skipped { uid: last_uid, reason: last_reason, to, count, freeze: last_freeze, .. }) =
-        cx.events.last_mut()
+    let skip = Skip { reason, from: scheduled_at, to: scheduled_at, count: 1 };
+    dropped::times(cx, (uid, revision), &skip, freeze.clone());
+    if let [.., Event::Skipped { uid: last_uid, reason: last_reason, to, count, freeze: last_freeze, .. }, _] =
+        &mut cx.events[..]
         && (*last_uid, *last_reason, &last_freeze.0) == (uid, reason, &freeze)
         && !skips.iter().any(|skip| skip.from > *to && skip.to < scheduled_at)
     {
         *to = scheduled_at;
         *count += 1;
-        return;
+        cx.events.pop();
     }
-    cx.emit(Event::Skipped {
-        uid,
-        revision,
-        reason,
-        from: scheduled_at,
-        to: scheduled_at,
-        count: 1,
-        freeze: Since(freeze),
-    });
 }
 
 /// Moves the watermark. Finishes the schedule if no scheduled times are left or `max_firings` is reached. A

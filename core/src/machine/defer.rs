@@ -8,6 +8,7 @@ use crate::event::Event;
 use crate::format::Needs;
 use crate::hold::{self, Hold, Timers, Times};
 use crate::id::ScheduleUid;
+use crate::mutant::{self, Mutant};
 use crate::schedule::Schedule;
 use crate::time::Timestamp;
 
@@ -30,6 +31,9 @@ pub(super) fn times(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
 
 /// Defers the due timers of a schedule, if a hold keeps them. Returns true if one does.
 pub(super) fn timers(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
+    if mutant::is_on(Mutant::TimerFiresInHold) {
+        return false;
+    }
     let Some(until) = held_until(cx, uid, |hold, _| hold.kind().effects().timers == Timers::Stay) else {
         return false;
     };

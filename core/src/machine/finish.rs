@@ -12,9 +12,9 @@ use crate::definition::{
 };
 use crate::event::{AfterAttempt, Event};
 use crate::firing::{Firing, FiringKind, FiringResult, MAX_ERROR_BYTES, UpstreamResult};
-use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
+use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId, Followers};
 use crate::format::{Needs, Since};
-use crate::gap::MAY_HAVE_RUN;
+use crate::gap::{MAY_HAVE_RUN, MayHaveRun};
 use crate::id::{BackfillId, Revision, ScheduleUid};
 use crate::unreported::LostFiring;
 
@@ -54,7 +54,7 @@ pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
     cx.state.count_end(firing.id.uid, FiringResult::TimedOut);
     if let Some(name) = cx.state.schedule(firing.id.uid).filter(|_| cx.since(6)).map(|it| it.name.clone()) {
         let cause = result_of(cx, firing, name, FiringResult::TimedOut);
-        add_follow_ups(cx, Vec::new(), cause);
+        add_follow_ups(cx, Vec::new(), None, cause);
     }
 }
 
@@ -133,8 +133,12 @@ fn record_end(
     }
     // A notification has no follow-ups.
     if !firing.is_notification() {
-        let cause = UpstreamResult { status, error, ..result_of(cx, firing, name, state) };
-        create_follow_up(cx, &firing.definition, firing.revision, cause);
+        let mut cause = UpstreamResult { status, error, ..result_of(cx, firing, name, state) };
+        // A worker that reports to this cluster has hardly reported to the lost one.
+        if report.is_some() {
+            cause.may_have_run.0 = cause.may_have_run.0.min(MayHaveRun::Unlikely);
+        }
+        create_follow_up(cx, (&firing.definition, firing.revision), firing.followers.0.as_deref(), cause);
     }
 }
 
@@ -155,14 +159,15 @@ fn result_of(
         chain_at: Since(firing.chain_at().filter(|_| cx.since(5))),
         period: Since(firing.period()),
         worker: Since(firing.worker.as_deref().filter(|_| cx.since(6)).cloned()),
+        may_have_run: firing.may_have_run,
     }
 }
 
 /// Creates the follow-ups for this result: those of the definition, and one for each dependent. The schedule must exist.
 pub(super) fn create_follow_up(
     cx: &mut ApplyContext<'_>,
-    definition: &Definition,
-    revision: Revision,
+    (definition, revision): (&Definition, Revision),
+    followers: Option<&Followers>,
     cause: UpstreamResult,
 ) {
     let action = match cause.state {
@@ -182,29 +187,45 @@ pub(super) fn create_follow_up(
         }
         Action::All(..) => None,
     });
-    add_follow_ups(cx, own.collect(), cause);
+    add_follow_ups(cx, own.collect(), followers, cause);
 }
 
 /// Adds these follow-ups, and one for each dependent.
-fn add_follow_ups(cx: &mut ApplyContext<'_>, mut all: Vec<FollowUpAction>, cause: UpstreamResult) {
+fn add_follow_ups(
+    cx: &mut ApplyContext<'_>,
+    mut all: Vec<FollowUpAction>,
+    followers: Option<&Followers>,
+    cause: UpstreamResult,
+) {
     let dependents = cx.state.joins.dependents(&cause.schedule);
     all.extend(dependents.map(|uid| FollowUpAction::Join { uid, is_check: false, needs: Needs }));
     if !all.is_empty() {
         let cause = Arc::new(cause);
-        all.into_iter().for_each(|next| add_follow_up(cx, cause.firing.uid, &cause, next));
+        for next in all {
+            let to = match &next {
+                FollowUpAction::Trigger(name) if cx.since(7) => cx
+                    .state
+                    .triggered(name, followers.and_then(|it| it.get(name)))
+                    .map(|follower| follower.uid),
+                FollowUpAction::Trigger(_) | FollowUpAction::Notify { .. } | FollowUpAction::Join { .. } => {
+                    None
+                }
+            };
+            add_follow_up(cx, (cause.firing.uid, to), &cause, next);
+        }
     }
 }
 
 /// Adds a follow-up for the next tick. It keeps the schedule `from` until then.
 pub(super) fn add_follow_up(
     cx: &mut ApplyContext<'_>,
-    from: ScheduleUid,
+    (from, to): (ScheduleUid, Option<ScheduleUid>),
     cause: &Arc<UpstreamResult>,
     next: FollowUpAction,
 ) {
     let id = FollowUpId { index: cx.commit.index, place: cx.chained };
     cx.chained += 1;
-    cx.state.insert_follow_up(Arc::new(FollowUp { id, from, cause: cause.clone(), next }));
+    cx.state.insert_follow_up(Arc::new(FollowUp { id, from, cause: cause.clone(), next, to: Since(to) }));
 }
 
 /// Returns the definition of a notification. It has the new target and the same delivery settings, but no

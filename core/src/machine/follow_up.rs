@@ -3,16 +3,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::arrears;
 use super::context::ApplyContext;
 use super::overlap::Admission;
 use super::start::{self, NewFiring};
-use super::{join, lifecycle, settle};
+use super::{dropped, join, lifecycle, settle};
 use crate::definition::Overlap;
 use crate::event::DropReason;
 use crate::firing::{FiringId, FiringKind, RunsFor};
 use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::format::{Needs, Since};
+use crate::gap::{MayHaveRun, Origin};
 use crate::id::RerunNumber;
 use crate::join::JoinState;
 use crate::period::Period;
@@ -38,7 +38,7 @@ pub(super) fn fire(cx: &mut ApplyContext<'_>, item: &FireFollowUp) -> bool {
     let Some(follow_up) = cx.state.chains.get(item.id).cloned() else { return false };
     let is_decided = match (cx.state.follower(&follow_up).cloned(), &follow_up.next) {
         (None, _) => {
-            lifecycle::emit_dropped(cx, &follow_up, DropReason::NoSchedule);
+            dropped::follow_up(cx, &follow_up, DropReason::NoSchedule);
             true
         }
         (Some(schedule), FollowUpAction::Join { .. }) => decide_join(cx, &schedule, &follow_up, item),
@@ -69,10 +69,7 @@ fn start(
     };
     match started {
         Ok(id) => take_time(cx, id),
-        Err(reason) => {
-            arrears::follow_up_dropped(cx, schedule.uid, reason);
-            lifecycle::emit_dropped(cx, follow_up, reason);
-        }
+        Err(reason) => dropped::follow_up(cx, follow_up, reason),
     }
     Some(started)
 }
@@ -111,7 +108,19 @@ fn new_firing(
         FollowUpAction::Trigger(_) | FollowUpAction::Notify { .. } => follow_up.cause.period.0,
     };
     let runs_for = RunsFor { chain_at: None, period };
-    Some(NewFiring { cause: Some(follow_up.cause.clone()), runs_for, ..NewFiring::of(id, kind) })
+    let origin = Some(match (&follow_up.next, period) {
+        (FollowUpAction::Join { .. }, Some(period)) => Origin::Period(period, cause_of(cx, follow_up)),
+        (FollowUpAction::Join { .. } | FollowUpAction::Trigger(_), _) => {
+            Origin::FollowUp(cause_of(cx, follow_up))
+        }
+        (FollowUpAction::Notify { .. }, _) => Origin::Notification,
+    });
+    Some(NewFiring { cause: Some(follow_up.cause.clone()), runs_for, origin, ..NewFiring::of(id, kind) })
+}
+
+/// Returns whether a cluster that was lost before a restore may have had this follow-up too.
+fn cause_of(cx: &ApplyContext<'_>, follow_up: &FollowUp) -> MayHaveRun {
+    cx.state.gap.as_ref().map_or(MayHaveRun::No, |gap| gap.cause_of(follow_up))
 }
 
 fn admit(
@@ -152,7 +161,7 @@ fn decide_join(
         }
         unusable => {
             let reason = if unusable.is_some() { DropReason::TooOld(Needs) } else { DropReason::Errored };
-            lifecycle::emit_dropped(cx, follow_up, reason);
+            dropped::upstream_result(cx, follow_up, reason);
             return true;
         }
     };
@@ -176,8 +185,8 @@ fn decide_join(
         JoinState::Reported if !was_reported && schedule.is_active() => {
             let new = new_firing(cx, schedule, follow_up, item).filter(|_| cx.can_grant());
             let Some(new) = new else { return false };
-            let id = new.id;
-            start::start(cx, new, Admission::Start);
+            let (id, origin) = (new.id, Some(Origin::MissedPeriod(join.period, cause_of(cx, follow_up))));
+            start::start(cx, NewFiring { origin, ..new }, Admission::Start);
             take_time(cx, id);
             if let Some(firing) = cx.state.firing(id).cloned() {
                 settle::fail(cx, &firing, &join::error(schedule, &join));

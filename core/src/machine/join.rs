@@ -110,7 +110,7 @@ fn can_still_succeed(cx: &ApplyContext<'_>, name: &ScheduleName, period: Period,
         other.id != current.id
             && period.covers(other.cause.logical_time())
             && match &other.next {
-                FollowUpAction::Trigger(next) => next == name,
+                FollowUpAction::Trigger(next) => other.to.0.map_or(next == name, |uid| uid == upstream.uid),
                 FollowUpAction::Join { uid, is_check, .. } => {
                     !is_check && (*uid == upstream.uid || other.cause.schedule == *name)
                 }
@@ -164,6 +164,11 @@ pub(super) fn begin_checks(cx: &mut ApplyContext<'_>) {
             Join { state: waiting(join.period, &cause, now), ..join },
             cx.state.capacities.periods,
         );
-        finish::add_follow_up(cx, uid, &cause, FollowUpAction::Join { uid, is_check: true, needs: Needs });
+        finish::add_follow_up(
+            cx,
+            (uid, None),
+            &cause,
+            FollowUpAction::Join { uid, is_check: true, needs: Needs },
+        );
     }
 }

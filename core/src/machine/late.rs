@@ -18,6 +18,7 @@ use crate::dead_letter::DeadLetterRecord;
 use crate::event::{Correction, Event};
 use crate::firing::{FiringId, FiringKind, FiringResult, MAX_ERROR_BYTES, Phase, UpstreamResult};
 use crate::format::Since;
+use crate::gap::MayHaveRun;
 use crate::id::AttemptNumber;
 use crate::mutant::{self, Mutant};
 use crate::time::Timestamp;
@@ -127,8 +128,9 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
             chain_at,
             period: Since(lost.runs_for.0.period),
             worker: Since(lost.worker.clone().filter(|_| cx.since(6))),
+            may_have_run: Since(lost.may_have_run.0.min(MayHaveRun::Unlikely)),
         };
-        finish::create_follow_up(cx, &schedule.definition, schedule.revision, cause);
+        finish::create_follow_up(cx, (&schedule.definition, schedule.revision), None, cause);
     }
 }
 

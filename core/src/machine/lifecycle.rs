@@ -1,13 +1,12 @@
 //! Pauses and deletes schedules, and ends their backfills and pending follow-ups.
 //!
-//! All other files of the state machine can call this one; it calls only those for notices.
+//! All other files of the state machine can call this one; it calls only those for notices and dropped work.
 
 use super::context::ApplyContext;
-use super::{arrears, notice};
+use super::{arrears, dropped, notice};
 use crate::backfill::BackfillState;
 use crate::definition::AfterCompletion;
 use crate::event::{DropReason, Event};
-use crate::follow_up::{FollowUp, FollowUpAction};
 use crate::id::{BackfillId, LogIndex, ScheduleUid};
 use crate::schedule::{Schedule, ScheduleState};
 use crate::time::Timestamp;
@@ -67,6 +66,7 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
     cx.state.dead_letters.remove_schedule(uid);
     notice::schedule_deleted(cx, uid);
     cx.state.remove(uid);
+    cx.state.release_incident_name(uid);
     cx.emit(Event::Deleted { uid, by: by.into() });
 }
 
@@ -106,16 +106,6 @@ fn forget_oldest(cx: &mut ApplyContext<'_>) {
 /// Drops the pending follow-ups of a schedule.
 fn drop_follow_ups_of(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     for follow_up in cx.state.remove_follow_ups_of(uid) {
-        emit_dropped(cx, &follow_up, DropReason::NoSchedule);
+        dropped::follow_up(cx, &follow_up, DropReason::NoSchedule);
     }
-}
-
-/// Records that a follow-up was dropped, with the reason.
-pub(super) fn emit_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {
-    let to = match &follow_up.next {
-        FollowUpAction::Trigger(name) => Some(name.clone()),
-        FollowUpAction::Notify { .. } => None,
-        FollowUpAction::Join { uid, .. } => cx.state.schedule(*uid).map(|schedule| schedule.name.clone()),
-    };
-    cx.emit(Event::FollowUpDropped { cause: follow_up.cause.firing, to, reason });
 }

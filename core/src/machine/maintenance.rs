@@ -132,8 +132,12 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, kind: MaintenanceKind, name: &st
     true
 }
 
-/// Ends the wait of the firings that a freeze held, unless a freeze still does.
+/// Ends a window that was removed or replaced. The firings that it held stop waiting, unless a freeze still holds them.
 fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
+    if old.kind == MaintenanceKind::Freeze && old.from < cx.commit.at && cx.since(7) {
+        let elapsed = Maintenance { until: old.until.min(cx.commit.at), ..old.clone() };
+        cx.state.windows.remember(elapsed, cx.state.capacities.ended_windows);
+    }
     if old.kind == MaintenanceKind::Freeze && old.covers(cx.commit.at) {
         let held = cx.state.due().waiting_until(old.until).filter_map(|id| cx.state.firing(id));
         for firing in held.cloned().collect::<Vec<_>>() {
@@ -152,10 +156,9 @@ pub(super) fn skips(
     schedule: &Schedule,
     at: Timestamp,
 ) -> Option<(Arc<str>, Timestamp)> {
-    if cx.state.windows.is_empty() {
-        return None;
-    }
-    let skipping = hold::planned(cx.state, schedule).filter_map(|hold| {
+    let removed = cx.state.windows.removed_freezes(at).filter(|freeze| freeze.selector.selects(schedule));
+    let present = (!cx.state.windows.is_empty()).then(|| hold::planned(cx.state, schedule));
+    let skipping = present.into_iter().flatten().chain(removed.map(Hold::Freeze)).filter_map(|hold| {
         let Hold::Freeze(freeze) = hold else { return None };
         let skips = match hold.kind().times_of(&schedule.definition) {
             Times::Skipped => true,

@@ -37,6 +37,7 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, command: &RemoveNotices) -> Repl
     let mut changed = false;
     for reported in &command.reported {
         changed |= cx.state.notices.remove(reported);
+        cx.state.release_incident_name(reported.uid);
     }
     Reply::Changed(changed)
 }
@@ -91,6 +92,11 @@ pub(super) fn paused_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     if cx.since(6) {
         report(cx, (uid, Reason::PausedByRule), None, None, (1, 0));
     }
+}
+
+/// Reports that the follow-up of a firing had no schedule to go to. The next success can come before the leader looks.
+pub(super) fn follow_up_lost(cx: &mut ApplyContext<'_>, firing: FiringId) {
+    report(cx, (firing.uid, Reason::FollowUpMissing), Some(firing), None, (1, 0));
 }
 
 /// Clears the arrears of a schedule after a success, whose attempt `took` this long.

@@ -3,15 +3,13 @@
 
 use std::sync::Arc;
 
-use super::arrears;
 use super::context::ApplyContext;
+use super::dropped::{self, Canceller};
+use super::lifecycle;
 use super::release::is_idle;
-use super::{finish, lifecycle};
 use crate::definition::Overlap;
-use crate::event::Event;
-use crate::firing::{ConcurrencyGroup, Firing, FiringResult, Phase};
+use crate::firing::{ConcurrencyGroup, Firing, Phase};
 use crate::id::ScheduleUid;
-use crate::problem::Reason;
 
 /// What happens to a new firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +57,7 @@ fn hold_up_to(cx: &ApplyContext<'_>, group: &ConcurrencyGroup, most: u32) -> Adm
 fn replace(cx: &mut ApplyContext<'_>, uid: ScheduleUid, group: &ConcurrencyGroup) {
     for firing in running_in(cx, uid, group) {
         match firing.phase {
-            Phase::Running(_) => request_stop(cx, &firing),
+            Phase::Running(_) => dropped::request_stop(cx, &firing),
             Phase::Blocked | Phase::Ready | Phase::Waiting { .. } => cancel_running(cx, uid, &firing),
         }
     }
@@ -73,20 +71,9 @@ fn terminate(cx: &mut ApplyContext<'_>, uid: ScheduleUid, group: &ConcurrencyGro
 
 /// Cancels a firing so that one of `uid` can take its place.
 fn cancel_running(cx: &mut ApplyContext<'_>, uid: ScheduleUid, firing: &Firing) {
-    cx.emit(Event::Cancelled { firing: firing.id, by: "campanile".into() });
-    arrears::firing_cancelled(cx, firing, Reason::Replaced);
-    finish::finish_firing(cx, firing, None, FiringResult::Cancelled);
+    dropped::firing(cx, firing, Canceller::Overlap);
     if firing.id.uid != uid {
         lifecycle::remove_if_done(cx, firing.id.uid);
-    }
-}
-
-fn request_stop(cx: &mut ApplyContext<'_>, firing: &Firing) {
-    if firing.cancel_requested_at.is_none() {
-        let at = cx.commit.at;
-        cx.state.change_firing(firing.id, |firing| firing.cancel_requested_at = Some(at));
-        cx.emit(Event::CancelRequested { firing: firing.id });
-        arrears::firing_cancelled(cx, firing, Reason::Replaced);
     }
 }
 

@@ -1,34 +1,39 @@
-//! A restore knows that the past may have happened.
+//! Records a restore, and resolves the work that is in doubt after it.
 //!
-//! The lost cluster may have run every firing of the [`Gap`]. Each passes [`doubt`] once:
+//! [`Gap::classify`] marks each firing of the backup, and each firing that is created later. One that is in doubt passes
+//! [`resolve`]:
 //!
 //! | the firing | becomes |
 //! |---|---|
 //! | its worker has called, with a heartbeat or a result | that attempt |
 //! | an operator has skipped the gap, it waits for a ping, or it writes a backup | `cancelled` |
-//! | `at_most_once`, and no notification | `unknown`; its worker can still report |
+//! | `at_most_once` | `unknown`; its worker can still report |
 //! | any other | runs |
 //!
 //! A restore with a hold adds a freeze of all schedules that ends like an outage. It needs no rules of its own.
 
+mod version_6;
+
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::{finish, grant, late, maintenance, settle};
+use super::dropped::{self, Canceller};
+use super::start::NewFiring;
+use super::{finish, grant, late, lifecycle, maintenance, settle};
 use crate::attempt::{AttemptReport, AttemptResult, Holder};
 use crate::definition::{Delivery, Target};
 use crate::event::{BY_RESTORE, Event};
-use crate::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
+use crate::firing::{Firing, FiringId, FiringKind, FiringResult};
 use crate::format::{Needs, Since};
-use crate::gap::{FREEZE, Gap, Survivor};
+use crate::gap::{BackupAnalysis, FREEZE, Gap, MayHaveRun, Origin, Survivor};
 use crate::id::AttemptNumber;
 use crate::idempotency::RequestMeta;
 use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
 use crate::queue::LEASE_TTL;
 use crate::reply::{Rejection, Reply, SettleResult};
+use crate::shares::Recent;
 use crate::time::{Span, Timestamp};
 use crate::unreported::LostFiring;
 
@@ -42,6 +47,8 @@ pub struct RecordRestore {
     pub from: Timestamp,
     /// Whether nothing starts until a [`ReleaseRestore`].
     pub hold: bool,
+    /// What the planner has found in the backup. Without it, the rules of format version 6 apply.
+    pub analysis: Since<7, Option<Arc<BackupAnalysis>>>,
     /// The format version that has this command.
     pub needs: Needs<6>,
 }
@@ -57,11 +64,24 @@ pub struct ReleaseRestore {
     pub needs: Needs<6>,
 }
 
+/// What becomes of a firing whose worker has not called.
+enum Resolution {
+    Run,
+    /// The operator has skipped the gap.
+    Skip,
+    /// A ping of the past cannot come. A backup would have the restored state, and push out the file that it came from.
+    Cancel,
+    Unknown,
+}
+
 pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordRestore) -> Reply {
     let now = cx.commit.at;
-    // The backup of a held cluster still has the doubts of that one.
-    let from = cx.state.held_gap().map_or(command.from, |gap| gap.from.min(command.from)).min(now);
-    let gap = Gap { from, until: now, index: cx.commit.index, skipped_by: None, survivors: OrdMap::new() };
+    let gap =
+        Gap { analysis: command.analysis.clone(), ..Gap::new(cx.state, cx.commit.index, command.from, now) };
+    let from = gap.from;
+    if gap.analysis.0.is_some() {
+        classify_backup(cx, &gap);
+    }
     cx.state.gap = Some(gap);
     cx.emit(Event::Restored { from, is_held: command.hold, needs: Needs });
     if command.hold {
@@ -79,9 +99,46 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordRestore) -> Repl
         maintenance::store(cx, freeze);
     }
     for id in unfinished(cx, |firing| firing.lease().is_none() || is_backup(firing)) {
-        doubt(cx, id);
+        resolve(cx, id);
     }
     Reply::Changed(true)
+}
+
+/// Marks the firings of the backup.
+fn classify_backup(cx: &mut ApplyContext<'_>, gap: &Gap) {
+    for firing in cx.state.firings.clone().values() {
+        let Some(schedule) = cx.state.schedule(firing.id.uid) else { continue };
+        let may_have_run = Since(gap.classify(cx.state, schedule, Origin::Unfinished(firing)));
+        cx.state.change_firing(firing.id, |firing| firing.may_have_run = may_have_run);
+    }
+    // The late report of a firing that has ended can reach both clusters, and start its follow-ups in each.
+    let may_have_run = Since(MayHaveRun::Unlikely);
+    let lost = cx
+        .state
+        .lost
+        .iter()
+        .map(|(lost, holder)| (LostFiring { may_have_run, ..lost.clone() }, holder.clone()));
+    cx.state.lost = Recent::restore(lost.collect::<Vec<_>>(), cx.state.lost.dropped);
+}
+
+/// Returns the mark of a firing that is about to be created.
+pub(super) fn classify_new(cx: &ApplyContext<'_>, new: &NewFiring) -> MayHaveRun {
+    let gap = cx.state.gap.as_ref().filter(|gap| gap.analysis.0.is_some());
+    let Some((gap, schedule)) = gap.and_then(|gap| Some((gap, cx.state.schedule(new.id.uid)?))) else {
+        return MayHaveRun::No;
+    };
+    let origin = match new.kind {
+        FiringKind::Scheduled | FiringKind::CatchUp => Origin::ScheduledTime(new.id.scheduled_at),
+        FiringKind::Timer(_) => Origin::Timer(new.id.scheduled_at),
+        FiringKind::Backfill(id) => {
+            Origin::Backfill(id, cx.state.backfill(id).map_or(0, |it| it.fired + it.skipped))
+        }
+        FiringKind::Manual | FiringKind::Rerun => Origin::Request,
+        FiringKind::FollowUp(_) | FiringKind::Notification(_) => {
+            new.origin.expect("a follow-up has its origin")
+        }
+    };
+    gap.classify(cx.state, schedule, origin)
 }
 
 pub(super) fn release(cx: &mut ApplyContext<'_>, command: &ReleaseRestore) -> Result<Reply, Rejection> {
@@ -90,37 +147,39 @@ pub(super) fn release(cx: &mut ApplyContext<'_>, command: &ReleaseRestore) -> Re
     cx.emit(Event::RestoreReleased { is_skipped: command.skip, by: by.clone(), needs: Needs });
     if command.skip {
         cx.state.gap = Some(Gap { skipped_by: Some(by.clone()), ..gap.clone() });
-        let follows = |firing: &Firing| {
-            matches!(firing.kind, FiringKind::FollowUp(_)) && firing.logical_time() <= gap.from
+        let is_skipped = |firing: &Firing| match gap.analysis.0 {
+            Some(_) => firing.may_have_run.0 == MayHaveRun::Likely,
+            None => version_6::is_skipped_at_release(&gap, firing),
         };
-        for id in
-            unfinished(cx, |firing| firing.lease().is_none() && (gap.may_have_run(firing) || follows(firing)))
-        {
-            cancel(cx, id, by);
+        for id in unfinished(cx, |firing| firing.lease().is_none() && is_skipped(firing)) {
+            cancel(cx, id, Canceller::User(by));
         }
     }
     maintenance::remove(cx, MaintenanceKind::Freeze, FREEZE, by);
     Ok(Reply::Changed(true))
 }
 
-/// Applies [`doubt`] to the firings that this log entry has created.
-pub(super) fn doubt_new_firings(cx: &mut ApplyContext<'_>) {
+/// Applies [`resolve`] to the firings that this log entry has created.
+pub(super) fn resolve_new_firings(cx: &mut ApplyContext<'_>) {
     let Some(gap) = &cx.state.gap else { return };
     let of_gap = |event: &Event| {
         let Event::Fired { firing, kind, .. } = event else { return None };
         let is_near = firing.scheduled_at <= gap.until || kind.cause().is_some();
         let firing = is_near.then(|| cx.state.firing(*firing))??;
-        (firing.lease().is_none() && (gap.may_have_run(firing) || gap.may_have_followed(firing)))
-            .then_some(firing.id)
+        let may_have_run = match gap.analysis.0 {
+            Some(_) => firing.may_have_run.0 != MayHaveRun::No,
+            None => version_6::may_have_run(gap, firing) || version_6::may_have_followed(gap, firing),
+        };
+        (firing.lease().is_none() && may_have_run).then_some(firing.id)
     };
     for id in cx.events.iter().filter_map(of_gap).collect::<Vec<_>>() {
-        doubt(cx, id);
+        resolve(cx, id);
     }
 }
 
 /// Returns true if an operator has decided that a firing gets no further attempt.
 pub(super) fn is_skipped(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
-    cx.state.gap.as_ref().is_some_and(|gap| gap.skipped_by.is_some() && gap.may_have_run(firing))
+    cx.state.gap.as_ref().is_some_and(|gap| matches!(resolution(gap, firing), Resolution::Skip))
 }
 
 /// Accepts the heartbeat of an attempt that only the lost cluster knew. Returns false if it is not one.
@@ -154,33 +213,44 @@ fn survive(cx: &mut ApplyContext<'_>, id: FiringId, survivor: Survivor) -> bool 
     if gap.survivors.get(&id).is_none_or(|known| known.report.is_none()) {
         gap.survivors.insert(id, survivor);
     }
-    doubt(cx, id);
+    resolve(cx, id);
     true
 }
 
 /// Decides about an unfinished firing that the lost cluster may have run.
-fn doubt(cx: &mut ApplyContext<'_>, id: FiringId) {
+fn resolve(cx: &mut ApplyContext<'_>, id: FiringId) {
     let (Some(firing), Some(gap)) = (cx.state.firing(id).cloned(), cx.state.gap.as_mut()) else { return };
-    let survivor = gap.survivors.get_mut(&id).filter(|survivor| !survivor.is_adopted).map(|survivor| {
+    if let Some(survivor) = gap.survivors.get_mut(&id).filter(|survivor| !survivor.is_adopted) {
         survivor.is_adopted = true;
-        (survivor.attempt, survivor.until, survivor.report.take())
-    });
-    let skipped_by = gap.skipped_by.clone().filter(|_| gap.may_have_run(&firing));
-    // The lost cluster would have had to wait too.
-    let could_not_start = firing.decided.index < gap.index
-        && (firing.is_on_hold.0
-            || matches!(firing.phase, Phase::Waiting { until } if until > gap.until && firing.has_own_wait.0));
-    if let Some((attempt, until, report)) = survivor {
-        adopt(cx, &firing, (attempt, until), report.as_ref());
-    } else if let Some(by) = skipped_by {
-        cancel(cx, id, &by);
-    } else if is_backup(&firing) || firing.definition.target.ping().is_some() {
-        cancel(cx, id, BY_RESTORE);
-    } else if firing.definition.policy.delivery == Delivery::AtMostOnce
-        && !could_not_start
-        && !firing.is_notification()
-    {
-        end_as_unknown(cx, &firing, AttemptNumber(firing.attempt.0 + 1));
+        let (attempt, report) = ((survivor.attempt, survivor.until), survivor.report.take());
+        // Its worker shows that it has run, whatever the backup suggested.
+        let may_have_run = Since(if gap.analysis.0.is_some() { MayHaveRun::Likely } else { MayHaveRun::No });
+        cx.state.change_firing(id, |firing| firing.may_have_run = may_have_run);
+        return adopt(cx, &Firing { may_have_run, ..Firing::clone(&firing) }, attempt, report.as_ref());
+    }
+    let operator = gap.skipped_by.clone().unwrap_or_default();
+    match resolution(gap, &firing) {
+        Resolution::Run => {}
+        Resolution::Skip => cancel(cx, id, Canceller::User(&operator)),
+        Resolution::Cancel => cancel(cx, id, Canceller::Restore),
+        Resolution::Unknown => end_as_unknown(cx, &firing, AttemptNumber(firing.attempt.0 + 1)),
+    }
+}
+
+fn resolution(gap: &Gap, firing: &Firing) -> Resolution {
+    let (may_have_run, definition) = (firing.may_have_run.0, &firing.definition);
+    if gap.analysis.0.is_none() {
+        version_6::resolution(gap, firing)
+    } else if !may_have_run.is_in_doubt(definition) {
+        Resolution::Run
+    } else if gap.skipped_by.is_some() && may_have_run == MayHaveRun::Likely {
+        Resolution::Skip
+    } else if is_backup(firing) || definition.target.ping().is_some() {
+        Resolution::Cancel
+    } else if definition.policy.delivery == Delivery::AtMostOnce {
+        Resolution::Unknown
+    } else {
+        Resolution::Run
     }
 }
 
@@ -219,14 +289,13 @@ fn end_as_unknown(cx: &mut ApplyContext<'_>, firing: &Firing, attempt: AttemptNu
     }
 }
 
-fn cancel(cx: &mut ApplyContext<'_>, id: FiringId, by: &str) {
+fn cancel(cx: &mut ApplyContext<'_>, id: FiringId, canceller: Canceller<'_>) {
     if let Some(firing) = cx.state.firing(id).cloned() {
-        cx.emit(Event::Cancelled { firing: id, by: by.into() });
-        finish::end_firing(cx, &firing, None, FiringResult::Cancelled);
+        dropped::firing(cx, &firing, canceller);
+        lifecycle::remove_if_done(cx, id.uid);
     }
 }
 
-/// A backup for a past time would have the restored state, and would push out the file that it came from.
 fn is_backup(firing: &Firing) -> bool {
     matches!(firing.definition.target, Target::Backup(..))
 }

@@ -12,6 +12,7 @@ use crate::definition::Delivery;
 use crate::event::AfterAttempt;
 use crate::firing::{Firing, FiringId, FiringResult, Phase};
 use crate::format::Since;
+use crate::gap::MayHaveRun;
 use crate::id::AttemptNumber;
 use crate::mutant::{self, Mutant};
 use crate::ping;
@@ -174,6 +175,10 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
     }
     if policy.delivery == Delivery::AtMostOnce {
         match end {
+            // A cluster that was lost before a restore may have had this report too, and made the next attempt.
+            AttemptEnd::Reported(AttemptResult::NotSent) if firing.may_have_run.0 != MayHaveRun::No => {
+                return Err(final_result);
+            }
             AttemptEnd::Reported(AttemptResult::NotSent) => {}
             // A worker knows that it has stopped the work.
             AttemptEnd::Reported(AttemptResult::TimedOut)

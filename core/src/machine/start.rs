@@ -6,11 +6,12 @@ use super::context::ApplyContext;
 use super::overlap::{self, Admission};
 use super::refusal::Refusal;
 use super::workers::{self, Recipients};
-use super::{finish, maintenance};
+use super::{finish, maintenance, restore};
 use crate::definition::{Definition, Overlap};
 use crate::event::Event;
 use crate::firing::{Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
 use crate::format::{Needs, Since};
+use crate::gap::Origin;
 use crate::id::{AttemptNumber, Revision};
 use crate::time::{Span, Timestamp};
 
@@ -28,6 +29,8 @@ pub(super) struct NewFiring {
     /// The key of its timer.
     pub(super) timer: Option<Box<str>>,
     pub(super) runs_for: RunsFor,
+    /// The origin of a follow-up, which its kind does not tell.
+    pub(super) origin: Option<Origin<'static>>,
 }
 
 impl NewFiring {
@@ -43,6 +46,7 @@ impl NewFiring {
             worker: None,
             timer: None,
             runs_for: RunsFor::default(),
+            origin: None,
         }
     }
 }
@@ -105,7 +109,9 @@ pub(super) fn start_as(
     revision: Revision,
     definition: Arc<Definition>,
 ) {
-    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for } = new;
+    let may_have_run = Since(restore::classify_new(cx, &new));
+    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, .. } = new;
+    let followers = Since(cx.state.followers_of(&definition));
     let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.since(6));
     let now = cx.commit.at;
     assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
@@ -136,6 +142,8 @@ pub(super) fn start_as(
         is_slow: Since(false),
         has_own_wait: Since(cx.since(6) && matches!(phase, Phase::Waiting { .. })),
         runs_for: Since(runs_for.map(Box::new)),
+        may_have_run,
+        followers,
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);

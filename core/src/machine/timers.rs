@@ -139,23 +139,12 @@ fn check_limits(
     changes: &[&TimerChange],
     limits: TimerLimits,
 ) -> Result<(), Rejection> {
-    let (usage, namespace) = (cx.state.timer_usage(), schedule.name.namespace());
     let current = cx.state.timers_of(schedule.uid);
     let exceeded = |count: usize, added: u64| {
-        let kib = |bytes: u64| bytes >> 10;
-        if usage.bytes + added > limits.cluster {
-            Some(format!("the cluster has reached timers.max_size, {} KiB", kib(limits.cluster)))
-        } else if usage.bytes_of(namespace) + added > limits.namespace {
-            let most = kib(limits.namespace);
-            Some(format!("the namespace {namespace} has reached timers.max_namespace_size, {most} KiB"))
-        } else if cx.since(6)
-            && limits.takes_last_room(usage.bytes_of(namespace) + added, usage.bytes + added)
-        {
-            Some(format!("the rest of timers.max_size is for namespaces with fewer timers than {namespace}"))
-        } else {
+        cx.state.exceeded_byte_quota(schedule.name.namespace(), added, limits).or_else(|| {
             (count > MAX_TIMERS_PER_SCHEDULE)
                 .then(|| format!("a schedule has at most {MAX_TIMERS_PER_SCHEDULE} timers"))
-        }
+        })
     };
     let sizes =
         changes.iter().filter_map(|change| Some(Timer::size(&change.key, &change.set.as_ref()?.payload)));

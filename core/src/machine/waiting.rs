@@ -6,14 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::arrears;
 use super::context::ApplyContext;
-use super::finish;
+use super::dropped::{self, Canceller};
 use super::phase::{self, Wait};
 use crate::definition::CatchUpMode;
-use crate::event::{BY_CATCH_UP, Event};
-use crate::firing::{Firing, FiringResult, Phase};
+use crate::firing::{Firing, Phase};
 use crate::format::Since;
 use crate::id::ScheduleUid;
-use crate::problem::Reason;
 
 /// What a pause does with the firings that wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,7 +36,7 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
     firings.sort_by_key(|firing| firing.phase != Phase::Blocked);
     for firing in &firings {
         match choice {
-            WaitingFirings::Cancel => cancel(cx, firing, by),
+            WaitingFirings::Cancel => dropped::firing(cx, firing, Canceller::User(by)),
             WaitingFirings::Hold | WaitingFirings::Run => {
                 cx.state.change_firing(firing.id, |firing| firing.is_on_hold = Since(true))
             }
@@ -76,13 +74,7 @@ pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 /// Cancels a firing that no worker has taken. The schedule still counts as waiting.
 pub(super) fn cancel_missed(cx: &mut ApplyContext<'_>, firing: &Firing) {
     cx.state.roster.add_missed(firing.id.uid, firing.ready_at().unwrap_or(cx.commit.at));
-    arrears::firing_cancelled(cx, firing, Reason::Waiting);
-    cancel(cx, firing, BY_CATCH_UP);
-}
-
-fn cancel(cx: &mut ApplyContext<'_>, firing: &Firing, by: &str) {
-    cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
-    finish::finish_firing(cx, firing, None, FiringResult::Cancelled);
+    dropped::firing(cx, firing, Canceller::CatchUp);
 }
 
 /// Returns the selected firings of a schedule that have no running attempt, without notifications.

@@ -5,10 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::decide::{self, Decision, Skip};
-use super::{lifecycle, schedule};
+use super::{dropped, lifecycle, schedule};
 use crate::definition::ScheduleName;
 use crate::event::{Event, SkipReason};
-use crate::format::Since;
 use crate::idempotency::{Precondition, RequestMeta};
 use crate::reply::{Rejection, Reply};
 use crate::schedule::{Schedule, ScheduleVersion};
@@ -69,15 +68,7 @@ fn skip_ahead(cx: &mut ApplyContext<'_>, schedule: &Schedule, command: &SetWater
     let uid = schedule.uid;
     cx.emit(Event::WatermarkSet { uid, to: command.to, by: command.request.by.clone() });
     if let Some(skip) = &command.skip {
-        cx.emit(Event::Skipped {
-            freeze: Since(None),
-            uid,
-            revision: schedule.revision,
-            reason: SkipReason::Superseded,
-            from: skip.from,
-            to: skip.to,
-            count: skip.count,
-        });
+        dropped::times(cx, (uid, schedule.revision), &Skip { reason: SkipReason::Superseded, ..*skip }, None);
     }
     decide::move_watermark(cx, uid, command.to, command.next_at);
     let moment = cx.commit;

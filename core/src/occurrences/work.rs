@@ -9,6 +9,7 @@ use std::cell::Cell;
 #[derive(Debug)]
 pub struct SearchBudget {
     left: Cell<u64>,
+    is_cancelled: fn() -> bool,
 }
 
 /// The cost in units of searching a block of at most one day that contains excluded times.
@@ -18,13 +19,19 @@ impl SearchBudget {
     /// Allows this number of units. A search that has started is completed.
     #[must_use]
     pub const fn up_to(units: u64) -> Self {
-        Self { left: Cell::new(units) }
+        Self { left: Cell::new(units), is_cancelled: || false }
+    }
+
+    /// Also counts as used up once `is_cancelled` returns true.
+    #[must_use]
+    pub const fn unless(self, is_cancelled: fn() -> bool) -> Self {
+        Self { is_cancelled, ..self }
     }
 
     /// Returns whether the limit is reached. No further search should start then.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        self.left.get() == 0
+        self.left.get() == 0 || (self.is_cancelled)()
     }
 
     /// Adds completed work.

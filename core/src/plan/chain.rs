@@ -72,7 +72,12 @@ impl Planner {
     }
 
     /// Returns the period that contains `at`, for a schedule that runs after others.
-    fn period(&mut self, state: &MachineState, definition: &Definition, at: Timestamp) -> Option<Period> {
+    pub(super) fn period(
+        &mut self,
+        state: &MachineState,
+        definition: &Definition,
+        at: Timestamp,
+    ) -> Option<Period> {
         let first_upstream = |own: &&Definition| Some(&*state.named(own.upstream().first()?)?.definition);
         let spec = After::period_spec(std::iter::successors(Some(definition), first_upstream))?;
         Period::of(&spec, at, &mut self.texts)

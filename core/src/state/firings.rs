@@ -59,6 +59,7 @@ impl MachineState {
         if let FiringKind::Backfill(id) = firing.kind {
             self.change_backfill(id, |backfill| add(&mut backfill.unfinished, by));
         }
+        self.count_payload(firing, by);
         self.count_in_quota(uid, |usage| usage.firings = usage.firings.strict_add_signed(by.into()));
     }
 

@@ -10,8 +10,10 @@ use imbl::OrdMap;
 use super::{CalendarEntry, MachineState};
 use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetters;
-use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
+use crate::definition::{Action, Definition, ScheduleName};
+use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId, Followers};
 use crate::id::{BackfillId, ScheduleUid};
+use crate::mutant::{self, Mutant};
 use crate::queue::{Queue, QueueSettings};
 use crate::schedule::Schedule;
 use crate::time::Timestamp;
@@ -144,10 +146,31 @@ impl MachineState {
     /// Returns the schedule that gets the firing of a follow-up.
     pub(crate) fn follower(&self, follow_up: &FollowUp) -> Option<&Arc<Schedule>> {
         match &follow_up.next {
-            FollowUpAction::Trigger(name) => self.named(name),
+            FollowUpAction::Trigger(name) => self.triggered(name, follow_up.to.0),
             FollowUpAction::Notify { .. } => self.schedule(follow_up.from),
             FollowUpAction::Join { uid, .. } => self.schedule(*uid),
         }
+    }
+
+    /// Returns the schedule that a name in `on_success` or `on_failure` stands for. That includes a task that had the name.
+    #[must_use]
+    pub fn follower_named(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
+        let follows_renames = self.format_level.0 >= 7 && !mutant::is_on(Mutant::FollowUpByName);
+        if follows_renames { self.named_now_or_before(name) } else { self.named(name) }
+    }
+
+    /// Like [`MachineState::follower_named`], if the name stood for the schedule `uid` earlier.
+    pub(crate) fn triggered(&self, name: &ScheduleName, uid: Option<ScheduleUid>) -> Option<&Arc<Schedule>> {
+        let known = uid.filter(|_| !mutant::is_on(Mutant::FollowUpByName)).and_then(|uid| self.schedule(uid));
+        known.or_else(|| self.follower_named(name))
+    }
+
+    /// Returns the schedules that the follow-ups of a definition name now, if there are any.
+    pub(crate) fn followers_of(&self, definition: &Definition) -> Option<Box<Followers>> {
+        let names = definition.actions().filter_map(Action::schedule).filter(|_| self.format_level.0 >= 7);
+        let found: Vec<_> =
+            names.filter_map(|name| Some((name.clone(), self.follower_named(name)?.uid))).collect();
+        (!found.is_empty()).then(|| Box::new(Followers(found)))
     }
 
     pub(crate) fn insert_backfill(&mut self, backfill: Backfill) {

@@ -82,6 +82,10 @@ impl MachineState {
     /// Gives a task a name that no schedule has, in its namespace. The caller then changes its handler.
     pub(crate) fn rename(&mut self, uid: ScheduleUid, to: &ScheduleName) {
         let Some(before) = self.schedule(uid).cloned() else { return };
+        self.release_incident_name(uid);
+        if self.format_level.0 >= 7 && self.has_open_alert(uid) {
+            self.problems.incident_names.0.entry(uid).or_insert_with(|| before.name.clone());
+        }
         // The due index has the name beside each firing.
         let firings: Vec<Arc<Firing>> = self.live_firings_of(uid).cloned().collect();
         firings.iter().for_each(|firing| self.due.leave_firing(firing, &self.schedules));
@@ -94,5 +98,20 @@ impl MachineState {
             let renamed = DeadLetterRecord { schedule: to.clone(), ..Arc::unwrap_or_clone(letter) };
             self.dead_letters.enter(Arc::new(renamed), Room::UNLIMITED);
         }
+    }
+
+    /// Forgets the [incident name](crate::problem::Problems::incident_name) of a schedule once no alert needs it.
+    pub(crate) fn release_incident_name(&mut self, uid: ScheduleUid) {
+        if self.problems.incident_name(uid).is_some() && !self.has_open_alert(uid) {
+            self.problems.incident_names.0.remove(&uid);
+        }
+    }
+
+    /// Returns true if an alert about a schedule is still to be sent, or still to be resolved.
+    fn has_open_alert(&self, uid: ScheduleUid) -> bool {
+        self.notices.has_any(uid)
+            || self.problems.of(uid).is_some()
+            || self.problems.arrears_of(uid).is_some_and(|arrears| arrears.has_lapse)
+            || self.schedule(uid).is_some_and(|schedule| self.roster.away_for(schedule).next().is_some())
     }
 }

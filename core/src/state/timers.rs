@@ -1,35 +1,31 @@
-//! The timers of all schedules, and the bytes that they take.
+//! The timers of all schedules, and the quota of bytes that they share with the payloads of unfinished firings.
 
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
 use super::MachineState;
+use crate::firing::Firing;
 use crate::id::ScheduleUid;
+use crate::mutant::{self, Mutant};
 use crate::time::Timestamp;
-use crate::timer::TimerSet;
+use crate::timer::{TimerLimits, TimerSet};
 
-/// How many timers wait, and their size.
+/// The number and the size of all timers, or of the payloads of all unfinished firings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TimerUsage {
-    /// The number of timers.
+pub struct ByteUsage {
+    /// Their number.
     pub count: u64,
     /// The bytes of all of them.
     pub bytes: u64,
     by_namespace: OrdMap<Arc<str>, u64>,
 }
 
-impl TimerUsage {
-    /// Returns the bytes of the timers of a namespace.
+impl ByteUsage {
+    /// Returns the bytes of a namespace.
     #[must_use]
     pub fn bytes_of(&self, namespace: &str) -> u64 {
         self.by_namespace.get(namespace).copied().unwrap_or(0)
-    }
-
-    /// Returns the bytes of the namespace that has the most.
-    #[must_use]
-    pub fn largest_namespace(&self) -> u64 {
-        self.by_namespace.values().copied().max().unwrap_or(0)
     }
 
     /// Replaces the number and the bytes of one set.
@@ -53,8 +49,57 @@ impl MachineState {
 
     /// Returns how many timers wait, and their size.
     #[must_use]
-    pub const fn timer_usage(&self) -> &TimerUsage {
+    pub const fn timer_usage(&self) -> &ByteUsage {
         &self.timer_usage
+    }
+
+    /// Returns why a namespace cannot add this many bytes of timers or payloads, if it cannot.
+    ///
+    /// A timer that fires keeps its payload in memory until a worker has done the work. So the payloads of unfinished firings
+    /// count too, or a queue without a worker would fill the memory of every node.
+    #[must_use]
+    pub fn exceeded_byte_quota(&self, namespace: &str, added: u64, limits: TimerLimits) -> Option<String> {
+        let counts_payloads = self.format_level.0 >= 7 && !mutant::is_on(Mutant::PayloadsNotCounted);
+        let payloads = Some(&self.payload_usage).filter(|_| counts_payloads);
+        let waiting = payloads.map_or(0, |payloads| payloads.bytes_of(namespace));
+        let own = self.timer_usage.bytes_of(namespace) + waiting + added;
+        let all = self.timer_usage.bytes + payloads.map_or(0, |payloads| payloads.bytes) + added;
+        let why = if all > limits.cluster {
+            format!("the cluster has reached timers.max_size, {} KiB", limits.cluster >> 10)
+        } else if own > limits.namespace {
+            let most = limits.namespace >> 10;
+            format!("the namespace {namespace} has reached timers.max_namespace_size, {most} KiB")
+        } else if self.format_level.0 >= 6 && limits.takes_last_room(own, all) {
+            format!("the rest of timers.max_size is for namespaces with fewer timers than {namespace}")
+        } else {
+            return None;
+        };
+        Some(match waiting >> 10 {
+            0 => why,
+            kib => format!(
+                "{why} (its unfinished firings have {kib} KiB of payloads; does their queue have a worker?)"
+            ),
+        })
+    }
+
+    /// Returns the bytes that count against [`TimerLimits`]: those of the cluster, and of the namespace with the most.
+    #[must_use]
+    pub fn byte_quota_usage(&self) -> (u64, u64) {
+        let both = [&self.timer_usage, &self.payload_usage];
+        let namespaces = both.iter().flat_map(|usage| usage.by_namespace.keys());
+        let largest = namespaces.map(|name| both.iter().map(|usage| usage.bytes_of(name)).sum()).max();
+        (both.iter().map(|usage| usage.bytes).sum(), largest.unwrap_or(0))
+    }
+
+    /// Counts the payload of a firing that begins (1) or ceases (-1) to count in its namespace.
+    pub(super) fn count_payload(&mut self, firing: &Firing, by: i32) {
+        if let Some(payload) = &firing.payload
+            && let Some(schedule) = self.schedules.get(&firing.id.uid)
+        {
+            let size = (1, payload.len() as u64);
+            let (before, after) = if by > 0 { ((0, 0), size) } else { (size, (0, 0)) };
+            self.payload_usage.replace(schedule.name.namespace(), before, after);
+        }
     }
 
     /// Changes the timers of an existing schedule, and updates the indexes.

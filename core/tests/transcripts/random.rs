@@ -76,6 +76,13 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::BlockedCountKept, "blocked firings, but has"),
         // The table overflows one entry before it drops a key. The simulation sees the request that acts again.
         (Mutant::OwnKeysEvicted, "a table is too large"),
+        (Mutant::DroppedFollowUpUnnoticed, "lost work stays unnoticed"),
+        (Mutant::TimerFiresInHold, "a timer has fired in a hold"),
+        (Mutant::PeriodForgetsFailure, "a period has started after a failure"),
+        (Mutant::FollowUpNeverInDoubt, "at most once work has started twice"),
+        (Mutant::LaterRetryInDoubt, "a restore has ended work that cannot have run"),
+        (Mutant::PayloadsNotCounted, "a namespace has exceeded its bytes"),
+        (Mutant::FollowUpByName, "a rename has lost a follow-up"),
     ];
     for (bug, expected) in bugs {
         let failures = search(1, SEQUENCES, || mutant::set(Some(bug))).failures;

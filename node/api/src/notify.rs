@@ -87,6 +87,9 @@ pub struct NotifyMessage {
 pub struct NotifyEvent {
     /// The schedule, `namespace/name`. Events of the cluster have `campanile/cluster`.
     pub schedule: String,
+    /// The name that earlier events have had, if the schedule was renamed while they were open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reported_as: Option<String>,
     /// `failed`, `recovered`, `late`, `skipped`, `missing`, `slow`, `waiting`, `worker_away`, or `served` at the end of the last two.
     /// `cluster_problem` and `cluster_recovered` are about the cluster.
     pub kind: String,

@@ -42,6 +42,12 @@ pub struct GapWork {
     pub keys: Vec<String>,
     /// The number of its firings that have not ended.
     pub unfinished: u64,
+    /// The number of times that its backfill has still to run.
+    #[serde(default)]
+    pub backfill: u64,
+    /// The schedules whose runs may have started it, through `on_success`, `on_failure` or `after`.
+    #[serde(default)]
+    pub follows: Vec<String>,
     /// If true, none of this starts. It ends as `unknown`, unless its worker still reports it.
     pub at_most_once: bool,
 }
@@ -76,6 +82,8 @@ impl RestoreGap {
             timers: work.timers,
             keys: work.keys.iter().map(ToString::to_string).collect(),
             unfinished: work.unfinished,
+            backfill: work.backfill,
+            follows: work.follows.iter().map(ToString::to_string).collect(),
             at_most_once: work.is_at_most_once,
         };
         Self { from, until, schedules: work.len(), items: work.iter().take(MAX_LISTED).map(shown).collect() }

@@ -14,7 +14,7 @@ use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::describe::{describe, describe_definition, describe_moves};
 use campanile_core::earliest::Chains;
 use campanile_core::hold::{Kind, Times};
-use campanile_core::occurrences::{Occurrences, ParseCache};
+use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::spec::{Exclusion, Window};
 use campanile_core::time::{Span, Timestamp};
 use clap::Args;
@@ -309,8 +309,9 @@ impl<'a> Agenda<'a> {
         for (name, definition, from) in dependents {
             let text: Rc<str> = describe_definition(&definition, &mut self.texts).into();
             let definition_of = |name: &ScheduleName| definitions.get(name);
-            let starts =
-                Chains::new(&definition_of, &self.calendars, &mut self.texts).starts(&name, from, self.until);
+            let unlimited = SearchBudget::up_to(u64::MAX);
+            let starts = Chains::new(&definition_of, &self.calendars, &mut self.texts, &unlimited)
+                .starts(&name, from, self.until);
             let entry = |at, count| self.entry(name.as_str(), Some(&definition), (at, count), &text);
             let entries = match starts.len() {
                 count if count > LISTED => vec![entry(starts[0].0, count as u64)],

@@ -27,7 +27,7 @@ static WORK: TableSpec<GapWork> = TableSpec {
     plural: "schedules with work since the backup",
     columns: &[
         Column::new("SCHEDULE", |work: &GapWork| shown(&work.schedule)),
-        Column::new("TIMES", |work: &GapWork| shown(&work.times)),
+        Column::new("TIMES", |work: &GapWork| shown(&(work.times + work.backfill))),
         Column::new("LAST {zone}", |work: &GapWork| optional(work.last.as_ref())).minor(1),
         Column::new("TIMERS", |work: &GapWork| shown(&work.timers)),
         Column::new("OPEN", |work: &GapWork| shown(&work.unfinished)),
@@ -68,11 +68,16 @@ pub(super) fn print_work(io: &mut Io<'_>, gap: &RestoreGap) -> Result<(), CliErr
 }
 
 fn effect(work: &GapWork) -> String {
-    let keys =
-        if work.keys.is_empty() { String::new() } else { format!("; timers {}", work.keys.join(", ")) };
-    match work.fires + work.timers + work.unfinished {
-        0 => "skipped by catch_up".to_owned(),
-        count if work.at_most_once => format!("{count} unknown, not started (at_most_once){keys}"),
-        count => format!("{count} may run twice{keys}"),
-    }
+    let fate = if work.at_most_once { "unknown, not started (at_most_once)" } else { "may run twice" };
+    let count = work.fires + work.timers + work.unfinished + work.backfill;
+    let follows = work.follows.join(", ");
+    let mut parts = vec![match (count, follows.is_empty()) {
+        (0, true) => "skipped by catch_up".to_owned(),
+        (0, false) => format!("runs after {follows}: {fate}"),
+        (_, true) => format!("{count} {fate}"),
+        (_, false) => format!("{count}, and runs after {follows}: {fate}"),
+    }];
+    parts.extend((work.backfill > 0).then(|| format!("{} of a backfill", work.backfill)));
+    parts.extend((!work.keys.is_empty()).then(|| format!("timers {}", work.keys.join(", "))));
+    parts.join("; ")
 }

@@ -103,6 +103,7 @@ pub(super) fn print(
         ("Cluster", optional(note.map(|note| &note.cluster))),
         ("Made at", optional(note.map(|note| &note.made_at))),
         ("Made by", optional(note.map(|note| format!("node {}, version {}", note.node, note.version)))),
+        ("May be stale since", optional(note.and_then(|note| note.stale_since.as_ref()))),
         ("Log entry", shown(&contents.index)),
         ("Log time", shown(&contents.clock)),
         ("Schedules", shown(&contents.schedules)),

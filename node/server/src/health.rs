@@ -10,6 +10,9 @@ use campanile_core::time::{Span, Timestamp};
 
 use crate::history::pending;
 
+/// The detail for a follow-up that was dropped, if the definition no longer says which one.
+pub(crate) const LOST_FOLLOW_UP: &str = "a follow-up did not run, because its schedule did not exist";
+
 /// Returns why a schedule is not healthy, in one line.
 pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, trouble: &Trouble) -> String {
     let (now, policy) = (judge.now, &schedule.definition.policy);
@@ -86,6 +89,7 @@ pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, t
         }
         Reason::Upstream => format!("it waits for {cause}, {}", upstream(machine, judge, trouble)),
         Reason::UpstreamMissing => format!("it waits for {cause}, which does not exist"),
+        Reason::FollowUpMissing if trouble.cause.is_none() => LOST_FOLLOW_UP.into(),
         Reason::FollowUpMissing => format!("its follow-up {cause} does not exist"),
     }
 }

@@ -4,10 +4,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use campanile_core::definition::Definition;
 use campanile_core::describe;
+use campanile_core::occurrences::SearchBudget;
 use campanile_core::plan::{self, Planner};
+
+use crate::cancellation;
 
 /// Search budget of one request: up to half a second if almost everything is excluded.
 pub(crate) const MAX_SEARCH_UNITS: u64 = 500_000;
+
+/// Returns the search budget of a report. It is also used up when the client leaves.
+pub(crate) const fn report_budget() -> SearchBudget {
+    SearchBudget::up_to(MAX_SEARCH_UNITS).unless(cancellation::is_cancelled)
+}
 
 /// The idle planners. They cache parsed patterns. The pool never has more planners than tasks that run at once, which
 /// the permits of the service limit.

@@ -173,3 +173,27 @@ async fn a_namespace_whose_requests_hang_leaves_places_of_the_host_and_of_the_no
         cluster.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fifty_namespaces_that_hang_on_one_host_cost_another_no_webhook() {
+    for (in_flight, per_host) in [(256, 18), (8, 256)] {
+        let cluster = TestCluster::with_limits(DispatchLimits { in_flight, per_host });
+        let receiver = Receiver::holding("/slow", ok).await;
+        for team in 0..50 {
+            let name = format!("team-{team}/hangs");
+            cluster.put(&name, &on_demand(&format!("{}/slow", receiver.url))).await;
+            cluster.trigger(&name).await;
+        }
+        receiver.wait_for(50).await;
+        cluster.put("a/quick", &on_demand(&format!("{}/quick", receiver.url))).await;
+        for _ in 0..10 {
+            cluster.trigger("a/quick").await;
+        }
+        cluster.settled(10).await;
+        let requests = receiver.wait_for(60).await;
+        assert_eq!(requests.iter().filter(|request| request.path == "/quick").count(), 10);
+        receiver.release(1_000);
+        cluster.settled(60).await;
+        cluster.close().await;
+    }
+}

@@ -77,6 +77,25 @@ async fn upcoming_work_has_its_dependencies_and_refuses_a_wrong_range() {
 }
 
 #[tokio::test]
+async fn upcoming_work_after_other_schedules_has_a_budget_and_valid_times() {
+    let (api, hourly) = (Api::leader(), json!({"cron": "0 * * * *"}));
+    api.put("/v1/schedules/a/up", &schedule(&json!([hourly]))).await;
+    let mut dependent = schedule(&json!([]));
+    (dependent["after"], dependent["period"]) = (json!(["a/up"]), hourly);
+    for number in 0..30 {
+        assert_eq!(api.put(&format!("/v1/schedules/b/d{number}"), &dependent).await.status, 201);
+    }
+    let day = api.get("/v1/upcoming?namespace=b&from=2026-12-02T00:00:00Z").await.body;
+    assert_eq!((&day["complete"], &day["times"]), (&json!(true), &json!(30 * 24)));
+    let year = api.get("/v1/upcoming?namespace=b&to=2027-12-01T00:00:00Z").await.body;
+    assert!(year["complete"] == false && year["times"].as_u64() < Some(365 * 24), "{}", year["times"]);
+    assert_eq!(
+        api.get("/v1/upcoming?from=9999-12-31T23:59:59Z").await.body["to"],
+        "9999-12-31T23:59:59.999Z"
+    );
+}
+
+#[tokio::test]
 async fn a_timer_in_a_freeze_can_be_cancelled_and_is_found_by_its_key() {
     let api = frozen_night(true).await;
     api.put("/v1/schedules/a/mail", &schedule(&json!([]))).await;

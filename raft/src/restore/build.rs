@@ -12,11 +12,12 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::Path;
 
-use campanile_core::command::{Command, LeaderEpoch, Operation, RecordRestore};
+use campanile_core::command::{Command, LeaderEpoch, Operation};
 use campanile_core::event::EventRow;
-use campanile_core::format::{FormatVersion, Needs};
+use campanile_core::format::FormatVersion;
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
+use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::recreate::{Recreated, recreate};
 use campanile_core::snapshot::MachineSnapshot;
 use campanile_core::time::Timestamp;
@@ -78,12 +79,11 @@ fn build(options: &Options, staged: &Path, fresh: &Path) -> Result<Restored, Res
     };
     let node = write_leader_epoch(&mut machine, &mut ledger, term, now)?;
     if !staged.ends_with(STAGED_DEFINITIONS) {
-        let restore =
-            RecordRestore { from: backup.machine.clock(), hold: staged.ends_with(STAGED_HELD), needs: Needs };
         // The backup can have an older format, which knows no gap. This node is the only member that must read the new one.
-        for body in [Operation::SetFormatVersion(options.speaks), Operation::RecordRestore(restore)] {
-            apply(&mut machine, &mut ledger, now, body)?;
-        }
+        apply(&mut machine, &mut ledger, now, Operation::SetFormatVersion(options.speaks))?;
+        let (from, hold) = (backup.machine.clock(), staged.ends_with(STAGED_HELD));
+        let restore = Planner::new(PlannerOptions::default()).restore(&machine, from, machine.clock(), hold);
+        apply(&mut machine, &mut ledger, now, Operation::RecordRestore(restore))?;
     }
     let head = ledger.sync()?;
     drop(ledger);

@@ -9,6 +9,7 @@ mod teams;
 mod values;
 mod version_5;
 mod version_6;
+mod version_7;
 
 use std::fmt::Write as _;
 
@@ -37,6 +38,7 @@ impl Samples {
             4 => (commands::commands(), events::rows()),
             5 => (version_5::commands(), version_5::rows()),
             6 => (version_6::commands(), version_6::rows()),
+            7 => (version_7::commands(), Vec::new()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }

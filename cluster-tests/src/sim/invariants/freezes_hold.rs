@@ -19,9 +19,20 @@ use campanile_core::time::Timestamp;
 use super::{Findings, Invariant, by_plan, expects_ping, resumes};
 use crate::sim::history::CommittedEntry;
 
-/// Has no state: an entry that changes a freeze decides and starts nothing.
-#[derive(Debug)]
-pub(super) struct FreezesHold;
+/// An entry that changes a freeze decides and starts nothing, so the state before an entry has the freezes for it.
+#[derive(Debug, Default)]
+pub(super) struct FreezesHold {
+    /// The elapsed parts of the freezes that were removed or replaced. From format version 7 on, they still skip times.
+    removed: Vec<Maintenance>,
+}
+
+impl FreezesHold {
+    fn was_frozen(&self, step: &CommittedEntry<'_>, uid: ScheduleUid, at: Timestamp) -> bool {
+        let selected =
+            |it: &&Maintenance| step.before.schedule(uid).is_some_and(|schedule| selects(it, schedule));
+        skips(step, uid, at) || self.removed.iter().filter(selected).any(|it| it.from <= at && at < it.until)
+    }
+}
 
 impl Invariant for FreezesHold {
     fn name(&self) -> &'static str {
@@ -45,9 +56,17 @@ impl Invariant for FreezesHold {
                     format!("fired {firing:?} in a freeze with catch-up")
                 }
                 (_, Event::Skipped { uid, reason: SkipReason::Frozen(_), from, to, .. })
-                    if !skips(step, *uid, *from) || !skips(step, *uid, *to) =>
+                    if !self.was_frozen(step, *uid, *from) || !self.was_frozen(step, *uid, *to) =>
                 {
                     format!("skipped {from:?} to {to:?} of {uid} without a freeze")
+                }
+                (_, Event::MaintenancePut { window, .. } | Event::MaintenanceDeleted { window, .. }) => {
+                    let old = step.before.windows().get(window.kind, &window.name);
+                    let old = old.filter(|_| step.before.format_level().0 >= 7);
+                    self.removed.extend(
+                        old.map(|old| Maintenance { until: old.until.min(row.at), ..(**old).clone() }),
+                    );
+                    continue;
                 }
                 // An attempt that ends in its own entry only records why the firing cannot run.
                 (_, Event::AttemptStarted { firing, .. })
@@ -69,12 +88,14 @@ pub(super) fn freezes_of<'a>(
     machine: &'a Machine,
     schedule: &'a Schedule,
 ) -> impl Iterator<Item = &'a Arc<Maintenance>> {
+    machine.windows().iter().filter(|window| selects(window, schedule))
+}
+
+fn selects(window: &Maintenance, schedule: &Schedule) -> bool {
     let labels = &schedule.definition.about.labels;
-    machine.windows().iter().filter(|window| {
-        window.kind == MaintenanceKind::Freeze
-            && window.selector.namespace.as_deref().is_none_or(|own| own == schedule.name.namespace())
-            && window.selector.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
-    })
+    window.kind == MaintenanceKind::Freeze
+        && window.selector.namespace.as_deref().is_none_or(|own| own == schedule.name.namespace())
+        && window.selector.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
 }
 
 fn covering<'a>(

@@ -49,6 +49,8 @@ async fn a_held_cluster_repeats_only_what_the_operator_asks_for() {
                 .then_some(())
         })
         .await;
+        let edit = run_to_end(cluster.command(&["freeze", "put", "restore", "--for", "1s"]));
+        assert!(edit.code != Some(0) && edit.stderr.contains("campanile cluster release"), "{edit}");
         assert_eq!(receiver.calls().len(), before.len(), "a held cluster starts nothing");
 
         run(&cluster, &["cluster", "release", choice]);

@@ -46,7 +46,8 @@ const LINES: &[(u64, &str)] = &[
     (1, "restart"),
     (2, "back-up"),
     (1, "clock <later>\nrestore[ hold]"),
-    (1, "release[ skip]<request>"),
+    (1, "back-up\nwork-until <later>\nrestore[ hold[\ntick]\nrelease[ skip] by=operator]"),
+    (1, "release[ skip] by=operator<request>"),
     (3, "(extend <lost-attempt> ttl=(5s|30s)|settle <lost-attempt> <result>)"),
     (1, "format-level <next-version>"),
     (1, "(admit peer<request>|identities (1|2) (1|2)|compare-ledger|record backup<request>)"),
@@ -75,6 +76,7 @@ const LINES: &[(u64, &str)] = &[
         2,
         "backfill <known> after=<earlier> until=<now>[ again][ overlap=<overlap>][ pace=1s][ max-live=(1|2)]<request>",
     ),
+    (1, "put a/y after=a/x <target> at-most-once<actions>\nput a/z <target> at-most-once"),
     (3, "(step|step|steps|cancel-backfill <backfill><request>)"),
     (2, "cancel (<live>|<fired>)<request>"),
     (2, "repair <dead-letter>"),
@@ -91,6 +93,10 @@ const LINES: &[(u64, &str)] = &[
     (1, "claim <name> (v1|v2|v3)[ force][ process=(1|2)[ stopped]]<request>"),
     (2, "put (a/x queue=<queue> handler=x|a/z queue=<queue> handler=z)<policy><actions>\n<timer>"),
     (2, "rename (a/x|a/z|<known>) (a/x|a/z|<name>)<request>"),
+    (
+        1,
+        "put a/z queue=q handler=z\nput a/y <times> <in-queue> on-success=a/z\nclock <soon>\ntrigger a/y\nrename a/z <name>",
+    ),
     (1, "update-callers"),
     (1, "(take <queue> worker=w max=9 ttl=1s\nclock <later>\ntick\nclock <later>)"),
     // Queues and workers
@@ -146,7 +152,7 @@ const PARTS: &[(&str, &str)] = &[
     ("timer", "timer <known> <changes>[ limit=(2200|4400 namespace-limit=4300)]<request>"),
     (
         "changes",
-        "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=1][ if-absent]|cancel=(k1|k2))",
+        "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=(1|<large>)][ if-absent]|cancel=(k1|k2))",
     ),
     ("definition", "(<times>|<times>|<times>|<after>|) <target><policy><actions>"),
     ("after", "after=(a/x|a/y|a/x,a/y|a/y,b/x)[ period=(2s|10s|1m)][ wait-for-last]"),
@@ -325,6 +331,7 @@ impl Generator {
             "second" => {
                 shown(now + millis(&[0, 2_000]) - Span::from_millis(now.as_millis().unsigned_abs() % 2_000))
             }
+            "large" => "1".repeat(100),
             "key" => {
                 self.keys += 1;
                 format!("r{}", self.keys)
@@ -348,7 +355,8 @@ impl Generator {
                 format!("{} attempt={attempt}", words(firing))
             }
             "lost-attempt" => {
-                let (firing, attempt) = self.pick(runner.audit.rules.lost.attempts.iter().rev().take(4))?;
+                let (firing, attempt) =
+                    self.pick(runner.audit.recovery.lost.attempts.iter().rev().take(4))?;
                 format!("{} attempt={attempt}", words(*firing))
             }
             _ => panic!("a template has the unknown name {name}"),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::command::{CancelFiring, Command, Operation, RequestMeta};
-use campanile_core::event::{AfterAttempt, DropReason, Event, EventRow, SkipReason};
+use campanile_core::event::{AfterAttempt, BY_CATCH_UP, DropReason, Event, EventRow, SkipReason};
 use campanile_core::firing::{FiringId, FiringResult};
 use campanile_core::format::{FormatVersion, NeedsUpgrade};
 use campanile_core::health::{self, Judge, LONG_PATIENCE, PATIENCE, Reason};
@@ -17,8 +17,10 @@ use campanile_storage::{Kind, codec};
 use serde::Serialize;
 use strum::VariantNames;
 
+use super::recovery::Recovery;
 use super::rules::Rules;
 use super::shares;
+use super::tasks::Followers;
 
 /// One applied log entry.
 pub struct Entry<'a> {
@@ -35,14 +37,16 @@ pub type Case = (&'static str, &'static str);
 /// What the entries so far have shown.
 #[derive(Default, Clone)]
 pub struct Audit {
-    pub rules: Rules,
+    rules: Rules,
+    pub recovery: Recovery,
+    followers: Followers,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
     pub staged: Vec<LogIndex>,
     /// Every firing of the ledger, and whether it has ended.
     fired: BTreeMap<FiringId, bool>,
     unfinished: usize,
-    /// The schedules with a skipped time since their last success.
+    /// The schedules that have lost a time, a firing or a follow-up since their last success.
     have_lost_work: BTreeSet<ScheduleUid>,
     /// By user and key.
     accepted: BTreeMap<(Box<str>, Box<str>), Accepted>,
@@ -107,6 +111,8 @@ impl Audit {
         self.health_follows_the_results(entry);
         self.tables_have_their_sizes(entry);
         self.rules.check(entry);
+        self.recovery.check(entry);
+        self.followers.check(entry);
         shares::check(entry);
         self.note_cases(entry);
     }
@@ -220,6 +226,19 @@ impl Audit {
                     uid, reason: SkipReason::NamespaceLimit(_) | SkipReason::TooLate, ..
                 } if entry.before.format_level().0 >= 6 => {
                     self.have_lost_work.insert(*uid);
+                }
+                Event::Cancelled { firing, by } if entry.before.format_level().0 >= 6 => {
+                    let is_by_rule = ["campanile", BY_CATCH_UP].contains(&&**by);
+                    self.have_lost_work.extend(is_by_rule.then_some(firing.uid));
+                }
+                // A user has asked for a pause, and for the deletion of the schedule that has ended.
+                Event::FollowUpDropped { cause, to: Some(to), reason }
+                    if entry.before.format_level().0 >= 7
+                        && *reason != DropReason::Paused
+                        && machine.schedule(cause.uid).is_some() =>
+                {
+                    let follower = entry.before.named(to).filter(|_| *reason != DropReason::NoSchedule);
+                    self.have_lost_work.insert(follower.map_or(cause.uid, |it| it.uid));
                 }
                 Event::AttemptEnded {
                     firing,

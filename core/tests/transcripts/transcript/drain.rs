@@ -1,7 +1,8 @@
-//! `drain`: shows that no work is stuck. Ends every hold, and lets every attempt succeed.
+//! `drain`: shows that no work is stuck. Ends every hold, and lets every attempt succeed. `work-until` ends no hold.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use campanile_core::definition::WorkerSelection;
 use campanile_core::event::Event;
@@ -35,6 +36,24 @@ pub fn drain(runner: &mut Runner) -> Vec<String> {
         runner.clock = runner.now() + Span::from_secs(pause);
     }
     panic!("work is stuck: {left:?}");
+}
+
+/// `work-until TIME`: runs the cluster without a request of a user, and lets every attempt succeed.
+pub fn work_until(runner: &mut Runner, end: Timestamp) -> Vec<String> {
+    let had_output = std::mem::replace(&mut runner.has_output, false);
+    let step = Span::from_millis(end.since(runner.now()).as_millis() / 3);
+    for _ in 0..3 {
+        runner.clock = runner.now() + step;
+        for _ in 0..2 {
+            runner.execute("tick");
+            runner.execute("steps");
+            let attempts = runner.machine.clone();
+            let has_worker = |firing: &&Arc<Firing>| firing.definition.target.ping().is_none();
+            attempts.live_firings().filter(has_worker).for_each(|firing| succeed(runner, firing));
+        }
+    }
+    (runner.clock, runner.has_output) = (runner.now().max(end), had_output);
+    vec![]
 }
 
 fn work(machine: &Machine) -> BTreeSet<String> {

@@ -7,6 +7,7 @@ mod notices;
 mod orders;
 mod past_times;
 mod queues;
+mod recovery;
 mod restore;
 mod rules;
 pub mod script;
@@ -120,6 +121,7 @@ impl Runner {
                 vec![]
             }
             "drain" => drain::drain(self),
+            "work-until" => drain::work_until(self, instant(words.word(1))),
             "leader" => self.become_leader(&words),
             "restart" => self.restart(),
             "recreate" => self.recreate(),

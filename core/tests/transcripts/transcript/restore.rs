@@ -1,12 +1,11 @@
 //! Script commands for the loss of a cluster, and its restore from a backup.
 
-use campanile_core::command::{Operation, RecordRestore, ReleaseRestore};
+use campanile_core::command::{Operation, ReleaseRestore};
 use campanile_core::format::{FormatVersion, Needs};
 use campanile_core::machine::Machine;
 
 use super::audit::Audit;
 use super::past_times::Ledger;
-use super::rules::Lost;
 use super::verbs::request;
 use super::{Runner, Words};
 
@@ -26,20 +25,25 @@ pub fn back_up(runner: &mut Runner) -> Vec<String> {
     vec![]
 }
 
-/// `restore [hold]`: forgets all that has happened since the backup, and begins as a restored node does.
+/// `restore [hold] [version=6]`: forgets all that has happened since the backup, and begins as a restored node does.
 pub fn restore(runner: &mut Runner, words: &Words) -> Vec<String> {
     let Some(Backup { machine, rows, past, mut audit }) = runner.backup.clone() else {
         return vec!["no backup".into()];
     };
-    let lost = runner.rows.split_off(rows);
-    audit.rules.lost = Lost::of(&machine, lost.iter().map(|(_, row)| &row.event));
+    runner.rows.truncate(rows);
+    audit.recovery.restore(&machine, &runner.audit.recovery);
     audit.cases = std::mem::take(&mut runner.audit.cases);
-    let restore = RecordRestore { from: machine.clock(), hold: words.flag("hold"), needs: Needs };
+    let from = machine.clock();
     runner.clock = runner.now();
     (runner.machine, runner.past, runner.audit) = (machine, past, audit);
     runner.held.clear();
     runner.execute("leader");
-    runner.execute(&format!("format-level {}", FormatVersion::NEWEST));
+    runner.execute(&format!(
+        "format-level {}",
+        words.number("version").unwrap_or(FormatVersion::NEWEST.0.into())
+    ));
+    let now = runner.now();
+    let restore = runner.planner.restore(&runner.machine, from, now, words.flag("hold"));
     runner.commit(&runner.command(Operation::RecordRestore(restore)))
 }
 
@@ -51,13 +55,15 @@ pub fn plan(words: &Words) -> Option<Operation> {
 
 /// `gap`: the work that the operator decides about.
 pub fn gap(runner: &mut Runner) -> Vec<String> {
-    let Some(until) = runner.machine.held_gap().map(|gap| gap.until) else { return vec!["not held".into()] };
+    let Some(gap) = runner.machine.held_gap() else { return vec!["not held".into()] };
     let now = runner.now();
-    let all = runner.planner.gap_work(&runner.machine, until, now).into_iter();
+    let all = runner.planner.gap_work(&runner.machine, gap, now).into_iter();
     all.map(|it| {
         let rule = if it.is_at_most_once { " at-most-once" } else { "" };
+        let backfill = if it.backfill > 0 { format!(" backfill={}", it.backfill) } else { String::new() };
+        let follows: String = it.follows.iter().map(|name| format!(" follows={name}")).collect();
         format!(
-            "{} times={} fires={} timers={:?} unfinished={}{rule}",
+            "{} times={} fires={} timers={:?} unfinished={}{backfill}{follows}{rule}",
             it.name, it.times, it.fires, it.keys, it.unfinished
         )
     })

@@ -1,74 +1,38 @@
-//! The four rules for work that could not run: holds, periods, pings and restores.
+//! The rules for work that could not run: holds, periods and pings.
 //!
 //! The checks read rows and plain fields of the state. They call none of the code that decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use campanile_core::attempt::Holder;
 use campanile_core::command::Operation;
-use campanile_core::definition::{Definition, Delivery, ScheduleName};
+use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::event::Event;
 use campanile_core::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
 use campanile_core::follow_up::FollowUpAction;
 use campanile_core::id::ScheduleUid;
 use campanile_core::join::JoinState;
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::{Maintenance, MaintenanceKind};
+use campanile_core::maintenance::{Maintenance, MaintenanceKind, Selector};
 use campanile_core::period::Period;
 use campanile_core::reply::Reply;
 use campanile_core::schedule::ScheduleState;
 use campanile_core::time::Timestamp;
 
 use super::audit::Entry;
-
-/// A scheduled time or a timer, whatever the id of its firing is.
-type Work = (ScheduleUid, Timestamp, Option<Box<str>>);
+use super::recovery::is_survivor;
 
 /// What the entries so far have shown.
 #[derive(Default, Clone)]
 pub struct Rules {
-    pub lost: Lost,
     /// The upstream results that were decided for each schedule since its definition, in order.
     results: BTreeMap<ScheduleUid, Vec<Arc<UpstreamResult>>>,
     /// The firing of each run with an id.
     runs: BTreeMap<(ScheduleUid, u64), FiringId>,
     /// The firing of the run that has begun last.
     last_begun: BTreeMap<ScheduleUid, FiringId>,
-}
-
-/// What a lost cluster has done after its backup.
-#[derive(Default, Clone)]
-pub struct Lost {
-    /// Its attempts. Their workers can call the restored cluster.
-    pub attempts: Vec<(FiringId, u32)>,
-    started: BTreeSet<Work>,
-    timers: BTreeMap<FiringId, Box<str>>,
-}
-
-impl Lost {
-    pub fn of<'a>(backup: &Machine, events: impl Iterator<Item = &'a Event>) -> Self {
-        // A pause that holds a firing ends only by an operator's word.
-        let waiting = backup.live_firings().filter(|it| it.kind.has_own_time() && !it.is_on_hold.0);
-        let mut keys: BTreeMap<FiringId, Option<Box<str>>> =
-            waiting.map(|it| (it.id, it.timer.0.clone())).collect();
-        let mut lost = Self::default();
-        for event in events {
-            match event {
-                Event::Fired { firing, kind, timer, .. } if kind.has_own_time() => {
-                    keys.insert(*firing, timer.0.clone());
-                    lost.timers.extend(timer.0.clone().map(|key| (*firing, key)));
-                }
-                Event::AttemptStarted { firing, lease } if backup.schedule(firing.uid).is_some() => {
-                    lost.attempts.push((*firing, lease.attempt.0));
-                    lost.started
-                        .extend(keys.get(firing).map(|key| (firing.uid, firing.scheduled_at, key.clone())));
-                }
-                _ => {}
-            }
-        }
-        lost
-    }
+    /// The last freeze that was removed or replaced while it was in force, and when that was.
+    ended_freeze: Option<(Arc<Maintenance>, Timestamp)>,
 }
 
 impl Rules {
@@ -79,7 +43,9 @@ impl Rules {
             a_firing_has_its_period(entry);
             super::tasks::check(entry);
             self.a_ping_belongs_to_its_run(entry);
-            self.a_restore_repeats_nothing_silently(entry);
+        }
+        if entry.before.format_level().0 >= 7 {
+            self.a_time_in_a_freeze_stays_skipped(entry);
         }
     }
 
@@ -174,23 +140,27 @@ impl Rules {
         }
     }
 
-    fn a_restore_repeats_nothing_silently(&self, entry: &Entry<'_>) {
+    /// The removal of a freeze does not change the past, also where no tick has decided it yet.
+    fn a_time_in_a_freeze_stays_skipped(&mut self, entry: &Entry<'_>) {
+        let now = entry.after.clock();
         for row in entry.rows {
             match &row.event {
-                Event::Fired { firing, kind: FiringKind::Timer(_), timer, .. } => {
-                    let lost = self.lost.timers.get(firing);
-                    assert!(lost.is_none() || lost == timer.0.as_ref(), "a timer has the id of another");
+                Event::MaintenancePut { window, .. } | Event::MaintenanceDeleted { window, .. } => {
+                    let old = entry.before.windows().get(window.kind, &window.name);
+                    let old = old.filter(|old| old.kind == MaintenanceKind::Freeze && old.from < now);
+                    self.ended_freeze = old.map(|old| (old.clone(), now)).or(self.ended_freeze.take());
                 }
-                Event::AttemptStarted { firing, lease } if !is_survivor(&lease.holder) => {
-                    let Some(it) = entry.after.firing(*firing).filter(|it| it.kind.has_own_time()) else {
+                Event::Fired { firing, kind: FiringKind::Scheduled | FiringKind::CatchUp, .. } => {
+                    let (Some((freeze, end)), Some(live)) = (&self.ended_freeze, entry.after.firing(*firing))
+                    else {
                         continue;
                     };
-                    let work = (firing.uid, firing.scheduled_at, it.timer.0.clone());
-                    let is_first =
-                        lease.attempt.0 == 1 && it.definition.policy.delivery == Delivery::AtMostOnce;
+                    let is_inside = (freeze.from..freeze.until.min(*end)).contains(&firing.scheduled_at);
+                    let keeps_times = freeze.catch_up.0 || live.definition.policy.catch_up.window.is_none();
+                    let selects_all = freeze.selector == Selector::default();
                     assert!(
-                        !is_first || !self.lost.started.contains(&work),
-                        "at_most_once has started twice: {work:?}"
+                        !is_inside || keeps_times || !selects_all,
+                        "a time in a removed freeze has fired"
                     );
                 }
                 _ => {}
@@ -291,8 +261,4 @@ fn a_firing_has_its_period(entry: &Entry<'_>) {
             assert!(period == Some(expected), "a firing has lost its period");
         }
     }
-}
-
-fn is_survivor(holder: &Holder) -> bool {
-    matches!(holder, Holder::Worker(name) if name.contains("restore"))
 }

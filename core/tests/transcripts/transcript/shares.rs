@@ -18,6 +18,9 @@ pub fn check(entry: &Entry<'_>) {
         only_a_namespace_that_fills_a_queue_is_skipped(entry);
         timers_leave_room(entry);
     }
+    if entry.before.format_level().0 >= 7 {
+        waiting_payloads_count_in_the_quota(entry);
+    }
 }
 
 fn prefix(name: &str) -> &str {
@@ -157,5 +160,19 @@ fn timers_leave_room(entry: &Entry<'_>) {
     let held = usage.bytes_of(namespace);
     if held > entry.before.timer_usage().bytes_of(namespace) && limits.namespace < limits.cluster {
         assert!(usage.bytes + held / 8 <= limits.cluster, "a namespace has taken the last room for timers");
+    }
+}
+
+/// A namespace cannot add a timer while its timers and the payloads of its unfinished firings exceed its limit.
+fn waiting_payloads_count_in_the_quota(entry: &Entry<'_>) {
+    let Operation::LeaseOps(work) = &entry.command.body else { return };
+    let ([change], true) = (&work.timers.0[..], work.settles.is_empty()) else { return };
+    let (machine, namespace) = (entry.after, change.name.namespace());
+    let timers = machine.timer_usage().bytes_of(namespace);
+    if timers > entry.before.timer_usage().bytes_of(namespace) {
+        let is_own = |uid| machine.schedule(uid).is_some_and(|it| it.name.namespace() == namespace);
+        let own = machine.live_firings().filter(|it| is_own(it.id.uid));
+        let payloads: usize = own.filter_map(|it| Some(it.payload.as_ref()?.len())).sum();
+        assert!(timers + payloads as u64 <= change.limits.namespace, "a namespace has exceeded its bytes");
     }
 }

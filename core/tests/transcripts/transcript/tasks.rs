@@ -1,13 +1,16 @@
 //! Script commands for tasks, and the rules that keep their work.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptEnd, Holder};
 use campanile_core::command::{Operation, RenameTask};
-use campanile_core::event::Event;
-use campanile_core::firing::Firing;
+use campanile_core::definition::ScheduleName;
+use campanile_core::event::{DropReason, Event};
+use campanile_core::firing::{Firing, FiringId};
 use campanile_core::format::Needs;
+use campanile_core::id::ScheduleUid;
+use campanile_core::machine::Machine;
 use campanile_core::plan::BulkWrite;
 use campanile_core::reply::Reply;
 
@@ -37,10 +40,42 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     }
 }
 
+/// The schedules that `on_success` and `on_failure` of each firing named when it was created.
+#[derive(Default, Clone)]
+pub struct Followers(BTreeMap<FiringId, Vec<(ScheduleName, ScheduleUid)>>);
+
+impl Followers {
+    /// A follow-up reaches such a schedule for as long as it exists, whatever its name has become.
+    pub fn check(&mut self, entry: &Entry<'_>) {
+        for row in entry.rows.iter().filter(|_| entry.before.format_level().0 >= 7) {
+            match &row.event {
+                Event::Fired { firing, .. } => {
+                    let live = entry.after.firing(*firing);
+                    let names =
+                        live.iter().flat_map(|it| it.definition.actions()).filter_map(|it| it.schedule());
+                    let named = names.filter_map(|name| Some((name.clone(), entry.before.named(name)?.uid)));
+                    self.0.insert(*firing, named.collect());
+                }
+                // A late report creates the follow-ups of the present definition.
+                Event::ReportedLate { firing, .. } => _ = self.0.remove(firing),
+                Event::FollowUpDropped { cause, to: Some(to), reason: DropReason::NoSchedule } => {
+                    let exists = |uid| entry.after.schedule(uid).is_some();
+                    let mut followers = self.0.get(cause).into_iter().flatten();
+                    let is_lost =
+                        exists(cause.uid) && followers.any(|(name, uid)| name == to && exists(*uid));
+                    assert!(!is_lost, "a rename has lost a follow-up");
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
 /// Checks one log entry of format version 6 or later.
 pub fn check(entry: &Entry<'_>) {
     a_prune_loses_no_work_of_a_task(entry);
     a_rename_keeps_everything(entry);
+    an_open_problem_keeps_its_incident(entry);
     no_worker_gets_a_second_suspect(entry);
 }
 
@@ -80,6 +115,20 @@ fn a_rename_keeps_everything(entry: &Entry<'_>) {
         entry.after.dead_letters().len(),
         "a rename has lost a dead letter"
     );
+}
+
+/// A pager knows an incident by its name, so that stays the same until the end of the problem has been sent.
+fn an_open_problem_keeps_its_incident(entry: &Entry<'_>) {
+    let name = |machine: &Machine, uid| {
+        let present = machine.schedule(uid).map(|it| it.name.clone());
+        machine.problems().incident_name(uid).cloned().or(present)
+    };
+    for uid in entry.before.problems().schedules().filter(|_| entry.before.format_level().0 >= 7) {
+        let is_open =
+            entry.after.problems().of(uid).is_some() || entry.after.notices().iter().any(|it| it.uid == uid);
+        let (before, after) = (name(entry.before, uid), name(entry.after, uid));
+        assert!(!is_open || after.is_none() || after == before, "an open incident has changed its name");
+    }
 }
 
 fn no_worker_gets_a_second_suspect(entry: &Entry<'_>) {

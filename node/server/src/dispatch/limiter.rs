@@ -33,7 +33,7 @@ const SCAN: usize = 4_096;
 /// starts.
 const UNSETTLED: usize = 4;
 
-/// Maximum number of requests at once.
+/// Maximum number of requests at once. A namespace without a request can start one even above them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DispatchLimits {
     /// In total.
@@ -154,8 +154,10 @@ impl DispatchLimiter {
         is_preferred: impl Fn(ScheduleUid, Span) -> bool,
     ) -> Selection {
         let mut book = self.taken.lock();
-        let free = self.limits.in_flight - book.places.taken();
-        if free == 0 || book.claims.len() >= UNSETTLED * self.limits.in_flight {
+        let free = self.limits.in_flight.saturating_sub(book.places.taken());
+        // Requests above the limit are the first ones of their namespaces, and must not keep out a further one.
+        let above_limit = book.places.taken().saturating_sub(self.limits.in_flight);
+        if book.claims.len() >= UNSETTLED * self.limits.in_flight + above_limit {
             let waits = query::next_work(machine).is_some_and(|at| at <= now);
             return if waits { Selection::Saturated } else { Selection::Idle };
         }

@@ -83,6 +83,8 @@ pub fn read_row(row: &Row) -> Result<CoreRow, Problem> {
 
 /// Decodes the event in the body of the row at a position.
 pub(super) fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Problem> {
+    // Every report decodes rows, so this one check stops them all.
+    crate::cancellation::check()?;
     versioned::decode(Kind::Event, body).map_err(|error| {
         Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
     })

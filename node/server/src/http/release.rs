@@ -9,6 +9,7 @@ use campanile_core::command::{Operation, ReleaseRestore};
 use campanile_core::format::Needs;
 use campanile_core::gap::Gap;
 use campanile_core::machine::Machine;
+use campanile_core::time::Timestamp;
 
 use super::App;
 use super::body::read_json;
@@ -34,9 +35,10 @@ use campanile_api::time::Rfc3339;
 )]
 pub(crate) async fn gap(State(app): State<App>, consistency: Consistency) -> ApiResult {
     search_ledger(&app, consistency, move |service, machine| {
-        let (Gap { from, until, .. }, now) = (held_gap(machine)?, service.now().max(machine.clock()));
-        let work = service.reports().planners.with(|planner| planner.gap_work(machine, *until, now));
-        Ok(RestoreGap::of(Rfc3339(*from), Rfc3339(*until), &work))
+        let now = service.now().max(machine.clock());
+        let gap = held_gap(machine, now)?;
+        let work = service.reports().planners.with(|planner| planner.gap_work(machine, gap, now));
+        Ok(RestoreGap::of(Rfc3339(gap.from), Rfc3339(gap.until), &work))
     })
     .await
 }
@@ -60,7 +62,7 @@ pub(crate) async fn release(
 ) -> ApiResult {
     let ReleaseRequest { gap } = read_json(&app, body, read).await?;
     let command = ReleaseRestore { skip: gap == GapChoice::Skip, request: caller.request(), needs: Needs };
-    let plan = move |_: &mut _, _, machine: &Machine| match held_gap(machine) {
+    let plan = move |_: &mut _, now, machine: &Machine| match held_gap(machine, now) {
         Ok(_) => PlanOutcome::Propose(Box::new(Operation::ReleaseRestore(command.clone()))),
         Err(problem) => PlanOutcome::Refuse(problem),
     };
@@ -68,6 +70,6 @@ pub(crate) async fn release(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-fn held_gap(machine: &Machine) -> Result<&Gap, Problem> {
-    machine.held_gap().ok_or_else(|| Problem::not_found("the cluster is not held after a restore"))
+fn held_gap(machine: &Machine, now: Timestamp) -> Result<&Gap, Problem> {
+    machine.held_gap_at(now).ok_or_else(|| Problem::not_found("the cluster is not held after a restore"))
 }

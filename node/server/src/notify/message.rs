@@ -20,6 +20,7 @@ use campanile_core::time::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::ClusterInfo;
+use crate::health;
 use crate::history::{HistoryStore, pending};
 
 /// Maximum number of events with details.
@@ -119,6 +120,9 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
         }
         NoticeKind::ClusterProblem(_) | NoticeKind::ClusterRecovered(_) => text,
         NoticeKind::Missing if about.reason == Some(Reason::PausedByRule) => paused(machine, notice),
+        NoticeKind::Missing if about.reason == Some(Reason::FollowUpMissing) => {
+            Some(health::LOST_FOLLOW_UP.into())
+        }
         NoticeKind::Missing => missing(machine, notice, time_zone),
         NoticeKind::Failed => firing.as_ref().and_then(error),
         NoticeKind::Skipped | NoticeKind::TooLate(_) => {
@@ -149,8 +153,10 @@ fn event(unsent: &UnsentNotice, firing: Option<Firing>, machine: &Machine) -> No
         && notice.kind == NoticeKind::WorkerAway(Needs)
         && notice.workers.0.iter().any(|name| is_away(&name));
     let workers = notice.workers.0.iter().filter(|name| !only_away || is_away(name));
+    let reported_as = machine.problems().incident_name(notice.uid).filter(|name| **name != notice.schedule);
     NotifyEvent {
         schedule: notice.schedule.to_string(),
+        reported_as: reported_as.map(ToString::to_string),
         kind: notice.kind.as_str().into(),
         health: about.reason.map(|reason| reason.as_str().into()),
         ends: ends(machine, notice).into_iter().map(|kind| kind.as_str().into()).collect(),
@@ -284,6 +290,11 @@ fn subject(unsent: &[UnsentNotice], events: &[NotifyEvent]) -> String {
 
 /// Returns an event in one line, such as `billing/invoice-run failed 3 times: exit code 1`.
 pub(super) fn headline(event: &NotifyEvent) -> String {
+    headline_with(event, |reason| reason)
+}
+
+/// Like [`headline`]. `quote` gets the reason, which can be any text that a job has printed.
+pub(super) fn headline_with(event: &NotifyEvent, quote: impl Fn(String) -> String) -> String {
     let NotifyEvent { schedule, count, workers: names, .. } = event;
     let state = event.firing.as_ref().map_or("failed", |firing| firing.state.as_str());
     let times = if *count == 1 { String::new() } else { format!(" {count} times") };
@@ -319,7 +330,7 @@ pub(super) fn headline(event: &NotifyEvent) -> String {
         "late" => format!("started late{times}"),
         _ => format!("succeeded again{place}"),
     };
-    match event.reason.as_deref().map(one_line).filter(|reason| !reason.is_empty()) {
+    match event.reason.as_deref().map(one_line).filter(|reason| !reason.is_empty()).map(quote) {
         Some(reason) => format!("{schedule} {what}: {reason}"),
         None => format!("{schedule} {what}"),
     }

@@ -106,7 +106,7 @@ fn requests(
     let (ended, open): (Vec<&NotifyEvent>, Vec<&NotifyEvent>) = message.events.iter().partition(|event| {
         matches!(event.kind.as_str(), "recovered" | "served" | "caught_up" | "cluster_recovered")
     });
-    let key_of = |event: &&NotifyEvent| dedup_key(cluster, &event.schedule, &event.kind);
+    let key_of = |event: &&NotifyEvent| dedup_key(cluster, event, &event.kind);
     let (own, others) = open.split_at(open.len().min(MAX_INCIDENTS));
     let mut requests: Vec<Request> =
         own.iter().map(|event| (of_event(event), incident(key, message, event))).collect();
@@ -125,8 +125,7 @@ fn requests(
     }
     let was_shared = !incidents.shared.is_empty();
     for event in ended {
-        let keys: BTreeSet<String> =
-            event.ends.iter().map(|kind| dedup_key(cluster, &event.schedule, kind)).collect();
+        let keys: BTreeSet<String> = event.ends.iter().map(|kind| dedup_key(cluster, event, kind)).collect();
         for dedup_key in
             keys.iter().filter(|key| last_problems.get(*key).is_none_or(|last| *last <= event.last_at.0))
         {
@@ -149,8 +148,9 @@ fn is_failure(event: &NotifyEvent) -> bool {
     matches!(event.kind.as_str(), "failed" | "missing" | "waiting" | "cluster_problem")
 }
 
-/// Returns the key of the incident for a kind of event.
-fn dedup_key(cluster: &str, schedule: &str, kind: &str) -> String {
+/// Returns the key of the incident for a kind of event. A renamed task keeps the key of its open incident.
+fn dedup_key(cluster: &str, event: &NotifyEvent, kind: &str) -> String {
+    let schedule = event.reported_as.as_ref().unwrap_or(&event.schedule);
     let key = match kind {
         "failed" | "missing" => format!("{cluster}/{schedule}"),
         "waiting" | "worker_away" => format!("{cluster}/{schedule}/workers"),
@@ -169,7 +169,7 @@ fn incident(key: &str, message: &NotifyMessage, event: &NotifyEvent) -> Value {
         "commands": commands(event),
     });
     let payload = payload(message, &headline(event), severity, &details);
-    trigger(key, message, &dedup_key(&message.cluster, &event.schedule, &event.kind), &payload)
+    trigger(key, message, &dedup_key(&message.cluster, event, &event.kind), &payload)
 }
 
 fn payload(message: &NotifyMessage, summary: &str, severity: &str, details: &Value) -> Value {
@@ -245,6 +245,13 @@ mod tests {
             actions(&PagerDuty::default(), &message, 99),
             ["trigger c/a/x", "trigger c/a/y", "trigger c/a/z/late", "resolve c/a/y", "resolve c/a/z"]
         );
+    }
+
+    #[test]
+    fn a_renamed_task_resolves_the_incident_of_its_former_name() {
+        let mut message = sample([("a/notify", "recovered", 1)]);
+        message.events[0].reported_as = Some("a/remind".into());
+        assert_eq!(actions(&PagerDuty::default(), &message, 9)[0], "resolve c/a/remind");
     }
 
     #[test]

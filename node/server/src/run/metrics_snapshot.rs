@@ -101,7 +101,8 @@ impl MetricsSource {
         to.register_with_unit("log_sync", "Duration of writes to the log, with their sync", Unit::Seconds, SyncHistogram(status.log.stats.sync_times));
         to.register_with_unit("ledger", "Size of the ledger on the disk of this node", Unit::Bytes, ConstGauge::new(ledger.size_on_disk()));
         let (timers, limits) = (view.timer_usage(), self.service.options().timer_limits);
-        let fill = (timers.bytes as f64 / limits.cluster.max(1) as f64).max(timers.largest_namespace() as f64 / limits.namespace.max(1) as f64);
+        let (used, largest) = view.byte_quota_usage();
+        let fill = (used as f64 / limits.cluster.max(1) as f64).max(largest as f64 / limits.namespace.max(1) as f64);
         to.register_with_unit("timers_size", "Size of the timers that wait", Unit::Bytes, ConstGauge::new(timers.bytes));
         to.register("timers_fill_ratio", "How close the cluster or its largest namespace is to its limit for timers; at 1, new ones are refused", ConstGauge::new(fill));
         let written = view.backup_schedules().filter_map(|schedule| schedule.last_success_at()).max();

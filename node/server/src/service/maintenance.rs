@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use campanile_core::command::{DeleteMaintenance, Operation, Precondition, PutMaintenance};
 use campanile_core::format::{Needs, Since};
+use campanile_core::gap;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
 
@@ -48,6 +49,13 @@ impl Service {
             let error =
                 FieldError { pointer, detail, hint: "leave it out, or use a freeze".into(), column: None };
             return Err(Problem::validation(Code::InvalidSchedule, vec![error]).into());
+        }
+        // An edit could let jobs start before anybody has decided about the work that is in doubt.
+        let is_held = || self.cluster.state().held_gap_at(self.now()).is_some();
+        if (kind, name) == (MaintenanceKind::Freeze, gap::FREEZE) && is_held() {
+            let why =
+                "this freeze holds the cluster after a restore; end it with `campanile cluster release`";
+            return Err(Problem::new(Code::Conflict, why).into());
         }
         let command = PutMaintenance {
             kind,

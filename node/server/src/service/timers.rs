@@ -138,7 +138,7 @@ fn refusal(name: &ScheduleName, rejection: Rejection) -> WriteError {
         Rejection::NotFound => schedule_not_found(name).into(),
         Rejection::Limit(why) => {
             let detail = format!(
-                "{why}, and nothing was changed: cancel timers, wait until some have fired, or raise the limit"
+                "{why}, and nothing was changed: cancel timers, wait until some are done, or raise the limit"
             );
             Problem { lasting: true, ..Problem::new(Code::TooManyTimers, detail) }.into()
         }

@@ -164,6 +164,7 @@ impl Service {
                 PlanOutcome::Propose(body) => {
                     guard::check(&machine, &user, &body)?;
                     service.disk.check(&body)?;
+                    service.check_byte_quota(&machine, &body)?;
                     Ok(Some(planner.prepare(&machine, at, *body)))
                 }
                 PlanOutcome::RetryNextMillisecond => Ok(None),
@@ -171,6 +172,21 @@ impl Service {
             })
         })
         .await
+    }
+
+    /// Refuses a trigger or a re-run whose payload exceeds the quota that its namespace has for timers and payloads.
+    fn check_byte_quota(&self, machine: &Machine, operation: &Operation) -> Result<(), Problem> {
+        let (schedule, payload) = match operation {
+            Operation::Trigger(trigger) => (machine.named(&trigger.name), &trigger.payload),
+            Operation::Rerun(rerun) => (machine.schedule(rerun.firing.uid), &rerun.payload),
+            _ => return Ok(()),
+        };
+        let (Some(schedule), Some(payload)) = (schedule, payload) else { return Ok(()) };
+        let limits = self.replica.options.timer_limits;
+        match machine.exceeded_byte_quota(schedule.name.namespace(), payload.len() as u64, limits) {
+            Some(why) => Err(Problem { lasting: true, ..Problem::new(Code::RateLimited, why) }),
+            None => Ok(()),
+        }
     }
 
     async fn propose(

@@ -4,8 +4,8 @@ use campanile_core::timer::TimerLimits;
 use serde_json::{Value, json};
 
 use super::{
-    SCHEDULE, TIMERS, advance, cluster, cluster_with, column, delete, items, lease_all, path, set, task,
-    waiting,
+    SCHEDULE, TIMERS, advance, cluster, cluster_with, column, delete, items, lease_all, path, set, settle,
+    task, waiting,
 };
 use crate::fake::Fault;
 
@@ -89,7 +89,7 @@ async fn a_batch_has_at_most_10000_timers_and_a_schedule_as_many_unfinished_firi
     assert!(explained.text.contains("fewer than 10000 firings"), "{}", explained.text);
     assert_eq!(delete(&api, &path("cancelled")).await.status, 204);
     let leased = api.post("/v1/queues/batch/lease", &json!({"worker": "w"})).await;
-    super::settle(&api, &leased.body[0], "succeeded").await;
+    settle(&api, &leased.body[0], "succeeded").await;
     api.log.tick();
     assert_eq!(api.get("/v1/explain/a/b/timers/late").await.body["verdict"], "fired");
 }
@@ -144,6 +144,31 @@ async fn a_batch_beyond_a_limit_changes_nothing() {
     assert_eq!(api.post(TIMERS, &json!({"set": [one_more], "cancel": ["k1"]})).await.status, 200);
     delete(&api, SCHEDULE).await;
     assert_eq!(api.post("/v1/schedules/z/b/timers", &json!({"set": many(7, 10_000)})).await.status, 200);
+}
+
+#[tokio::test]
+async fn payloads_that_wait_for_a_worker_count_in_the_limit_of_their_namespace() {
+    let api = cluster_with(TimerLimits { cluster: 500_000, namespace: 100_000 }).await;
+    assert_eq!(api.post(TIMERS, &json!({"set": many(9, 10_000)})).await.body["created"], 9);
+    advance(&api, 3_600);
+    assert_eq!(api.log.view().timer_usage().count, 0);
+    let (trigger, large) = (format!("{SCHEDULE}/trigger"), json!({"payload": "x".repeat(20_000)}));
+    let refused = api.post(TIMERS, &json!({"set": many(2, 10_000)})).await;
+    assert_eq!(refused.problem(), (409, "too_many_timers"));
+    for refused in [refused, api.post(&trigger, &large).await] {
+        assert!(refused.text.contains("have 87 KiB of payloads"), "{}", refused.text);
+    }
+    assert!(
+        api.post(&trigger, &json!({})).await.status.is_success(),
+        "a trigger without a payload adds no bytes"
+    );
+
+    for lease in lease_all(&api).await {
+        settle(&api, &lease, "succeeded").await;
+    }
+    advance(&api, 1);
+    assert!(api.post(&trigger, &large).await.status.is_success());
+    assert_eq!(api.post(TIMERS, &json!({"set": many(2, 10_000)})).await.status, 200);
 }
 
 #[tokio::test]

@@ -55,7 +55,8 @@ pub(crate) fn machine(version: FormatVersion) -> Machine {
         Operation::CreateToken(create_token()),
         Operation::RotateToken(rotate_token()),
     ];
-    let added = if version.0 >= 5 { super::version_5::state() } else { Vec::new() };
+    let mut added = if version.0 >= 5 { super::version_5::state() } else { Vec::new() };
+    added.extend(super::version_6::state().into_iter().filter(|_| version.0 >= 6));
     for (place, body) in bodies.into_iter().chain(added).enumerate() {
         let (index, at) = (2 + place as u64, at(3 + place as i64));
         let (reply, _) = machine.apply(LogIndex(index), &Command { at, epoch: Epoch(1), body });
@@ -67,7 +68,8 @@ pub(crate) fn machine(version: FormatVersion) -> Machine {
             machine.follow_ups().count(),
             machine.live_firings_of(ScheduleUid(UID)).count()
         ),
-        (1, 1, 1)
+        // The restore ends the waiting firing, which is `at_most_once`.
+        if version.0 >= 6 { (2, 2, 0) } else { (1, 1, 1) }
     );
     machine
 }

@@ -15,7 +15,7 @@ use campanile_core::id::{Epoch, LogIndex, ScheduleUid};
 use campanile_core::period::Period;
 use campanile_core::problem::{ClusterProblem, Reason};
 
-use super::values::{at, firing, plain};
+use super::values::{UID, at, firing, plain};
 
 fn period() -> Period {
     Period { from: at(2), until: at(4) }
@@ -44,7 +44,12 @@ pub(super) fn commands() -> Vec<Command> {
     let [from, to] = ["a/b", "a/c"].map(|name| ScheduleName::parse(name).unwrap());
     let new = [
         Operation::UpdateProblems(update),
-        Operation::RecordRestore(RecordRestore { from: at(1), hold: true, needs: Needs }),
+        Operation::RecordRestore(RecordRestore {
+            from: at(1),
+            hold: true,
+            analysis: Since(None),
+            needs: Needs,
+        }),
         Operation::ReleaseRestore(ReleaseRestore { skip: true, request: plain(), needs: Needs }),
         Operation::ClaimDeployment(ClaimDeployment {
             deployment: DeploymentId { application: from.clone(), id: "d".into() },
@@ -60,6 +65,28 @@ pub(super) fn commands() -> Vec<Command> {
         super::commands::commands().into_iter().map(|command| command.body).chain(super::teams::operations());
     let all = new.into_iter().chain(older.filter_map(with_new_fields));
     all.map(|body| Command { at: at(4), epoch: Epoch(1), body }).collect()
+}
+
+/// Returns commands that fill the parts of the state that this version adds: a reported problem and a held restore.
+pub(super) fn state() -> Vec<Operation> {
+    let problem = ClusterProblem { key: "lost/2".into(), since: at(2), text: "node 2 is lost".into() };
+    let failing = OpenProblem {
+        uid: ScheduleUid(UID),
+        reason: Reason::Stuck,
+        since: at(1),
+        firing: None,
+        text: "it hangs".into(),
+    };
+    let update = UpdateProblems { opened: vec![failing], cluster: Some(vec![problem]), ..Default::default() };
+    vec![
+        Operation::UpdateProblems(update),
+        Operation::RecordRestore(RecordRestore {
+            from: at(1),
+            hold: true,
+            analysis: Since(None),
+            needs: Needs,
+        }),
+    ]
 }
 
 fn with_new_fields(older: Operation) -> Option<Operation> {

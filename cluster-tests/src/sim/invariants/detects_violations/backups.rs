@@ -1,12 +1,13 @@
 //! Backups that do not open or differ from the log, and restored clusters that do not continue.
 
-use campanile_core::definition::Policy;
-use campanile_core::event::Event;
+use campanile_core::definition::{Delivery, Policy};
+use campanile_core::event::{Event, EventRow};
+use campanile_core::format::Needs;
 use campanile_core::id::FencingToken;
 use campanile_core::time::Span;
 
 use super::super::history_builder::{HistoryBuilder, every};
-use super::super::{BACKUPS_OPEN, Bounds, Findings, Restore, check_restore};
+use super::super::{BACKUPS_OPEN, Bounds, Findings, Restore, check_repeats, check_restore};
 use crate::sim::backup::OpenedBackup;
 use crate::sim::history::Backup;
 
@@ -74,4 +75,21 @@ fn a_restored_cluster_that_stops_loses_data_or_repeats_tokens_is_found() {
         assert!(matches!(last.event, Event::AttemptEnded { .. }));
     };
     assert!(found(without_end).contains("has lost"));
+}
+
+#[test]
+fn work_that_starts_in_a_hold_or_in_both_clusters_is_found() {
+    let found = |delivery, is_held| {
+        let mut builder = HistoryBuilder::with(every(10, Policy { delivery, ..Policy::default() }));
+        builder.tick_at(70_000);
+        let (backup, mut found) = (builder.machine.applied().0, Findings::default());
+        assert!(!builder.begin().is_empty());
+        let event = Event::Restored { from: builder.now(), is_held, needs: Needs };
+        let restored = [vec![(backup + 1, EventRow { at: builder.now(), event })], builder.rows()].concat();
+        check_repeats(&builder.rows(), backup, &restored, &mut found);
+        format!("{:?}", found.details)
+    };
+    assert_eq!(found(Delivery::AtLeastOnce, false), "[]");
+    assert!(found(Delivery::AtLeastOnce, true).contains("while the cluster was held"));
+    assert!(found(Delivery::AtMostOnce, false).contains("has started in both clusters"));
 }

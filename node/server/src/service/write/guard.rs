@@ -87,7 +87,7 @@ fn check_put(
         current.is_some_and(|it| it.definition.actions().any(|old| old.schedule() == Some(*next)))
     };
     let followers = new.actions().filter_map(Action::schedule).filter(|next| !is_known(next));
-    followers.filter_map(|next| machine.named(next)).try_for_each(|next| check_backup(user, next))
+    followers.filter_map(|next| machine.follower_named(next)).try_for_each(|next| check_backup(user, next))
 }
 
 fn check_backup(user: &NamespaceFilter, schedule: &Schedule) -> Result<(), Problem> {

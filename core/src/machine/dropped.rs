@@ -1,0 +1,83 @@
+//! Drops work: scheduled times, follow-ups and firings that will not run.
+//!
+//! No other file writes the ledger rows that say so, and each function here also tells [`super::arrears`], from which health
+//! is judged. So a new reason to drop work cannot stay invisible: it needs an arm in one of the matches there.
+
+use std::sync::Arc;
+
+use super::context::ApplyContext;
+use super::decide::Skip;
+use super::{arrears, finish, notice};
+use crate::event::{BY_CATCH_UP, BY_RESTORE, DropReason, Event};
+use crate::firing::{Firing, FiringResult};
+use crate::follow_up::{FollowUp, FollowUpAction};
+use crate::format::Since;
+use crate::id::{Revision, ScheduleUid};
+use crate::problem::Reason;
+
+/// Who cancels a firing.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Canceller<'a> {
+    User(&'a str),
+    /// A newer firing, with `overlap: replace` or `terminate`.
+    Overlap,
+    /// `catch_up`, because no worker has taken the firing.
+    CatchUp,
+    /// A restore, for a ping or a backup of the past.
+    Restore,
+}
+
+/// Cancels a firing. The caller removes its schedule if that was only kept for it.
+pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canceller<'_>) {
+    let (by, loss) = match canceller {
+        Canceller::User(name) => (name, None),
+        Canceller::Overlap => ("campanile", Some(Reason::Replaced)),
+        Canceller::CatchUp => (BY_CATCH_UP, Some(Reason::Waiting)),
+        Canceller::Restore => (BY_RESTORE, None),
+    };
+    cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
+    loss.into_iter().for_each(|reason| arrears::firing_cancelled(cx, firing, reason));
+    finish::finish_firing(cx, firing, None, FiringResult::Cancelled);
+}
+
+/// Asks the holder of a running firing to stop, so that a newer one can start.
+pub(super) fn request_stop(cx: &mut ApplyContext<'_>, firing: &Firing) {
+    if firing.cancel_requested_at.is_none() {
+        let at = cx.commit.at;
+        cx.state.change_firing(firing.id, |firing| firing.cancel_requested_at = Some(at));
+        cx.emit(Event::CancelRequested { firing: firing.id });
+        arrears::firing_cancelled(cx, firing, Reason::Replaced);
+    }
+}
+
+/// Skips a range of scheduled times. `freeze` is the name of the freeze that is the reason.
+pub(super) fn times(
+    cx: &mut ApplyContext<'_>,
+    (uid, revision): (ScheduleUid, Revision),
+    &Skip { reason, from, to, count }: &Skip,
+    freeze: Option<Arc<str>>,
+) {
+    notice::times_skipped(cx, uid, reason, to, count);
+    cx.emit(Event::Skipped { uid, revision, reason, from, to, count, freeze: Since(freeze) });
+}
+
+/// Drops a follow-up.
+pub(super) fn follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {
+    arrears::follow_up_dropped(cx, follow_up, reason);
+    emit_follow_up(cx, follow_up, reason);
+}
+
+/// Drops the result of an upstream firing whose period is unusable. Health learns of that from format version 7 on.
+pub(super) fn upstream_result(cx: &mut ApplyContext<'_>, result: &FollowUp, reason: DropReason) {
+    if cx.since(7) { follow_up(cx, result, reason) } else { emit_follow_up(cx, result, reason) }
+}
+
+fn emit_follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {
+    let present = cx.state.follower(follow_up).map(|follower| &follower.name);
+    let to = match &follow_up.next {
+        FollowUpAction::Trigger(name) => present.or(Some(name)),
+        FollowUpAction::Notify { .. } => None,
+        FollowUpAction::Join { .. } => present,
+    };
+    cx.emit(Event::FollowUpDropped { cause: follow_up.cause.firing, to: to.cloned(), reason });
+}
