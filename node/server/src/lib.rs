@@ -23,6 +23,7 @@
 pub mod archive;
 pub mod auth;
 pub mod backup;
+mod cancellation;
 pub mod clock;
 pub mod cluster_handle;
 pub mod config;

@@ -65,6 +65,7 @@ use campanile_core::time::Span;
 use campanile_core::time::Timestamp;
 use campanile_core::timer::TimerLimits;
 
+use crate::cancellation;
 use crate::clock::Now;
 use crate::cluster_handle::ClusterHandle;
 use crate::disk_guard::DiskGuard;
@@ -259,7 +260,7 @@ impl Service {
     }
 
     /// Runs a long read, such as a search for scheduled times, on a blocking thread. At most 2 run at once, so that
-    /// they leave processors for other work.
+    /// they leave processors for other work. If the caller is dropped, the next search or read of the ledger ends the work.
     ///
     /// # Errors
     /// Those of `work`; `internal` if it panics.
@@ -267,7 +268,9 @@ impl Service {
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.run_in(&self.long_reads, work).await
+        let service = self.clone();
+        let (work, _guard) = cancellation::cancellable(move || work(&service));
+        self.long_reads.try_run(work).await
     }
 
     /// Like [`Service::run_blocking`], for reads that take milliseconds, such as a page of schedules. Does not queue

@@ -45,7 +45,7 @@ impl Workers {
     /// Takes a place for a new worker of a queue. If there is none, first forgets the idle workers.
     fn admit(&mut self, queue: &str) -> bool {
         let holder = holder_of(queue);
-        if self.places.room_for(holder) == 0
+        if self.places.share_of(holder) == 0
             && self.cleaned_at.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL)
         {
             self.cleaned_at = Some(Instant::now());
@@ -54,7 +54,7 @@ impl Workers {
                 self.places.give_back(holder_of(&queue));
             }
         }
-        let has_room = self.places.room_for(holder) > 0;
+        let has_room = self.places.share_of(holder) > 0;
         if has_room {
             self.places.take(&holder.into());
         }

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, unfold};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::{App, BODY_LIMIT};
@@ -74,12 +75,17 @@ async fn within<T>(limit: Duration, read: impl Future<Output = Result<T, Problem
 
 /// Reads a body. With a service, it can have up to [`SET_LIMIT`] bytes.
 async fn collect(body: Body, service: Option<&Service>) -> Result<ReceivedBody, Problem> {
-    let (mut chunks, mut size, mut whole) = (body.into_data_stream(), 0, BytesMut::new());
+    let (mut chunks, mut size, mut whole) = (chunks(body), 0, BytesMut::new());
     let (mut limit, mut permit) = (BODY_LIMIT, None);
     while size < DISCARD_LIMIT.max(limit + 1)
         && let Some(chunk) = chunks.next().await
     {
-        let chunk = chunk.map_err(|_| Problem::bad_request("the body is incomplete"))?;
+        let chunk = chunk.map_err(|error| match error.into_inner().is::<Elapsed>() {
+            true => {
+                Problem::bad_request(format!("no part of the body arrived for {} s", READ_TIMEOUT.as_secs()))
+            }
+            false => Problem::bad_request("the body is incomplete"),
+        })?;
         size += chunk.len();
         if size > limit
             && permit.is_none()
@@ -149,6 +155,12 @@ mod tests {
     async fn a_stalled_body_fails_after_a_timeout() {
         tokio::time::pause();
         let problem = read_body(stalled()).await.unwrap_err();
+        assert_eq!(problem.detail, "no part of the body arrived for 30 s");
+        let trickle = iter(0..).then(|_| async {
+            tokio::time::sleep(READ_TIMEOUT / 2).await;
+            Ok::<_, std::io::Error>(" ")
+        });
+        let problem = read_body(Body::from_stream(trickle)).await.unwrap_err();
         assert_eq!(problem.detail, "the body did not arrive within 60 s");
         let chunks: Vec<_> = chunks(stalled()).collect().await;
         assert!(matches!(chunks.as_slice(), [Ok(_), Err(_)]), "{chunks:?}");

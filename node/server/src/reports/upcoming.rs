@@ -16,7 +16,7 @@ use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
 use super::Reports;
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::planners::report_budget;
 use campanile_api::hold::Hold as ShownHold;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
@@ -48,15 +48,23 @@ impl Reports<'_> {
     ) -> Result<Upcoming, Problem> {
         let (from, to) = (Rfc3339(range.start), Rfc3339(range.end));
         let mut found = Upcoming { from, to, schedules: 0, times: 0, complete: true, items: Vec::new() };
-        let (work, mut items) = (SearchBudget::up_to(MAX_SEARCH_UNITS), Vec::new());
+        let (work, mut items) = (report_budget(), Vec::new());
+        // One search for all schedules, because many run after the same ones.
+        let definition_of = |name: &ScheduleName| Some(&*machine.named(name)?.definition);
+        let mut texts = ParseCache::default();
+        let mut chains = Chains::new(&definition_of, &**machine, &mut texts, &work);
         for schedule in machine.by_name(Bound::Unbounded).filter(|schedule| selects(schedule)) {
             found.schedules += 1;
             found.complete &= found.schedules <= MAX_SCHEDULES && !work.is_over();
             let Some(range) = open_part(schedule, &range).filter(|_| found.complete) else { continue };
-            let (mut times, count) = self.planners.with(|planner| match schedule.definition.upstream() {
-                [] => own_times(machine, schedule, &range, planner.parse_cache(), &work),
-                _ => period_times(machine, schedule, &range, planner.parse_cache()),
-            });
+            let (mut times, count) = if schedule.definition.upstream().is_empty() {
+                self.planners
+                    .with(|planner| own_times(machine, schedule, &range, planner.parse_cache(), &work))
+            } else {
+                let times = period_times(machine, schedule, &range, &mut chains);
+                found.complete &= !work.is_over();
+                times
+            };
             found.times += count;
             let is_frequent = times.len() > LISTED;
             if is_frequent {
@@ -136,10 +144,8 @@ fn period_times<'a>(
     state: &'a MachineState,
     schedule: &'a Schedule,
     range: &Range<Timestamp>,
-    texts: &mut ParseCache,
+    chains: &mut Chains<'_, MachineState>,
 ) -> Times<'a> {
-    let definition_of = |name: &ScheduleName| Some(&*state.named(name)?.definition);
-    let mut chains = Chains::new(&definition_of, state, texts);
     let mut starts = chains.starts(&schedule.name, range.start, range.end - MILLISECOND);
     starts.retain(|(_, period)| {
         !state.joins().at(schedule.uid, period.from).is_some_and(|join| join.has_started())
@@ -148,7 +154,7 @@ fn period_times<'a>(
         (
             *at,
             hold::of_schedule(state, schedule, *at)
-                .or_else(|| held_upstream(state, schedule, *period, &mut chains)),
+                .or_else(|| held_upstream(state, schedule, *period, chains)),
         )
     };
     (starts.iter().take(LISTED + 1).map(with_hold).collect(), starts.len() as u64)

@@ -98,9 +98,9 @@ pub(super) fn of_actions<'a>(
     let triggered = actions.filter_map(|(pointer, action)| {
         Some((format!("{pointer}/schedule"), action.schedule()?, "no follow-up runs"))
     });
-    let upstream =
-        definition.upstream().iter().map(|name| ("/after".to_owned(), name, "this one does not run"));
-    triggered.chain(upstream).filter(|(_, name, _)| state.named(name).is_none()).map(
+    let triggered = triggered.filter(|(_, name, _)| state.follower_named(name).is_none());
+    let upstream = definition.upstream().iter().filter(|name| state.named(name).is_none());
+    triggered.chain(upstream.map(|name| ("/after".to_owned(), name, "this one does not run"))).map(
         |(pointer, name, effect)| {
             warning(
                 "no_such_schedule",

@@ -4,7 +4,6 @@ use campanile_core::definition::ScheduleName;
 use campanile_core::event::EventRow;
 use campanile_core::firing::{FiringId, FiringKind};
 use campanile_core::machine::Machine;
-use campanile_core::occurrences::SearchBudget;
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::time::{Span, Timestamp};
 
@@ -14,7 +13,7 @@ use crate::history::changes::ControlFlow;
 use crate::history::index_keys::ChangeKind;
 use crate::history::phase_of;
 use crate::history::results::{PastFiring, PastResult};
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::planners::report_budget;
 use crate::reports::Reports;
 use campanile_api::lane::{Lane, LaneMark, Lanes, PausedRange};
 use campanile_api::problem::Problem;
@@ -58,7 +57,7 @@ impl Reports<'_> {
         let complete = self.history.results(machine, &schedules, &(from..to), |index, past| {
             add(&mut marks[index], grid.index_of(past.id.scheduled_at), past, machine);
         })?;
-        let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
+        let work = report_budget();
         let mut lanes = Vec::with_capacity(schedules.len());
         for (schedule, marks) in schedules.into_iter().zip(marks) {
             let mut planned = UpcomingCounts::empty(grid.count);

@@ -9,7 +9,7 @@ use campanile_core::time::{Span, Timestamp};
 
 use super::BucketGrid;
 use crate::history::NamespaceFilter;
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::planners::report_budget;
 use crate::reports::Reports;
 
 /// Maximum number of schedules that are counted. Those that are due first count.
@@ -80,7 +80,7 @@ impl Reports<'_> {
         if grid.to <= now {
             return planned;
         }
-        let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
+        let work = report_budget();
         let due = machine.due().schedules().take_while(|(at, _)| *at < grid.to).map(|(_, uid)| uid);
         let chosen: Box<dyn Iterator<Item = ScheduleUid>> = match uid {
             Some(uid) => Box::new(std::iter::once(uid)),
