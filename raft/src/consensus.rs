@@ -8,7 +8,6 @@ mod forward;
 pub(crate) mod identities;
 pub(crate) mod monitor;
 pub(crate) mod status;
-pub(crate) mod steps;
 pub(crate) mod transfer;
 
 use std::sync::Arc;
@@ -30,6 +29,7 @@ use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
 use crate::snapshot::SnapshotStore;
 use crate::state_machine::Node;
+use crate::steps::{Step, StepTimes};
 use crate::transport::Purpose;
 use crate::transport::dialer::{PeerClient, Target};
 use crate::transport::message::ReadIndexResponse;
@@ -93,6 +93,7 @@ pub(crate) struct Inner {
     pub(crate) incarnation: u64,
     pub(crate) raft: Node,
     pub(crate) log: Log,
+    pub(crate) steps: StepTimes,
     pub(crate) site: SnapshotStore,
     pub(crate) view: Arc<AppliedState>,
     pub(crate) fatal: Fatal,
@@ -167,6 +168,12 @@ impl Consensus {
     #[must_use]
     pub fn ledger(&self) -> LedgerReader {
         self.0.site.reader()
+    }
+
+    /// Returns the steps of the latest entries, about 1,000 batches. On a follower the first step is always zero.
+    #[must_use]
+    pub fn steps(&self) -> Vec<Step> {
+        self.0.steps.steps()
     }
 
     /// Runs a function as part of this node. If an essential task that it starts fails, this node stops.

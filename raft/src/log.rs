@@ -18,7 +18,8 @@ use openraft::{LogState, OptionalSend, RaftLogReader};
 
 use crate::encoding;
 use crate::runtime;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::steps::{Stage, StepTimes};
+use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The maximum bytes of entries in one append to a peer; the last entry may exceed it. A peer syncs them all before it
 /// answers, and 1 MiB is one batch of its log.
@@ -26,19 +27,32 @@ pub const APPEND_BYTES: usize = 1 << 20;
 
 /// Openraft's view of a [`Log`]. Clones share the log.
 #[derive(Clone)]
-pub struct LogAdapter(Log);
+pub struct LogAdapter {
+    log: Log,
+    pub(crate) steps: StepTimes,
+}
 
 impl LogAdapter {
     /// Wraps a log.
     #[must_use]
-    pub const fn new(log: Log) -> Self {
-        Self(log)
+    pub fn new(log: Log) -> Self {
+        Self { log, steps: StepTimes::default() }
     }
 
     /// Returns the entries of `range` up to `max_bytes`, but at least one if the first exists.
     fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, io::Error> {
-        let stored = self.0.read_range(range, max_bytes).map_err(io::Error::other)?;
+        let stored = self.log.read_range(range, max_bytes).map_err(io::Error::other)?;
         stored.iter().map(|(index, bytes)| read_entry(*index, bytes)).collect()
+    }
+}
+
+/// Part of the mutant in which a restarted leader continues its term. openraft always campaigns for the next term, so the
+/// stored vote is moved back by one. [`crate::transport::link`] then grants the votes.
+pub(crate) fn forget_own_term(log: &Log, node: u64) {
+    let vote = log.vote().and_then(|bytes| encoding::decode_vote(&bytes).ok());
+    if let Some(led) = vote.filter(|vote| vote.committed && vote.leader_id.voted_for == node) {
+        let earlier = Vote::new_committed(led.leader_id.term.saturating_sub(1), node);
+        log.save_vote(encoding::encode_vote(&earlier), Box::new(|_| ()));
     }
 }
 
@@ -68,7 +82,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
             Bound::Unbounded => u64::MAX,
         };
         // Skip purged entries, as openraft expects.
-        let start = start.max(self.0.bounds().first.unwrap_or(start));
+        let start = start.max(self.log.bounds().first.unwrap_or(start));
         if start >= end {
             return Ok(Vec::new());
         }
@@ -80,7 +94,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        self.0.vote().map(|bytes| encoding::decode_vote(&bytes).map_err(io::Error::other)).transpose()
+        self.log.vote().map(|bytes| encoding::decode_vote(&bytes).map_err(io::Error::other)).transpose()
     }
 }
 
@@ -88,8 +102,8 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let last_purged_log_id = self.0.purged().map(|(_, bytes)| mark(&bytes)).transpose()?;
-        let last = self.0.last().map_err(io::Error::other)?;
+        let last_purged_log_id = self.log.purged().map(|(_, bytes)| mark(&bytes)).transpose()?;
+        let last = self.log.last().map_err(io::Error::other)?;
         let last = last.map(|(index, bytes)| read_entry(index, &bytes)).transpose()?;
         Ok(LogState {
             last_purged_log_id,
@@ -103,18 +117,19 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let bytes = encoding::encode_vote(vote);
-        durable(|done| self.0.save_vote(bytes, done)).await
+        durable(|done| self.log.save_vote(bytes, done)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
-            self.0.save_committed(encoding::encode_log_id(committed));
+            self.steps.reach(Stage::Committed, committed.index);
+            self.log.save_committed(encoding::encode_log_id(committed));
         }
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        self.0.committed().map(|bytes| mark(&bytes)).transpose()
+        self.log.committed().map(|bytes| mark(&bytes)).transpose()
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
@@ -122,20 +137,32 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut entries = entries
-            .into_iter()
-            .map(|entry| (entry.log_id.index, encoding::encode_entry(&entry)))
-            .collect::<Vec<_>>();
-        let mut done: OnDurable = Box::new(|result| callback.io_completed(result.map_err(io::Error::other)));
-        while let Err(busy) = self.0.append(entries, done) {
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        let last = entries.last().map_or(0, |entry| entry.log_id.index);
+        if let Some(first) = entries.first() {
+            let proposed_at = match &first.payload {
+                Payload::Normal(proposal) => proposal.proposed_at,
+                Payload::Blank | Payload::Membership(_) => None,
+            };
+            self.steps.begin(first.log_id.index, last, proposed_at);
+        }
+        let mut entries: Vec<_> =
+            entries.into_iter().map(|entry| (entry.log_id.index, encoding::encode_entry(&entry))).collect();
+        let steps = self.steps.clone();
+        let mut done: OnDurable = Box::new(move |result| {
+            steps.reach(Stage::Durable, last);
+            callback.io_completed(result.map_err(io::Error::other));
+        });
+        while let Err(busy) = self.log.append(entries, done) {
             // The disk is too slow. openraft waits here, and every proposal with it: this is intended backpressure.
             QueueFull { entries, done } = busy;
             let (room, wait) = TypeConfig::oneshot();
-            self.0.on_capacity(Box::new(|| {
+            self.log.on_capacity(Box::new(|| {
                 let _ = room.send(());
             }));
             let _ = wait.await;
         }
+        self.steps.reach(Stage::Accepted, last);
         // The requests that are ready propose first, and share the next append.
         runtime::yield_while_busy().await;
         Ok(())
@@ -143,13 +170,13 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |id| id.index + 1);
-        durable(|done| self.0.truncate_from(from, done)).await
+        durable(|done| self.log.truncate_from(from, done)).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         // Do not wait: openraft's core would block for a sync that guarantees nothing. If the purge fails, the log
         // becomes unusable, and the next append reports that.
-        self.0.purge_to(upto.index, encoding::encode_log_id(upto), Box::new(|_| ()));
+        self.log.purge_to(upto.index, encoding::encode_log_id(upto), Box::new(|_| ()));
         Ok(())
     }
 }

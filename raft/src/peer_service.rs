@@ -23,7 +23,8 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::HeaderValue;
 use hyper::{Request, Response, StatusCode};
 use openraft::ReadPolicy;
-use openraft::raft::AppendEntriesResponse;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendError;
 use openraft::type_config::alias::SnapshotOf;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -42,7 +43,7 @@ use crate::transport::message::{self, JoinRequest, JoinResponse, ReadIndexRespon
 use crate::transport::network::{Body, FullResponse};
 use crate::transport::peer_info::{Peers, WallClock};
 use crate::transport::{Purpose, body_limit, path, snapshot_stream};
-use crate::types::{Peer, TypeConfig};
+use crate::types::{Peer, TypeConfig, Vote};
 use crate::view::AppliedState;
 
 /// Handles the forwarded requests of other nodes.
@@ -254,6 +255,10 @@ impl PeerService {
         self.services().map(|services| &services.raft)
     }
 
+    fn own_vote(&self) -> Result<Vote, RpcError> {
+        Ok(self.raft()?.server_metrics().borrow_watched().vote)
+    }
+
     async fn forwarded(&self, body: Bytes) -> Result<Bytes, RpcError> {
         let handler = self.forward.read().unwrap_or_else(PoisonError::into_inner).clone();
         let handler = handler.ok_or_else(RpcError::not_yet)?;
@@ -280,7 +285,7 @@ impl PeerService {
         let commit = request.leader_commit.filter(|id| id.leader_id.term == term.0);
         let response = call_raft(services.raft.append_entries(request)).await?;
         // A rejected append came from a deposed leader.
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(response, Err(AppendError::HigherVote(_))) {
             *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) = Some(received);
             services.leader_contact.record(term, received);
             if let Some(commit) = commit {
@@ -291,12 +296,12 @@ impl PeerService {
     }
 
     async fn vote(&self, body: &[u8]) -> Result<Bytes, RpcError> {
-        let request = message::vote(body)?;
+        let request = message::vote(body, &self.own_vote()?)?;
         Ok(message::vote_response_bytes(&call_raft(self.raft()?.vote(request)).await?))
     }
 
     async fn pre_vote(&self, body: &[u8]) -> Result<Bytes, RpcError> {
-        let request = message::vote(body)?;
+        let request = message::vote(body, &self.own_vote()?)?;
         // If two nodes ask each other at the same moment, both would become candidates, and neither would win. That is
         // likely over a long distance. The lower id goes first.
         let rival = request.vote.leader_id.voted_for;

@@ -155,6 +155,10 @@ pub fn poll_interval(wait: Duration) -> Duration {
     SimProcess::current().map_or(wait, |process| wait * process.poll_slowdown())
 }
 
+fn stretched(duration: Duration) -> Duration {
+    essential::with_pace(|pace| pace.stretch(duration)).unwrap_or(duration)
+}
+
 fn real(deadline: PacedInstant) -> Instant {
     essential::with_pace(|pace| pace.real(deadline)).unwrap_or(deadline.real)
 }
@@ -183,7 +187,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        tokio::time::sleep(essential::with_pace(|pace| pace.stretch(duration)).unwrap_or(duration))
+        tokio::time::sleep(stretched(duration))
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
@@ -194,11 +198,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        // openraft uses this only for its requests to peers, and to wait for its own end.
-        tokio::time::timeout(
-            essential::with_pace(|pace| pace.request_limit(duration)).unwrap_or(duration),
-            future,
-        )
+        tokio::time::timeout(stretched(duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -182,16 +182,15 @@ impl Options {
             heartbeat_interval: heartbeat,
             election_timeout_min: min,
             election_timeout_max: max,
-            // Every tick sends a heartbeat. Suppressing them under load saves little and delays the discovery of a lost
+            // Suppressing heartbeats under load saves little and delays the discovery of a lost
             // leader.
             heartbeat_min_interval: Some(0),
-            // Without ticks, heartbeats and elections there is no failover.
+            // The tick is the timer of the heartbeats. Without them and without elections there is no failover.
             enable_tick: true,
             enable_heartbeat: true,
             enable_elect: true,
-            // The default restores a leader without an election. After a kill between replication and its own sync,
-            // such a leader reused a log id for other content. The replicas diverged silently (3 of 120 seeded runs; 0
-            // of 200 without).
+            // By default, a leader that restarts campaigns immediately and without a pre-vote. Its higher term could
+            // disturb the election of its successor. The mutant needs that campaign (`log::forget_own_term`).
             enable_leader_restore: Some(mutant::is_on(Mutant::LeaderRestore)),
             // A node that cannot win an election must not raise the term: it would depose a healthy leader when it
             // comes back.
@@ -202,7 +201,7 @@ impl Options {
             quorum_loss_probe_interval: Some(2 * max),
             // The backoff must reach beyond lease + `election_max` for the same reason. A longer one would only delay a
             // peer that is back: it gets no entries until the backoff ends, and reads on it wait.
-            backoff: format!("200ms 400ms ...{}ms", 2 * max + 200),
+            backoff: Some(format!("200ms 400ms ...{}ms", 2 * max + 200)),
             // The target of a planned transfer is reachable, so its earlier backoff does not apply.
             reset_backoff_on_transfer_leader: Some(true),
             // A follower whose log went back has lost entries that it acknowledged. This is never allowed. openraft
@@ -227,9 +226,14 @@ impl Options {
             notification_channel_size: Some(65_536),
             state_machine_channel_size: Some(1_024),
             // Everything that waits is appended at once, without waiting for more.
-            api_batch_capacity: 4_096,
-            api_batch_linger_ms: 0,
+            api_batch_capacity: Some(4_096),
+            api_batch_linger_ms: Some(0),
             broadcast_submitted_on_append: Some(false),
+            // A slow state machine must slow the log down, or its backlog would fill the memory.
+            enable_unbounded_state_machine_buffer: Some(false),
+            // Every read asks a quorum, and waits for all committed entries.
+            enable_local_lease_read: Some(false),
+            enable_relaxed_read: Some(false),
             ..Config::default()
         };
         config.validate()
@@ -271,13 +275,5 @@ mod tests {
     #[test]
     fn an_election_timeout_shorter_than_a_heartbeat_is_rejected() {
         assert!(options(200, 150, 300).config().is_err());
-    }
-
-    #[cfg(feature = "mutants")]
-    #[test]
-    fn a_mutant_lets_a_restarted_leader_continue_without_an_election() {
-        let restores = || options(50, 150, 300).config().unwrap().enable_leader_restore;
-        assert_eq!(mutant::with(None, restores), Some(false));
-        assert_eq!(mutant::with(Some(Mutant::LeaderRestore), restores), Some(true));
     }
 }

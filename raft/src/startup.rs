@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use campanile_core::id::NodeId;
+use campanile_core::mutant::{self, Mutant};
 use futures_util::future::BoxFuture;
 use openraft::Raft;
 use tokio::sync::Semaphore;
@@ -42,7 +43,7 @@ use crate::leader_contact::LeaderContact;
 use crate::leadership::LeadershipTask;
 use crate::ledger_check::LedgerChecker;
 use crate::local::Local;
-use crate::log::LogAdapter;
+use crate::log::{LogAdapter, forget_own_term};
 use crate::peer_service::{PeerService, Services};
 use crate::prerelease;
 use crate::proposer::{ProposerContext, TICK_PLACES};
@@ -103,7 +104,7 @@ impl Consensus {
     async fn start_or_fail(options: Options, listener: Box<dyn Listener>) -> Result<Self, StartError> {
         let fatal = Fatal::default();
         let mut failed = fatal.watch();
-        let pace = Pace::new(options.heartbeat, options.election_max, options.adapts_timeouts);
+        let pace = Pace::new(options.election_max, options.adapts_timeouts);
         let starting = Self::begin(options, listener, fatal.clone(), pace.clone());
         let mut starting = Box::pin(runtime::in_node(CurrentNode { fatal, pace }, starting));
         tokio::select! {
@@ -252,6 +253,11 @@ async fn run(
         append_timeout: options.append_timeout(),
         pace: pace.clone(),
     };
+    if mutant::is_on(Mutant::LeaderRestore) {
+        forget_own_term(&log, node);
+    }
+    let log_adapter = LogAdapter::new(log.clone());
+    let steps = log_adapter.steps.clone();
     let applier = StateMachine::new(
         machine,
         covered,
@@ -264,8 +270,9 @@ async fn run(
         tasks.token(),
     )
     .on(Local::of(&options.clock, node))
+    .with_steps(steps.clone())
     .with_max_format(options.speaks);
-    let raft = Box::pin(Raft::new(node, Arc::new(config), links, LogAdapter::new(log.clone()), applier))
+    let raft = Box::pin(Raft::new(node, Arc::new(config), links, log_adapter, applier))
         .await
         .map_err(|error| StartError::Consensus(error.to_string()))?;
     // openraft publishes the membership before it handles the first request. Until then, this node would tell a peer with
@@ -305,6 +312,7 @@ async fn run(
         incarnation: identity.incarnation,
         raft: raft.clone(),
         log,
+        steps,
         site: site.clone(),
         view,
         fatal: fatal.clone(),

@@ -32,6 +32,7 @@ use crate::local::Local;
 use crate::runtime::run_blocking_if;
 use crate::snapshot::{self, ReceivedSnapshot, SnapshotBuilder, SnapshotData, SnapshotHeader, SnapshotStore};
 use crate::snapshot_trigger::SnapshotTrigger;
+use crate::steps::{Stage, StepTimes};
 use crate::types::{
     ApplyResult, Entry, LogId, Membership, Payload, Proposal, RaftSnapshotMeta, StoredMembership, TypeConfig,
 };
@@ -53,6 +54,7 @@ pub struct StateMachine {
     policy: Arc<SnapshotTrigger>,
     fatal: Fatal,
     local: Local,
+    steps: StepTimes,
     /// The newest format version that this node reads.
     max_format: FormatVersion,
     /// Dropped last, so that a shutdown can wait until the disk is released.
@@ -99,6 +101,7 @@ impl StateMachine {
             policy,
             fatal,
             local: Local::default(),
+            steps: StepTimes::default(),
             max_format: FormatVersion::NEWEST,
             open,
         };
@@ -109,6 +112,11 @@ impl StateMachine {
     /// Sets the clock and the id of the node, for the mutants of the simulation.
     pub(crate) fn on(self, local: Local) -> Self {
         Self { local, ..self }
+    }
+
+    /// Records in `steps` when entries are applied.
+    pub(crate) fn with_steps(self, steps: StepTimes) -> Self {
+        Self { steps, ..self }
     }
 
     /// Rejects everything of a newer format version than this.
@@ -170,6 +178,7 @@ impl StateMachine {
         self.retain();
         self.view.publish(self.machine.clone());
         batch.replies.into_iter().for_each(|(responder, result)| responder.send(result));
+        self.steps.reach(Stage::Applied, self.machine.applied().0);
         Ok(())
     }
 
@@ -232,7 +241,7 @@ impl StateMachine {
             return Vec::new();
         }
         let voters = membership.voter_ids().map(NodeId).collect();
-        let learners = membership.learner_ids().map(NodeId).collect();
+        let learners = membership.non_write_voter_ids().map(NodeId).collect();
         vec![EventRow { at: self.machine.clock(), event: Event::MembersChanged { voters, learners } }]
     }
 

@@ -18,6 +18,7 @@ use openraft::type_config::alias::{OneshotReceiverOf, OneshotSenderOf};
 use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftTypeConfig};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use crate::runtime::Runtime;
 use crate::versioned;
@@ -37,13 +38,13 @@ pub type Vote = openraft::Vote<LeaderId>;
 /// The voters, the learners and their addresses.
 pub type Membership = openraft::Membership<u64, Peer>;
 /// A membership with the log id of the entry that made it.
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, Peer>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
 /// The content of an entry.
-pub type Payload = openraft::EntryPayload<Proposal, u64, Peer>;
+pub type Payload = openraft::EntryPayload<Proposal, Membership>;
 /// One entry of the log.
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 /// The last entry and the membership of a snapshot.
-pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, Peer>;
+pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Proposal;
@@ -53,6 +54,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Peer>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
@@ -94,8 +97,20 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for ProposalResponder<T
 
 /// An encoded command. The proposer encodes it once, and each replica decodes it once. Log and transport only copy the
 /// bytes.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Proposal(Bytes);
+#[derive(Clone)]
+pub struct Proposal {
+    bytes: Bytes,
+    /// When it was proposed. Only the leader knows it, until the entry is in its log.
+    pub(crate) proposed_at: Option<Instant>,
+}
+
+impl PartialEq for Proposal {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for Proposal {}
 
 impl Proposal {
     /// Encodes a command at the format version of the machine that it is proposed to.
@@ -103,19 +118,20 @@ impl Proposal {
     /// # Errors
     /// As [`versioned::encode`].
     pub fn encode(level: FormatVersion, command: &Command) -> Result<Self, CodecError> {
-        versioned::encode(Kind::Command, level, command).map(|bytes| Self(bytes.into()))
+        let bytes = versioned::encode(Kind::Command, level, command)?.into();
+        Ok(Self { bytes, proposed_at: Some(Instant::now()) })
     }
 
     /// Wraps bytes from a log or a peer. They are first checked by [`Proposal::command`].
     #[must_use]
     pub const fn from_bytes(bytes: Bytes) -> Self {
-        Self(bytes)
+        Self { bytes, proposed_at: None }
     }
 
     /// Returns the encoded command.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
-        &self.0
+        &self.bytes
     }
 
     /// Returns the format version of the command.
@@ -123,7 +139,7 @@ impl Proposal {
     /// # Errors
     /// Fails if the bytes are not a command.
     pub fn format_version(&self) -> Result<FormatVersion, CodecError> {
-        versioned::version_of(Kind::Command, &self.0)
+        versioned::version_of(Kind::Command, &self.bytes)
     }
 
     /// Decodes the command.
@@ -132,19 +148,19 @@ impl Proposal {
     /// Fails if the bytes are not a command of a known format version. The node must then stop: if it skipped a
     /// command, the replicas would diverge.
     pub fn command(&self) -> Result<Command, CodecError> {
-        versioned::decode(Kind::Command, &self.0)
+        versioned::decode(Kind::Command, &self.bytes)
     }
 }
 
 impl fmt::Debug for Proposal {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "Proposal({} bytes)", self.0.len())
+        write!(out, "Proposal({} bytes)", self.bytes.len())
     }
 }
 
 impl fmt::Display for Proposal {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} bytes", self.0.len())
+        write!(out, "{} bytes", self.bytes.len())
     }
 }
 

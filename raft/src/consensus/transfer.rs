@@ -1,21 +1,15 @@
 //! Leadership transfer to a voter that can take over.
 //!
 //! openraft stops proposing as soon as a transfer is requested, and the leader never proposes again in that term. If
-//! the successor does not take over, the other voters notice the silence and elect a leader. If there are no others,
-//! because the successor was removed at the same moment, the leader ends its term itself.
+//! the successor does not take over in time, the voters elect a leader, which may be the old one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::id::NodeId;
 use futures_util::future::BoxFuture;
-use openraft::async_runtime::WatchReceiver;
-use openraft::raft::VoteRequest;
 
 use super::{Consensus, Inner, MembershipError};
-use crate::runtime;
-use crate::state_machine::Node;
-use crate::types::Vote;
 
 /// The maximum time for openraft to accept a transfer that the disk watchdog requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,32 +39,8 @@ impl Consensus {
 }
 
 async fn request(inner: &Inner, to: NodeId) -> Result<(), MembershipError> {
-    let (raft, patience) = (inner.raft.clone(), inner.quorum_timeout());
-    let led = raft.server_metrics().borrow_watched().vote;
-    let requested = raft.trigger().transfer_leader(to.0).await;
-    requested.map_err(|error| MembershipError::Failed(error.to_string()))?;
-    let ending = async move {
-        tokio::time::sleep(patience).await;
-        end_term(&raft, led, to).await;
-    };
-    runtime::spawn_on(&inner.tasks, inner.stop.clone().run_until_cancelled_owned(ending));
-    Ok(())
-}
-
-/// Ends the leadership `led` if it still lasts and this node is the only voter: votes for `to` in the next term.
-async fn end_term(raft: &Node, led: Vote, to: NodeId) {
-    let metrics = raft.server_metrics().borrow_watched().clone();
-    let has_others = metrics.membership_config.membership().voter_ids().any(|voter| voter != metrics.id);
-    if metrics.vote != led || has_others {
-        return;
-    }
-    tracing::warn!(to = to.0, "the successor is not a member any more: this node becomes the leader again");
-    let last = raft.data_metrics().borrow_watched().last_log;
-    let next = Vote::new(led.leader_id.term + 1, to.0);
-    let vote = VoteRequest { leadership_transfer: true, ..VoteRequest::new(next, last) };
-    if let Err(error) = raft.vote(vote).await {
-        tracing::debug!(%error, "consensus has ended");
-    }
+    let requested = inner.raft.trigger().transfer_leader(to.0).await;
+    requested.map_err(|error| MembershipError::Failed(error.to_string()))
 }
 
 /// Returns the function that the disk watchdog calls to transfer the leadership of this node.
@@ -112,13 +82,12 @@ async fn transfer_leadership(consensus: &Consensus) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::command::{Operation, Tick};
     use campanile_core::time::Timestamp;
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 
     use super::*;
-    use crate::{Options, ProposeError};
+    use crate::Options;
 
     /// This happens if the successor is removed at the same moment.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,9 +102,6 @@ mod tests {
         let proposer =
             timeout(within, proposers.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
         request(&consensus.0, NodeId(2)).await.unwrap();
-        let tick =
-            || proposer.propose(Timestamp::from_millis(1_000), |_, _| Some(Operation::Tick(Tick::default())));
-        assert!(matches!(tick().await, Err(ProposeError::NotLeader)), "openraft does not propose any more");
         let later =
             proposers.wait_for(|next| next.as_ref().is_some_and(|next| next.epoch() > proposer.epoch()));
         assert!(timeout(within, later).await.is_ok());

@@ -15,7 +15,7 @@ use super::*;
 use crate::transport::Purpose;
 use crate::transport::auth::ANY_NODE;
 use crate::transport::dialer::{CallError, Target};
-use crate::types::{Peer, Vote};
+use crate::types::Peer;
 use crate::{Consensus, Options, snapshot};
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -91,8 +91,8 @@ async fn a_rejected_append_does_not_count_as_leader_contact() {
     let body = message::append_bytes(&request);
     let response =
         node.0.dialer.request(&target, Purpose::Heartbeat, path::APPEND, body, DEADLINE).await.unwrap();
-    let response = message::append_response(&response).unwrap();
-    assert!(matches!(response, AppendEntriesResponse::HigherVote(_)), "{response:?}");
+    let response = message::append_response(&response, &request).unwrap();
+    assert!(matches!(response, Err(AppendError::HigherVote(_))), "{response:?}");
     assert_eq!(node.0.peer_service.time_since_leader(), None);
     node.stop().await;
 }

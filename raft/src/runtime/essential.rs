@@ -104,7 +104,7 @@ mod tests {
     {
         let node = Fatal::default();
         let stop = CancellationToken::new();
-        let pace = Pace::new(Duration::from_secs(1), Duration::from_secs(6), false);
+        let pace = Pace::new(Duration::from_secs(6), false);
         let outer = in_node(CurrentNode { fatal: node.clone(), pace }, async move {
             spawn(async move { spawn(task(stop)).await }).await
         });

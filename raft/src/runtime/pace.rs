@@ -23,8 +23,6 @@ const MAX_FACTOR: u32 = 5;
 pub struct Pace {
     segment: Arc<Mutex<Segment>>,
     lease: Duration,
-    /// How many heartbeats fit into a lease.
-    heartbeats: u32,
     max_factor: u32,
 }
 
@@ -38,12 +36,11 @@ struct Segment {
 impl Pace {
     /// Starts at full speed. Without `adapts`, it stays there.
     #[must_use]
-    pub fn new(heartbeat: Duration, lease: Duration, adapts: bool) -> Self {
+    pub fn new(lease: Duration, adapts: bool) -> Self {
         let segment = Segment { began: PacedInstant::unpaced(), factor: 1 };
         Self {
             segment: Arc::new(Mutex::new(segment)),
             lease,
-            heartbeats: divide(lease, heartbeat),
             max_factor: if adapts { MAX_FACTOR } else { 1 },
         }
     }
@@ -80,12 +77,6 @@ impl Pace {
     /// Makes the timeouts longer if this round trip needs that.
     pub fn raise(&self, round_trip: Duration) {
         self.change(|factor| factor.max(self.factor_for(round_trip)));
-    }
-
-    /// Returns how long a request may take that openraft would end after `limit`. It gives a heartbeat only the time until
-    /// the next one, although the answer is useful for a whole lease.
-    pub(super) fn request_limit(&self, limit: Duration) -> Duration {
-        self.stretch(limit).saturating_mul(self.heartbeats)
     }
 
     /// Returns when the slowed time reaches `deadline`, if the factor stays.
@@ -147,6 +138,14 @@ impl PacedInstant {
 impl openraft::Instant for PacedInstant {
     fn now() -> Self {
         essential::with_pace(|pace| pace.lock().now()).unwrap_or_else(Self::unpaced)
+    }
+
+    fn checked_add(&self, span: Duration) -> Option<Self> {
+        Some(Self { slowed: self.slowed.checked_add(span)?, real: self.real.checked_add(span)? })
+    }
+
+    fn checked_sub(&self, span: Duration) -> Option<Self> {
+        Some(Self { slowed: self.slowed.checked_sub(span)?, real: self.real.checked_sub(span)? })
     }
 }
 
@@ -216,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_lease_lasts_three_and_a_half_round_trips_unless_the_timeouts_are_fixed() {
-        let [adapting, fixed] = [true, false].map(|adapts| Pace::new(millis(50), millis(300), adapts));
+        let [adapting, fixed] = [true, false].map(|adapts| Pace::new(millis(300), adapts));
         for (round_trip, lease) in
             [(0, 300), (85, 300), (86, 600), (160, 600), (200, 900), (9_000, 1_500), (1, 300)]
         {
@@ -228,7 +227,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_time_continues_without_a_jump_when_its_speed_changes() {
-        let pace = Pace::new(millis(50), millis(300), true);
+        let pace = Pace::new(millis(300), true);
         let start = pace.lock().now();
         tokio::time::sleep(millis(100)).await;
         pace.raise(millis(200));

@@ -48,8 +48,8 @@ pub(crate) struct Contact {
     pub(crate) kept: Option<u64>,
     /// An entry that it had acknowledged or kept, and no longer has.
     pub(crate) lost: Option<u64>,
-    /// The term in which it last voted for this node, and the index up to which their logs were equal then.
-    pub(crate) shared_log: Option<(u64, u64)>,
+    /// The term in which it last voted for this node, and the last entry of its log then.
+    pub(crate) voted: Option<(u64, Option<LogId>)>,
     /// True if the last snapshot for it has failed.
     pub(crate) lacks_snapshot: bool,
     /// When this node last asked it for a pre-vote, and with which last entry.
@@ -86,15 +86,6 @@ impl Contact {
             // It was given its right data back.
             _ => self.lost = self.lost.filter(|lost| end.is_some_and(|end| end < *lost)),
         }
-    }
-
-    /// Returns true if its vote in `term` has shown that it has the entries up to `index`. They then count as acknowledged.
-    pub(crate) fn acknowledge_by_vote(&mut self, term: u64, index: u64) -> bool {
-        let is_shown = self.shared_log.is_some_and(|(voted_in, shared)| voted_in == term && index <= shared);
-        if is_shown {
-            self.acknowledged = self.acknowledged.max(Some((term, index)));
-        }
-        is_shown
     }
 
     /// Records that its log lacks the entry at `index`.

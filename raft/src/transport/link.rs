@@ -6,22 +6,20 @@
 //! openraft relies on a peer to keep what it has acknowledged. A peer that was started from an old copy of its data does
 //! not. So openraft gets none of its answers, and the peer is told to stop.
 //!
-//! A new leader searches for the end of each log by bisection, which would take a dozen round trips. So it does not send
-//! entries that the vote of the peer has shown to be there. But openraft takes the answer to any request as proof that
-//! the peer still follows it. So such a request gets no answer, and its stream ends. The next stream reports the entries
-//! before it takes a request, which moves only the position of the peer.
+//! A new leader first assumes that each peer has its whole log. After a conflict, openraft needs a hint where the log of the
+//! peer ends, or it searches by bisection, which takes a dozen round trips. The response to an append has no such hint, so it is
+//! taken from the vote of the peer.
 
-use std::future::{Future, ready};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::id::NodeId;
-use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use campanile_core::mutant::{self, Mutant};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
-use openraft::network::{RPCOption, stream_append_sequential};
+use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
@@ -33,10 +31,7 @@ use super::dialer::{CallError, PeerClient, Target};
 use super::{Purpose, message, path, snapshot_stream};
 use crate::runtime::Pace;
 use crate::snapshot::SnapshotData;
-use crate::types::{LogId, Peer, TypeConfig, Vote};
-
-/// The answers to a stream of appends.
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+use crate::types::{Peer, TypeConfig, Vote};
 
 /// Creates the network clients for openraft.
 #[derive(Debug, Clone)]
@@ -71,7 +66,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 impl PeerNetworkFactory {
     fn link(&self, node: u64, peer: &Peer, purpose: Purpose) -> PeerNetwork {
         let target = Target { address: peer.peer_address.clone(), node };
-        PeerNetwork { links: self.clone(), target, purpose, unsent: Arc::default() }
+        PeerNetwork { links: self.clone(), target, purpose }
     }
 }
 
@@ -81,8 +76,6 @@ pub struct PeerNetwork {
     links: PeerNetworkFactory,
     target: Target,
     purpose: Purpose,
-    /// The last entry of a request that was not sent, until openraft is told that the peer has it.
-    unsent: Arc<Mutex<Option<LogId>>>,
 }
 
 impl PeerNetwork {
@@ -108,11 +101,11 @@ impl PeerNetwork {
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let ttl = self.links.pace.lease().max(self.links.pace.stretch(self.links.append_timeout));
         let body = message::append_bytes(request);
         let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await?;
-        message::append_response(&response).map_err(|error| unread(&error))
+        message::append_response(&response, request).map_err(|error| unread(&error))
     }
 
     /// Fails if the log of the peer went back, and tells it so.
@@ -149,57 +142,35 @@ fn unread(error: &campanile_storage::CodecError) -> RPCError<TypeConfig> {
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotData;
 
-    fn stream_append<'s, S>(
-        &'s mut self,
-        requests: S,
-        option: RPCOption,
-    ) -> BoxFuture<'s, Result<Answers<'s>, RPCError<TypeConfig>>>
-    where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
-    {
-        if let Some(last) = self.unsent.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            return Box::pin(ready(Ok(stream::iter([Ok(Ok(Some(last)))]).boxed())));
-        }
-        let (dialer, unsent) = (Arc::clone(&self.links.dialer), Arc::clone(&self.unsent));
-        let peer = NodeId(self.target.node);
-        let needed = requests.take_while(move |request| {
-            let term = request.vote.leader_id.term;
-            let known = request.entries.last().map(|entry| entry.log_id).filter(|last| {
-                dialer.peers().update(peer, |peer| peer.contact.acknowledge_by_vote(term, last.index))
-            });
-            *unsent.lock().unwrap_or_else(PoisonError::into_inner) = known;
-            ready(known.is_none())
-        });
-        stream_append_sequential(self, needed, option)
-    }
-
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let (pace, term) = (&self.links.pace, request.vote.leader_id.term);
         let before = self.contact(|contact| contact.acknowledged).filter(|(earlier, _)| *earlier == term);
         let sent = Instant::now();
-        let response = self.append(&request).await?;
+        let mut response = self.append(&request).await?;
         if self.purpose == Purpose::Heartbeat {
             // A route can become longer at any time. The next probe would come after the end of the lease.
             let took = sent.elapsed();
             pace.raise(took);
             self.contact(|contact| contact.slowest_heartbeat = contact.slowest_heartbeat.max(took));
         }
-        let previous = request.prev_log_id.map(|id| id.index);
-        match (&response, before) {
-            (AppendEntriesResponse::Success, _) => {
-                let last = request.entries.last().map(|entry| entry.log_id.index).or(previous);
-                let now = last.map(|index| (term, index));
+        match &mut response {
+            Ok(last) => {
+                let now = last.map(|id| (term, id.index));
                 self.contact(|contact| contact.acknowledged = contact.acknowledged.max(now));
             }
-            (AppendEntriesResponse::Conflict, Some((_, index))) if previous <= Some(index) => {
-                self.contact(|contact| contact.lose(NodeId(self.target.node), index));
-                return Err(self.check_log().await.err().unwrap_or_else(went_back));
+            Err(AppendError::Conflict { log_id, hint }) => {
+                if let Some((_, index)) = before.filter(|(_, index)| log_id.index <= *index) {
+                    self.contact(|contact| contact.lose(NodeId(self.target.node), index));
+                    return Err(self.check_log().await.err().unwrap_or_else(went_back));
+                }
+                let voted = self.contact(|contact| contact.voted).filter(|(voted_in, _)| *voted_in == term);
+                *hint = voted.map(|(_, last)| ConflictHint::new(last.into_iter().collect()));
             }
-            _ => {}
+            Err(AppendError::HigherVote(_)) => {}
         }
         Ok(response)
     }
@@ -209,18 +180,23 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let term = request.vote.leader_id.term;
+        if mutant::is_on(Mutant::LeaderRestore)
+            && request.last_log_id.is_some_and(|id| id.leader_id.term == term)
+        {
+            // The node has led this term before its restart, and asks nobody (`log::forget_own_term`).
+            return Ok(VoteResponse {
+                vote: request.vote,
+                vote_granted: true,
+                last_log_id: request.last_log_id,
+            });
+        }
         let body = message::vote_bytes(&request);
         let response =
             self.request(Purpose::Vote, path::VOTE, body, self.links.pace.lease(), RPCTypes::Vote).await?;
         let response = message::vote_response(&response).map_err(|error| unread(&error))?;
-        // Two logs that end in the same term are equal up to the end of the shorter one (Raft, §5.3).
-        let ends = request
-            .last_log_id
-            .zip(response.last_log_id)
-            .filter(|(own, other)| own.leader_id == other.leader_id);
-        if let Some((own, other)) = ends.filter(|_| response.vote_granted) {
-            let shared = (request.vote.leader_id.term, own.index.min(other.index));
-            self.contact(|contact| contact.shared_log = Some(shared));
+        if response.vote_granted {
+            self.contact(|contact| contact.voted = Some((term, response.last_log_id)));
         }
         Ok(response)
     }

@@ -6,14 +6,14 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use campanile_storage::codec::{CodecError, Kind};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
 use super::digest::DigestResponse;
 use crate::encoding::{self, LogIdV1, PeerV1, VoteV1};
-use crate::types::{LogId, TypeConfig};
+use crate::types::{LogId, TypeConfig, Vote};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct AppendHead {
@@ -26,6 +26,7 @@ struct AppendHead {
 #[derive(Debug, Serialize, Deserialize)]
 enum AppendAnswer {
     Success,
+    /// No release sends it.
     Partial(Option<LogIdV1>),
     Conflict,
     HigherVote(VoteV1),
@@ -151,6 +152,10 @@ pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecEr
     encoding::decode_frame(Kind::Wire, bytes)
 }
 
+fn malformed(why: &str) -> CodecError {
+    CodecError::Malformed { kind: Kind::Wire, why: why.into() }
+}
+
 fn form(id: Option<&LogId>) -> Option<LogIdV1> {
     id.map(|id| (*id).into())
 }
@@ -207,26 +212,31 @@ pub fn append(mut bytes: Bytes) -> Result<AppendEntriesRequest<TypeConfig>, Code
     })
 }
 
-/// Encodes the response to an append.
-pub fn append_response_bytes(response: &AppendEntriesResponse<TypeConfig>) -> Bytes {
+/// Encodes the response to an append. A node accepts all entries of a request or none.
+pub fn append_response_bytes(response: &AppendResult<TypeConfig>) -> Bytes {
     encode(&match response {
-        AppendEntriesResponse::Success => AppendAnswer::Success,
-        AppendEntriesResponse::PartialSuccess(id) => AppendAnswer::Partial(form(id.as_ref())),
-        AppendEntriesResponse::Conflict => AppendAnswer::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => AppendAnswer::HigherVote(vote.into()),
+        Ok(_) => AppendAnswer::Success,
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => AppendAnswer::Conflict,
+        Err(AppendError::HigherVote(vote)) => AppendAnswer::HigherVote(vote.into()),
     })
 }
 
-/// Decodes the result of [`append_response_bytes`].
+/// Decodes the result of [`append_response_bytes`]. The log ids are not in the bytes, so they are taken from the request.
 ///
 /// # Errors
-/// As [`decode`].
-pub fn append_response(bytes: &[u8]) -> Result<AppendEntriesResponse<TypeConfig>, CodecError> {
+/// As [`decode`], and if the response does not fit the request.
+pub fn append_response(
+    bytes: &[u8],
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> Result<AppendResult<TypeConfig>, CodecError> {
     Ok(match decode(bytes)? {
-        AppendAnswer::Success => AppendEntriesResponse::Success,
-        AppendAnswer::Partial(last) => AppendEntriesResponse::PartialSuccess(id(last)),
-        AppendAnswer::Conflict => AppendEntriesResponse::Conflict,
-        AppendAnswer::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote.into()),
+        AppendAnswer::Success => Ok(request.last_log_id()),
+        AppendAnswer::Partial(last) => Ok(id(last)),
+        AppendAnswer::Conflict => {
+            let log_id = request.prev_log_id.ok_or_else(|| malformed("a conflict before the first entry"))?;
+            Err(AppendError::Conflict { log_id, hint: None })
+        }
+        AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
     })
 }
 
@@ -235,17 +245,23 @@ pub fn vote_bytes(request: &VoteRequest<TypeConfig>) -> Bytes {
     encode(&VoteCall {
         vote: (&request.vote).into(),
         last_log: form(request.last_log_id.as_ref()),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     })
 }
 
-/// Decodes the result of [`vote_bytes`].
+/// Decodes the result of [`vote_bytes`], on a node whose vote is `own`.
+///
+/// The bytes say that a leader has transferred its leadership to the candidate, but not which one. It is the leader of the
+/// term before that of the candidate, so the transfer overrides only the lease of that leader.
 ///
 /// # Errors
 /// As [`decode`].
-pub fn vote(bytes: &[u8]) -> Result<VoteRequest<TypeConfig>, CodecError> {
+pub fn vote(bytes: &[u8], own: &Vote) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let VoteCall { vote, last_log, transfer } = decode(bytes)?;
-    Ok(VoteRequest { leadership_transfer: transfer, ..VoteRequest::new(vote.into(), id(last_log)) })
+    let vote = Vote::from(vote);
+    let is_successor = own.committed && own.leader_id.term + 1 == vote.leader_id.term;
+    let leadership_transfer_from = (transfer && is_successor).then_some(*own);
+    Ok(VoteRequest { vote, last_log_id: id(last_log), leadership_transfer_from })
 }
 
 /// Encodes the response to a vote or pre-vote.

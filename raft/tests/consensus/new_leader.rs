@@ -1,69 +1,72 @@
 //! What a new leader may conclude from the votes that it got.
 #![allow(clippy::unwrap_used)]
 
-use std::future::ready;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use campanile_raft::ClusterSecret;
 use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::lanes::HttpPool;
-use campanile_raft::transport::network::{Body, Network, Request, RequestFailed, Response};
-use campanile_raft::transport::{Purpose, path};
+use campanile_raft::transport::network::{
+    Body, Network, Request, RequestFailed, Response, full_body, read_body,
+};
+use campanile_raft::transport::{Purpose, message, path};
 use futures_util::future::{BoxFuture, join_all};
 
-use crate::cluster::{Cluster, Disk, poll, tick};
+use crate::cluster::{Cluster, Disk, tick};
 
-/// More than twice as many as one append carries, so that the search for the end of a log has several steps.
-const ENTRIES: u64 = 9_000;
+/// For each append that a node has sent: its term, and the index of its first entry.
+static APPENDS: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
 
-static LOSES_APPENDS: AtomicBool = AtomicBool::new(false);
+struct RecordingNetwork(Arc<HttpPool>);
 
-/// A network that can lose all appends and heartbeats, but no votes.
-struct LossyNetwork(HttpPool);
-
-impl Network for LossyNetwork {
+impl Network for RecordingNetwork {
     fn send(
         &self,
         address: &str,
         purpose: Purpose,
         request: Request<Body>,
     ) -> BoxFuture<'static, Result<Response<Body>, RequestFailed>> {
-        if request.uri().path() == path::APPEND && LOSES_APPENDS.load(Ordering::Relaxed) {
-            return Box::pin(ready(Err(RequestFailed { sent: false, why: "lost".into() })));
-        }
-        self.0.send(address, purpose, request)
+        let (pool, address) = (Arc::clone(&self.0), address.to_owned());
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let body = read_body(body).await.unwrap();
+            if head.uri.path() == path::APPEND {
+                let append = message::append(body.clone()).unwrap();
+                let first =
+                    append.entries.first().map(|entry| (append.vote.leader_id.term, entry.log_id.index));
+                APPENDS.lock().unwrap().extend(first);
+            }
+            pool.send(&address, purpose, Request::from_parts(head, full_body(body))).await
+        })
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vote_shows_which_entries_a_peer_has_but_is_no_heartbeat() {
+async fn a_new_leader_does_not_search_for_the_end_of_the_log_of_a_voter() {
     let mut cluster = Cluster::started_with(3, Disk::Memory, |options| {
         let credentials = Credentials::new("test", Some(&ClusterSecret::new("not told")));
-        options.network = Some(Arc::new(LossyNetwork(HttpPool::new(credentials))));
-        options.watchdog.quorum_leases = None;
+        options.network = Some(Arc::new(RecordingNetwork(Arc::new(HttpPool::new(credentials)))));
     })
     .await;
-    while cluster.nodes[&0].applied().0 < ENTRIES {
+    while cluster.nodes[&0].applied().0 < 500 {
         let (_, proposer) = cluster.leader().await;
         join_all((0..500).map(|_| proposer.propose(cluster.now(), tick))).await;
     }
+    let shared = cluster.ticks(1).await;
+    cluster.agreed(shared).await;
+    let behind = (cluster.leader().await.0 + 1) % 3;
+    cluster.stop(behind).await;
+    cluster.agreed(cluster.ticks(20).await).await;
+    let (leader, proposer) = cluster.leader().await;
+    cluster.stop(leader).await;
+
+    // The third node needs the vote of this one.
+    cluster.start(behind).await;
+    let (_, successor) = cluster.next_leader(&proposer).await;
     cluster.agreed(cluster.ticks(1).await).await;
-    LOSES_APPENDS.store(true, Ordering::Relaxed);
-    let term = cluster.nodes.values().map(|node| node.status().term).max().unwrap();
-
-    let elected = poll(|| async {
-        cluster.nodes.values().map(|node| node.status()).find(|status| {
-            let mut others = status.members.iter().filter(|member| member.node != status.node);
-            status.term > term && others.any(|member| member.lag.is_some_and(|lag| lag < ENTRIES / 2))
-        })
-    })
-    .await;
-    assert_eq!((elected.quorum_age, elected.leader_with_quorum), (None, None), "no peer has answered");
-    let mut others = elected.members.iter().filter(|member| member.node != elected.node);
-    assert!(others.all(|member| member.ack_age.is_none()), "{elected:?}");
-
-    LOSES_APPENDS.store(false, Ordering::Relaxed);
-    cluster.agreed(cluster.ticks(5).await).await;
+    let appends = APPENDS.lock().unwrap().clone();
+    let earliest =
+        appends.iter().filter(|(term, _)| *term == successor.term().0).map(|(_, first)| *first).min();
+    assert!(earliest > Some(shared.0), "{earliest:?} is not after {shared}");
     cluster.stop_all().await;
 }

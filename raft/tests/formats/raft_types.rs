@@ -17,8 +17,8 @@ use campanile_raft::transport::message::{
 use campanile_raft::types::{Entry, Membership, Payload, Peer, Proposal, StoredMembership, Vote, log_id};
 use campanile_storage::ledger::Head;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 
 const VOTE: &str = "0101000300000000000000020000000000000001";
@@ -159,23 +159,27 @@ fn append_requests_and_responses_keep_their_format() {
     let read = message::append(bytes(APPEND)).unwrap();
     assert_eq!(format!("{read:?}"), format!("{request:?}"));
     let responses = [
-        (AppendEntriesResponse::Success, APPEND_SUCCESS),
-        (AppendEntriesResponse::PartialSuccess(Some(log_id(3, 7))), APPEND_PARTIAL),
-        (AppendEntriesResponse::Conflict, APPEND_CONFLICT),
-        (AppendEntriesResponse::HigherVote(candidate()), APPEND_HIGHER),
+        (Ok(Some(log_id(3, 8))), APPEND_SUCCESS),
+        (Err(AppendError::Conflict { log_id: log_id(2, 6), hint: None }), APPEND_CONFLICT),
+        (Err(AppendError::HigherVote(candidate())), APPEND_HIGHER),
     ];
     for (response, expected) in responses {
         golden(&response, expected, message::append_response_bytes, |bytes| {
-            message::append_response(bytes).unwrap()
+            message::append_response(bytes, &request).unwrap()
         });
     }
+    assert_eq!(message::append_response(&bytes(APPEND_PARTIAL), &request).unwrap(), Ok(Some(log_id(3, 7))));
 }
 
 #[test]
 fn votes_and_leadership_transfers_keep_their_format() {
-    let request =
-        VoteRequest { leadership_transfer: true, ..VoteRequest::new(candidate(), Some(log_id(3, 7))) };
-    golden(&request, VOTE_REQUEST, message::vote_bytes, |bytes| message::vote(bytes).unwrap());
+    let request = VoteRequest {
+        leadership_transfer_from: Some(vote()),
+        ..VoteRequest::new(candidate(), Some(log_id(3, 7)))
+    };
+    golden(&request, VOTE_REQUEST, message::vote_bytes, |bytes| message::vote(bytes, &vote()).unwrap());
+    let late = message::vote(&bytes(VOTE_REQUEST), &Vote::new_committed(4, 3)).unwrap();
+    assert_eq!(late.leadership_transfer_from, None, "it does not override the lease of another leader");
     let response = VoteResponse { vote: candidate(), vote_granted: true, last_log_id: None };
     golden(&response, VOTE_RESPONSE, message::vote_response_bytes, |bytes| {
         message::vote_response(bytes).unwrap()

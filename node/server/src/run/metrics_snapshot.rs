@@ -27,9 +27,6 @@ use crate::service::write::CLIENT_KEY_KEPT;
 use campanile_api::cluster::Node;
 use campanile_api::problem::Problem;
 
-/// How long a scrape waits for the step durations of consensus.
-const STEPS_WITHIN: Duration = Duration::from_millis(500);
-
 /// The parts of the node from which the gauges are read.
 pub(super) struct MetricsSource {
     pub(super) consensus: Consensus,
@@ -43,14 +40,12 @@ pub(super) struct MetricsSource {
 impl MetricsSource {
     /// Returns all metrics as text in `format`.
     pub(super) async fn text(self: Arc<Self>, format: Format) -> Result<String, Problem> {
-        // Return the other metrics even if consensus hangs: that is when they are needed most.
-        let steps = tokio::time::timeout(STEPS_WITHIN, self.consensus.steps()).await.unwrap_or_default();
         let service = Arc::clone(&self.service);
-        service.run_short_read(move |_| Ok(self.tools.metrics.text(&self.read(&steps), format))).await
+        service.run_short_read(move |_| Ok(self.tools.metrics.text(&self.read(), format))).await
     }
 
     #[rustfmt::skip] // One line for each gauge.
-    fn read(&self, steps: &[Step]) -> Registry {
+    fn read(&self) -> Registry {
         let Self { consensus, cluster, tools, .. } = self;
         let (status, view, cluster_status) = (consensus.status(), consensus.machine(), cluster.status());
         let (now, ledger) = (tools.clock.now(), consensus.ledger());
@@ -118,7 +113,7 @@ impl MetricsSource {
         if is_leader {
             register_members(&cluster_status.nodes, to);
         }
-        register_steps(steps, to);
+        register_steps(&consensus.steps(), to);
         metrics::register_queues(&view, now, to);
         metrics::register_schedules(&view, to);
         metrics::register_tables(&view, to);
