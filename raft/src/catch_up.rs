@@ -58,6 +58,12 @@ impl CatchUp {
         });
     }
 
+    /// Records that the connection broke during a snapshot. That is no refusal: the leader resumes the transfer.
+    pub(crate) fn interrupt_snapshot(&self, why: &str) {
+        self.lock().snapshot = None;
+        tracing::warn!(why, "the transfer of a snapshot was interrupted");
+    }
+
     /// Records the result of a snapshot. Logs a reason for a refusal only if it differs from the last one.
     pub(crate) fn end_snapshot(&self, refusal: Option<&str>) {
         let now = refusal.map(|why| AwaitedSnapshot::Refused(why.to_owned()));

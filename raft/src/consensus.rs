@@ -93,6 +93,8 @@ pub(crate) struct Inner {
     pub(crate) incarnation: u64,
     pub(crate) raft: Node,
     pub(crate) log: Log,
+    /// The entry up to which the log is to be purged, even if it is among the entries that are usually kept.
+    pub(crate) purge_requested: watch::Sender<Option<u64>>,
     pub(crate) steps: StepTimes,
     pub(crate) site: SnapshotStore,
     pub(crate) view: Arc<AppliedState>,
@@ -110,6 +112,15 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
+    /// Purges the log up to `index`, as soon as a snapshot covers it and no follower needs it after its snapshot.
+    pub(crate) fn request_purge(&self, index: u64) {
+        self.purge_requested.send_if_modified(|requested| {
+            let before = *requested;
+            *requested = before.max(Some(index));
+            *requested != before
+        });
+    }
+
     /// Returns the timeout of a request that needs a majority.
     pub(crate) fn quorum_timeout(&self) -> Duration {
         self.pace.stretch(self.options.quorum_timeout())

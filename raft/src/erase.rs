@@ -5,20 +5,13 @@
 //!     -> new snapshot -> older snapshots removed -> log purged, which destroys its entries
 //! ```
 //! Each step depends only on the machine and the disk. So it also works after a restart, and on a node that got its
-//! state from a peer. The log is not purged further than necessary: a follower that lacks a purged entry is sent the
-//! whole ledger.
+//! state from a peer. The log is not purged further than necessary: a follower that lacks a purged entry needs a
+//! snapshot.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
-
-use openraft::async_runtime::WatchReceiver;
-use tokio::time::timeout;
 
 use crate::consensus::{Consensus, Inner};
 use crate::runtime::{self, poll_interval};
-
-/// The maximum time for openraft to learn of a snapshot that is on the disk.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks for removed texts as long as the node exists.
 pub(crate) async fn serve(inner: Weak<Inner>) {
@@ -47,21 +40,6 @@ async fn erase(node: &Arc<Inner>) -> Result<(), String> {
     }
     let images = runtime::blocking(move || site.remove_before(images_before)).await;
     images.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    if node.log.bounds().purged.is_none_or(|purged| purged < log_up_to) {
-        purge(node, log_up_to).await?;
-    }
+    node.request_purge(log_up_to);
     Ok(())
-}
-
-/// Asks openraft to purge the log, as soon as it knows of a snapshot that covers the purged entries.
-pub(crate) async fn purge(node: &Inner, upto: u64) -> Result<(), String> {
-    let mut metrics = node.raft.metrics();
-    let reaches = async {
-        while metrics.borrow_watched().snapshot.is_none_or(|last| last.index < upto) {
-            metrics.changed().await.map_err(|_| "this node stops")?;
-        }
-        Ok::<_, &str>(())
-    };
-    timeout(TIMEOUT, reaches).await.map_err(|_| "openraft does not see the new snapshot")??;
-    node.raft.trigger().purge_log(upto).await.map_err(|error| error.to_string())
 }

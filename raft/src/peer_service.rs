@@ -32,7 +32,7 @@ use crate::catch_up::CatchUp;
 use crate::fatal::Fatal;
 use crate::leader_contact::LeaderContact;
 use crate::runtime;
-use crate::snapshot::{SnapshotData, SnapshotStore};
+use crate::snapshot::{ReceivedSnapshot, SnapshotData, SnapshotStore};
 use crate::state_machine::Node;
 use crate::tls::CertificateStore;
 use crate::transport::auth::{ANY_NODE, AuthError, PeerAuth};
@@ -216,8 +216,8 @@ impl PeerService {
 
     fn timeout(&self, path: &str) -> Duration {
         match path {
-            // Each chunk of a snapshot has its own timeout.
-            path::SNAPSHOT => Duration::from_secs(3_600),
+            // A large snapshot takes hours on a slow link. Each chunk has its own timeout.
+            path::SNAPSHOT => Duration::MAX,
             // The handler has the deadline of the request. That of a large set of schedules is minutes away.
             path::FORWARD => Duration::from_secs(900),
             _ => REQUEST_TIMEOUT,
@@ -239,6 +239,7 @@ impl PeerService {
             path::READ_INDEX => Ok(message::encode(&read_index(self.raft()?).await)),
             path::LEDGER_END => self.ledger_end(message::decode(&body)?).await,
             path::APPEND => self.append(body).await,
+            path::SNAPSHOT_OFFER => self.snapshot_offer(&body).await,
             path::REVERTED => self.reverted(message::decode(&body)?).await,
             path::VOTE => self.vote(&body).await,
             path::PRE_VOTE => self.pre_vote(&body).await,
@@ -321,23 +322,60 @@ impl PeerService {
         Ok(message::transfer_response_bytes(&call_raft(self.raft()?.handle_transfer_leader(request)).await?))
     }
 
-    /// Receives a snapshot. Only one at a time, because a second one would replace the files of the first.
+    /// Locks the received files. Only one snapshot may arrive at a time, because a second one would replace those of the first.
+    fn lock_received_files(&self) -> Result<OwnedMutexGuard<()>, RpcError> {
+        let locked = Arc::clone(&self.installing).try_lock_owned();
+        locked.map_err(|_| RpcError(StatusCode::SERVICE_UNAVAILABLE, "another snapshot arrives".into()))
+    }
+
+    /// Tells the leader which rows of its snapshot this node has already.
+    async fn snapshot_offer(&self, body: &[u8]) -> Result<Bytes, RpcError> {
+        let [base, end] = message::heads(body)?[..] else {
+            return Err(RpcError(StatusCode::BAD_REQUEST, "an offer has two heads".into()));
+        };
+        let (site, alone) = (self.services()?.site.clone(), self.lock_received_files()?);
+        let read = runtime::blocking(move || {
+            let _alone = alone;
+            site.resume_points(base, end)
+        });
+        let heads = read
+            .await
+            .map_err(|error| RpcError::failed(&error))?
+            .map_err(|error| RpcError::failed(&error))?;
+        Ok(message::heads_bytes(&heads))
+    }
+
+    /// Removes the rows of an interrupted transfer, unless a snapshot is arriving.
+    pub(crate) fn discard_received_rows(&self) {
+        let (Ok(services), Ok(alone)) = (self.services(), self.lock_received_files()) else { return };
+        let site = services.site.clone();
+        runtime::blocking(move || {
+            let _alone = alone;
+            if let Err(error) = site.discard_received_rows() {
+                tracing::warn!(%error, "cannot remove the rows of an interrupted snapshot transfer");
+            }
+        });
+    }
+
+    /// Receives a snapshot, and installs it.
     async fn snapshot(&self, body: Body) -> Result<Bytes, RpcError> {
-        let services = self.services()?;
-        let alone = Arc::clone(&self.installing)
-            .try_lock_owned()
-            .map_err(|_| RpcError(StatusCode::SERVICE_UNAVAILABLE, "another snapshot arrives".into()))?;
+        let (services, alone) = (self.services()?, self.lock_received_files()?);
         self.catch_up.begin_snapshot();
-        let installed = services.install(body, alone).await;
+        let installed = match snapshot_stream::receive(body, services.site.clone(), alone).await {
+            Ok((vote, incoming)) => services.install(vote, incoming).await,
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
+                self.catch_up.interrupt_snapshot(&error.to_string());
+                return Err(RpcError::failed(&error));
+            }
+            Err(error) => Err(RpcError::failed(&error)),
+        };
         self.catch_up.end_snapshot(installed.as_ref().err().map(|RpcError(_, why)| why.as_str()));
         installed
     }
 }
 
 impl Services {
-    async fn install(&self, body: Body, alone: OwnedMutexGuard<()>) -> Result<Bytes, RpcError> {
-        let received: io::Result<_> = snapshot_stream::receive(body, self.site.clone(), alone).await;
-        let (vote, incoming) = received.map_err(|error| RpcError::failed(&error))?;
+    async fn install(&self, vote: Vote, incoming: ReceivedSnapshot) -> Result<Bytes, RpcError> {
         self.check_history(&vote, incoming.covered.last).await?;
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
             meta: incoming.covered.meta(),

@@ -95,6 +95,8 @@ pub struct Options {
     /// The number of entries that stay in the log although a snapshot covers them. They let a follower that was away
     /// briefly catch up without a snapshot.
     pub keep_entries: u64,
+    /// The maximum bytes of entries that a leader keeps for a follower that receives a snapshot or catches up.
+    pub max_held_log_bytes: u64,
     /// How often this node checks whether its disk still holds the text of a removed secret.
     pub erase_every: Duration,
     /// The maximum number of proposals in flight, apart from those of ticks. Further ones fail with [`crate::ProposeError::Busy`].
@@ -141,6 +143,8 @@ impl Options {
             image_every_entries: 20_000,
             image_every_bytes: 64 << 20,
             keep_entries: 5_000,
+            // A full ledger of 8 GiB takes 11 minutes at 100 Mbit/s. This allows 1.5 MB of entries a second meanwhile.
+            max_held_log_bytes: 1 << 30,
             // However many secrets are removed, this costs at most one snapshot a minute.
             erase_every: Duration::from_secs(60),
             in_flight: 1_024,
@@ -215,11 +219,9 @@ impl Options {
             max_append_entries: Some(4_096),
             // `SnapshotTrigger` requests snapshots, because it also counts bytes.
             snapshot_policy: SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: self.keep_entries,
-            // The minimum number of entries in a purge. It must not exceed `keep_entries`, or a log that keeps little
-            // would never be purged.
-            purge_batch_size: self.keep_entries.clamp(1, 500),
-            // The limit for a whole snapshot, which has its own connection. Each chunk has a shorter limit.
+            // openraft purges nothing by itself, because it would ignore a snapshot in transit. See `crate::purge`.
+            max_in_snapshot_log_to_keep: u64::MAX,
+            // The time that a snapshot may make no progress, which includes its install. A lost peer is noticed earlier.
             install_snapshot_timeout: 3_600_000,
             // These queues have room for all proposals in flight and for the requests of peers.
             api_channel_size: Some(4_096),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   build:    clone of the machine -> ledger synced -> file written -> read again -> snapshot counts -> log may be purged
-//!   send:     snapshot file + ledger rows up to it, as a stream (transport::snapshot_stream)
+//!   send:     snapshot file + the ledger rows up to it that the peer lacks, as a stream (transport::snapshot_stream)
 //!   install:  snapshot and rows staged -> snapshot renamed (from here on it counts) -> ledger adopted -> machine replaced
 //! ```
 //! A ledger row never changes, so a snapshot at an index and all rows up to it fit together without a pause. The state
@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use campanile_core::machine::Machine;
 use campanile_core::snapshot as core_image;
 use campanile_storage::codec::{CodecError, Kind};
-use campanile_storage::ledger::{Head, LedgerReader, Options as LedgerOptions, Syncer};
+use campanile_storage::ledger::{Head, Install, LedgerReader, Options as LedgerOptions, Syncer};
 use campanile_storage::snapshot::{BodyReader, SnapshotDir, StagedSnapshot};
 use campanile_storage::{StorageError, ledger};
 use openraft::RaftSnapshotBuilder;
@@ -28,7 +28,7 @@ use openraft::type_config::alias::SnapshotOf;
 use serde::{Deserialize, Serialize};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-pub use self::parcel::{CopyError, LocalSnapshot, ReceivedSnapshot, SnapshotData};
+pub use self::parcel::{CopyError, LocalSnapshot, OpenSnapshot, ReceivedSnapshot, SnapshotData};
 use crate::encoding::{self, LogIdV1, StoredMembershipV1};
 use crate::runtime::watch;
 use crate::types::{LogId, RaftSnapshotMeta, StoredMembership, TypeConfig};
@@ -229,8 +229,30 @@ impl SnapshotStore {
     /// Makes a received snapshot the newest one. Blocking.
     pub(crate) fn persist(&self, covered: &SnapshotHeader, file: StagedSnapshot) -> Result<(), StorageError> {
         file.persist()?;
-        self.newest.send_replace(Some(covered.clone()));
+        self.advance(covered);
         Ok(())
+    }
+
+    /// Records a snapshot that is on the disk, unless a newer one is known. A build can end after the install of a later
+    /// snapshot, and only the newest file can be sent.
+    fn advance(&self, covered: &SnapshotHeader) {
+        self.newest.send_if_modified(|newest| {
+            let is_newer = newest.as_ref().is_none_or(|newest| newest.index() <= covered.index());
+            if is_newer {
+                *newest = Some(covered.clone());
+            }
+            is_newer
+        });
+    }
+
+    /// See [`Install::resume_points`]. Blocking.
+    pub(crate) fn resume_points(&self, base: Head, end: Head) -> Result<Vec<Head>, StorageError> {
+        Install::resume_points(&self.reader, self.ledger_options, base, end)
+    }
+
+    /// See [`Install::discard`]. Blocking.
+    pub(crate) fn discard_received_rows(&self) -> Result<(), StorageError> {
+        Install::discard(&self.ledger_dir)
     }
 
     /// Removes the snapshots before an entry. Blocking.
@@ -310,6 +332,32 @@ fn make_durable(
     site.syncer.sync()?;
     save_machine(&site.images, covered, machine)?;
     site.unsound.send_if_modified(|why| why.take().is_some());
-    site.newest.send_replace(Some(covered.clone()));
+    site.advance(covered);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::sync::Arc;
+
+    use campanile_core::time::Timestamp;
+
+    use super::*;
+    use crate::settings::Options;
+    use crate::stores::NodeStorage;
+    use crate::types::log_id;
+
+    #[test]
+    fn a_snapshot_that_is_completed_late_does_not_replace_a_newer_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options::new("alpha", dir.path(), "localhost:1", Arc::new(|| Timestamp::EPOCH));
+        let NodeStorage { site, machine, .. } = NodeStorage::open(&options).unwrap();
+        for index in [9, 5] {
+            let covered = SnapshotHeader { last: Some(log_id(1, index)), ..SnapshotHeader::default() };
+            make_durable(&machine, &covered, &site).unwrap();
+        }
+        assert_eq!(site.newest_index(), 9);
+        assert!(site.body(9).unwrap().is_some());
+    }
 }

@@ -13,6 +13,8 @@ const SCHEDULES_PER_SECOND: usize = 1_000;
 const TIMER_BYTES_PER_SECOND: u64 = 8 << 20;
 /// The longest pause for schedules, in seconds. It limits the entries that a restart replays.
 const MAX_PAUSE_SECONDS: usize = 30;
+/// About the bytes that the log stores with each command: its header, its key and its encryption.
+const ENTRY_OVERHEAD: u64 = 64;
 
 /// Counts what was applied since the last snapshot, and signals when the next one is due.
 #[derive(Debug)]
@@ -22,6 +24,7 @@ pub struct SnapshotTrigger {
     entries: AtomicU64,
     bytes: AtomicU64,
     recent_bytes: AtomicU64,
+    total_bytes: AtomicU64,
     is_requested: AtomicBool,
     due: Notify,
 }
@@ -36,6 +39,7 @@ impl SnapshotTrigger {
             entries: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             recent_bytes: AtomicU64::new(0),
+            total_bytes: AtomicU64::new(0),
             is_requested: AtomicBool::new(false),
             due: Notify::new(),
         }
@@ -56,9 +60,15 @@ impl SnapshotTrigger {
         self.recent_bytes.swap(0, Ordering::Relaxed)
     }
 
+    /// Returns about how many bytes the entries that were applied since the start take in the log.
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.total_bytes.load(Ordering::Relaxed)
+    }
+
     /// Counts an applied entry with a command of this many bytes.
     pub(crate) fn count(&self, bytes: usize) {
         self.recent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.total_bytes.fetch_add(bytes as u64 + ENTRY_OVERHEAD, Ordering::Relaxed);
         let entries = self.entries.fetch_add(1, Ordering::Relaxed) + 1;
         let bytes = self.bytes.fetch_add(bytes as u64, Ordering::Relaxed) + bytes as u64;
         let due = entries >= self.every_entries || bytes >= self.every_bytes;

@@ -23,6 +23,8 @@ const BYTES_PER_ITEM: u64 = 500;
 pub(crate) async fn serve(inner: Weak<Inner>, trigger: Arc<SnapshotTrigger>) {
     loop {
         trigger.due().await;
+        // This node follows the log, so it will not resume a transfer. A new leader can have the entries that the old one had purged.
+        inner.upgrade().inspect(|node| node.peer_service.discard_received_rows());
         let Some((raft, view, wait)) =
             inner.upgrade().map(|node| (node.raft.clone(), Arc::clone(&node.view), until_own_turn(&node)))
         else {

@@ -47,6 +47,7 @@ use crate::log::{LogAdapter, forget_own_term};
 use crate::peer_service::{PeerService, Services};
 use crate::prerelease;
 use crate::proposer::{ProposerContext, TICK_PLACES};
+use crate::purge;
 use crate::quarantine;
 use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
@@ -312,6 +313,7 @@ async fn run(
         incarnation: identity.incarnation,
         raft: raft.clone(),
         log,
+        purge_requested: watch::Sender::new(None),
         steps,
         site: site.clone(),
         view,
@@ -378,6 +380,8 @@ async fn run(
     };
     spawn(&tasks, &stop, "the quorum watchdog", quorum.serve());
     spawn(&tasks, &stop, "the task that erases replaced secrets", erase::serve(Arc::downgrade(&inner)));
+    let purging = purge::serve(Arc::downgrade(&inner), Arc::clone(&policy));
+    spawn(&tasks, &stop, "the task that purges the log", purging);
     let trimming = trim::serve(Arc::downgrade(&inner), Arc::clone(&policy));
     spawn(&tasks, &stop, "the task that shortens the log", trimming);
     spawn(&tasks, &stop, "the snapshot task", snapshot_turns::serve(Arc::downgrade(&inner), policy));

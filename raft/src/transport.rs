@@ -11,6 +11,7 @@
 //! Every request contains its wire version, its cluster, its sender and its receiver; see [`auth`] and [`ids`]. Every
 //! response reports the wall clock, the tz data and the format versions of its sender; see [`peer_info`].
 
+mod append_size;
 pub mod auth;
 pub(crate) mod certificate;
 pub mod contact;
@@ -27,6 +28,7 @@ pub mod peer_info;
 pub mod server;
 pub mod snapshot_stream;
 pub(crate) mod tls;
+pub mod transfer_progress;
 
 use std::time::Duration;
 
@@ -64,6 +66,16 @@ pub fn body_limit(to: &str) -> usize {
 /// stays dead after a partition has healed, until TCP's own backoff ends.
 pub const KEEP_ALIVE: Duration = Duration::from_millis(1_000);
 
+/// The bytes of a request that can be under way, which is the size of one append. HTTP/2's default of 64 KiB would add a round
+/// trip every 64 KiB.
+pub(crate) const WINDOW: u32 = 1 << 20;
+
+/// The slowest link for which the timeouts allow, in bytes per second.
+const SLOWEST_LINK: u32 = 32 << 10;
+
+/// The timeout of a ping on a connection that may carry a snapshot. The ping or its response waits behind a whole window.
+const SNAPSHOT_PING_TIMEOUT: Duration = Duration::from_secs((WINDOW / SLOWEST_LINK) as u64);
+
 /// The paths of the requests.
 pub mod path {
     /// Appends entries, or sends a heartbeat.
@@ -74,6 +86,8 @@ pub mod path {
     pub const PRE_VOTE: &str = "/raft/pre-vote";
     /// Transfers the leadership.
     pub const TRANSFER: &str = "/raft/transfer";
+    /// Asks which rows of a snapshot's ledger a node has already. Releases up to format version 6 answer 404.
+    pub const SNAPSHOT_OFFER: &str = "/raft/snapshot-offer";
     /// Sends a snapshot with its ledger.
     pub const SNAPSHOT: &str = "/raft/snapshot";
     /// Tells a node that its log lacks an entry that it has acknowledged.

@@ -1,13 +1,12 @@
 //! Shortens the log after a burst of large entries, such as an import of schedules or timers.
 //!
 //! The log keeps thousands of entries behind a snapshot, whatever their size, and sled holds large values in memory beyond the
-//! size of its cache. Nothing is purged during the burst, because a follower that lacks a purged entry is sent the whole ledger.
+//! size of its cache. Nothing is purged during the burst, because a follower that lacks a purged entry needs a snapshot.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::consensus::{Consensus, Inner};
-use crate::erase::purge;
 use crate::runtime::poll_interval;
 use crate::snapshot_trigger::SnapshotTrigger;
 use crate::snapshot_turns::until_own_turn;
@@ -61,10 +60,8 @@ async fn trim(node: &Arc<Inner>, trigger: &SnapshotTrigger, end: u64) -> Result<
         tokio::time::sleep(until_own_turn(node)).await;
         Consensus::new(Arc::clone(node)).snapshot_now().await.map_err(|error| error.to_string())?;
     }
-    match end.min(node.site.newest_index()) {
-        0 => Ok(()),
-        covered => purge(node, covered).await,
-    }
+    node.request_purge(end.min(node.site.newest_index()));
+    Ok(())
 }
 
 #[cfg(test)]

@@ -151,13 +151,11 @@ async fn a_request_on_a_cut_link_fails_before_its_timeout() {
     let (dialer, target) =
         (dialer("test", "not told"), Target { address: proxy.address.clone(), node: ANY_NODE });
     let request = |purpose| dialer.request(&target, purpose, path::HELLO, Bytes::new(), 10 * KEEP_ALIVE);
-    // These two purposes have long timeouts.
-    let both = async || <[_; 2]>::from(tokio::join!(request(Purpose::Snapshot), request(Purpose::Forward)));
-    poll(async || both().await.iter().all(Result::is_ok).then_some(())).await;
+    // Forwarded requests have long timeouts.
+    poll(async || request(Purpose::Forward).await.ok()).await;
     proxy.cut();
-    for response in both().await {
-        assert!(matches!(response, Err(CallError::Broken { .. })), "{response:?}");
-    }
+    let response = request(Purpose::Forward).await;
+    assert!(matches!(response, Err(CallError::Broken { .. })), "{response:?}");
     cluster.stop_all().await;
 }
 

@@ -141,6 +141,23 @@ pub struct Node {
     /// The keys of the configuration that must be the same on all nodes, and in which this one differs from most others.
     #[serde(default)]
     pub differing_settings: Vec<String>,
+    /// The progress of the snapshot that the node is receiving. `null` if there is none. Only the leader knows it.
+    #[serde(default)]
+    pub snapshot_transfer: Option<SnapshotTransfer>,
+}
+
+/// The progress of a snapshot that the leader sends to a node that is too far behind for the log.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SnapshotTransfer {
+    /// The bytes that were sent. It starts at 0 again when an interrupted transfer resumes.
+    pub sent_bytes: u64,
+    /// An estimate of all bytes to send. It leaves out the events that the node has already.
+    pub total_bytes: u64,
+    /// The average rate. `null` until more than a megabyte was sent.
+    pub bytes_per_second: Option<u64>,
+    /// How long the rest takes at that rate, in seconds. `null` while the rate is not known.
+    pub remaining_seconds: Option<u64>,
 }
 
 /// Why a node is not fit.

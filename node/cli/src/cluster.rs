@@ -189,16 +189,31 @@ fn expiring_certificates(cluster: &Cluster, now: Timestamp) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Prints since when each node is not up and why, and then the warnings.
+/// Prints since when each node is not up and why, the snapshots in transit, and then the warnings.
 fn print_problems(io: &mut Io<'_>, cluster: &Cluster) -> Result<(), CliError> {
     let problems = cluster.nodes.iter().filter_map(|node| {
         let problem = node.problem.as_ref()?;
         let since = problem.since.map(|at| io.local_times(&format!(" since {at}"))).unwrap_or_default();
         Some(format!("node {} is not up{since}: {}", node.id, shown(&problem.detail)))
     });
+    let transfers = cluster.nodes.iter().filter_map(snapshot_transfer);
     let warnings = cluster.warnings.iter().map(|warning| format!("warning: {}", shown(warning)));
-    let lines: Vec<String> = problems.chain(warnings).map(|line| io.wrapped(&line)).collect();
+    let lines: Vec<String> =
+        problems.chain(transfers).chain(warnings).map(|line| io.wrapped(&line)).collect();
     Ok(lines.iter().try_for_each(|line| writeln!(io.out, "\n{line}"))?)
+}
+
+fn snapshot_transfer(node: &Node) -> Option<String> {
+    let transfer = node.snapshot_transfer.as_ref()?;
+    let [sent, total] = [transfer.sent_bytes, transfer.total_bytes].map(|bytes| bytes as f64 / 1e6);
+    let pace = transfer.bytes_per_second.zip(transfer.remaining_seconds).map(|(rate, remaining)| {
+        format!(" at {:.2} MB/s, about {} remaining", rate as f64 / 1e6, format::seconds(remaining))
+    });
+    Some(format!(
+        "node {} is receiving a snapshot: {sent:.1} of {total:.1} MB{}",
+        node.id,
+        pace.unwrap_or_default()
+    ))
 }
 
 fn state(node: &Node) -> String {

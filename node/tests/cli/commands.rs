@@ -134,6 +134,24 @@ fn an_export_has_every_row_once_and_a_tail_the_newest() {
 }
 
 #[test]
+fn cluster_status_shows_the_progress_of_a_snapshot() {
+    let transfer = json!({"sent_bytes": 412_300_000, "total_bytes": 2_150_000_000_u64, "bytes_per_second": 11_800_000, "remaining_seconds": 147});
+    let nodes =
+        json!([{"id": 1, "role": "leader"}, {"id": 4, "role": "learner", "snapshot_transfer": transfer}]);
+    let cluster = complete("Cluster", json!({"node": 1, "leader": 1, "nodes": nodes}));
+    let leader = Node::start(move |_| json_response(200, cluster.clone()));
+    let ran = cli(&["cluster", "status", "--endpoint", &leader.url()]);
+    let expected =
+        "node 4 is receiving a snapshot: 412.3 of 2150.0 MB at 11.80 MB/s, about 2 min 27 s remaining";
+    assert!(
+        ran.out.split_whitespace().collect::<Vec<_>>().join(" ").ends_with(expected),
+        "{}{}",
+        ran.out,
+        ran.err
+    );
+}
+
+#[test]
 fn cluster_status_shows_the_view_of_the_leader() {
     let cluster = |node: u64, leader: Value, reachable: Value| {
         complete(

@@ -14,6 +14,7 @@ use openraft::metrics::RaftMetrics;
 use super::{Consensus, Inner};
 use crate::catch_up::AwaitedSnapshot;
 use crate::transport::contact::Absence;
+use crate::transport::transfer_progress::TransferProgress;
 use crate::types::{Peer, TypeConfig};
 use crate::watchdog::WatchdogStats;
 
@@ -117,6 +118,8 @@ pub struct Member {
     pub round_trip: Option<Duration>,
     /// Why it did not answer the last probe of this node as a member, and for how long it has not.
     pub absence: Option<(Absence, Duration)>,
+    /// The snapshot that this node is sending to it.
+    pub snapshot_transfer: Option<TransferProgress>,
 }
 
 impl Member {
@@ -198,6 +201,7 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
                 true => Some((Absence::Reverted, absence.map(|(_, age)| age).unwrap_or_default())),
                 false => absence,
             },
+            snapshot_transfer: reported.contact.transfer.upgrade().and_then(|transfer| transfer.progress()),
             node: NodeId(*id),
             peer: peer.clone(),
             voter: voters.contains(id),

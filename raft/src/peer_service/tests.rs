@@ -15,8 +15,9 @@ use super::*;
 use crate::transport::Purpose;
 use crate::transport::auth::ANY_NODE;
 use crate::transport::dialer::{CallError, Target};
+use crate::transport::transfer_progress::Transfer;
 use crate::types::Peer;
-use crate::{Consensus, Options, snapshot};
+use crate::{Consensus, Options};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -107,13 +108,14 @@ async fn a_snapshot_blocks_others_until_it_is_installed_even_if_its_sender_disco
         let tick = |_: Timestamp, _: &_| Some(Operation::Tick(Tick::default()));
         proposer.propose(Timestamp::from_millis(1_000), tick).await.unwrap();
     }
-    timeout(DEADLINE, sender.snapshot_now()).await.unwrap().unwrap();
+    let snapshot = timeout(DEADLINE, sender.snapshot_now()).await.unwrap().unwrap();
     let receiver = alone(&to, Arc::clone(&writes)).await;
     let address = receiver.0.options.peer_address.clone();
     let target = Target { address, node: ANY_NODE };
+    let transfer = Arc::new(Transfer::new(snapshot.index().0));
     let send = || {
-        let parcel = snapshot::current(&sender.0.site).unwrap().snapshot;
-        let body = snapshot_stream::body(Vote::new_committed(90, 7), parcel);
+        let note = message::snapshot_note_bytes(&Vote::new_committed(90, 7), None);
+        let body = snapshot_stream::body(note, snapshot.clone().open().unwrap(), Arc::downgrade(&transfer));
         receiver.0.dialer.send(&target, Purpose::Snapshot, path::SNAPSHOT, body)
     };
     let is_refused = |sent: Option<Result<Bytes, CallError>>| {

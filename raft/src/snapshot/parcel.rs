@@ -25,10 +25,21 @@ pub enum SnapshotData {
 }
 
 /// A snapshot of this node.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct LocalSnapshot {
     pub(crate) covered: SnapshotHeader,
     pub(crate) site: SnapshotStore,
+}
+
+/// A snapshot of this node that is about to be copied. Its file stays readable if newer snapshots replace it.
+#[derive(Debug)]
+pub struct OpenSnapshot {
+    snapshot: LocalSnapshot,
+    body: BodyReader,
+    /// The head before the first row that the receiver needs.
+    pub(crate) base: Head,
+    /// The head before the first row that is sent. The receiver has the rows from `base` to here.
+    from: Head,
 }
 
 /// A snapshot of a peer.
@@ -72,23 +83,16 @@ impl LocalSnapshot {
     /// # Errors
     /// See [`CopyError`]. The archive has no end then, so every reader detects that it is incomplete.
     pub fn write(&self, note: &[u8], out: impl Write) -> Result<(), CopyError> {
+        self.clone().open()?.write(note, out)
+    }
+
+    /// Opens it for a copy with all rows. Blocking.
+    ///
+    /// # Errors
+    /// See [`CopyError`].
+    pub fn open(self) -> Result<OpenSnapshot, CopyError> {
         let (body, base) = (self.body()?, self.base()?);
-        let mut archive = ArchiveWriter::begin(out, note)?;
-        archive.snapshot(&self.covered.to_bytes(), body)?;
-        archive.base(base)?;
-        let mut after = base.position;
-        loop {
-            let page = self.rows(after)?;
-            let Some(last) = page.last() else { break };
-            after = Some(last.position);
-            archive.rows(&page)?;
-        }
-        // Check this before the end is written: a complete archive can be restored and installed.
-        if archive.head() != self.covered.ledger {
-            return Err(CopyError::Replaced);
-        }
-        archive.end()?;
-        Ok(())
+        Ok(OpenSnapshot { snapshot: self, body, base, from: base })
     }
 
     /// Returns the encoded machine. Blocking.
@@ -116,9 +120,61 @@ impl LocalSnapshot {
     }
 }
 
+impl OpenSnapshot {
+    /// Returns the end of its ledger.
+    pub(crate) fn end(&self) -> Head {
+        self.snapshot.covered.ledger
+    }
+
+    /// Leaves out the rows up to the first of these heads of the receiver that this ledger had too. A head contains the running
+    /// hash of all earlier rows, so a receiver with another history gets all rows. Blocking.
+    ///
+    /// # Errors
+    /// If the ledger cannot be read.
+    pub fn skip_shared_rows(&mut self, heads: &[Head]) -> Result<(), StorageError> {
+        let sent = self.base.position..=self.end().position;
+        for head in heads.iter().filter(|head| sent.contains(&head.position)) {
+            if self.snapshot.site.reader.head_before(head.next_index())? == *head {
+                self.from = *head;
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the approximate size of the archive, in bytes. Unlike a segment, it has the running hash of every row.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        let (from, end) = (self.from, self.end());
+        let hashes = end.rows.saturating_sub(from.rows) * size_of_val(&end.hash) as u64;
+        self.body.get_ref().limit() + end.bytes.saturating_sub(from.bytes) + hashes
+    }
+
+    /// Writes the snapshot and its rows as an archive with this note. Blocking.
+    pub(crate) fn write(self, note: &[u8], out: impl Write) -> Result<(), CopyError> {
+        let Self { snapshot, body, from, .. } = self;
+        let mut archive = ArchiveWriter::begin(out, note)?;
+        archive.snapshot(&snapshot.covered.to_bytes(), body)?;
+        archive.base(from)?;
+        let mut after = from.position;
+        loop {
+            let page = snapshot.rows(after)?;
+            let Some(last) = page.last() else { break };
+            after = Some(last.position);
+            archive.rows(&page)?;
+        }
+        // Check this before the end is written: a complete archive can be restored and installed.
+        if archive.head() != snapshot.covered.ledger {
+            return Err(CopyError::Replaced);
+        }
+        archive.end()?;
+        Ok(())
+    }
+}
+
 impl ReceivedSnapshot {
     /// Loads a staged snapshot. Receives the rows of its ledger, page by page until an empty one, and stages them. Blocking.
-    /// Changes nothing on this node.
+    /// The ledger begins at `base`, and this node has its rows up to `from`. Changes nothing that this node uses.
     ///
     /// # Errors
     /// Fails if the snapshot cannot be used, if the rows do not form the ledger that it names, or if the disk fails.
@@ -127,11 +183,12 @@ impl ReceivedSnapshot {
         covered: SnapshotHeader,
         file: StagedSnapshot,
         base: Head,
+        from: Head,
         mut rows: impl FnMut(Option<Position>) -> Result<Vec<Row>, io::Error>,
     ) -> Result<Self, io::Error> {
         let machine = read_machine(&mut file.body()?).map_err(io::Error::other)?;
         let mut install =
-            Install::begin(&site.ledger_dir, site.ledger_options, base).map_err(io::Error::other)?;
+            Install::resume(&site.reader, site.ledger_options, base, from).map_err(io::Error::other)?;
         loop {
             let page = rows(install.head().position)?;
             if page.is_empty() {
@@ -156,7 +213,7 @@ impl SnapshotData {
                 let file =
                     site.receive(&outgoing.covered, &mut outgoing.body().map_err(io::Error::other)?)?;
                 let base = outgoing.base().map_err(io::Error::other)?;
-                ReceivedSnapshot::assemble(site, outgoing.covered.clone(), file, base, |after| {
+                ReceivedSnapshot::assemble(site, outgoing.covered.clone(), file, base, base, |after| {
                     outgoing.rows(after).map_err(io::Error::other)
                 })
             }

@@ -1,10 +1,12 @@
 //! What a node has observed of one peer: whether it answers, how fast, and how far its log is.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use campanile_core::id::NodeId;
 use tokio::time::Instant;
 
+use super::transfer_progress::Transfer;
 use crate::types::LogId;
 
 /// Why a member does not take part in the cluster.
@@ -52,6 +54,12 @@ pub(crate) struct Contact {
     pub(crate) voted: Option<(u64, Option<LogId>)>,
     /// True if the last snapshot for it has failed.
     pub(crate) lacks_snapshot: bool,
+    /// The snapshot that is being sent to it.
+    pub(crate) transfer: Weak<Transfer>,
+    /// The last entry of the snapshot that it has installed, until it has caught up with the log after that.
+    pub(crate) installed: Option<u64>,
+    /// True if it is too far behind for the log. The next append then fails, so that openraft releases the entries.
+    pub(crate) is_too_far_behind: bool,
     /// When this node last asked it for a pre-vote, and with which last entry.
     pub(crate) pre_vote: Option<(Instant, Option<LogId>)>,
 }

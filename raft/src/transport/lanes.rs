@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use super::handshake::{Credentials, HandshakeError};
 use super::network::{Body, Network, RequestFailed};
 use super::tls::{self, PeerStream};
-use super::{KEEP_ALIVE, Purpose};
+use super::{KEEP_ALIVE, Purpose, SNAPSHOT_PING_TIMEOUT, WINDOW};
 use crate::runtime;
 
 /// The connections of a node to its peers.
@@ -30,6 +30,7 @@ pub struct HttpPool {
 struct PeerConnection {
     credentials: Credentials,
     address: String,
+    purpose: Purpose,
     open: Arc<tokio::sync::Mutex<Option<OpenConnection>>>,
 }
 
@@ -50,7 +51,7 @@ impl HttpPool {
         let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
         let lane = lanes.entry((address.to_owned(), purpose)).or_insert_with(|| {
             let (credentials, address) = (self.credentials.clone(), address.to_owned());
-            Arc::new(PeerConnection { credentials, address, open: Arc::default() })
+            Arc::new(PeerConnection { credentials, address, purpose, open: Arc::default() })
         });
         Arc::clone(lane)
     }
@@ -137,11 +138,14 @@ impl PeerConnection {
         let stream = TokioIo::new(self.authenticate().await?);
         let (sender, connection) = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
-            // The size of one append. The default of 64 KiB would add a round trip every 64 KiB.
-            .initial_stream_window_size(1 << 20)
+            .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(2 << 20)
             .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(if self.purpose == Purpose::Snapshot {
+                SNAPSHOT_PING_TIMEOUT
+            } else {
+                KEEP_ALIVE
+            })
             .keep_alive_while_idle(true)
             .handshake(stream)
             .await

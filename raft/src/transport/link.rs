@@ -16,8 +16,10 @@ use std::time::Duration;
 
 use campanile_core::id::NodeId;
 use campanile_core::mutant::{self, Mutant};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, ConflictHint, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -26,12 +28,17 @@ use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::Instant;
 
+use super::append_size::AppendSize;
 use super::contact::Contact;
 use super::dialer::{CallError, PeerClient, Target};
-use super::{Purpose, message, path, snapshot_stream};
+use super::transfer_progress::Transfer;
+use super::{Purpose, SLOWEST_LINK, message, path, snapshot_stream};
 use crate::runtime::Pace;
 use crate::snapshot::SnapshotData;
 use crate::types::{Peer, TypeConfig, Vote};
+
+/// The responses to a stream of appends.
+type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Creates the network clients for openraft.
 #[derive(Debug, Clone)]
@@ -66,7 +73,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 impl PeerNetworkFactory {
     fn link(&self, node: u64, peer: &Peer, purpose: Purpose) -> PeerNetwork {
         let target = Target { address: peer.peer_address.clone(), node };
-        PeerNetwork { links: self.clone(), target, purpose }
+        PeerNetwork { links: self.clone(), target, purpose, append_size: AppendSize::new() }
     }
 }
 
@@ -76,6 +83,7 @@ pub struct PeerNetwork {
     links: PeerNetworkFactory,
     target: Target,
     purpose: Purpose,
+    append_size: AppendSize,
 }
 
 impl PeerNetwork {
@@ -102,10 +110,18 @@ impl PeerNetwork {
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let ttl = self.links.pace.lease().max(self.links.pace.stretch(self.links.append_timeout));
-        let body = message::append_bytes(request);
-        let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await?;
-        message::append_response(&response, request).map_err(|error| unread(&error))
+        if self.purpose == Purpose::Append
+            && self.contact(|contact| std::mem::take(&mut contact.is_too_far_behind))
+        {
+            return Err(NetworkError::new(&std::io::Error::other("it is too far behind for the log")).into());
+        }
+        let target = self.links.pace.lease().max(self.links.pace.stretch(self.links.append_timeout));
+        let (body, sent) = (message::append_bytes(request), Instant::now());
+        let bytes = body.len();
+        let ttl = target + Duration::from_secs(bytes as u64) / SLOWEST_LINK;
+        let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await;
+        self.append_size.adapt(bytes, response.is_ok().then(|| sent.elapsed()), target);
+        message::append_response(&response?, request).map_err(|error| unread(&error))
     }
 
     /// Fails if the log of the peer went back, and tells it so.
@@ -141,6 +157,22 @@ fn unread(error: &campanile_storage::CodecError) -> RPCError<TypeConfig> {
 
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotData;
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Responses<'s>, RPCError<TypeConfig>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let size = self.append_size.clone();
+        stream_append_sequential(
+            self,
+            requests.flat_map(move |request| stream::iter(size.split(request))),
+            option,
+        )
+    }
 
     async fn append_entries(
         &mut self,
@@ -233,16 +265,20 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let body = snapshot_stream::body(vote, snapshot.snapshot);
-        let sent = self.links.dialer.send(&self.target, Purpose::Snapshot, path::SNAPSHOT, body);
-        let ttl = option.soft_ttl();
+        let SnapshotData::Outgoing(snapshot) = snapshot.snapshot else {
+            return Err(ReplicationClosed::new("a snapshot that is being installed cannot be sent").into());
+        };
+        // From here on the log after the snapshot is kept (`crate::purge`). If a newer snapshot has allowed a purge before,
+        // this one cannot be opened any more.
+        let transfer = Arc::new(Transfer::new(snapshot.index().0));
+        self.contact(|contact| contact.transfer = Arc::downgrade(&transfer));
+        let (dialer, ttl) = (&self.links.dialer, option.hard_ttl());
         let response = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
-            response = tokio::time::timeout(ttl, sent) => response,
+            response = snapshot_stream::send(dialer, &self.target, vote, *snapshot, &transfer, ttl) => response,
         };
-        let timeout = || CallError::Timeout { address: self.target.address.clone(), ttl };
-        let response = response.unwrap_or_else(|_| Err(timeout()));
+        self.contact(|contact| contact.installed = response.is_ok().then_some(transfer.index));
         let failure = response.as_ref().err();
         let has_failed =
             self.contact(|contact| std::mem::replace(&mut contact.lacks_snapshot, failure.is_some()));

@@ -5,6 +5,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use campanile_storage::codec::{CodecError, Kind};
+use campanile_storage::ledger::Head;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -63,6 +64,16 @@ enum TransferAnswer {
 #[derive(Debug, Serialize, Deserialize)]
 struct SnapshotAnswer {
     vote: VoteV1,
+}
+
+/// The heads are encoded with [`Head::to_bytes`].
+#[derive(Debug, Serialize, Deserialize)]
+struct LedgerHeads(Vec<Vec<u8>>);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct SnapshotNote {
+    vote: VoteV1,
+    base: Vec<u8>,
 }
 
 /// The identity of a node, and its view of the cluster.
@@ -327,6 +338,48 @@ pub fn transfer_response(bytes: &[u8]) -> Result<TransferLeaderResponse<TypeConf
             Err(TransferLeaderError::LogNotFlushed { expected: id(expected), actual: id(actual) })
         }
     })
+}
+
+/// Encodes heads of a ledger: the base and the end in the offer of a snapshot, and those that the receiver has in the response.
+pub fn heads_bytes(heads: &[Head]) -> Bytes {
+    encode(&LedgerHeads(heads.iter().map(|head| head.to_bytes().to_vec()).collect()))
+}
+
+/// Decodes the result of [`heads_bytes`].
+///
+/// # Errors
+/// As [`decode`], and if a head is invalid.
+pub fn heads(bytes: &[u8]) -> Result<Vec<Head>, CodecError> {
+    decode::<LedgerHeads>(bytes)?.0.iter().map(|bytes| head(bytes)).collect()
+}
+
+fn head(bytes: &[u8]) -> Result<Head, CodecError> {
+    bytes
+        .try_into()
+        .ok()
+        .and_then(Head::from_bytes)
+        .ok_or_else(|| malformed("the head of a ledger is invalid"))
+}
+
+/// Encodes the note in the archive of a snapshot: the vote of the leader, and the head at which its ledger begins. The rows of the
+/// archive may begin later. Without `base` they must not, and the note is the one that every release reads.
+pub fn snapshot_note_bytes(vote: &Vote, base: Option<Head>) -> Bytes {
+    match base {
+        Some(base) => encode(&SnapshotNote { vote: vote.into(), base: base.to_bytes().to_vec() }),
+        None => encoding::encode_vote(vote),
+    }
+}
+
+/// Decodes the result of [`snapshot_note_bytes`].
+///
+/// # Errors
+/// As [`heads`].
+pub fn snapshot_note(bytes: &[u8]) -> Result<(Vote, Option<Head>), CodecError> {
+    if let Ok(vote) = encoding::decode_vote(bytes) {
+        return Ok((vote, None));
+    }
+    let SnapshotNote { vote, base } = decode(bytes)?;
+    Ok((vote.into(), Some(head(&base)?)))
 }
 
 /// Encodes the response to a snapshot.

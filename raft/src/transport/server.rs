@@ -31,7 +31,7 @@ use super::certificate::PeerCertificate;
 use super::handshake::{Credentials, HandshakeError};
 use super::network::{Handler, Listener};
 use super::tls::{self, PeerStream};
-use super::{BODY_LIMIT, KEEP_ALIVE};
+use super::{BODY_LIMIT, KEEP_ALIVE, SNAPSHOT_PING_TIMEOUT, WINDOW};
 use crate::runtime;
 
 /// The maximum number of open connections. A peer uses five. Connections beyond the limit are closed.
@@ -159,10 +159,11 @@ async fn serve_connection(
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .auto_date_header(false)
-        .initial_stream_window_size(1 << 20)
+        .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(u32::try_from(2 * BODY_LIMIT).unwrap_or(u32::MAX))
         .keep_alive_interval(Some(KEEP_ALIVE))
-        .keep_alive_timeout(KEEP_ALIVE)
+        // The purpose is not known here. This only frees a dead connection; it is the client that must notice one quickly.
+        .keep_alive_timeout(SNAPSHOT_PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
     let served = tokio::select! {

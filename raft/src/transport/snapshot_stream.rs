@@ -1,29 +1,42 @@
 //! Sends and receives a snapshot with its ledger in one HTTP body. The body is an archive
-//! ([`campanile_storage::archive`]) whose note is the vote of the sending leader.
+//! ([`campanile_storage::archive`]) whose note has the vote of the sending leader.
+//!
+//! ```text
+//!   leader                                        follower
+//!     offer: my rows go from base to end   ──>
+//!                                          <──    I have these heads: in my ledger, and from an interrupted transfer
+//!     the snapshot, and the rows after the furthest head that is also mine   ──>
+//! ```
+//! A follower of an older release does not know the offer, and a leader of one does not make it. All rows are sent then.
 //!
 //! Files are read and written on blocking threads, with at most 4 chunks of 256 KiB in flight. So neither side
 //! holds the encoded snapshot in memory.
 //!
 //! The archive has checksums for its frames, a running hash for its rows, and an end frame. The receiver
-//! checks all of them before it changes anything.
+//! checks all of them before it changes anything that it uses.
 
 mod chunks;
 
 use std::io::{self, BufWriter, Read};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use campanile_storage::archive::ArchiveReader;
 use campanile_storage::ledger::Row;
 use futures_util::stream::{self, StreamExt};
 use http_body_util::{BodyExt, StreamBody};
+use hyper::StatusCode;
 use hyper::body::Frame;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use self::chunks::{CHUNK_SIZE, ChannelReader, ChannelWriter, Chunk, in_flight, send_chunk};
+use super::dialer::{CallError, PeerClient, Target};
 use super::network::Body;
-use crate::encoding;
+use super::transfer_progress::Transfer;
+use super::{Purpose, message, path};
 use crate::runtime::{self, SimProcess};
-use crate::snapshot::{ReceivedSnapshot, SnapshotData, SnapshotHeader, SnapshotStore};
+use crate::snapshot::{LocalSnapshot, OpenSnapshot, ReceivedSnapshot, SnapshotHeader, SnapshotStore};
 use crate::types::Vote;
 
 /// The timeout for the next chunk. Without it, a hanging peer would block all later installs.
@@ -31,29 +44,70 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of the rows that are staged at once, in bytes.
 const PAGE_BYTES: usize = 256 << 10;
 
-/// Returns a body that contains a snapshot and its ledger.
-#[must_use]
-pub fn body(vote: Vote, parcel: SnapshotData) -> Body {
-    let (chunks, received) = mpsc::channel(in_flight());
-    runtime::blocking(move || {
-        let failed = match parcel {
-            SnapshotData::Outgoing(image) => {
-                let out = BufWriter::with_capacity(CHUNK_SIZE, ChannelWriter(chunks.clone()));
-                image.write(&encoding::encode_vote(&vote), out).map_err(io::Error::other)
-            }
-            SnapshotData::Incoming(_) => {
-                Err(io::Error::other("a snapshot that is being installed cannot be sent"))
+/// The timeout of an offer. The follower scans a few segments.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Sends a snapshot with the rows that the peer lacks, and returns the response. It may take any time, but fails if it makes
+/// no progress for `stall_timeout`.
+pub(super) async fn send(
+    dialer: &PeerClient,
+    target: &Target,
+    vote: Vote,
+    snapshot: LocalSnapshot,
+    transfer: &Arc<Transfer>,
+    stall_timeout: Duration,
+) -> Result<Bytes, CallError> {
+    let address = || target.address.clone();
+    let broken = |why: &dyn std::error::Error| CallError::Broken { address: address(), why: why.to_string() };
+    let opened = runtime::blocking(move || snapshot.open()).await.map_err(|error| broken(&error))?;
+    let snapshot = opened.map_err(|error| broken(&error))?;
+    let offer = message::heads_bytes(&[snapshot.base, snapshot.end()]);
+    let (snapshot, base) =
+        match dialer.request(target, Purpose::Forward, path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT).await {
+            Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => (snapshot, None),
+            response => {
+                let heads = message::heads(&response?).map_err(|error| broken(&error))?;
+                let (base, mut snapshot) = (snapshot.base, snapshot);
+                let skipped =
+                    runtime::blocking(move || snapshot.skip_shared_rows(&heads).map(|()| snapshot)).await;
+                (skipped.map_err(|error| broken(&error))?.map_err(|error| broken(&error))?, Some(base))
             }
         };
-        if let Err(error) = failed {
+    transfer.begin(snapshot.size());
+    let body = body(message::snapshot_note_bytes(&vote, base), snapshot, Arc::downgrade(transfer));
+    let mut response = std::pin::pin!(dialer.send(target, Purpose::Snapshot, path::SNAPSHOT, body));
+    let sent = || transfer.progress().map(|progress| progress.sent_bytes);
+    loop {
+        let before = sent();
+        match tokio::time::timeout(stall_timeout, &mut response).await {
+            Ok(response) => return response,
+            Err(_) if sent() == before => {
+                return Err(CallError::Timeout { address: address(), ttl: stall_timeout });
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+/// Returns a body that contains a snapshot and its rows. It fails once `transfer` is dropped: otherwise a deposed leader
+/// could continue to send, and keep its successor from doing so.
+pub(crate) fn body(note: Bytes, snapshot: OpenSnapshot, transfer: Weak<Transfer>) -> Body {
+    let (chunks, received) = mpsc::channel(in_flight());
+    runtime::blocking(move || {
+        let out = BufWriter::with_capacity(CHUNK_SIZE, ChannelWriter(chunks.clone()));
+        // If the channel is closed, the connection has ended. That is no error of the disk, and the link reports it.
+        if let Err(error) = snapshot.write(&note, out)
+            && !chunks.is_closed()
+        {
             tracing::warn!(%error, "cannot send a snapshot");
-            // The receiver may have disconnected, which is often the reason for the failure.
-            let _ = send_chunk(&chunks, Err(error));
+            let _ = send_chunk(&chunks, Err(io::Error::other(error)));
         }
     });
-    let frames = stream::unfold(received, |mut chunks| async move {
-        let chunk: Chunk = chunks.recv().await?;
-        Some((chunk.map(Frame::data), chunks))
+    let chunks = stream::unfold(received, |mut chunks| async move { Some((chunks.recv().await?, chunks)) });
+    let frames = chunks.map(move |chunk: Chunk| {
+        let chunk = chunk?;
+        transfer.upgrade().ok_or_else(|| io::Error::other("the transfer was cancelled"))?.count(chunk.len());
+        Ok(Frame::data(chunk))
     });
     StreamBody::new(frames).boxed_unsync()
 }
@@ -62,7 +116,7 @@ pub fn body(vote: Vote, parcel: SnapshotData) -> Body {
 /// keeps the lock `alone`, because a thread completes the staging even if the caller is dropped.
 ///
 /// # Errors
-/// If the body is incomplete, invalid or too slow, or if the disk fails.
+/// [`io::ErrorKind::ConnectionAborted`] if the body breaks off or stalls; other errors if it is invalid, or if the disk fails.
 pub async fn receive(
     body: Body,
     site: SnapshotStore,
@@ -78,7 +132,7 @@ pub async fn receive(
         true => (None, Some(work)),
         false => (Some(runtime::blocking(work)), None),
     };
-    let mut body = body.into_data_stream();
+    let (mut body, mut interruption) = (body.into_data_stream(), None);
     loop {
         let chunk = tokio::time::timeout(CHUNK_TIMEOUT, body.next()).await;
         let chunk = match chunk {
@@ -86,18 +140,21 @@ pub async fn receive(
             Ok(None) => break,
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "no next piece of the snapshot in time")),
         };
-        let broken = chunk.is_err();
+        interruption = chunk.as_ref().err().map(ToString::to_string);
         // If the channel is closed, reading the archive has failed. That error is returned below.
-        if chunks.send(chunk).await.is_err() || broken {
+        if chunks.send(chunk).await.is_err() || interruption.is_some() {
             break;
         }
     }
     drop(chunks);
-    match (unpacking, later) {
+    let unpacked = match (unpacking, later) {
         (Some(unpacking), _) => unpacking.await.map_err(io::Error::other)?,
         (None, Some(work)) => work(),
         (None, None) => Err(io::Error::other("no task reads the archive")),
-    }
+    };
+    unpacked.map_err(|error| {
+        interruption.map_or(error, |why| io::Error::new(io::ErrorKind::ConnectionAborted, why))
+    })
 }
 
 /// Reads an archive and stages its content. Blocking.
@@ -107,9 +164,11 @@ fn read(source: &mut impl Read, site: &SnapshotStore) -> io::Result<(Vote, Recei
         site.receive(&covered, image).map(|file| (covered, file))
     });
     let (mut archive, snapshot) = opened.map_err(io::Error::other)?;
-    let vote = encoding::decode_vote(archive.note()).map_err(io::Error::other)?;
+    let (vote, base) = message::snapshot_note(archive.note()).map_err(io::Error::other)?;
     let (covered, file) = snapshot.ok_or_else(|| io::Error::other("it contains no snapshot"))??;
-    let incoming = ReceivedSnapshot::assemble(site, covered, file, archive.base(), |_| page(&mut archive))?;
+    let from = archive.base();
+    let incoming =
+        ReceivedSnapshot::assemble(site, covered, file, base.unwrap_or(from), from, |_| page(&mut archive))?;
     Ok((vote, incoming))
 }
 

@@ -1,6 +1,6 @@
 //! A proxy that forwards connections to a node, and records the traffic in both directions.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,8 +17,18 @@ pub struct Proxy {
     pub connections: Arc<AtomicUsize>,
     pub from_clients: Record,
     pub from_server: Record,
-    is_cut: Arc<AtomicBool>,
+    link: Arc<Link>,
     _task: JoinSet<()>,
+}
+
+/// What all connections of a proxy share.
+#[derive(Default)]
+struct Link {
+    is_cut: AtomicBool,
+    /// 0 if there is no limit.
+    bytes_per_second: AtomicU32,
+    /// Held while a chunk is on the wire.
+    wire: tokio::sync::Mutex<()>,
 }
 
 impl Proxy {
@@ -29,8 +39,8 @@ impl Proxy {
         let address = listener.local_addr().unwrap().to_string();
         let (from_clients, from_server) = (Record::default(), Record::default());
         let connections = Arc::new(AtomicUsize::new(0));
-        let is_cut = Arc::new(AtomicBool::new(false));
-        let (count, cut) = (Arc::clone(&connections), Arc::clone(&is_cut));
+        let link = Arc::<Link>::default();
+        let (count, shared) = (Arc::clone(&connections), Arc::clone(&link));
         let (server, records) = (server.to_owned(), (Arc::clone(&from_clients), Arc::clone(&from_server)));
         let mut task = JoinSet::new();
         task.spawn(async move {
@@ -44,16 +54,26 @@ impl Proxy {
                 for (from, to, record) in
                     [(from_client, to_server, &records.0), (from_server, to_client, &records.1)]
                 {
-                    halves.spawn(forward(from, to, delay, Arc::clone(record), Arc::clone(&cut)));
+                    halves.spawn(forward(from, to, delay, Arc::clone(record), Arc::clone(&shared)));
                 }
             }
         });
-        Self { address, connections, from_clients, from_server, is_cut, _task: task }
+        Self { address, connections, from_clients, from_server, link, _task: task }
     }
 
     /// Drops all further traffic without closing the connections, like a network partition.
     pub fn cut(&self) {
-        self.is_cut.store(true, Ordering::Relaxed);
+        self.link.is_cut.store(true, Ordering::Relaxed);
+    }
+
+    /// Limits the bandwidth of all connections together. 0 removes the limit.
+    pub fn throttle(&self, bytes_per_second: u32) {
+        self.link.bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
+    }
+
+    /// Returns how many bytes went to the node.
+    pub fn received(&self) -> u64 {
+        self.from_clients.lock().unwrap().len() as u64
     }
 
     /// Returns true if the recorded traffic contains `text`.
@@ -76,13 +96,21 @@ async fn forward(
     mut to: impl AsyncWrite + Unpin,
     delay: Duration,
     record: Record,
-    is_cut: Arc<AtomicBool>,
+    link: Arc<Link>,
 ) {
     let mut chunk = vec![0; 64 << 10];
-    while let Ok(length @ 1..) = from.read(&mut chunk).await {
+    loop {
+        let rate = link.bytes_per_second.load(Ordering::Relaxed);
+        // Small chunks, so that the connections take turns as with packets.
+        let most = if rate == 0 { chunk.len() } else { 2 << 10 };
+        let Ok(length @ 1..) = from.read(&mut chunk[..most]).await else { return };
         record.lock().unwrap().extend(&chunk[..length]);
         tokio::time::sleep(delay).await;
-        if !is_cut.load(Ordering::Relaxed) && to.write_all(&chunk[..length]).await.is_err() {
+        if let Some(took) = Duration::from_secs(length as u64).checked_div(rate) {
+            let _wire = link.wire.lock().await;
+            tokio::time::sleep(took).await;
+        }
+        if !link.is_cut.load(Ordering::Relaxed) && to.write_all(&chunk[..length]).await.is_err() {
             return;
         }
     }

@@ -126,12 +126,14 @@ async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfe
 async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs).await;
     rows(&cluster, 120).await;
-    let checkpoint = write_checkpoint(&cluster).await;
     let (leader, _) = cluster.leader().await;
     let away = (0..3).find(|node| *node != leader).unwrap();
-    cluster.agreed(checkpoint).await;
+    cluster.agreed(cluster.nodes[&leader].applied()).await;
     let last = cluster.nodes[&away].status().last_log;
     cluster.stop(away).await;
+    // Its own rows end before those that retention keeps, so the transfer cannot continue them.
+    rows(&cluster, 1).await;
+    let checkpoint = write_checkpoint(&cluster).await;
     let dropped = propose(&cluster, Operation::TruncateLedger(TruncateLedger { before: checkpoint })).await;
     assert_eq!(dropped, Reply::Changed(true));
     let now = rows(&cluster, 1).await;

@@ -1,6 +1,7 @@
 //! Tests consensus with several nodes in one process, and the storage that openraft uses.
 
 mod backup;
+mod catch_up;
 #[path = "../cluster/mod.rs"]
 mod cluster;
 mod deleted_secrets;

@@ -15,7 +15,7 @@ use campanile_raft::transport::message::{
     self, Hello, JoinRequest, JoinResponse, KnownMember, MemberForm, ReadIndexResponse,
 };
 use campanile_raft::types::{Entry, Membership, Payload, Peer, Proposal, StoredMembership, Vote, log_id};
-use campanile_storage::ledger::Head;
+use campanile_storage::ledger::{Head, Position};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     VoteRequest, VoteResponse,
@@ -169,6 +169,25 @@ fn append_requests_and_responses_keep_their_format() {
         });
     }
     assert_eq!(message::append_response(&bytes(APPEND_PARTIAL), &request).unwrap(), Ok(Some(log_id(3, 7))));
+}
+
+#[test]
+fn snapshot_offers_and_notes_keep_their_format() {
+    let head = Head { position: Some(Position::new(7, 1)), hash: [0xab; 16], rows: 2, bytes: 3 };
+    let encoded = concat!(
+        "2d00000000000000",
+        "01070000000000000001000000abababababababababababababababab02000000000000000300000000000000"
+    );
+    let offer = format!("0701000100000000000000{encoded}");
+    golden(&vec![head], &offer, |heads| message::heads_bytes(heads), |bytes| message::heads(bytes).unwrap());
+    for (base, note) in [(None, VOTE.to_owned()), (Some(head), format!("07{}{encoded}", &VOTE[2..]))] {
+        golden(
+            &(vote(), base),
+            &note,
+            |(vote, base)| message::snapshot_note_bytes(vote, *base),
+            |bytes| message::snapshot_note(bytes).unwrap(),
+        );
+    }
 }
 
 #[test]

@@ -2,21 +2,26 @@
 //! new one.
 //!
 //! ```text
-//!  begin ── push rows ──> <dir>.installing     (removed by the next open)
-//!  stage ── sync, rename ──> <dir>.ready       the caller now saves the snapshot, which decides the install
+//!  begin ── push rows ──> <dir>.installing     (kept after an interruption, so that the transfer can resume)
+//!  stage ── sync, rename ──> <dir>.staging     the rows that were not sent are linked or copied from <dir>
+//!        ── rename ──> <dir>.ready             the caller now saves the snapshot, which decides the install
 //!  adopt ── rename ──> <dir>                   the old ledger is <dir>.old until it is removed
 //! ```
 //! The next open uses a `.ready` ledger if its head matches the newest snapshot. Otherwise it removes it.
+//!
+//! Resuming truncates files in `.installing`. So that directory must never have a link to a file of the ledger in use.
 
 use std::{
+    io::Write,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use super::{
     Ledger, Options,
-    maintenance::{Job, MaintenanceMode},
-    position::{Head, Row},
+    maintenance::{Job, MaintenanceMode, create},
+    position::{Head, Position, Row},
+    reader::LedgerReader,
     recover::recover,
     segment::{self, Segment},
     shared::sync_dir,
@@ -27,14 +32,19 @@ use crate::{
 };
 
 const INSTALLING: &str = "installing";
+const STAGING: &str = "staging";
 const READY: &str = "ready";
 const OLD: &str = "old";
+/// The size of the reads that copy a segment.
+const COPY_BYTES: usize = 1 << 20;
 
 /// A ledger that is being received.
 #[derive(Debug)]
 pub struct Install {
     dir: PathBuf,
     ledger: Ledger,
+    /// The ledger in use, if it has the rows before the received ones.
+    prefix: Option<LedgerReader>,
 }
 
 /// A received ledger that is complete and durable, but not in use yet.
@@ -53,9 +63,82 @@ impl Install {
     /// If a write fails. Only one install can run at a time: a second one removes the first.
     pub fn begin(dir: &Path, options: Options, base: Head) -> Result<Self, StorageError> {
         let installing = dir.with_added_extension(INSTALLING);
-        remove_dir(&installing)?;
+        Self::discard(dir)?;
         let options = Options { upkeep: MaintenanceMode::Inline, ..options };
-        Ok(Self { dir: dir.to_owned(), ledger: Ledger::start(&installing, options, base)? })
+        Ok(Self { dir: dir.to_owned(), ledger: Ledger::start(&installing, options, base)?, prefix: None })
+    }
+
+    /// Returns the heads after which a peer could continue to send its rows from `base` to `end`, the furthest first: one
+    /// in what an interrupted install has received, and one in `own`, the ledger in use. The peer must check that its own
+    /// ledger has the same head, which proves that all earlier rows are equal. No install may run meanwhile.
+    ///
+    /// # Errors
+    /// If `own` cannot be read.
+    pub fn resume_points(
+        own: &LedgerReader,
+        options: Options,
+        base: Head,
+        end: Head,
+    ) -> Result<Vec<Head>, StorageError> {
+        let after_end = end.next_index();
+        let mut points = vec![own.head_before(after_end)?];
+        if let Some(interrupted) = Self::reopen(own, options, base)? {
+            // Its last entry may lack rows.
+            let limit = after_end.min(interrupted.head().index());
+            points.extend(interrupted.ledger.reader().head_before(limit).ok());
+        }
+        points.retain(|point| base.position < point.position && point.position <= end.position);
+        points.sort_by_key(|point| std::cmp::Reverse(point.position));
+        Ok(points)
+    }
+
+    /// Starts to receive the rows after `from`, of a ledger that begins at `base`. `from` is `base` or one of the
+    /// [`Install::resume_points`].
+    ///
+    /// # Errors
+    /// `Corrupt` if this node lacks the rows up to `from`, and failed reads and writes.
+    pub fn resume(
+        own: &LedgerReader,
+        options: Options,
+        base: Head,
+        from: Head,
+    ) -> Result<Self, StorageError> {
+        if from == base {
+            return Self::begin(own.dir(), options, base);
+        }
+        if let Some(mut interrupted) = Self::reopen(own, options, base)?
+            && has_head(&interrupted.ledger.reader(), from).unwrap_or(false)
+        {
+            interrupted.ledger.cut_to_head(&from)?;
+            return Ok(interrupted);
+        }
+        if !has_head(own, from)? {
+            return Err(StorageError::corrupt(own.dir(), "it lacks the rows before the received ones"));
+        }
+        Ok(Self { prefix: Some(own.clone()), ..Self::begin(own.dir(), options, from)? })
+    }
+
+    /// Removes what an interrupted install has received for the ledger in `dir`. No install may run meanwhile.
+    ///
+    /// # Errors
+    /// If the files cannot be removed.
+    pub fn discard(dir: &Path) -> Result<(), StorageError> {
+        remove_dir(&dir.with_added_extension(INSTALLING))
+    }
+
+    /// Opens an interrupted install. Returns `None` if there is none, if it is damaged, or if neither it nor `own` has the
+    /// rows from `base` on.
+    fn reopen(own: &LedgerReader, options: Options, base: Head) -> Result<Option<Self>, StorageError> {
+        let installing = own.dir().with_added_extension(INSTALLING);
+        let Some(Ok(found)) = installing.is_dir().then(|| recover(&installing)) else { return Ok(None) };
+        let start = found.segments[0].before;
+        let prefix = (start.position > base.position).then(|| own.clone());
+        if prefix.is_some() && !has_head(own, start)? {
+            return Ok(None);
+        }
+        let options = Options { upkeep: MaintenanceMode::Inline, ..options };
+        let ledger = Ledger::with(&installing, options, None, found)?;
+        Ok(Some(Self { dir: own.dir().to_owned(), ledger, prefix }))
     }
 
     /// Adds rows. They must continue the previous ones: their hashes are computed and compared.
@@ -91,15 +174,21 @@ impl Install {
     /// # Errors
     /// If a write fails.
     pub fn stage(self) -> Result<Staged, StorageError> {
-        let Self { dir, mut ledger } = self;
+        let Self { dir, mut ledger, prefix } = self;
         ledger.close_run();
         ledger.flush()?;
         let head = ledger.sync()?;
-        sync_dir(&ledger.shared.dir)?;
+        let start = ledger.reader().base();
         drop(ledger);
-        let ready = dir.with_added_extension(READY);
+        let [staging, ready] = [STAGING, READY].map(|name| dir.with_added_extension(name));
+        remove_dir(&staging)?;
+        rename(&dir.with_added_extension(INSTALLING), &staging)?;
+        if let Some(own) = prefix {
+            add_prefix(&own, start, &staging)?;
+        }
+        sync_dir(&staging)?;
         remove_dir(&ready)?;
-        rename(&dir.with_added_extension(INSTALLING), &ready)?;
+        rename(&staging, &ready)?;
         sync_dir(parent(&dir))?;
         Ok(Staged { dir, head })
     }
@@ -149,10 +238,48 @@ impl Ledger {
     }
 }
 
-/// Completes or removes an interrupted install. `head` is the head in the newest snapshot. Without it, only
+/// Returns true if a ledger had exactly this head after one of its entries.
+fn has_head(ledger: &LedgerReader, head: Head) -> Result<bool, StorageError> {
+    Ok(ledger.head_before(head.next_index())? == head)
+}
+
+/// Adds the rows of `own` up to `end` to the directory `to`, durably. Complete segments are linked, so that they take neither
+/// time nor space. The last one is copied, because it may still grow.
+fn add_prefix(own: &LedgerReader, end: Head, to: &Path) -> Result<(), StorageError> {
+    let segments = own.with_stable_view(|view| Ok(view.segments.clone()))?;
+    let count = segments.iter().take_while(|segment| segment.before.position < end.position).count();
+    let Some((last, complete)) = segments[..count].split_last() else { return Ok(()) };
+    let walk = last.walk(Some(Position::end_of(end.index())))?;
+    if walk.head != end {
+        return Err(StorageError::corrupt(&last.path, "it lacks the rows before the received ones"));
+    }
+    for segment in complete {
+        match std::fs::hard_link(&segment.path, to.join(segment::name(segment.id))) {
+            Ok(()) => {
+                segment.file.sync_data().map_err(|source| StorageError::io("syncing the ledger", source))?
+            }
+            // Not every file system has hard links.
+            Err(_) => copy(segment, segment.len(), to)?,
+        }
+    }
+    copy(last, walk.len, to)
+}
+
+/// Copies the first `len` bytes of a segment into the directory `to`, durably.
+fn copy(segment: &Segment, len: u32, to: &Path) -> Result<(), StorageError> {
+    let failed = |source| StorageError::io("copying a ledger segment", source);
+    let mut file = create(&to.join(segment::name(segment.id))).map_err(failed)?;
+    for offset in (0..len).step_by(COPY_BYTES) {
+        let bytes = segment.bytes_at(offset, COPY_BYTES.min((len - offset) as usize))?;
+        file.write_all(&bytes).map_err(failed)?;
+    }
+    file.sync_all().map_err(failed)
+}
+
+/// Completes or removes an install that was interrupted after its last row. `head` is the head in the newest snapshot. Without it, only
 /// completes an install that had already started to replace the old ledger.
 pub(crate) fn settle_unfinished(dir: &Path, head: Option<&Head>) -> Result<(), StorageError> {
-    remove_dir(&dir.with_added_extension(INSTALLING))?;
+    remove_dir(&dir.with_added_extension(STAGING))?;
     let ready = dir.with_added_extension(READY);
     if ready.is_dir() {
         let wanted = match head {

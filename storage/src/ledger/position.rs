@@ -120,7 +120,7 @@ impl Head {
     }
 
     /// Returns the lowest index that a later entry may have.
-    pub(crate) fn next_index(&self) -> u64 {
+    pub fn next_index(&self) -> u64 {
         self.position.map_or(0, |position| position.index + 1)
     }
 

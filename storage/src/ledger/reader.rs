@@ -1,7 +1,10 @@
 //! Reads the ledger by position, by location, or page by page. Any number of readers can run concurrently
 //! with the writer, without blocking it.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 
@@ -191,6 +194,11 @@ impl LedgerReader {
     /// Returns a number that increases when all rows are replaced.
     pub fn generation(&self) -> u64 {
         self.shared.view().generation
+    }
+
+    /// Returns the directory of the files.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.shared.dir
     }
 
     /// Returns the function that finds the keys under which rows are indexed.

@@ -158,3 +158,64 @@ fn an_entry_received_in_pages_gives_the_same_records_as_at_the_peer() {
     drop(ledger);
     assert_eq!(checked_at(&ours), peer.head());
 }
+
+/// Pushes the rows of the peer after those that the install has, at most `limit`.
+fn push_next(install: &mut Install, peer: &Ledger, limit: usize) {
+    let rows = peer.reader().read_with_dropped(install.head().position, limit, usize::MAX).unwrap();
+    install.push(&rows).unwrap();
+}
+
+#[test]
+fn an_install_continues_after_the_rows_that_the_node_has_also_after_a_restart() {
+    // The own rows end in the first segment, in a later one, or not at all.
+    for (own_end, interrupted_after) in [(1, 333), (5, 100), (200, 101), (200, 102), (200, 0), (400, 0)] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ours");
+        let (mut peer, mut ours) = (open(&dir.path().join("peer")), open(&path));
+        fill(&mut peer, 1..400);
+        fill(&mut ours, 1..own_end);
+        let (base, end, own) = (peer.reader().base(), peer.head(), ours.sync().unwrap());
+        let furthest = |ours: &Ledger| {
+            Install::resume_points(&ours.reader(), SMALL, base, end).unwrap().first().copied().unwrap_or(base)
+        };
+        assert_eq!(furthest(&ours), own);
+        let mut install = Install::resume(&ours.reader(), SMALL, base, own).unwrap();
+        push_next(&mut install, &peer, interrupted_after);
+        let received = install.head();
+        drop((install, ours));
+
+        let mut ours = Ledger::open_at(&path, SMALL, &own).unwrap();
+        let from = furthest(&ours);
+        assert!(from.rows + 6 >= received.rows, "at most two entries are lost: {from:?} of {received:?}");
+        let mut install = Install::resume(&ours.reader(), SMALL, base, from).unwrap();
+        push_next(&mut install, &peer, usize::MAX);
+        let staged = install.stage().unwrap();
+        assert_eq!(checked(&ours), own, "the ledger in use is unchanged");
+        assert_eq!(ours.adopt(staged).unwrap(), end);
+        fill(&mut ours, 400..450);
+        fill(&mut peer, 400..450);
+        assert_eq!(all_rows(&ours), all_rows(&peer));
+        drop(ours);
+        assert_eq!(checked_at(&path), peer.head());
+        assert_eq!(names(dir.path()), ["ours", "ours.lock", "peer", "peer.lock"]);
+    }
+}
+
+#[test]
+fn received_rows_are_useless_once_the_rows_before_them_are_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ours");
+    let (mut peer, mut ours) = (open(&dir.path().join("peer")), open(&path));
+    fill(&mut peer, 1..400);
+    fill(&mut ours, 1..50);
+    let in_snapshot = ours.sync().unwrap();
+    fill(&mut ours, 50..100);
+    let (base, end, own) = (peer.reader().base(), peer.head(), ours.head());
+    let mut install = Install::resume(&ours.reader(), SMALL, base, own).unwrap();
+    push_next(&mut install, &peer, 200);
+    drop((install, ours));
+
+    let ours = Ledger::open_at(&path, SMALL, &in_snapshot).unwrap();
+    assert_eq!(Install::resume_points(&ours.reader(), SMALL, base, end).unwrap(), [in_snapshot]);
+    assert!(Install::resume(&ours.reader(), SMALL, base, own).is_err());
+}

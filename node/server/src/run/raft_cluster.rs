@@ -11,7 +11,7 @@ use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::watch;
 use campanile_raft::tls::CertificateStore;
-use campanile_raft::{Absence, Consensus, Member, MembershipError, Proposer};
+use campanile_raft::{Absence, Consensus, Member, MembershipError, Proposer, TransferProgress};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
@@ -23,7 +23,7 @@ use crate::cluster_handle::{
 };
 use crate::fitness::{Fitness, Statement};
 use crate::service::restore::WriteGate;
-use campanile_api::cluster::{Node, NodeProblem};
+use campanile_api::cluster::{Node, NodeProblem, SnapshotTransfer};
 use campanile_api::time::Rfc3339;
 
 /// How long a probe waits for a node.
@@ -205,6 +205,7 @@ impl ClusterHandle for RaftCluster {
             tzdb_version: member.tzdb_version.as_deref().map(str::to_owned),
             max_format_version: member.max_format_version.map(|level| level.0),
             certificate_expires_at: Rfc3339::known(member.certificate_expires_at),
+            snapshot_transfer: member.snapshot_transfer.map(snapshot_transfer),
             ..Node::default()
         };
         ClusterStatus {
@@ -303,6 +304,15 @@ fn problem(absence: &Absence, since: Timestamp) -> NodeProblem {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn snapshot_transfer(progress: TransferProgress) -> SnapshotTransfer {
+    let mut transfer = SnapshotTransfer::default();
+    transfer.sent_bytes = progress.sent_bytes;
+    transfer.total_bytes = progress.total_bytes;
+    transfer.bytes_per_second = progress.bytes_per_second;
+    transfer.remaining_seconds = progress.remaining().map(|remaining| remaining.as_secs());
+    transfer
 }
 
 fn role(member: &Member, leader: Option<NodeId>) -> &'static str {
