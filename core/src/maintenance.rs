@@ -101,29 +101,24 @@ impl Maintenance {
 
 /// All windows.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Windows {
-    named: OrdMap<(MaintenanceKind, Arc<str>), Arc<Maintenance>>,
-    /// The elapsed parts of the last freezes that were removed or replaced, the newest first. A time can be decided long
-    /// after it was due, for example after an outage, and is still skipped if it was inside one.
-    removed: Since<7, Vec<Arc<Maintenance>>>,
-}
+pub struct Windows(OrdMap<(MaintenanceKind, Arc<str>), Arc<Maintenance>>);
 
 impl Windows {
     /// Returns the window with this name.
     #[must_use]
     pub fn get(&self, kind: MaintenanceKind, name: &str) -> Option<&Arc<Maintenance>> {
-        self.named.get(&(kind, Arc::from(name)))
+        self.0.get(&(kind, Arc::from(name)))
     }
 
     /// Returns all windows, by kind and name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Maintenance>> {
-        self.named.values()
+        self.0.values()
     }
 
     /// Returns true if there is no window.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.named.is_empty()
+        self.0.is_empty()
     }
 
     /// Returns the window that applies to a schedule at `at`. Of several, it is the one that ends last.
@@ -138,24 +133,13 @@ impl Windows {
 
     /// Adds or replaces a window, and forgets the oldest ones that have ended by `now`.
     pub(crate) fn insert(&mut self, window: Maintenance, now: Timestamp, kept_ended: usize) {
-        self.named.insert((window.kind, window.name.clone()), Arc::new(window));
+        self.0.insert((window.kind, window.name.clone()), Arc::new(window));
         let mut ended: Vec<_> = self.iter().filter(|window| window.until <= now).cloned().collect();
         ended.sort_by_key(|window| std::cmp::Reverse(window.until));
         ended.iter().skip(kept_ended).for_each(|window| self.remove(window));
     }
 
-    /// Returns the removed freezes that covered `at`.
-    pub(crate) fn removed_freezes(&self, at: Timestamp) -> impl Iterator<Item = &Maintenance> {
-        self.removed.0.iter().map(|freeze| &**freeze).filter(move |freeze| freeze.covers(at))
-    }
-
-    /// Keeps the elapsed part of a freeze that is removed or replaced, and forgets the oldest above `kept`.
-    pub(crate) fn remember(&mut self, elapsed: Maintenance, kept: usize) {
-        self.removed.0.insert(0, Arc::new(elapsed));
-        self.removed.0.truncate(kept);
-    }
-
     pub(crate) fn remove(&mut self, window: &Maintenance) {
-        self.named.remove(&(window.kind, window.name.clone()));
+        self.0.remove(&(window.kind, window.name.clone()));
     }
 }

@@ -4,13 +4,14 @@
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use campanile_storage::files;
 use clap::Args;
 
 use super::Io;
 use super::args::{Connect, Output};
-use super::connection::{connect, has_code};
+use super::connection::{connect, has_code, span};
 use super::error::{CliError, ExitStatus};
 use super::progress::Progress;
 use super::restore::{FILE, print, reading};
@@ -56,7 +57,7 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
             Ok(())
         }
         Some(file) => {
-            let unfinished = PartialFile::create(file)?;
+            let (unfinished, started) = (PartialFile::create(file)?, Instant::now());
             let (download, warning) = open(&client, args.require_current, io.now).await?;
             let bytes = fetch(download, &unfinished, io).await?;
             let mut progress = Progress::default();
@@ -66,6 +67,7 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
                 CliError::failed(format!("the download is not a complete backup: {error}"), "try again")
             })?;
             unfinished.finish(file)?;
+            io.now = io.now + span(started.elapsed());
             print(io, args.output.format, &contents, FILE, file)?;
             warning.iter().for_each(|warning| io.warn(warning));
             Ok(())
@@ -79,6 +81,7 @@ async fn open(
     require_current: bool,
     now: Timestamp,
 ) -> Result<(Download, Option<String>), CliError> {
+    let started = Instant::now();
     let error = match client.download(&ApiRequest::get(PATH).query("consistency", "linearizable")).await {
         Ok(download) => return Ok((download, None)),
         Err(error) => error,
@@ -99,7 +102,8 @@ async fn open(
     }
     let download = client.download(&ApiRequest::get(PATH)).await?;
     let warning = download.header(STALE_SINCE).map(|since| {
-        let age = time::parse(since).map(|since| now.since(since).as_millis() / 1_000);
+        let age =
+            time::parse(since).map(|since| (now + span(started.elapsed())).since(since).as_millis() / 1_000);
         let age = age.map(|seconds| format!(", {} ago", Span::from_secs(seconds))).unwrap_or_default();
         format!(
             "THIS BACKUP MAY BE STALE: the node has no quorum, and its data is from {since}{age}; \

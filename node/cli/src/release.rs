@@ -45,11 +45,15 @@ pub(super) async fn run(
     let body = client.send(&ApiRequest::get("/v1/restore/gap")).await?.body;
     let gap: RestoreGap = read_as(&body)?;
     print_one(io, format, &body, "", |io, _| print_work(io, &gap))?;
+    io.message(
+        "at_most_once work that has already ended as unknown is not listed: see `campanile dead-letter ls`",
+    );
     if !args.run && !args.skip {
         io.message("the cluster is held; add --run to run this work, or --skip to leave it out");
         return Ok(());
     }
-    let (choice, done) = if args.run { ("run", "runs") } else { ("skip", "is skipped") };
+    let (choice, done) =
+        if args.run { ("run", "runs, unless it is at_most_once") } else { ("skip", "is skipped") };
     client.send(&ApiRequest::post("/v1/restore/release", json!({ "gap": choice }))).await?;
     io.message(&format!("jobs start again, and this work {done}"));
     Ok(())
@@ -68,16 +72,18 @@ pub(super) fn print_work(io: &mut Io<'_>, gap: &RestoreGap) -> Result<(), CliErr
 }
 
 fn effect(work: &GapWork) -> String {
-    let fate = if work.at_most_once { "unknown, not started (at_most_once)" } else { "may run twice" };
+    let fate =
+        if work.at_most_once { "will be unknown, not started (at_most_once)" } else { "may run twice" };
     let count = work.fires + work.timers + work.unfinished + work.backfill;
-    let follows = work.follows.join(", ");
-    let mut parts = vec![match (count, follows.is_empty()) {
+    let own =
+        if work.backfill > 0 { format!("{count} (backfill: {})", work.backfill) } else { count.to_string() };
+    let follow_ups = format!("each run that follows {}", work.follows.join(" or "));
+    let mut parts = vec![match (count, work.follows.is_empty()) {
         (0, true) => "skipped by catch_up".to_owned(),
-        (0, false) => format!("runs after {follows}: {fate}"),
-        (_, true) => format!("{count} {fate}"),
-        (_, false) => format!("{count}, and runs after {follows}: {fate}"),
+        (0, false) => format!("{follow_ups} {fate}"),
+        (_, true) => format!("{own} {fate}"),
+        (_, false) => format!("{own} and {follow_ups} {fate}"),
     }];
-    parts.extend((work.backfill > 0).then(|| format!("{} of a backfill", work.backfill)));
     parts.extend((!work.keys.is_empty()).then(|| format!("timers {}", work.keys.join(", "))));
     parts.join("; ")
 }

@@ -70,5 +70,5 @@ pub(super) const ALL: &[&str] = &[
     "cluster status",
     "backup cluster.campanile",
     "restore cluster.campanile --verify-only",
-    "restore cluster.campanile --data /var/lib/campanile --hold",
+    "restore cluster.campanile --data /var/lib/campanile/data --hold",
 ];

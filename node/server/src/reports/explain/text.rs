@@ -60,7 +60,7 @@ fn period(case: &ExplainContext<'_>) -> Option<String> {
         (format_time(period.from.0), format_time(period.until.0), period.missing.join(" and "));
     Some(match period.state.as_str() {
         "started" => format!(
-            "For the period from {from} to {until}, all schedules that it runs after have succeeded, and it was started."
+            "For the period from {from} to {until}, all schedules that it runs after have succeeded, so it has a firing."
         ),
         "skipped" => format!(
             "For the period from {from} to {until}, it was skipped ({}); a further success upstream tries again.",
