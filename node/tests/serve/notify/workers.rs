@@ -78,7 +78,7 @@ fn firings_without_a_worker_are_reported_once_while_they_wait_and_count_as_late(
     );
     setting.wait_for_messages();
     std::thread::sleep(SILENCE);
-    assert_eq!(setting.subjects(), ["default/job is waiting: no worker for queue default"]);
+    assert_eq!(setting.subjects(), ["default/job is waiting: `no worker for queue default`"]);
     assert!(setting.text(&["schedule", "ls", "--status", "waiting"]).contains("no worker for queue default"));
 
     let paused = setting.text(&["schedule", "pause", "job"]);
