@@ -13,9 +13,7 @@ use crate::attempt::{AttemptEnd, Lease};
 use crate::definition::{
     CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName, Target,
 };
-use crate::follow_up::Followers;
 use crate::format::{Needs, Since};
-use crate::gap::MayHaveRun;
 use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::mutant::{self, Mutant};
 use crate::period::Period;
@@ -245,6 +243,40 @@ pub struct CommitPoint {
     pub index: LogIndex,
     /// The epoch under which it was proposed. It identifies the term and the leader.
     pub epoch: Epoch,
+}
+
+/// Whether the cluster that was lost before a restore may have started a piece of work.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum MayHaveRun {
+    /// It cannot have.
+    #[default]
+    No,
+    /// Only if something happened that the backup does not suggest, for example if somebody resumed a paused schedule.
+    /// That is enough to keep `at_most_once` work from starting, but too little to skip other work.
+    Unlikely,
+    /// It did, unless it was lost before then.
+    Likely,
+}
+
+impl MayHaveRun {
+    /// Returns true if work with this definition is in doubt.
+    #[must_use]
+    pub fn is_in_doubt(self, definition: &Definition) -> bool {
+        let must_not_repeat = definition.policy.delivery == Delivery::AtMostOnce
+            || matches!(definition.target, Target::Ping(..) | Target::Backup(..));
+        self == Self::Likely || self == Self::Unlikely && must_not_repeat
+    }
+}
+
+/// The schedules that the follow-ups of a firing name. A firing keeps its definition, so without their uids a rename would
+/// send its follow-ups nowhere, or to another schedule that has taken the name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Followers(pub(crate) Vec<(ScheduleName, ScheduleUid)>);
+
+impl Followers {
+    pub(crate) fn get(&self, name: &ScheduleName) -> Option<ScheduleUid> {
+        self.0.iter().find(|(other, _)| other == name).map(|(_, uid)| *uid)
+    }
 }
 
 /// The phase of an unfinished firing.

@@ -41,17 +41,6 @@ pub struct FollowUp {
     pub to: Since<7, Option<ScheduleUid>>,
 }
 
-/// The schedules that the follow-ups of a firing name. A firing keeps its definition, so without their uids a rename would
-/// send its follow-ups nowhere, or to another schedule that has taken the name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Followers(pub(crate) Vec<(ScheduleName, ScheduleUid)>);
-
-impl Followers {
-    pub(crate) fn get(&self, name: &ScheduleName) -> Option<ScheduleUid> {
-        self.0.iter().find(|(other, _)| other == name).map(|(_, uid)| *uid)
-    }
-}
-
 /// The action of a follow-up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FollowUpAction {

@@ -123,6 +123,7 @@ pub mod repair;
 
 pub mod health;
 
+mod in_doubt;
 pub mod invariant;
 
 pub mod verify;

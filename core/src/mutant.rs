@@ -34,7 +34,7 @@ pub enum Mutant {
     LocalClockInApply,
     /// Each replica applies the scheduled times of a tick in a different order.
     HashOrderInApply,
-    /// A restarted leader continues to lead without an election (the default of openraft).
+    /// A restarted leader continues to lead in its old term, without an election.
     LeaderRestore,
     /// The report of an ended attempt ends the running one.
     SettleWithoutFencing,

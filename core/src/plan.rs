@@ -27,9 +27,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::command::{Decision, OnTime, PauseEnd, Tick};
 use crate::definition::{CatchUp, Definition, Jitter};
+use crate::firing::MayHaveRun;
 use crate::format::Since;
-use crate::gap::{Gap, MayHaveRun, Origin};
+use crate::gap::Gap;
 use crate::id::{LogIndex, ScheduleUid};
+use crate::in_doubt::Origin;
 use crate::mutant::{self, Mutant};
 use crate::occurrences::{Occurrences, ParseCache, SpecError};
 use crate::schedule::{Schedule, ScheduleState};

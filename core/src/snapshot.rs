@@ -15,16 +15,18 @@ use crate::backfill::Backfill;
 use crate::dead_letter::DeadLetterRecord;
 use crate::definition::{Definition, ScheduleName};
 use crate::deployment::{Applications, Deployments, Processes};
-use crate::firing::{CommitPoint, Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
-use crate::follow_up::{FollowUp, Followers};
+use crate::firing::{
+    CommitPoint, Firing, FiringId, FiringKind, Followers, MayHaveRun, Phase, RunsFor, UpstreamResult,
+};
+use crate::follow_up::FollowUp;
 use crate::format::{FormatVersion, Since};
-use crate::gap::{Gap, MayHaveRun};
+use crate::gap::Gap;
 use crate::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid};
 use crate::idempotency::CachedReply;
 use crate::identities::Identities;
 use crate::join::Join;
 use crate::machine::Machine;
-use crate::maintenance::Windows;
+use crate::maintenance::{Maintenance, Windows};
 use crate::mutant::{self, Mutant};
 use crate::namespace::{Limits, Recipients};
 use crate::notice::{Notice, Notices};
@@ -99,6 +101,7 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     live_namespaces: Since<6, LiveNamespaces>,
     processes: Since<6, Processes>,
     former_names: Since<6, NamesOfTasks>,
+    removed_freezes: Since<7, Vec<Arc<Maintenance>>>,
 }
 
 /// How many entries each table of history has dropped.
@@ -192,6 +195,7 @@ impl MachineSnapshot {
             deployments: Since(state.deployments.applications.clone()),
             joins: Since(state.joins.iter().map(|(uid, join)| (uid, join.clone())).collect()),
             windows: Since(state.windows.clone()),
+            removed_freezes: Since(state.removed_freezes.clone()),
             problems: Since(state.problems.clone()),
             deferred: Since(state.deferred.clone()),
             pings: Since(state.pings.clone()),
@@ -290,6 +294,7 @@ impl MachineSnapshot {
                 self.dropped.0.applications,
             ),
             windows: self.windows.0,
+            removed_freezes: self.removed_freezes.0,
             problems: self.problems.0,
             deferred: self.deferred.0,
             pings: self.pings.0,

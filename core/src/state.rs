@@ -113,6 +113,9 @@ pub struct MachineState {
     pub(crate) chains: FollowUps,
     pub(crate) joins: Joins,
     pub(crate) windows: Windows,
+    /// The elapsed parts of the last freezes that were removed or replaced, the newest first. A time can be decided long
+    /// after it was due, for example after an outage, and is still skipped if it was inside one.
+    pub(crate) removed_freezes: Vec<Arc<Maintenance>>,
     pub(crate) deferred: Deferred,
     pub(crate) pings: OrdMap<ScheduleUid, PingLog>,
     pub(crate) gap: Option<Gap>,
@@ -204,6 +207,7 @@ impl Default for MachineState {
             chains: FollowUps::default(),
             joins: Joins::default(),
             windows: Windows::default(),
+            removed_freezes: Vec::new(),
             deferred: Deferred::default(),
             pings: OrdMap::new(),
             gap: None,

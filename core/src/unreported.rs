@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::firing::RunsFor;
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult};
+use crate::firing::{MayHaveRun, RunsFor};
 use crate::format::Since;
-use crate::gap::MayHaveRun;
 use crate::id::AttemptNumber;
 use crate::shares::Keyed;
 use crate::time::Timestamp;

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::dropped::{self, Canceller};
-use super::lifecycle;
+use super::dropped::Canceller;
+use super::{finish, lifecycle};
 use crate::firing::FiringId;
 use crate::idempotency::RequestMeta;
 use crate::reply::{Rejection, Reply};
@@ -20,7 +20,7 @@ pub struct CancelFiring {
 
 pub(super) fn cancel(cx: &mut ApplyContext<'_>, command: &CancelFiring) -> Result<Reply, Rejection> {
     let firing = cx.state.firing(command.firing).cloned().ok_or(Rejection::NotFound)?;
-    dropped::firing(cx, &firing, Canceller::User(&command.request.by));
+    finish::cancel(cx, &firing, Canceller::User(&command.request.by));
     lifecycle::remove_if_done(cx, firing.id.uid);
     Ok(Reply::FiringCancelled((&*firing).into()))
 }

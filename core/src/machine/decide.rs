@@ -5,8 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
+use super::dropped::{self, Skip};
 use super::start::{NewFiring, admit_and_start};
-use super::{arrears, dropped, maintenance, waiting};
+use super::{arrears, maintenance, waiting};
 use crate::definition::{Overlap, Target};
 use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
@@ -65,19 +66,6 @@ pub struct Fire {
     pub kind: FiringKind,
     /// The delay of the start after the scheduled time (`jitter`).
     pub delay: Span,
-}
-
-/// Consecutive skipped times with the same reason.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Skip {
-    /// The reason.
-    pub reason: SkipReason,
-    /// The first skipped time.
-    pub from: Timestamp,
-    /// The last skipped time.
-    pub to: Timestamp,
-    /// The number of skipped times.
-    pub count: u64,
 }
 
 /// Returns true if the decision was planned for the current revision, watermark and calendars of the

@@ -5,15 +5,30 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::context::ApplyContext;
-use super::decide::Skip;
-use super::{arrears, finish, notice};
-use crate::event::{BY_CATCH_UP, BY_RESTORE, DropReason, Event};
-use crate::firing::{Firing, FiringResult};
+use super::{arrears, notice};
+use crate::event::{BY_CATCH_UP, BY_RESTORE, DropReason, Event, SkipReason};
+use crate::firing::Firing;
 use crate::follow_up::{FollowUp, FollowUpAction};
 use crate::format::Since;
 use crate::id::{Revision, ScheduleUid};
 use crate::problem::Reason;
+use crate::time::Timestamp;
+
+/// Consecutive skipped times with the same reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Skip {
+    /// The reason.
+    pub reason: SkipReason,
+    /// The first skipped time.
+    pub from: Timestamp,
+    /// The last skipped time.
+    pub to: Timestamp,
+    /// The number of skipped times.
+    pub count: u64,
+}
 
 /// Who cancels a firing.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +42,7 @@ pub(super) enum Canceller<'a> {
     Restore,
 }
 
-/// Cancels a firing. The caller removes its schedule if that was only kept for it.
+/// Records that a firing is cancelled. `finish::cancel` ends it.
 pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canceller<'_>) {
     let (by, loss) = match canceller {
         Canceller::User(name) => (name, None),
@@ -37,7 +52,6 @@ pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canc
     };
     cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
     loss.into_iter().for_each(|reason| arrears::firing_cancelled(cx, firing, reason));
-    finish::finish_firing(cx, firing, None, FiringResult::Cancelled);
 }
 
 /// Asks the holder of a running firing to stop, so that a newer one can start.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::context::ApplyContext;
+use super::dropped::{self, Canceller};
 use super::{lifecycle, release, results};
 use crate::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::dead_letter::DeadLetterRecord;
@@ -11,10 +12,12 @@ use crate::definition::{
     SEND_WITHIN, ScheduleName, Target,
 };
 use crate::event::{AfterAttempt, Event};
-use crate::firing::{Firing, FiringKind, FiringResult, MAX_ERROR_BYTES, UpstreamResult};
-use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId, Followers};
+use crate::firing::{
+    Firing, FiringKind, FiringResult, Followers, MAX_ERROR_BYTES, MayHaveRun, UpstreamResult,
+};
+use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::format::{Needs, Since};
-use crate::gap::{MAY_HAVE_RUN, MayHaveRun};
+use crate::gap::MAY_HAVE_RUN;
 use crate::id::{BackfillId, Revision, ScheduleUid};
 use crate::unreported::LostFiring;
 
@@ -27,6 +30,12 @@ pub(super) fn end_firing(
 ) {
     finish_firing(cx, firing, report, state);
     lifecycle::remove_if_done(cx, firing.id.uid);
+}
+
+/// Cancels a firing. The caller removes its schedule if that was only kept for it.
+pub(super) fn cancel(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canceller<'_>) {
+    dropped::firing(cx, firing, canceller);
+    finish_firing(cx, firing, None, FiringResult::Cancelled);
 }
 
 /// Ends a firing and removes it from the state.

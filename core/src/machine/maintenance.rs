@@ -136,7 +136,8 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, kind: MaintenanceKind, name: &st
 fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
     if old.kind == MaintenanceKind::Freeze && old.from < cx.commit.at && cx.since(7) {
         let elapsed = Maintenance { until: old.until.min(cx.commit.at), ..old.clone() };
-        cx.state.windows.remember(elapsed, cx.state.capacities.ended_windows);
+        cx.state.removed_freezes.insert(0, Arc::new(elapsed));
+        cx.state.removed_freezes.truncate(cx.state.capacities.ended_windows);
     }
     if old.kind == MaintenanceKind::Freeze && old.covers(cx.commit.at) {
         let held = cx.state.due().waiting_until(old.until).filter_map(|id| cx.state.firing(id));
@@ -156,7 +157,8 @@ pub(super) fn skips(
     schedule: &Schedule,
     at: Timestamp,
 ) -> Option<(Arc<str>, Timestamp)> {
-    let removed = cx.state.windows.removed_freezes(at).filter(|freeze| freeze.selector.selects(schedule));
+    let removed = cx.state.removed_freezes.iter().map(|freeze| &**freeze);
+    let removed = removed.filter(|freeze| freeze.covers(at) && freeze.selector.selects(schedule));
     let present = (!cx.state.windows.is_empty()).then(|| hold::planned(cx.state, schedule));
     let skipping = present.into_iter().flatten().chain(removed.map(Hold::Freeze)).filter_map(|hold| {
         let Hold::Freeze(freeze) = hold else { return None };

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::context::ApplyContext;
 use super::dropped::{self, Canceller};
-use super::lifecycle;
 use super::release::is_idle;
+use super::{finish, lifecycle};
 use crate::definition::Overlap;
 use crate::firing::{ConcurrencyGroup, Firing, Phase};
 use crate::id::ScheduleUid;
@@ -71,7 +71,7 @@ fn terminate(cx: &mut ApplyContext<'_>, uid: ScheduleUid, group: &ConcurrencyGro
 
 /// Cancels a firing so that one of `uid` can take its place.
 fn cancel_running(cx: &mut ApplyContext<'_>, uid: ScheduleUid, firing: &Firing) {
-    dropped::firing(cx, firing, Canceller::Overlap);
+    finish::cancel(cx, firing, Canceller::Overlap);
     if firing.id.uid != uid {
         lifecycle::remove_if_done(cx, firing.id.uid);
     }

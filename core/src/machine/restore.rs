@@ -19,17 +19,17 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::dropped::{self, Canceller};
-use super::start::NewFiring;
+use super::dropped::Canceller;
 use super::{finish, grant, late, lifecycle, maintenance, settle};
 use crate::attempt::{AttemptReport, AttemptResult, Holder};
 use crate::definition::{Delivery, Target};
 use crate::event::{BY_RESTORE, Event};
-use crate::firing::{Firing, FiringId, FiringKind, FiringResult};
+use crate::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun};
 use crate::format::{Needs, Since};
-use crate::gap::{BackupAnalysis, FREEZE, Gap, MayHaveRun, Origin, Survivor};
+use crate::gap::{BackupAnalysis, FREEZE, Gap, Survivor};
 use crate::id::AttemptNumber;
 use crate::idempotency::RequestMeta;
+use crate::in_doubt::Origin;
 use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
 use crate::queue::LEASE_TTL;
 use crate::reply::{Rejection, Reply, SettleResult};
@@ -121,22 +121,25 @@ fn classify_backup(cx: &mut ApplyContext<'_>, gap: &Gap) {
     cx.state.lost = Recent::restore(lost.collect::<Vec<_>>(), cx.state.lost.dropped);
 }
 
-/// Returns the mark of a firing that is about to be created.
-pub(super) fn classify_new(cx: &ApplyContext<'_>, new: &NewFiring) -> MayHaveRun {
+/// Returns the mark of a firing that is about to be created. A follow-up needs its `origin`.
+pub(super) fn classify_new(
+    cx: &ApplyContext<'_>,
+    id: FiringId,
+    kind: FiringKind,
+    origin: Option<Origin<'_>>,
+) -> MayHaveRun {
     let gap = cx.state.gap.as_ref().filter(|gap| gap.analysis.0.is_some());
-    let Some((gap, schedule)) = gap.and_then(|gap| Some((gap, cx.state.schedule(new.id.uid)?))) else {
+    let Some((gap, schedule)) = gap.and_then(|gap| Some((gap, cx.state.schedule(id.uid)?))) else {
         return MayHaveRun::No;
     };
-    let origin = match new.kind {
-        FiringKind::Scheduled | FiringKind::CatchUp => Origin::ScheduledTime(new.id.scheduled_at),
-        FiringKind::Timer(_) => Origin::Timer(new.id.scheduled_at),
+    let origin = match kind {
+        FiringKind::Scheduled | FiringKind::CatchUp => Origin::ScheduledTime(id.scheduled_at),
+        FiringKind::Timer(_) => Origin::Timer(id.scheduled_at),
         FiringKind::Backfill(id) => {
             Origin::Backfill(id, cx.state.backfill(id).map_or(0, |it| it.fired + it.skipped))
         }
         FiringKind::Manual | FiringKind::Rerun => Origin::Request,
-        FiringKind::FollowUp(_) | FiringKind::Notification(_) => {
-            new.origin.expect("a follow-up has its origin")
-        }
+        FiringKind::FollowUp(_) | FiringKind::Notification(_) => origin.expect("a follow-up has its origin"),
     };
     gap.classify(cx.state, schedule, origin)
 }
@@ -291,7 +294,7 @@ fn end_as_unknown(cx: &mut ApplyContext<'_>, firing: &Firing, attempt: AttemptNu
 
 fn cancel(cx: &mut ApplyContext<'_>, id: FiringId, canceller: Canceller<'_>) {
     if let Some(firing) = cx.state.firing(id).cloned() {
-        dropped::firing(cx, &firing, canceller);
+        finish::cancel(cx, &firing, canceller);
         lifecycle::remove_if_done(cx, id.uid);
     }
 }

@@ -11,8 +11,8 @@ use crate::definition::{Definition, Overlap};
 use crate::event::Event;
 use crate::firing::{Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
 use crate::format::{Needs, Since};
-use crate::gap::Origin;
 use crate::id::{AttemptNumber, Revision};
+use crate::in_doubt::Origin;
 use crate::time::{Span, Timestamp};
 
 /// The data of a new firing.
@@ -109,7 +109,7 @@ pub(super) fn start_as(
     revision: Revision,
     definition: Arc<Definition>,
 ) {
-    let may_have_run = Since(restore::classify_new(cx, &new));
+    let may_have_run = Since(restore::classify_new(cx, new.id, new.kind, new.origin));
     let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, .. } = new;
     let followers = Since(cx.state.followers_of(&definition));
     let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.since(6));

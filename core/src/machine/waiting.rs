@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::arrears;
 use super::context::ApplyContext;
-use super::dropped::{self, Canceller};
+use super::dropped::Canceller;
+use super::finish;
 use super::phase::{self, Wait};
 use crate::definition::CatchUpMode;
 use crate::firing::{Firing, Phase};
@@ -36,7 +37,7 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
     firings.sort_by_key(|firing| firing.phase != Phase::Blocked);
     for firing in &firings {
         match choice {
-            WaitingFirings::Cancel => dropped::firing(cx, firing, Canceller::User(by)),
+            WaitingFirings::Cancel => finish::cancel(cx, firing, Canceller::User(by)),
             WaitingFirings::Hold | WaitingFirings::Run => {
                 cx.state.change_firing(firing.id, |firing| firing.is_on_hold = Since(true))
             }
@@ -74,7 +75,7 @@ pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 /// Cancels a firing that no worker has taken. The schedule still counts as waiting.
 pub(super) fn cancel_missed(cx: &mut ApplyContext<'_>, firing: &Firing) {
     cx.state.roster.add_missed(firing.id.uid, firing.ready_at().unwrap_or(cx.commit.at));
-    dropped::firing(cx, firing, Canceller::CatchUp);
+    finish::cancel(cx, firing, Canceller::CatchUp);
 }
 
 /// Returns the selected firings of a schedule that have no running attempt, without notifications.

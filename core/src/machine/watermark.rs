@@ -4,8 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::decide::{self, Decision, Skip};
-use super::{dropped, lifecycle, schedule};
+use super::decide::{self, Decision};
+use super::dropped::{self, Skip};
+use super::{lifecycle, schedule};
 use crate::definition::ScheduleName;
 use crate::event::{Event, SkipReason};
 use crate::idempotency::{Precondition, RequestMeta};

@@ -5,10 +5,11 @@ use std::ops::Bound;
 
 use super::{Planner, restore, undecided_after};
 use crate::definition::{Action, Delivery, ScheduleName, Target};
-use crate::firing::Firing;
+use crate::firing::{Firing, MayHaveRun};
 use crate::follow_up::FollowUpAction;
-use crate::gap::{Gap, MayHaveRun, Origin};
+use crate::gap::Gap;
 use crate::id::ScheduleUid;
+use crate::in_doubt::Origin;
 use crate::query;
 use crate::schedule::Schedule;
 use crate::state::MachineState;
