@@ -7,7 +7,7 @@ use campanile_core::attempt::{AttemptResult, Holder};
 use campanile_core::definition::Delivery;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::{Revision, ScheduleUid};
+use campanile_core::id::{BackfillId, Revision, ScheduleUid};
 
 use super::Findings;
 
@@ -17,12 +17,22 @@ pub const RESTORE_REPEATS_NOTHING: &str = "a restore repeats nothing";
 /// The work of one ledger.
 #[derive(Default, Clone)]
 struct Work {
-    /// Whether each revision of a schedule is `at_most_once`. Those that wait for a ping are left out, because they start nothing.
-    revisions: BTreeMap<(ScheduleUid, Revision), bool>,
-    /// A text that is the same for the same work in both clusters, and whether it is `at_most_once`.
-    firings: BTreeMap<FiringId, (String, bool)>,
+    revisions: BTreeMap<(ScheduleUid, Revision), Promise>,
+    /// A text that is the same for the same work in both clusters, and only for that.
+    firings: BTreeMap<FiringId, (String, Promise)>,
+    /// The part of the history in which each backfill was created.
+    backfills: BTreeMap<BackfillId, &'static str>,
     is_held: bool,
     started: Vec<Start>,
+}
+
+/// What a definition promises about the starts of its work.
+#[derive(Clone, Copy, PartialEq)]
+enum Promise {
+    AtMostOnce,
+    AtLeastOnce,
+    /// It waits for a ping, and starts nothing itself.
+    None,
 }
 
 #[derive(Clone)]
@@ -32,35 +42,47 @@ struct Start {
 }
 
 impl Work {
-    fn read<'a>(mut self, rows: impl Iterator<Item = &'a (u64, EventRow)>) -> Self {
+    /// Reads one `part` of the history. After the backup, the two clusters use the same indexes for different requests.
+    fn read<'a>(mut self, part: &'static str, rows: impl Iterator<Item = &'a (u64, EventRow)>) -> Self {
         self.started.clear();
         for (index, EventRow { event, .. }) in rows {
             match event {
-                Event::Defined { uid, revision, definition, .. } if definition.target.ping().is_none() => {
-                    self.revisions
-                        .insert((*uid, *revision), definition.policy.delivery == Delivery::AtMostOnce);
+                Event::Defined { uid, revision, definition, .. } => {
+                    let promise = match definition.policy.delivery {
+                        _ if definition.target.ping().is_some() => Promise::None,
+                        Delivery::AtMostOnce => Promise::AtMostOnce,
+                        Delivery::AtLeastOnce => Promise::AtLeastOnce,
+                    };
+                    self.revisions.insert((*uid, *revision), promise);
                 }
+                Event::BackfillCreated { id, .. } => _ = self.backfills.insert(*id, part),
                 Event::Fired { firing, revision, kind, timer, .. } => {
                     let at = firing.scheduled_at;
                     let origin = match kind {
                         FiringKind::Scheduled | FiringKind::CatchUp => format!("time {at:?}"),
                         FiringKind::Timer(_) => format!("timer {:?} at {at:?}", timer.0),
-                        FiringKind::Backfill(id) => format!("backfill {id} of {at:?}"),
-                        FiringKind::Manual | FiringKind::Rerun => format!("request {index}"),
-                        FiringKind::FollowUp(cause) => {
-                            format!("follow-up of ({})", self.firings.get(cause).map_or("", |(work, _)| work))
+                        FiringKind::Backfill(id) => {
+                            format!("backfill {id} {:?} of {at:?}", self.backfills.get(id))
                         }
+                        FiringKind::Manual | FiringKind::Rerun => format!("request {index} {part}"),
+                        FiringKind::FollowUp(cause) => match self.firings.get(cause) {
+                            Some((work, _)) => format!("follow-up of ({work})"),
+                            None => format!("follow-up of {cause:?}"),
+                        },
                         FiringKind::Notification(_) => continue,
                     };
-                    let work = |is_once: &bool| (format!("{} {origin}", firing.uid), *is_once);
-                    self.firings
-                        .extend(self.revisions.get(&(firing.uid, *revision)).map(|it| (*firing, work(it))));
+                    let promise =
+                        self.revisions.get(&(firing.uid, *revision)).copied().unwrap_or(Promise::None);
+                    self.firings.insert(*firing, (format!("{} {origin}", firing.uid), promise));
                 }
-                // The worker of an attempt that the lost cluster has started only tells of it.
-                Event::AttemptStarted { lease, .. } if matches!(&lease.holder, Holder::Worker(name) if name.contains("restore")) =>
-                    {}
-                Event::AttemptStarted { firing, .. } if self.firings.contains_key(firing) => {
-                    self.started.push(Start { firing: *firing, is_in_hold: self.is_held });
+                Event::AttemptStarted { firing, lease } => {
+                    // The worker of an attempt that the lost cluster has started only tells of it.
+                    let has_survived =
+                        matches!(&lease.holder, Holder::Worker(name) if name.contains("restore"));
+                    let is_work =
+                        self.firings.get(firing).is_some_and(|(_, promise)| *promise != Promise::None);
+                    let start = Start { firing: *firing, is_in_hold: self.is_held };
+                    self.started.extend((is_work && !has_survived).then_some(start));
                 }
                 // Such an attempt has done nothing. It also records the failure of a period whose upstream is missing.
                 Event::AttemptEnded { firing, report: Some(report), .. }
@@ -85,15 +107,15 @@ pub fn check_repeats(
     restored: &[(u64, EventRow)],
     found: &mut Findings,
 ) {
-    let common = Work::default().read(lost.iter().filter(|(index, _)| *index <= backup));
-    let [lost, restored] =
-        [lost, restored].map(|rows| common.clone().read(rows.iter().filter(|(index, _)| *index > backup)));
+    let common = Work::default().read("before the backup", lost.iter().filter(|(index, _)| *index <= backup));
+    let [lost, restored] = [("in the lost cluster", lost), ("after the restore", restored)]
+        .map(|(part, rows)| common.clone().read(part, rows.iter().filter(|(index, _)| *index > backup)));
     let done: BTreeSet<&String> = lost.started.iter().map(|start| &lost.firings[&start.firing].0).collect();
     for Start { firing, is_in_hold } in &restored.started {
-        let (work, is_once) = &restored.firings[firing];
+        let (work, promise) = &restored.firings[firing];
         if *is_in_hold {
             found.add(RESTORE_REPEATS_NOTHING, || format!("{work} has started while the cluster was held"));
-        } else if *is_once && done.contains(work) {
+        } else if *promise == Promise::AtMostOnce && done.contains(work) {
             found.add(RESTORE_REPEATS_NOTHING, || {
                 format!("{work} is at_most_once, and has started in both clusters")
             });
