@@ -72,6 +72,9 @@ fn random_sequences_of_all_operations_keep_every_rule() {
 fn random_sequences_find_the_known_bugs() {
     use campanile_core::mutant::{self, Mutant};
 
+    /// The search for a bug ends with the first batch of sequences that finds it.
+    const BATCH: usize = 20;
+
     let bugs = [
         (Mutant::BlockedCountKept, "blocked firings, but has"),
         // The table overflows one entry before it drops a key. The simulation sees the request that acts again.
@@ -84,11 +87,18 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::PayloadsNotCounted, "a namespace has exceeded its bytes"),
         (Mutant::FollowUpByName, "a rename has lost a follow-up"),
     ];
+    let mut missed = Vec::new();
     for (bug, expected) in bugs {
-        let failures = search(1, SEQUENCES, || mutant::set(Some(bug))).failures;
-        let found = failures.values().find(|failure| failure.message.contains(expected));
-        println!("{}\n{}", bug.name(), found.unwrap_or_else(|| panic!("{} was not found", bug.name())));
+        let found = (1..=SEQUENCES).step_by(BATCH).find_map(|first| {
+            let failures = search(first, BATCH as u64, || mutant::set(Some(bug))).failures;
+            failures.into_values().find(|failure| failure.message.contains(expected))
+        });
+        match found {
+            Some(failure) => println!("{}\n{failure}", bug.name()),
+            None => missed.push(bug.name()),
+        }
     }
+    assert!(missed.is_empty(), "no sequence has found {missed:?}");
 }
 
 /// Runs sequences on all cores, and continues after a failure. `prepare` runs first on each thread.

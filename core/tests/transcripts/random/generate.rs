@@ -35,7 +35,7 @@ const BASIS: &[(u64, &str)] = &[
     (10, "<settle>"),
 ];
 
-/// The other lines.
+/// The other lines. A template continues after an empty line, when the lines before it have run.
 const LINES: &[(u64, &str)] = &[
     // Time, leaders and nodes
     (2, "clock <later>[\ntick]"),
@@ -75,6 +75,13 @@ const LINES: &[(u64, &str)] = &[
     (
         2,
         "backfill <known> after=<earlier> until=<now>[ again][ overlap=<overlap>][ pace=1s][ max-live=(1|2)]<request>",
+    ),
+    (
+        1,
+        "put a/x queue=p\nput a/y queue=p\nput b/x after=a/x,a/y period=1m <target>\n\
+        trigger a/x\ntake p\n\nsettle <last-attempt> ok\nclock <soon>\ntick\n\
+        trigger a/x\ntake p\n\nsettle <last-attempt> <result>\nclock <soon>\ntick\n\
+        trigger a/y\ntake p\n\nsettle <last-attempt> ok\ntick",
     ),
     (1, "put a/y after=a/x <target> at-most-once<actions>\nput a/z <target> at-most-once"),
     (3, "(step|step|steps|cancel-backfill <backfill><request>)"),
@@ -189,6 +196,8 @@ pub(super) struct Generator {
     weights: BTreeMap<&'static str, usize>,
     /// Earlier lines with an idempotency key.
     keyed: Vec<String>,
+    /// The rest of a template that continues.
+    rest: Option<&'static str>,
     keys: u64,
     has_begun: bool,
 }
@@ -206,6 +215,7 @@ impl Generator {
             options: BTreeMap::new(),
             weights: BTreeMap::new(),
             keyed: Vec::new(),
+            rest: None,
             keys: 0,
             has_begun: false,
         }
@@ -232,6 +242,9 @@ impl Generator {
     }
 
     fn line(&mut self, runner: &Runner) -> Option<String> {
+        if let Some(rest) = self.rest.take() {
+            return self.step(rest, runner);
+        }
         match self.dice.below(2_000) {
             0 => return Some("recreate\nleader".into()),
             1 => return Some(format!("clock {}\nidle-tick", shown(runner.now() + Span::from_secs(7_300)))),
@@ -245,7 +258,7 @@ impl Generator {
             _ => {}
         }
         let template = self.lines[self.dice.below(self.lines.len() as u64) as usize];
-        let line = self.expand(template, runner)?;
+        let line = self.step(template, runner)?;
         let is_one_command = !line.contains('\n')
             && !["clock", "leader", "restart", "steps", "back-up", "repair"]
                 .iter()
@@ -258,6 +271,15 @@ impl Generator {
         } else {
             line
         })
+    }
+
+    /// Expands a template up to its first empty line, and keeps the rest.
+    fn step(&mut self, template: &'static str, runner: &Runner) -> Option<String> {
+        let (first, rest) =
+            template.split_once("\n\n").map_or((template, None), |(first, rest)| (first, Some(rest)));
+        let line = self.expand(first, runner)?;
+        self.rest = rest;
+        Some(line)
     }
 
     /// Returns a recent request again, now and then with another body.
@@ -350,6 +372,10 @@ impl Generator {
             "fired" => words(self.pick(recent().filter_map(fired))?),
             "attempt" => attempt(self.pick(machine.live_firings().filter(|it| it.lease().is_some()))?, 0),
             "next-attempt" => attempt(self.pick(machine.live_firings())?, 1),
+            "last-attempt" => {
+                let (firing, attempt) = recent().find_map(started)?;
+                format!("{} attempt={attempt}", words(firing))
+            }
             "old-attempt" => {
                 let (firing, attempt) = self.pick(recent().filter_map(started))?;
                 format!("{} attempt={attempt}", words(firing))

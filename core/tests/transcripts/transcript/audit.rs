@@ -231,6 +231,11 @@ impl Audit {
                     let is_by_rule = ["campanile", BY_CATCH_UP].contains(&&**by);
                     self.have_lost_work.extend(is_by_rule.then_some(firing.uid));
                 }
+                // A user who deletes a schedule with `after` gives up its periods.
+                Event::FollowUpDropped { to: Some(to), .. }
+                    if entry.before.named(to).is_some_and(|it| {
+                        !it.definition.upstream().is_empty() && machine.schedule(it.uid).is_none()
+                    }) => {}
                 // A user has asked for a pause, and for the deletion of the schedule that has ended.
                 Event::FollowUpDropped { cause, to: Some(to), reason }
                     if entry.before.format_level().0 >= 7
