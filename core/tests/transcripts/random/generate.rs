@@ -47,6 +47,11 @@ const LINES: &[(u64, &str)] = &[
     (2, "back-up"),
     (1, "clock <later>\nrestore[ hold]"),
     (1, "back-up\nwork-until <later>\nrestore[ hold[\ntick]\nrelease[ skip] by=operator]"),
+    (
+        1,
+        "put a/z queue=p\ntrigger a/z\ntake p\n\nsettle <last-attempt> retry not-before=<later>\n\
+        back-up\nclock <soon>\nrestore hold\nrelease[ skip] by=operator",
+    ),
     (1, "release[ skip] by=operator<request>"),
     (3, "(extend <lost-attempt> ttl=(5s|30s)|settle <lost-attempt> <result>)"),
     (1, "format-level <next-version>"),
@@ -70,6 +75,8 @@ const LINES: &[(u64, &str)] = &[
         "put a/x <in-queue> lane=k<policy>\nput a/y <times> <in-queue> lane=k overlap=(skip|queue_all)\nclock <soon>\ntrigger a/x",
     ),
     (5, "trigger <known><overrides><request>"),
+    (1, "put a/z queue=p\ntrigger a/z payload=<large>\ntimer a/z <changes> limit=4400 namespace-limit=4300"),
+    (1, "put b/x every=2s ping=2s\nclock <later>\ntick\ntrigger b/x overlap=queue_all"),
     (2, "trigger-at <known> scheduled_at=(<earlier>|<now>|<second>)<overrides><request>"),
     (3, "rerun <fired><overrides><request>"),
     (
@@ -353,7 +360,7 @@ impl Generator {
             "second" => {
                 shown(now + millis(&[0, 2_000]) - Span::from_millis(now.as_millis().unsigned_abs() % 2_000))
             }
-            "large" => "1".repeat(100),
+            "large" => "1".repeat([100, 3_000][self.dice.below(2) as usize]),
             "key" => {
                 self.keys += 1;
                 format!("r{}", self.keys)
