@@ -102,7 +102,11 @@ impl SimRun {
             };
             match cluster.api_network.send(call).await {
                 CallResult::Ok(..) => self.trace.reach("held restore released"),
-                refused => return Err(format!("its hold cannot be released: {refused:?}")),
+                // The network loses some responses. A cluster that stays held is found, because it does not continue.
+                CallResult::Unknown => {}
+                refused @ CallResult::Fail(..) => {
+                    return Err(format!("its hold cannot be released: {refused:?}"));
+                }
             }
         }
         tokio::time::sleep_until(end).await;
