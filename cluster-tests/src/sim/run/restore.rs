@@ -21,6 +21,8 @@ use crate::seed::Seed;
 const RESTORED_FOR: Duration = Duration::from_secs(12);
 /// How much of that time a held cluster waits for its operator.
 const HELD_FOR: Duration = Duration::from_secs(4);
+/// How long that operator waits before a refused release is sent again.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The number of that operator, which no client and no worker has.
 const OPERATOR: usize = 999;
 /// How long a backup may take without faults.
@@ -91,7 +93,7 @@ impl SimRun {
         let end = tokio::time::Instant::now() + RESTORED_FOR;
         if let Some(choice) = release {
             tokio::time::sleep(HELD_FOR).await;
-            let call = ApiCall {
+            let call = || ApiCall {
                 client: OPERATOR,
                 node: 0,
                 method: "POST",
@@ -100,7 +102,12 @@ impl SimRun {
                 body: Some(json!({ "gap": choice })),
                 within: BACKUP_WITHIN,
             };
-            match cluster.api_network.send(call).await {
+            let mut result = cluster.api_network.send(call()).await;
+            while matches!(result, CallResult::Fail(429 | 503, _)) && tokio::time::Instant::now() < end {
+                tokio::time::sleep(RETRY_AFTER).await;
+                result = cluster.api_network.send(call()).await;
+            }
+            match result {
                 CallResult::Ok(..) => self.trace.reach("held restore released"),
                 // The network loses some responses. A cluster that stays held is found, because it does not continue.
                 CallResult::Unknown => {}
