@@ -134,8 +134,8 @@ fn tiny_capacities(rng: &mut Rng) -> Capacities {
         lost,
         permanent_workers,
         live_workers,
-        worker_selections,
-        handlers,
+        &mut *worker_selections,
+        &mut *handlers,
         running_backfills,
         ended_backfills,
         calendars,
@@ -161,6 +161,8 @@ fn tiny_capacities(rng: &mut Rng) -> Capacities {
             *size = 1 + rng.below(3) as usize;
         }
     }
+    // Before format version 6, handlers count as selections, and an upgrade keeps all of them.
+    *worker_selections = (*worker_selections).min(*handlers);
     if rng.percent(25) {
         // A full one refuses leases and writes without a key. This size lets most of them pass.
         *short_replies = 60 + rng.below(120) as usize;
