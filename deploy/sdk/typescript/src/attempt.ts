@@ -2,8 +2,8 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Client, COMMAND_TIMEOUT, MAX_DELAY } from "./client.js";
-import { ApiError, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
+import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, MAX_DELAY } from "./client.js";
+import { ApiError, hasCode, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
 import { type LeasedFiring, LeaseTimer } from "./lease.js";
@@ -30,6 +30,8 @@ export class Attempt {
   #lost: JobStopped | undefined;
   /** Ends the wait for the function. */
   #leave = () => {};
+  /** The end of the last request with a checkpoint. The next one waits for it, so that the newest value stays. */
+  #saved: Promise<void> = Promise.resolve();
 
   /** `sent` is the time of `performance.now()` before the lease was requested for `ttl` milliseconds. */
   constructor(
@@ -58,7 +60,12 @@ export class Attempt {
       const upload = new OutputUpload(this.client, this.#path("output"), this.#output, this.logger);
       const report = await new Promise<Report | undefined>((resolve, reject) => {
         this.#leave = () => resolve(undefined);
-        execute(handler, this.leased, this.#stop.signal, this.#output, this.logger).then(resolve, reject);
+        const store = (checkpoint: unknown) => {
+          const saving = this.#saved.then(() => this.#save(checkpoint));
+          this.#saved = saving.catch(() => {});
+          return saving;
+        };
+        execute(handler, this.leased, this.#stop.signal, this.#output, this.logger, store).then(resolve, reject);
       }).catch((): Report => ({ outcome: "retry", error: "the error of the job cannot be printed" }));
       this.#ended.abort();
       if (report === undefined) return await upload.finish(0);
@@ -124,15 +131,27 @@ export class Attempt {
     }
   }
 
+  async #save(checkpoint: unknown): Promise<void> {
+    try {
+      await this.#heartbeat(performance.now() + DEFAULT_TIMEOUT, checkpoint);
+    } catch (error) {
+      if (isLeaseLost(error)) this.#lose("lease_lost", messageOf(error));
+      if (this.#ended.signal.aborted)
+        throw this.#lost ?? new TypeError("the job has ended; await saveCheckpoint in it");
+      if (!hasCode(error, "unknown_field") && !hasCode(error, "upgrade_required")) throw error;
+      throw new ApiError(409, "upgrade_required", "not all nodes support checkpoints; upgrade the cluster");
+    }
+  }
+
   /** Extends the lease. Retries until a node responds, or until the given time. */
-  async #heartbeat(until: number): Promise<void> {
+  async #heartbeat(until: number, checkpoint?: unknown): Promise<void> {
     const { ttl, end } = this.#timer;
     const sent = performance.now();
     const { signal } = this.#ended;
     // Leave time to try other nodes.
     const nodeTimeout = Math.min(Math.max(ttl / 6, 500), sent < end ? COMMAND_TIMEOUT : MAX_DELAY);
     const options = { timeout: until - sent, nodeTimeout, idempotencyKey: null, signal };
-    const body = { ttl: `${ttl}ms` };
+    const body = { ttl: `${ttl}ms`, checkpoint };
     this.#obey(await this.client.request("POST", this.#path("heartbeat"), body, options));
     this.#timer.renew(sent);
   }

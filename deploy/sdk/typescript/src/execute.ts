@@ -2,6 +2,7 @@
 
 import { inspect } from "node:util";
 
+import type { StoreCheckpoint } from "./checkpoint.js";
 import { withOutput } from "./console.js";
 import { durationText } from "./duration.js";
 import { messageOf } from "./errors.js";
@@ -25,8 +26,9 @@ export async function execute(
   signal: AbortSignal,
   output: JobOutput,
   logger: Logger,
+  store: StoreCheckpoint,
 ): Promise<Report> {
-  const job = new Job(leased, signal, output, logger);
+  const job = new Job(leased, signal, output, logger, store);
   try {
     signal.throwIfAborted();
     const result = await withOutput(output, () => handler(job));

@@ -2,6 +2,7 @@
 
 import { format } from "node:util";
 
+import { checkpointOf, type StoreCheckpoint } from "./checkpoint.js";
 import { withOutput } from "./console.js";
 import { type Duration, durationText } from "./duration.js";
 import { messageOf } from "./errors.js";
@@ -88,6 +89,8 @@ export class Job<Payload = unknown> {
    * reject lower numbers, a worker that was suspended cannot overwrite newer work.
    */
   readonly fencingToken: number;
+  /** The last value that `saveCheckpoint` has stored, in this attempt or an earlier one of the same firing. */
+  readonly checkpoint: unknown;
 
   constructor(
     /** All fields of the API. */
@@ -96,6 +99,7 @@ export class Job<Payload = unknown> {
     readonly signal: AbortSignal,
     private readonly output: JobOutput,
     private readonly logger: Logger,
+    private readonly store: StoreCheckpoint,
   ) {
     this.name = leased.schedule;
     this.payload = leased.payload as Payload;
@@ -106,6 +110,20 @@ export class Job<Payload = unknown> {
     this.attempt = leased.attempt;
     this.idempotencyKey = leased.firing;
     this.fencingToken = leased.fencing_token;
+    this.checkpoint = leased.checkpoint ?? undefined;
+  }
+
+  /**
+   * Stores the progress of the job, so that the next attempt can resume from it. The value is any JSON except `null`, of
+   * at most 2,048 bytes. Resolves when the cluster has replicated it.
+   *
+   * Rejects with `JobStopped` if the lease is lost, with `UnavailableError` if no node answers in time, and with the
+   * code `upgrade_required` if the cluster is too old for checkpoints.
+   */
+  async saveCheckpoint(value: unknown): Promise<void> {
+    const checkpoint = checkpointOf(value);
+    await this.store(checkpoint);
+    Object.assign(this, { checkpoint });
   }
 
   /**

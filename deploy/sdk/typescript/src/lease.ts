@@ -28,6 +28,10 @@ export interface LeasedFiring {
   readonly period?: { readonly from: string; readonly until: string } | null;
   /** True if the job continues while no node extends the lease. Old nodes leave it out. */
   readonly may_outlive_lease?: boolean;
+  /** The last checkpoint that an earlier attempt of the firing has stored. */
+  readonly checkpoint?: unknown;
+  /** True if `traceparent` is that of the request that has set the timer or triggered the firing. */
+  readonly inherits_trace?: boolean;
 }
 
 /**

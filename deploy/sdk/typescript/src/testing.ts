@@ -7,6 +7,7 @@
  */
 
 import type { Campanile } from "./campanile.js";
+import { checkpointOf } from "./checkpoint.js";
 import type { RequestOptions } from "./client.js";
 import { type Duration, millisOf } from "./duration.js";
 import { ApiError } from "./errors.js";
@@ -31,6 +32,8 @@ export interface TestResult {
   readonly outcome: "succeeded" | "failed" | "retry";
   readonly error: string | undefined;
   readonly output: string;
+  /** The checkpoint that the next attempt would receive. Absent if there is none. */
+  readonly checkpoint?: unknown;
 }
 
 export interface TestTimer<Payload = unknown> extends Timer<Payload> {
@@ -91,18 +94,31 @@ export class TestMode {
     return results;
   }
 
-  /** Calls the function of a task, or of the job, task or schedule with a name. The default payload is its own. */
-  run<Payload, Given extends Payload>(task: Task<Payload> | string, payload?: Given): Promise<TestResult> {
-    return this.#run(typeof task === "string" ? fullName(task, this.#registry.namespace) : task.name, payload);
+  /**
+   * Calls the function of a task, or of the job, task or schedule with a name. The default payload is its own. With
+   * `checkpoint`, the function resumes as if an earlier attempt had saved that value.
+   */
+  run<Payload, Given extends Payload>(
+    task: Task<Payload> | string,
+    payload?: Given,
+    { checkpoint }: { readonly checkpoint?: unknown } = {},
+  ): Promise<TestResult> {
+    const name = typeof task === "string" ? fullName(task, this.#registry.namespace) : task.name;
+    return this.#run(name, payload, undefined, checkpoint);
   }
 
-  async #run(name: string, payload: unknown, timer?: string): Promise<TestResult> {
+  async #run(name: string, payload: unknown, timer?: string, earlier?: unknown): Promise<TestResult> {
     const declared = this.#registry.definitions.get(name) ?? this.#schedules.get(name);
     if (!declared) throw new TypeError(`${name} is not declared; import the module that declares it`);
     const output = new JobOutput();
-    const leased = this.#lease(declared, payload, timer);
-    const { outcome, error } = await execute(this.#registry.call, leased, new AbortController().signal, output, QUIET);
-    return { name, timer, outcome: outcome as TestResult["outcome"], error, output: output.text() };
+    let saved = earlier == null ? {} : { checkpoint: checkpointOf(earlier) };
+    const store = async (checkpoint: unknown) => {
+      saved = { checkpoint: checkpointOf(checkpoint) };
+    };
+    const leased = { ...this.#lease(declared, payload, timer), ...structuredClone(saved) };
+    const { signal } = new AbortController();
+    const { outcome, error } = await execute(this.#registry.call, leased, signal, output, QUIET, store);
+    return { name, timer, outcome: outcome as TestResult["outcome"], error, output: output.text(), ...saved };
   }
 
   #lease(declared: Definition, payload: unknown, timer: string | undefined): LeasedFiring {
