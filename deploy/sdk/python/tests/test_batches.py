@@ -102,7 +102,7 @@ def test_a_report_takes_the_next_lease_unless_the_worker_stops(fake_node: StartN
         {"reports": [{"lease": "lse_1", **report}], "lease": {"worker": ANY, "max": 1, "ttl": "60s"}},
         {"reports": [{"lease": "lse_2", **report}]},
     ]
-    assert node.paths[-1] == "/v1/queues/app/settle?handler=default%2Fwork&handler=last"
+    assert node.paths[-1] == "/v1/queues/app/settle?namespace=default&handler=default%2Fwork&handler=last"
     assert (len(node.bodies("lease")), node.bodies("settle")) == (1, [])
 
 
@@ -122,9 +122,10 @@ def test_jobs_that_share_a_thread_do_not_share_a_context(fake_node: StartNode) -
     assert seen == [(seen[0][0], "nobody")] * 2
 
 
-def test_an_old_node_gets_no_handlers_and_single_reports(fake_node: StartNode) -> None:
-    node = fake_node(lease=[(400, {"code": "bad_request"}), (200, [LEASED]), (200, [])])
+def test_an_old_node_gets_no_handlers_no_namespaces_and_single_reports(fake_node: StartNode) -> None:
+    node = fake_node(lease=[*[(400, {"code": "bad_request"})] * 2, (200, [LEASED]), (200, [])])
     with ThreadPoolExecutor() as threads:
         threads.submit(run_once, lambda _: None, node).result(TEST_TIMEOUT)
-    assert node.paths[:2] == ["/v1/queues/app/lease?handler=default%2Fwork", "/v1/queues/app/lease"]
+    queries = [path.removeprefix("/v1/queues/app/lease") for path in node.paths[:3]]
+    assert queries == ["?namespace=default&handler=default%2Fwork", "?namespace=default", ""]
     assert [report["outcome"] for report in node.bodies("settle")] == ["succeeded"]

@@ -64,10 +64,11 @@ def test_a_deployment_applies_once_each_time_that_it_becomes_current(
 
     run_in_loop(test())
     kinds = [kind for kind, _, _ in node.requests if kind != "lease"]
-    assert kinds[:9] == ["claim", "apply", "claim", "claim", "claim", "claim", "apply", "claim", "claim"]
+    assert kinds[:10] == ["claim", "apply", "claim", "claim", "claim", "apply", "claim", "apply", "claim", "claim"]
     claimed, _, identity = node.paths[0].rpartition("/")
     assert (claimed, len(identity)) == ("/v1/applications/a/app/deployments", 32)
-    assert node.paths[1] == f"/v1/apply?deployment=a/app/{identity}"
+    queries = [path.removesuffix(f"deployment=a/app/{identity}") for path in node.paths if "apply" in path]
+    assert queries == ["/v1/apply?", "/v1/apply?only=stopped&", "/v1/apply?"]
     assert caplog.text.count("a newer deployment runs") == 1
     assert app.health().state == "stopped"
 

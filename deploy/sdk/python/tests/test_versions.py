@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from campanile import ApiError, Campanile, runtime
+from campanile import ApiError, Campanile, deployment, runtime
 from nodes import APPLIED, LEASED, NO_ROUTE, Answer, FakeNode
 from test_cluster import TEST_TIMEOUT, wait_until
 from test_runtime import CURRENT, IDLE, SUPERSEDED
@@ -16,6 +16,9 @@ from test_worker import StartNode
 UNKNOWN_FIELD: Answer = (422, {"code": "unknown_field"})
 BAD_REQUEST: Answer = (400, {"code": "bad_request"})
 ALONE: Answer = (200, {"current": True, "alone": True})
+SHARED: Answer = (200, {"current": True, "alone": False})
+WARNING = {"code": "other_deployment", "pointer": "/schedules/0", "message": "another deployment differs"}
+DIFFERS: Answer = (200, {**APPLIED[1], "warnings": [WARNING]})
 
 
 @contextmanager
@@ -58,16 +61,38 @@ def test_the_release_follows_a_claim_that_is_in_flight(fake_node: StartNode, mon
     assert node.deleted[1:] == [f"{node.paths[0]}?process={node.bodies('claim')[0]['process']}"]
 
 
-@pytest.mark.parametrize(("first", "applies"), [(CURRENT, 2), (ALONE, 1)])
-def test_retired_tasks_cause_one_more_apply_when_the_other_deployments_have_gone(
-    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch, first: Answer, applies: int
+@pytest.mark.parametrize(
+    ("claims", "applies"),
+    [([ALONE], 1), ([CURRENT], 1), ([SHARED, SHARED, ALONE], 2), ([ALONE, SHARED, ALONE, SHARED, ALONE], 3)],
+)
+def test_a_deployment_applies_again_each_time_that_the_others_have_gone(
+    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch, claims: list[Answer], applies: int
 ) -> None:
     monkeypatch.setattr(runtime, "CLAIM_INTERVAL", 0.01)
-    retired = (200, {**APPLIED[1], "retired": ["default/old"]})
-    node = fake_node(claim=[first, CURRENT, ALONE], apply=[retired], lease=[IDLE])
+    monkeypatch.setattr(runtime, "SUPERSEDED_INTERVAL", 0.01)
+    node = fake_node(claim=list(claims), lease=[IDLE])
     with ready(node):
-        wait_until(lambda: len(node.bodies("claim")) > 6)
+        wait_until(lambda: len(node.bodies("claim")) > 7)
     assert len(node.bodies("apply")) == applies
+
+
+@pytest.mark.parametrize(("answer", "interval"), [(DIFFERS, 600), (DIFFERS, 0), (BAD_REQUEST, 600)])
+def test_a_superseded_process_restores_its_stopped_jobs_and_names_those_that_differ(
+    fake_node: StartNode,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    answer: Answer,
+    interval: int,
+) -> None:
+    monkeypatch.setattr(runtime, "SUPERSEDED_INTERVAL", 0.01)
+    monkeypatch.setattr(deployment, "RESTORE_INTERVAL", interval)
+    node = fake_node(claim=[SUPERSEDED], apply=[answer], lease=[IDLE])
+    with ready(node, tasks=0) as app:
+        wait_until(lambda: len(node.bodies("claim")) > 5)
+        assert app.health().ok
+    assert [kind for kind, _, _ in node.requests if kind != "lease"][:3] == ["claim", "claim", "apply"]
+    assert (len(node.bodies("apply")) == 1) == bool(interval)
+    assert ("default/work: another deployment differs" in caplog.text) == (answer is DIFFERS)
 
 
 def test_an_old_node_gets_no_handlers_in_the_body(fake_node: StartNode) -> None:

@@ -24,6 +24,7 @@ from .fork import reset_after_fork
 from .job import Job
 from .job_logging import logs_captured
 from .memory_client import MemoryClient
+from .namespaces import ServedNamespaces
 from .run_job import EventLoop
 from .runtime import Health, Runtime
 from .schedule import CatchUp, Duration, Overlap, RetryPolicy, definition, full_name
@@ -46,7 +47,8 @@ class Campanile:
     `name` identifies the application in the cluster: its schedules have the label `application` with this value, and
     its queue has this name. `endpoints`, `token` and `ssl_context` are those of `Client`. `concurrency` is the number
     of jobs of one queue that run at the same time in this process. If the process dies, its jobs start again after
-    `ttl` seconds, from 1 to 3600. With `namespaces`, this process gets only the jobs of these namespaces.
+    `ttl` seconds, from 1 to 3600. This process gets only the jobs of `namespaces`. The default is `namespace`, and
+    those of the declared jobs and tasks.
 
     `namespace` is that of all names without one. After a stop, jobs that still run after `drain_within` seconds are
     interrupted and tried again elsewhere; by default there is no limit. Calls of tasks and of `schedules` give up after
@@ -80,7 +82,7 @@ class Campanile:
         self._connection = Connection(Client(endpoints, token, ssl_context), request_timeout)
         self._names: set[str] = set()
         """The names and the former names of the declared jobs and tasks, with their namespaces."""
-        self.schedules = Schedules(self._connection, namespace, self._names)
+        self.schedules = Schedules(self._connection, namespace, self._names, self._serves)
         """Creates, reads and changes schedules while the application runs."""
         self._schedules: dict[str, dict[str, Any]] = {}
         self._functions: dict[str, Callable[[Job], object]] = {}
@@ -327,6 +329,14 @@ class Campanile:
         self._names.update(names)
         return self._schedules[name]
 
+    def _served(self) -> ServedNamespaces:
+        declared = {job["namespace"] for job in self._schedules.values()}
+        return ServedNamespaces(self.namespaces, self.namespace, declared)
+
+    def _serves(self, namespace: str) -> bool:
+        served = self._served().names()
+        return not served or namespace in served
+
     def _create_missing_tasks(self, until: float) -> bool:
         return Deployment(self.client, self.name, self.namespace, self._schedules).create_missing_tasks(until)
 
@@ -341,7 +351,7 @@ class Campanile:
         stop = self._stop
         deployment = Deployment(self.client, self.name, self.namespace, self._schedules, stop) if deploys else None
         event_loop = self._event_loop = EventLoop(loop)
-        settings = (self.namespaces, self._functions, self.concurrency, self.ttl, self.drain_within, event_loop, stop)
+        settings = (self._served(), self._functions, self.concurrency, self.ttl, self.drain_within, event_loop, stop)
         workers = [QueueWorker(self.client, queue, *settings) for queue in queues]
         runtime = self._runtime = Runtime(self._connection, deployment, workers, stop)
         ended: Future[None] = Future()

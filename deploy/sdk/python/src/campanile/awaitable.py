@@ -7,7 +7,7 @@ import functools
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from itertools import islice
 from typing import Any, ParamSpec, TypeVar
 
@@ -48,7 +48,8 @@ def awaitable(function: Callable[Parameters, Result]) -> Callable[Parameters, Co
             queued_at.set(now)
             return function(*args, **kwargs)
 
-        return await asyncio.wrap_future(_threads.executor.submit(run))
+        # The context has the trace of the caller.
+        return await asyncio.wrap_future(_threads.executor.submit(copy_context().run, run))
 
     return call
 

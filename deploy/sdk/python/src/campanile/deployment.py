@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
+import math
 import threading
 import time
 import uuid
@@ -24,6 +25,8 @@ RELEASE_TIMEOUT = 2.0
 """Seconds for the request that gives up a claim."""
 MAX_SILENCE = 100.0
 """Seconds without a claim after which an older deployment may have applied. The cluster allows that after 120."""
+RESTORE_INTERVAL = 600.0
+"""Seconds between two requests of a superseded process that restore its stopped schedules."""
 
 
 @dataclass(frozen=True)
@@ -36,7 +39,7 @@ class Changes:
     pruned: list[str]
     """Schedules that were deleted, because the application does not declare them anymore."""
     retired: list[str] = field(default_factory=list)
-    """Tasks that the application does not declare anymore. They stay while they are in use."""
+    """Schedules that are not deleted or paused yet, because they are in use or another deployment runs."""
 
 
 class Deployment:
@@ -60,13 +63,15 @@ class Deployment:
         text = json.dumps(json.loads(json.dumps(self._schedules)), sort_keys=True, separators=(",", ":"))
         self._id = hashlib.sha256(text.encode()).hexdigest()[:32]
         self._path = f"/v1/applications/{self._namespace}/{quote(application, safe='')}/deployments/{self._id}"
+        self._parameter = f"deployment={self._namespace}/{quote(application, safe='')}/{self._id}"
         self._process = uuid.uuid4().hex
         self._has_own_claim = False
         self._has_started = False
         self._has_applied = False
-        self._applies_when_alone = False
-        self.is_superseded = False
-        """True while a newer deployment is current."""
+        self._is_superseded = False
+        self.has_rivals = False
+        """True while another deployment of the application is known to run."""
+        self._restored_at = -math.inf
         self._claimed_at = time.monotonic()
 
     def apply(self, dry_run: bool, until: float) -> Changes:
@@ -82,25 +87,29 @@ class Deployment:
             return self._store(until, is_claimed=False, dry_run=True)
 
     def renew(self) -> None:
-        """Claims that this process runs the deployment. Stores its schedules once each time that it becomes current."""
+        """Claims that this process runs the deployment. Stores its schedules each time it becomes current or alone."""
         claim = self._claim_as_process(time.monotonic() + CLAIM_TIMEOUT)
         is_current, is_alone = claim.get("current", True), claim.get("alone", False)
-        if (claim and time.monotonic() - self._claimed_at > MAX_SILENCE) or (is_alone and self._applies_when_alone):
+        if (claim and time.monotonic() - self._claimed_at > MAX_SILENCE) or (is_alone and self.has_rivals):
             self._has_applied = False
         self._claimed_at = time.monotonic()
         if is_current and not self._has_applied:
             try:
-                changes = self._store(time.monotonic() + CLAIM_TIMEOUT, is_claimed=bool(claim))
-                self._applies_when_alone = bool(changes.retired) and not is_alone
+                self._store(time.monotonic() + CLAIM_TIMEOUT, is_claimed=bool(claim))
             except ApiError as error:
                 if error.code != "version_conflict":
                     raise
                 is_current = False
         if not is_current and not self._has_started:
             self.create_missing_tasks(time.monotonic() + CLAIM_TIMEOUT)
-        if not is_current and not self.is_superseded:
+        if is_current:
+            self._restored_at = -math.inf
+        elif not self._is_superseded:
             logger.warning("application %s: a newer deployment runs, and its schedules stay", self._application)
-        self._has_started, self._has_applied, self.is_superseded = True, is_current, not is_current
+        elif time.monotonic() - self._restored_at >= RESTORE_INTERVAL:
+            self._restore_stopped()
+        self._has_started, self._has_applied, self._is_superseded = True, is_current, not is_current
+        self.has_rivals = not is_current or not claim.get("alone", True)
 
     def release(self) -> None:
         """Gives up the claim of this process. If that fails, the claim ends after 2 minutes."""
@@ -119,6 +128,15 @@ class Deployment:
                 raise
             return False
         return True
+
+    def _restore_stopped(self) -> None:
+        """Keeps the jobs of this process running if the newer deployment has removed or paused them."""
+        try:
+            self._send(self._schedules, f"?only=stopped&{self._parameter}", time.monotonic() + CLAIM_TIMEOUT)
+        except ApiError as error:
+            if not is_unsupported(error):
+                logger.warning("application %s: its stopped schedules are not restored: %s", self._application, error)
+        self._restored_at = time.monotonic()
 
     def _claim_as_process(self, until: float) -> Mapping[str, bool]:
         try:
@@ -140,8 +158,7 @@ class Deployment:
             raise
 
     def _store(self, until: float, *, is_claimed: bool, dry_run: bool = False) -> Changes:
-        query = f"?deployment={self._namespace}/{quote(self._application, safe='')}/{self._id}" if is_claimed else ""
-        return self._send(self._schedules, query, until, dry_run=dry_run)
+        return self._send(self._schedules, f"?{self._parameter}" if is_claimed else "", until, dry_run=dry_run)
 
     def _send(self, schedules: Mapping[str, object], query: str, until: float, *, dry_run: bool = False) -> Changes:
         names = list(schedules)

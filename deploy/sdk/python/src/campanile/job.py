@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from .awaitable import awaitable
+from .checkpoint import as_checkpoint
 from .lease_timer import parse_time
 from .output import JobOutput
 from .timer import Delay, read_delay
+
+if TYPE_CHECKING:
+    from .lease import Lease
 
 NO_DEADLINE = datetime(9999, 12, 31, 23, 59, 59, tzinfo=timezone.utc)
 
@@ -32,6 +37,14 @@ class Retry(Exception):  # noqa: N818
 
 class Cancelled(Exception):  # noqa: N818
     """Ends the run as cancelled. `Job.check` raises it."""
+
+
+class Detached(Exception):  # noqa: N818
+    """Frees the thread and the slot of a job whose attempt continues. `owner` must renew and settle the lease."""
+
+    def __init__(self, owner: Callable[[Lease], None]) -> None:
+        super().__init__()
+        self.owner = owner
 
 
 @dataclass(frozen=True)
@@ -63,6 +76,11 @@ class Job:
     """The key of the timer that has fired."""
     period: tuple[datetime, datetime] | None = None
     """The start and the end of the day, or of another period, that it runs for if its schedule has `after`."""
+    checkpoint: Any = field(default=None, compare=False)
+    """The last value that this attempt or an earlier one of the run gave to `save_checkpoint`, or `None`."""
+    inherits_trace: bool = False
+    """True if `traceparent` is that of the request that set the timer or trigger."""
+    _lease: Lease | None = field(default=None, init=False, repr=False, compare=False)
 
     def log(self, text: object) -> None:
         """Adds a line to the output of the run, which can be read while the job runs.
@@ -75,6 +93,25 @@ class Job:
         """Raises `Cancelled` if the job must stop. Call it wherever the job can end early."""
         if self.cancelled.is_set():
             raise Cancelled("the job was asked to stop")
+
+    def save_checkpoint(self, value: object) -> None:
+        """Stores the progress of the run, which later attempts get as `checkpoint`. Returns when it is replicated.
+
+        Raises:
+            ValueError: the value is `None`, is not JSON, or has more than 2,048 bytes as JSON.
+            Cancelled: the lease is lost, so another attempt may run.
+            UnavailableError: no node answered before the lease ended. The value may be stored.
+            ApiError: with the code `upgrade_required`, the cluster is too old for checkpoints.
+        """
+        checkpoint = as_checkpoint(value)
+        if self._lease and not self._lease.save_checkpoint(checkpoint):
+            raise Cancelled("the checkpoint was not saved, because the lease is lost")
+        object.__setattr__(self, "checkpoint", checkpoint)
+
+    save_checkpoint_async = awaitable(save_checkpoint)
+
+    def _attach(self, lease: Lease) -> None:
+        object.__setattr__(self, "_lease", lease)
 
 
 def read_job(leased: Mapping[str, Any]) -> Job:
@@ -93,4 +130,6 @@ def read_job(leased: Mapping[str, Any]) -> Job:
         traceparent=leased.get("traceparent") or "",
         timer=leased.get("timer"),
         period=(parse_time(period["from"]), parse_time(period["until"])) if period else None,
+        checkpoint=leased.get("checkpoint"),
+        inherits_trace=bool(leased.get("inherits_trace")),
     )

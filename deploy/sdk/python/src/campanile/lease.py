@@ -152,21 +152,70 @@ class Lease:
 
     def _heartbeat(self, until: float) -> bool:
         """Extends the lease. Returns false if no node has answered until then, or the lease is lost."""
+        try:
+            self._extend({}, until, self._closed)
+        except CampanileError:
+            return False
+        return True
+
+    def _extend(self, fields: Mapping[str, Any], until: float, aborted: threading.Event | None) -> bool:
+        """Sends a heartbeat with further fields. Returns true if the job must stop."""
         sent = time.monotonic()
         # Leave time to try other nodes.
         timeout = min(max(self._timer.ttl / 6, 0.5), RESPONSE_TIMEOUT if sent < self._timer.end else LONGEST_WAIT)
-        body = {"ttl": duration_text(timedelta(seconds=self._timer.ttl))}
+        body = {"ttl": duration_text(timedelta(seconds=self._timer.ttl)), **fields}
         try:
-            response = self._client.send(Call("POST", f"{self._path}/heartbeat", body, timeout, self._closed), until)
+            response = self._client.send(Call("POST", f"{self._path}/heartbeat", body, timeout, aborted), until)
         except CampanileError as error:
             if is_lease_lost(error):
                 self._lose(str(error))
             # After any other error the lease is valid until its end, and the error may be temporary.
             self._timer.next_heartbeat = time.monotonic() + min(self._timer.ttl / 6, 1.0)
-            return False
+            raise
         self._timer.renew(sent)
         if response["stop"] and not self._closed.is_set():
             self._stop()
+        return bool(response["stop"])
+
+    def save_checkpoint(self, checkpoint: object) -> bool:
+        """Sends a heartbeat with a checkpoint. Returns false if the lease is lost, or its job has ended."""
+        until = max(self._timer.end, time.monotonic() + RESPONSE_TIMEOUT)
+        try:
+            self._extend({"checkpoint": checkpoint}, until, self._closed)
+        except CampanileError as error:
+            if self._closed.is_set():
+                return False
+            if isinstance(error, ApiError) and error.code in ("unknown_field", "upgrade_required"):
+                remedy = "the cluster does not support checkpoints yet; upgrade the cluster on all nodes"
+                raise ApiError(error.status, "upgrade_required", remedy) from None
+            raise
+        return True
+
+    def set_ttl(self, ttl: float) -> None:
+        """Sets the seconds by which later heartbeats extend the lease."""
+        self._timer.ttl = ttl
+
+    def detach(self) -> None:
+        """Ends the last thread of the lease after the `with` block. The caller then uses `renew` and `finish`."""
+        with self._upload_lock:
+            upload = self._upload
+        if upload:
+            upload.finish(LAST_UPLOAD)
+        self._upload = OutputUpload(self._client, self._path, self._output, upload.offset if upload else 0)
+
+    def is_renewal_due(self) -> bool:
+        """Returns true if a detached lease needs a heartbeat."""
+        return time.monotonic() >= self._timer.next_heartbeat
+
+    def renew(self) -> bool:
+        """Extends a detached lease, and uploads new output. Returns false if the attempt was cancelled or is lost."""
+        try:
+            if self._extend({}, time.monotonic() + RESPONSE_TIMEOUT, None):
+                return False
+            if self._upload:
+                self._upload.upload()
+        except CampanileError as error:
+            return not is_lease_lost(error)
         return True
 
     def _lose(self, reason: str) -> None:

@@ -87,11 +87,11 @@ def _tail(text: bytes, length: int) -> bytes:
 class OutputUpload:
     """Uploads the output of a running job every half second."""
 
-    def __init__(self, client: Client, lease_path: str, output: JobOutput) -> None:
+    def __init__(self, client: Client, lease_path: str, output: JobOutput, offset: int = 0) -> None:
         self._client = client
         self._path = f"{lease_path}/output"
         self._output = output
-        self._next = 0
+        self.offset = offset
         """The offset of the next upload."""
         self._job_ended = threading.Event()
         self._aborted = threading.Event()
@@ -106,7 +106,7 @@ class OutputUpload:
 
     def finish(self, timeout: float) -> None:
         """Uploads the rest after the job has ended, unless the report of the result has the whole output."""
-        if self._next or not self._output.is_short():
+        if self.offset or not self._output.is_short():
             self._job_ended.set()
             self.start()
             self._thread.join(max(0.0, timeout))
@@ -120,7 +120,7 @@ class OutputUpload:
         while not is_last and not self._aborted.is_set():
             is_last, wait = self._job_ended.wait(wait), UPLOAD_INTERVAL
             try:
-                self._upload()
+                self.upload()
             except UnavailableError:
                 # `finish` limits the time.
                 is_last = False
@@ -129,16 +129,16 @@ class OutputUpload:
                     logger.warning("%s: the output is not uploaded: %s", self._path, error)
                 return
 
-    def _upload(self) -> None:
+    def upload(self) -> None:
         """Sends the output that the node does not have yet."""
         for count in range(MAX_UPLOADS):
-            offset, part = self._output.next(self._next)
+            offset, part = self._output.next(self.offset)
             if not part:
                 return
-            skip = offset > self._next
+            skip = offset > self.offset
             if skip and count == 0:
                 # This may be another node than before, which needs the start. Ask before bytes are left out.
-                offset, part, skip = self._next, b"", False
+                offset, part, skip = self.offset, b"", False
             path = f"{self._path}?offset={offset}&skip={str(skip).lower()}"
             call = Call("PUT", path, part, aborted=self._aborted)
-            self._next = self._client.send(call, time.monotonic() + MAX_TRIES)["next"]
+            self.offset = self._client.send(call, time.monotonic() + MAX_TRIES)["next"]

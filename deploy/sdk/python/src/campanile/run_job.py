@@ -13,10 +13,11 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-from .job import Cancelled, Failed, Job, Retry
+from .job import Cancelled, Detached, Failed, Job, Retry
 from .job_logging import current_job
 from .output import error_text
 from .timer import read_delay
+from .tracing import consumer_span
 
 TASK_CANCELLED = (asyncio.CancelledError, concurrent.futures.CancelledError)
 MAX_RETRY_DELAY = timedelta(days=7)
@@ -76,7 +77,7 @@ class JobRun:
         self._is_interrupted = False
 
     def run(self) -> Outcome:
-        """Calls the function, and returns when it has ended."""
+        """Calls the function, and returns when it has ended. Of its exceptions, only `Detached` passes."""
         # The task of an async function gets a copy of the context.
         token = current_job.set(self._job)
         try:
@@ -95,11 +96,14 @@ class JobRun:
 
     def _call(self) -> Outcome:
         try:
-            result = self._function(self._job)
-            if inspect.iscoroutine(result):
-                result = asyncio.run_coroutine_threadsafe(self._guard(result), self._loop).result()
+            with consumer_span(self._job):
+                result = self._function(self._job)
+                if inspect.iscoroutine(result):
+                    result = asyncio.run_coroutine_threadsafe(self._guard(result), self._loop).result()
             if result is not None:
                 self._log_result(result)
+        except Detached:
+            raise
         except BaseException as error:  # `SystemExit` must not end the thread before the result is reported.
             try:
                 return self._outcome_of(error)

@@ -20,7 +20,7 @@ logger = logging.getLogger("campanile")
 CLAIM_INTERVAL = 30.0
 """Seconds between two claims of the deployment."""
 SUPERSEDED_INTERVAL = 5.0
-"""The same while a newer deployment is current. A rollback takes effect with the next claim."""
+"""The same while another deployment runs. Its end, as in a rollback, takes effect with the next claim."""
 UNREACHABLE_AFTER = 5.0
 """Seconds of an outage before the health shows it. An election is shorter."""
 PROBE_INTERVAL = 0.5
@@ -112,7 +112,7 @@ class Runtime:
         try:
             while not self._stop.is_set():
                 if self._renew(deployment):
-                    self._stop.wait(SUPERSEDED_INTERVAL if deployment.is_superseded else CLAIM_INTERVAL)
+                    self._stop.wait(SUPERSEDED_INTERVAL if deployment.has_rivals else CLAIM_INTERVAL)
                 else:
                     self._stop.wait(PROBE_INTERVAL)
         except Exception as error:

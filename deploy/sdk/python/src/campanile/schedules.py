@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping, Sequence
+import logging
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal
@@ -13,6 +14,9 @@ from .connection import Connection, schedule_path
 from .lease_timer import parse_time
 from .schedule import Duration, Overlap, full_name, take_specs, to_json
 from .task import Task
+from .tracing import current_traceparent
+
+logger = logging.getLogger("campanile")
 
 State = Literal["active", "paused", "errored", "finished"]
 
@@ -47,7 +51,10 @@ class Schedules:
     request, and `UnavailableError` if no node answers in time.
     """
 
-    def __init__(self, connection: Connection, namespace: str, declared: Container[str]) -> None:
+    def __init__(
+        self, connection: Connection, namespace: str, declared: Container[str], serves: Callable[[str], bool]
+    ) -> None:
+        self._serves = serves
         self._connection = connection
         self._namespace = namespace
         self._declared = declared
@@ -125,7 +132,8 @@ class Schedules:
     def trigger(self, name: str, *, payload: Any = None, overlap: Overlap | None = None) -> str:
         """Runs a schedule now, and returns the id of the firing. The defaults are the values of the schedule."""
         body = {"payload": payload, **_given(overlap=overlap)}
-        return str(self._connection.send(Call("POST", f"{self._path(name)}/trigger", body))["id"])
+        call = Call("POST", f"{self._path(name)}/trigger", body, headers=_given(traceparent=current_traceparent()))
+        return str(self._connection.send(call)["id"])
 
     def backfill(
         self, name: str, after: datetime, until: datetime | None = None, *, more: Mapping[str, Any] | None = None
@@ -170,6 +178,8 @@ class Schedules:
             raise ValueError(f"{name} follows its task, which would replace `{setting}`; remove it or `follow`")
         if follow and name.partition("/")[0] != task.definition["namespace"]:
             raise ValueError(f"{name} cannot follow {task.name}; put it into the namespace of the task")
+        if not self._serves(namespace := name.partition("/")[0]):
+            logger.warning("%s runs only in a process that lists %s in `namespaces`", name, namespace)
         body = {key: value for key, value in task.definition.items() if key not in ("namespace", "name", "formerly")}
         labels = {**body["labels"], **own.get("labels", {}), **(FOLLOWS if follow else {})}
         del labels["application"]

@@ -13,10 +13,11 @@ from urllib.parse import quote
 
 from .awaitable import async_iterable, awaitable
 from .batcher import Batcher
-from .client import ApiError, Call, CampanileError, Json, UnavailableError
+from .client import ApiError, Call, CampanileError, Json, Support, UnavailableError
 from .connection import Connection, schedule_path
 from .pending import Pending
-from .timer import Delay, NewTimer, Timer, encode_key, encode_timer, read_timer
+from .timer import Delay, NewTimer, Timer, encode_key, encode_timer, read_timer, without_trace
+from .tracing import current_traceparent
 
 MAX_MANY = 10_000
 """Timers that the API accepts in one request."""
@@ -50,6 +51,7 @@ class Task:
         self._connection = connection
         self._create_missing_tasks = create_missing_tasks
         self._path = f"{schedule_path(self.name)}/timers"
+        self._traces = Support()
         # A node puts requests up to this size into a shared log entry.
         self._batcher = Batcher(self._send_waiting, max_items=500, max_bytes=60_000, max_in_flight=4)
 
@@ -73,7 +75,7 @@ class Task:
             if_absent: keeps a timer that waits under this key.
             timeout: seconds after which the call gives up. The default is `request_timeout` of the application.
         """
-        key, body = encode_timer(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
+        key, body = _encode(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
         self._call(key, body, timeout)
         return key
 
@@ -87,7 +89,7 @@ class Task:
         timeout: float | None = None,
     ) -> str:
         """Is like `later`, for a time with a time zone. A past time means now."""
-        key, body = encode_timer(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
+        key, body = _encode(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
         self._call(key, body, timeout)
         return key
 
@@ -97,7 +99,7 @@ class Task:
 
     def later_many(self, timers: Iterable[NewTimer], *, timeout: float | None = None) -> list[str]:
         """Sets up to 10,000 timers with different keys, all or none. Returns their keys."""
-        encoded = [encode_timer(timer) for timer in timers]
+        encoded = [_encode(timer) for timer in timers]
         keys = [key for key, _ in encoded]
         if len(keys) > MAX_MANY:
             raise ValueError(f"one call sets at most {MAX_MANY} timers, not {len(keys)}; make several calls")
@@ -127,7 +129,7 @@ class Task:
         timeout: float | None = None,
     ) -> str:
         """Is `later` for an event loop."""
-        key, body = encode_timer(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
+        key, body = _encode(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
         await self._call_async(key, body, timeout)
         return key
 
@@ -141,7 +143,7 @@ class Task:
         timeout: float | None = None,
     ) -> str:
         """Is `at` for an event loop."""
-        key, body = encode_timer(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
+        key, body = _encode(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
         await self._call_async(key, body, timeout)
         return key
 
@@ -194,11 +196,10 @@ class Task:
 
     def _change(self, sets: Sequence[bytes], cancels: Sequence[bytes], until: float) -> set[str]:
         """Sends one change, and returns the keys that had a timer. Stores the task if it is missing."""
-        body = Json(b'{"set":[%b],"cancel":[%b]}' % (b",".join(sets), b",".join(cancels)))
         is_repeat = False
         while True:
             try:
-                return set(self._connection.send(Call("POST", self._path, body), until)["existed"])
+                return self._post(sets, cancels, until)
             except ApiError as error:
                 if error.code != "not_found":
                     raise
@@ -210,3 +211,19 @@ class Task:
                 raise ApiError(missing.status, missing.code, f"{missing.detail} ({error})") from error
             if not is_repeat:
                 raise missing
+
+    def _post(self, sets: Sequence[bytes], cancels: Sequence[bytes], until: float) -> set[str]:
+        items = list(sets if self._traces.is_likely() else map(without_trace, sets))
+        body = Json(b'{"set":[%b],"cancel":[%b]}' % (b",".join(items), b",".join(cancels)))
+        try:
+            return set(self._connection.send(Call("POST", self._path, body), until)["existed"])
+        except ApiError as error:
+            if error.code != "unknown_field" or (plain := list(map(without_trace, items))) == items:
+                raise
+        self._traces.deny()
+        return self._post(plain, cancels, until)
+
+
+def _encode(timer: NewTimer) -> tuple[str, bytes]:
+    """Runs in the caller, because the thread that sends a batch has no trace."""
+    return encode_timer(timer, current_traceparent())

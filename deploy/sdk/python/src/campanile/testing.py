@@ -20,6 +20,7 @@ from itertools import count
 from typing import Any
 
 from .application import Campanile
+from .checkpoint import as_checkpoint
 from .job import Job
 from .job_logging import logs_captured
 from .memory_client import MemoryClient
@@ -82,19 +83,19 @@ class InMemory:
         with closing(self._event_loop()) as event_loop:
             return self._advance(duration, event_loop)
 
-    def run(self, task: Task | str, payload: Any = None) -> Result:
-        """Runs a task, or the job or schedule with this name."""
+    def run(self, task: Task | str, payload: Any = None, *, checkpoint: Any = None) -> Result:
+        """Runs a task, or the job or schedule with this name. `checkpoint` is that of an earlier attempt."""
         with closing(self._event_loop()) as event_loop:
-            return self._run(self._name(task), payload, None, event_loop)
+            return self._run(self._name(task), payload, None, event_loop, checkpoint)
 
     async def advance_async(self, duration: Delay) -> list[Result]:
         """Is `advance` for an event loop, on which async functions then run."""
         return await asyncio.to_thread(self._advance, duration, EventLoop(asyncio.get_running_loop()))
 
-    async def run_async(self, task: Task | str, payload: Any = None) -> Result:
+    async def run_async(self, task: Task | str, payload: Any = None, *, checkpoint: Any = None) -> Result:
         """Is `run` for an event loop, on which an async function then runs."""
         event_loop = EventLoop(asyncio.get_running_loop())
-        return await asyncio.to_thread(self._run, self._name(task), payload, None, event_loop)
+        return await asyncio.to_thread(self._run, self._name(task), payload, None, event_loop, checkpoint)
 
     def _name(self, task: Task | str) -> str:
         return task.name if isinstance(task, Task) else full_name(task, self._app.namespace)
@@ -116,7 +117,7 @@ class InMemory:
             results.append(self._run(name, timer.payload, timer.key, event_loop))
         return results
 
-    def _run(self, name: str, payload: Any, timer: str | None, event_loop: EventLoop) -> Result:
+    def _run(self, name: str, payload: Any, timer: str | None, event_loop: EventLoop, checkpoint: Any = None) -> Result:
         if not (schedule := self._client.schedules.get(name)):
             raise ValueError(f"there is no job, task or schedule {name}; use one of {sorted(self._client.schedules)}")
         job = Job(
@@ -127,6 +128,7 @@ class InMemory:
             kind="timer" if timer else "manual",
             labels=schedule["labels"],
             timer=timer,
+            checkpoint=None if checkpoint is None else as_checkpoint(checkpoint),
         )
         function = self._app._functions[schedule["target"]["queue"].get("handler", name)]
         with logs_captured(self._app.capture_logs):

@@ -7,7 +7,7 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
@@ -17,8 +17,9 @@ from urllib.parse import quote, urlencode
 
 from .alarms import Alarms
 from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, Support, UnavailableError, is_unsupported
-from .job import Failed, Job, Retry, read_job
+from .job import Detached, Failed, Job, Retry, read_job
 from .lease import WATCH_DELAY, Lease, duration_text
+from .namespaces import ServedNamespaces
 from .reports import Reported, Reports
 from .run_job import EventLoop, JobRun
 
@@ -50,7 +51,7 @@ class QueueWorker:
 
     client: Client
     queue: str
-    namespaces: Sequence[str]
+    namespaces: ServedNamespaces
     functions: Mapping[str, Callable[[Job], object]]
     """The function of each task by its handler, and of each job by `namespace/name`."""
     concurrency: int
@@ -134,7 +135,7 @@ class QueueWorker:
         """Returns the path of a request for work, and the fields of its body that name the functions."""
         handlers = list(self.functions) if len(self.functions) <= MAX_HANDLERS and self._handlers.is_likely() else []
         is_in_body = len(handlers) > MAX_IN_QUERY
-        query = urlencode({"namespace": self.namespaces, "handler": [] if is_in_body else handlers}, doseq=True)
+        query = urlencode({"namespace": self.namespaces.names(), "handler": [] if is_in_body else handlers}, doseq=True)
         path = f"/v1/queues/{self.queue}/{action}?{query}".removesuffix("?")
         return path, {"handlers": handlers} if is_in_body else {}
 
@@ -148,6 +149,7 @@ class QueueWorker:
     def _lease(self, free: int, sent: float) -> list[dict[str, Any]]:
         # The timer of a lease starts before the wait. At least two thirds of it are then left.
         wait = min(MAX_WAIT, self.ttl / 3)
+        namespaces = self.namespaces.names()
         path, handlers = self._route("lease")
         body = {**self._order(free), "wait": duration_text(timedelta(seconds=wait)), **handlers}
         timeout = wait + RESPONSE_TIMEOUT
@@ -158,9 +160,10 @@ class QueueWorker:
             return []
         except ApiError as error:
             is_refused = is_unsupported(error) or error.code == "unknown_field" or error.status == 413
-            if not (is_refused and (handlers or "handler=" in path)):
+            if is_refused and (handlers or "handler=" in path):
+                self._handlers.deny()
+            elif not self.namespaces.fall_back(namespaces, error):
                 raise
-            self._handlers.deny()
             return []
         if not leases:
             self.stop.wait(sent + IDLE - time.monotonic())
@@ -182,12 +185,17 @@ class QueueWorker:
         lease = Lease(self.client, leased, self.ttl, sent, output=job.output, stop=run.stop, alarms=self._alarms)
         if not lease.may_start():
             return Reported()
+        job._attach(lease)
         self._runs.add(run)
         try:
             if self._is_interrupted:
                 run.interrupt()
             with lease:
                 outcome = run.run()
+        except Detached as detached:
+            lease.detach()
+            detached.owner(lease)
+            return Reported()
         finally:
             self._runs.remove(run)
         return self._report(lease, leased["lease"], lease.finish(outcome.name, outcome.error, outcome.delay))

@@ -1,0 +1,37 @@
+"""The namespaces in which the workers of an application ask for firings."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from .client import ApiError, Support, is_unsupported
+
+MAX_NAMESPACES = 32
+"""Namespaces that a request can name. A worker with more gets the firings of all that its token has."""
+
+
+class ServedNamespaces:
+    """Those that the user lists, or else the application's own, so that it takes no work of another environment."""
+
+    def __init__(self, listed: Sequence[str], default: str, declared: Collection[str]) -> None:
+        self._listed = listed
+        own = [sorted({default, *declared}), sorted(declared), []]
+        self._choices = [names for names in own if len(names) <= MAX_NAMESPACES]
+        self._support = Support()
+
+    def names(self) -> Sequence[str]:
+        """Returns the namespaces for the next request. Without any, the token decides."""
+        return self._listed or (self._choices[0] if self._support.is_likely() else [])
+
+    def fall_back(self, refused: Sequence[str], error: ApiError) -> bool:
+        """Returns true if a request with other namespaces can succeed after this error."""
+        if self._listed or not refused:
+            return False
+        if error.status == 403:
+            # A token for some namespaces can lack the default one, or those that other processes serve.
+            self._choices = [names for names in self._choices if len(names) < len(refused)]
+        elif is_unsupported(error):
+            self._support.deny()
+        else:
+            return False
+        return True
