@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, MAX_DELAY } from "./client.js";
+import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, MAX_DELAY, shutdownTimeout } from "./client.js";
 import { ApiError, hasCode, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
@@ -30,10 +30,17 @@ export class Attempt {
   #lost: JobStopped | undefined;
   /** Ends the wait for the function. */
   #leave = () => {};
+  /** True if the worker has stopped without the result of the function. */
+  #isAbandoned = false;
   /** The end of the last request with a checkpoint. The next one waits for it, so that the newest value stays. */
   #saved: Promise<void> = Promise.resolve();
 
-  /** `sent` is the time of `performance.now()` before the lease was requested for `ttl` milliseconds. */
+  /**
+   * `sent` is the time of `performance.now()` before the lease was requested for `ttl` milliseconds.
+   *
+   * An uninterruptible function, such as a method of NestJS, runs to its end anyway. So it keeps its lease through an
+   * outage, and it has succeeded whenever it returns.
+   */
   constructor(
     private readonly client: Client,
     private readonly leased: LeasedFiring,
@@ -41,8 +48,14 @@ export class Attempt {
     ttl: number,
     sent: number,
     private readonly settle: Settle = (lease, body, timeout) => settleAlone(client, lease, body, timeout),
+    private readonly isUninterruptible = false,
   ) {
-    this.#timer = new LeaseTimer(leased, ttl, sent, performance.now());
+    this.#timer = new LeaseTimer(
+      isUninterruptible ? { ...leased, may_outlive_lease: true } : leased,
+      ttl,
+      sent,
+      performance.now(),
+    );
   }
 
   /** Runs the job while renewing the lease, and reports its result. Never rejects. */
@@ -58,17 +71,15 @@ export class Attempt {
       void this.#keepLease();
       void this.#watch();
       const upload = new OutputUpload(this.client, this.#path("output"), this.#output, this.logger);
-      const report = await new Promise<Report | undefined>((resolve, reject) => {
+      const report = await new Promise<Report | undefined>((resolve) => {
         this.#leave = () => resolve(undefined);
-        const store = (checkpoint: unknown) => {
-          const saving = this.#saved.then(() => this.#save(checkpoint));
-          this.#saved = saving.catch(() => {});
-          return saving;
-        };
-        execute(handler, this.leased, this.#stop.signal, this.#output, this.logger, store).then(resolve, reject);
-      }).catch((): Report => ({ outcome: "retry", error: "the error of the job cannot be printed" }));
+        void this.#execute(handler).then(resolve);
+      });
       this.#ended.abort();
-      if (report === undefined) return await upload.finish(0);
+      if (report === undefined) {
+        this.#isAbandoned = true;
+        return await upload.finish(0);
+      }
       // Most of the lease must be left for the report.
       await upload.finish(this.#lost ? MIN_REPORT_TIME : (this.#timer.end - performance.now()) / 4);
       await this.#settle(report, shutdown);
@@ -90,6 +101,30 @@ export class Attempt {
 
   get #name(): string {
     return `${this.leased.schedule} ${this.leased.firing}, attempt ${this.leased.attempt}`;
+  }
+
+  /** Never rejects. */
+  async #execute(handler: JobHandler): Promise<Report> {
+    const store = (checkpoint: unknown) => {
+      const saving = this.#saved.then(() => this.#save(checkpoint));
+      this.#saved = saving.catch(() => {});
+      return saving;
+    };
+    let hasReturned = false;
+    const observed: JobHandler = async (job) => {
+      const result = await handler(job);
+      hasReturned = true;
+      return result;
+    };
+    const report = await execute(observed, this.leased, this.#stop.signal, this.#output, this.logger, store).catch(
+      (): Report => ({ outcome: "retry", error: "the error of the job cannot be printed" }),
+    );
+    if (!(this.isUninterruptible && hasReturned)) return report;
+    const success = { outcome: "succeeded" } as const;
+    // The cluster accepts a late success until another attempt starts.
+    if (this.#isAbandoned)
+      await settleAlone(this.client, this.leased.lease, success, shutdownTimeout(this.client)).catch(() => {});
+    return success;
   }
 
   /** Sends heartbeats until the job has ended. If the lease is lost, stops the job. Never rejects. */
@@ -172,14 +207,15 @@ export class Attempt {
 
   /** Reports the result until a node responds, or the worker stops. */
   async #settle(report: Report, shutdown: AbortSignal): Promise<void> {
-    if (this.#lost !== undefined) {
+    const isFinal = this.isUninterruptible && report.outcome === "succeeded";
+    if (this.#lost !== undefined && !isFinal) {
       // The report stores the output, and tells readers that it is complete.
       report = { outcome: this.#lost.reason === "lease_lost" ? "cancelled" : "timed_out", error: this.#lost.message };
     }
     for (;;) {
       const left = this.#lost ? 0 : this.#timer.end - performance.now();
       // A job that was asked to stop can still succeed, but only within its lease.
-      const needsLease = this.#stop.signal.aborted && report.outcome === "succeeded";
+      const needsLease = !isFinal && this.#stop.signal.aborted && report.outcome === "succeeded";
       if (needsLease && left <= 0) report = { outcome: "cancelled" };
       try {
         return await this.#report(report, needsLease && left > 0 ? left : Math.max(left, MIN_REPORT_TIME));

@@ -1,6 +1,6 @@
 /** An application whose functions are scheduled jobs. */
 
-import { setMaxListeners } from "node:events";
+import { once, setMaxListeners } from "node:events";
 
 import { Client, type ClientOptions } from "./client.js";
 import { Connection } from "./connection.js";
@@ -9,11 +9,14 @@ import { messageOf } from "./errors.js";
 import type { JobHandler } from "./execute.js";
 import { type Health, healthOf, probe, type Session } from "./health.js";
 import type { Logger } from "./job.js";
-import { internals, Registry } from "./registry.js";
+import { Namespaces } from "./namespaces.js";
+import { type Framework, internals, Registry } from "./registry.js";
 import { definition, fullName, type JobOptions, type TaskOptions } from "./schedule.js";
 import { Schedules } from "./schedules.js";
 import { Task } from "./task.js";
-import { Worker } from "./worker.js";
+import { untraced } from "./tracing.js";
+import { Watchdog } from "./watchdog.js";
+import { Worker, type WorkerOptions } from "./worker.js";
 
 export interface CampanileOptions extends ClientOptions {
   /** Receives one line for each event. The default is `console`. */
@@ -25,7 +28,10 @@ export interface CampanileOptions extends ClientOptions {
 export interface WorkOptions {
   /** The queues to work on. The default is the queues of all declared jobs. */
   readonly queues?: readonly string[];
-  /** Limits this process to the jobs of these namespaces. The default is all that the token allows. */
+  /**
+   * The namespaces whose jobs this process takes. The default is that of the application, and those of the declared jobs
+   * and tasks. An empty list means all that the token allows.
+   */
   readonly namespaces?: readonly string[];
   /** Maximum number of jobs of one queue that run at the same time. The default is 10. */
   readonly concurrency?: number;
@@ -66,7 +72,11 @@ export class Campanile {
     this.#registry = new Registry(name, options.namespace ?? "default");
     this.#connection = new Connection(this.client, (limit) => this.#deployment().createMissingTasks(limit));
     this.schedules = new Schedules(this.#connection, this.#registry);
-    internals.set(this, { registry: this.#registry, connection: this.#connection });
+    internals.set(this, {
+      registry: this.#registry,
+      connection: this.#connection,
+      run: (options, framework) => untraced(() => this.#serve(options, this.#deployment(), framework)),
+    });
   }
 
   /**
@@ -110,7 +120,7 @@ export class Campanile {
    * the token is wrong.
    */
   async work(options: WorkOptions = {}): Promise<void> {
-    await this.#serve(options, undefined);
+    await untraced(() => this.#serve(options, undefined));
   }
 
   /**
@@ -118,7 +128,7 @@ export class Campanile {
    * limit. Rejects if a definition is invalid or belongs to another application.
    */
   async run(options: WorkOptions = {}): Promise<void> {
-    await this.#serve(options, this.#deployment());
+    await untraced(() => this.#serve(options, this.#deployment()));
   }
 
   /** Returns the state of the last call of `run` or `work`. Sends no request. */
@@ -126,12 +136,15 @@ export class Campanile {
     return healthOf(this.client, this.#session);
   }
 
-  async #serve(options: WorkOptions, deployment: Deployment | undefined): Promise<void> {
+  async #serve(options: WorkOptions, deployment: Deployment | undefined, framework?: Framework): Promise<void> {
     this.#refuseInTestMode();
     const stop = new AbortController();
     // Each worker listens.
     setMaxListeners(0, stop.signal);
-    const workers = this.#workers(options, stop);
+    const limits = limitsOf(options);
+    const watchdog = framework && new Watchdog(this.client, limits.ttl, this.#logger);
+    const handlers = this.#handlers((name) => framework?.takes(name, deployment?.hasOthers ?? false) ?? true);
+    const workers = this.#workers(options, { ...limits, handlers, framework, watchdog }, stop);
     const session: Session = { stop: stop.signal, deployment, workers, hasEnded: false };
     this.#session = session;
     const disconnect = connectStop(stop, options.signal);
@@ -143,7 +156,10 @@ export class Campanile {
         await started;
       }
       if (stop.signal.aborted || workers.length === 0) return;
-      const parts = workers.map((worker) => worker.run().finally(() => void signOffs.push(worker.signOff())));
+      const mayWork = Promise.race([framework?.started, once(stop.signal, "abort")]);
+      const parts = workers.map((worker) =>
+        mayWork.then(() => worker.run()).finally(() => void signOffs.push(worker.signOff())),
+      );
       parts.push(probe(this.client, stop.signal));
       if (deployment) parts.push(deployment.keep(stop.signal));
       const results = await Promise.allSettled(parts.map((part) => part.finally(() => stop.abort())));
@@ -152,7 +168,7 @@ export class Campanile {
       session.error = messageOf(error);
       throw error;
     } finally {
-      await Promise.all([...signOffs, deployment?.release()]);
+      await Promise.all([...signOffs, deployment?.release(), watchdog?.close()]);
       session.hasEnded = true;
       disconnect();
     }
@@ -162,24 +178,48 @@ export class Campanile {
     return new Deployment(this.client, this.#registry, this.#logger);
   }
 
-  #workers(options: WorkOptions, stop: AbortController): Worker[] {
-    const { concurrency = 10, ttl = 60_000, namespaces = [], drainWithin } = options;
-    if (!(Number.isInteger(concurrency) && concurrency >= 1)) throw new RangeError("concurrency must be at least 1");
-    if (!(Number.isInteger(ttl) && ttl >= 1_000 && ttl <= 3_600_000)) {
-      throw new RangeError("ttl must be from 1,000 to 3,600,000 milliseconds");
-    }
-    if (drainWithin !== undefined && !(drainWithin >= 0 && drainWithin <= 86_400_000)) {
-      throw new RangeError("drainWithin must be from 0 to 86,400,000 milliseconds");
-    }
-    const { definitions, functions, call } = this.#registry;
+  #handlers(takes: (name: string) => boolean): WorkerOptions["handlers"] {
+    const declared = [...this.#registry.functions.keys()];
+    return () => {
+      const taken = declared.filter(takes);
+      // To the cluster, an empty list means all firings.
+      return taken.length === 0 && declared.length > 0 ? undefined : taken;
+    };
+  }
+
+  #workers(
+    options: WorkOptions,
+    shared: Omit<WorkerOptions, "queue" | "namespaces" | "logger">,
+    stop: AbortController,
+  ): Worker[] {
+    const { definitions, call } = this.#registry;
+    const logger = this.#logger;
     const queues = options.queues ?? Array.from(definitions.values(), ({ target }) => target.queue.name);
-    const shared = { namespaces, handlers: [...functions.keys()], concurrency, ttl, drainWithin, logger: this.#logger };
-    return Array.from(new Set(queues), (queue) => new Worker(this.client, { ...shared, queue }, call, stop));
+    const namespaces = options.namespaces
+      ? Namespaces.listed(options.namespaces)
+      : Namespaces.of(this.#registry, logger);
+    return Array.from(
+      new Set(queues),
+      (queue) => new Worker(this.client, { ...shared, queue, namespaces, logger }, call, stop),
+    );
   }
 
   #refuseInTestMode(): void {
     if (this.#connection.substitute) throw new TypeError("the test mode has no cluster; use its advance and run");
   }
+}
+
+/** Returns the limits of a worker with their defaults. Throws `RangeError` if one is invalid. */
+export function limitsOf(options: WorkOptions): Pick<WorkerOptions, "concurrency" | "ttl" | "drainWithin"> {
+  const { concurrency = 10, ttl = 60_000, drainWithin } = options;
+  if (!(Number.isInteger(concurrency) && concurrency >= 1)) throw new RangeError("concurrency must be at least 1");
+  if (!(Number.isInteger(ttl) && ttl >= 1_000 && ttl <= 3_600_000)) {
+    throw new RangeError("ttl must be from 1,000 to 3,600,000 milliseconds");
+  }
+  if (drainWithin !== undefined && !(drainWithin >= 0 && drainWithin <= 86_400_000)) {
+    throw new RangeError("drainWithin must be from 0 to 86,400,000 milliseconds");
+  }
+  return { concurrency, ttl, drainWithin };
 }
 
 /** Aborts `stop` with `signal`, or else at SIGTERM and SIGINT. Returns a function that removes the listeners. */

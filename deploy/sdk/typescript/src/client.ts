@@ -21,6 +21,8 @@ export const MAX_DELAY = 2_000;
 const USER_AGENT = "campanile-typescript/0.1.0";
 /** Codes of errors that pass, for example during an election. */
 const TEMPORARY = ["no_quorum", "not_ready", "unknown_outcome", "rate_limited"];
+/** The key of a method that is not for applications. */
+export const CREDENTIALS = Symbol("credentials");
 
 export interface ClientOptions {
   /**
@@ -70,6 +72,7 @@ export class Client {
   readonly #endpoints: readonly string[];
   readonly #tokenFile: string | undefined;
   #token: string;
+  readonly #tls: https.AgentOptions;
   readonly #agents: Agents;
   /** Index of the endpoint that responded last. Requests start with it. */
   #preferred = 0;
@@ -77,13 +80,14 @@ export class Client {
 
   constructor(options: ClientOptions = {}) {
     const endpoints = options.endpoints ?? (process.env.CAMPANILE_ENDPOINT || "http://127.0.0.1:7700").split(",");
+    if (!Array.isArray(endpoints)) throw new TypeError('endpoints must be a list, such as ["http://node1:7700"]');
     if (endpoints.length === 0) throw new TypeError("the list of endpoints is empty");
     this.#endpoints = endpoints.map(parseEndpoint);
-    const tls = options.tls ?? tlsOfEnvironment();
+    this.#tls = options.tls ?? tlsOfEnvironment();
     const usesTls = this.#endpoints.some((endpoint) => endpoint.startsWith("https:"));
     this.#agents = {
       http: new http.Agent({ keepAlive: true }),
-      https: new https.Agent({ keepAlive: true, ...(usesTls && withSecureContext(tls)) }),
+      https: new https.Agent({ keepAlive: true, ...(usesTls && withSecureContext(this.#tls)) }),
     };
     this.#tokenFile = options.token == null ? process.env.CAMPANILE_TOKEN_FILE : undefined;
     this.#token = this.#tokenFile ? tokenOf(readFileSync(this.#tokenFile, "utf8")) : (options.token ?? "").trim();
@@ -92,6 +96,11 @@ export class Client {
   /** Set after a request has failed on all nodes, until a node answers one. */
   get outage(): Outage | undefined {
     return this.#outage;
+  }
+
+  /** Returns what another thread needs to send requests. */
+  [CREDENTIALS](): { endpoints: readonly string[]; tls: https.AgentOptions; token: string } {
+    return { endpoints: this.#endpoints, tls: this.#tls, token: this.#token };
   }
 
   /**
@@ -156,6 +165,11 @@ export class Client {
       return this.#sendWithToken(endpoint, call, timeout, signal);
     }
   }
+}
+
+/** Returns the milliseconds for a request at a shutdown, which must not wait for a cluster that is away. */
+export function shutdownTimeout({ outage }: Client): number {
+  return outage ? 200 : 2_000;
 }
 
 /** Returns the query of a path with its `?`, or an empty text. A list repeats its parameter. */

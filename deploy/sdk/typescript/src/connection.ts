@@ -45,9 +45,9 @@ export class Connection {
   }
 
   /** Posts changes of timers. If their task does not exist, creates it and repeats the request once. */
-  async changeTimers(path: string, json: Buffer, limit?: Limit): Promise<{ existed: string[] }> {
+  async changeTimers(path: string, json: Buffer, traceparent?: string, limit?: Limit): Promise<{ existed: string[] }> {
     const whole = limit ?? new Limit();
-    const options = { headers: { "content-type": "application/json" } };
+    const options = { headers: { "content-type": "application/json", ...(traceparent && { traceparent }) } };
     try {
       return await this.request("POST", path, json, options, limit);
     } catch (error) {

@@ -3,7 +3,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Client, MAX_DELAY, query, type RequestOptions } from "./client.js";
+import { type Client, MAX_DELAY, query, type RequestOptions, shutdownTimeout } from "./client.js";
 import { ApiError, hasCode, isUnsupported, messageOf, UnavailableError } from "./errors.js";
 import type { Logger } from "./job.js";
 import type { Registry } from "./registry.js";
@@ -12,11 +12,11 @@ import { withGrace } from "./wait.js";
 
 /** Milliseconds between two claims. After 2 minutes without one, an older deployment can become current. */
 const CLAIM_INTERVAL = 30_000;
-/** The same for a superseded deployment, so that a rollback takes effect soon. */
-const SUPERSEDED_INTERVAL = 5_000;
+/** The same while changes wait for the end of another deployment, so that they take effect soon. */
+const WAITING_INTERVAL = 5_000;
+/** Milliseconds between two requests in which a superseded process restores its stopped schedules. */
+const RESTORE_INTERVAL = 600_000;
 const APPLY_TIMEOUT = 60_000;
-/** Maximum milliseconds for a claim that is in flight at the stop, and for the request that gives the claim up. */
-const RELEASE_TIMEOUT = 2_000;
 
 /** What `apply` changed. Schedules are listed as `namespace/name`. */
 export interface Changes {
@@ -25,7 +25,10 @@ export interface Changes {
   readonly unchanged: readonly string[];
   /** Schedules that were deleted, because the application does not declare them anymore. */
   readonly pruned: readonly string[];
-  /** Tasks that are not declared anymore, and stay because they are still in use. Absent if there are none. */
+  /**
+   * Schedules that stay although they are not declared anymore, or stay active although they are declared as paused,
+   * because they are still in use. Absent if there are none.
+   */
   readonly retired?: readonly string[];
 }
 
@@ -34,8 +37,8 @@ type Standing = "current" | "superseded" | "unsupported";
 
 interface Claim {
   readonly standing: Standing;
-  /** True if no other deployment of the application runs. */
-  readonly isAlone: boolean;
+  /** True if no other deployment of the application runs. Old nodes do not say. */
+  readonly isAlone: boolean | undefined;
 }
 
 /** One version of the schedules of an application. */
@@ -51,8 +54,12 @@ export class Deployment {
   readonly #process = randomUUID();
   /** True after a node has accepted a claim of this process. */
   #hasOwnClaim = false;
-  /** True if the last apply has kept tasks, possibly only because another deployment ran. */
-  #waitsForOthers = false;
+  /** What the last claim on which this process has acted says about other deployments. */
+  #wasAlone: boolean | undefined;
+  /** True if the last apply has kept schedules, possibly only because another deployment ran. */
+  #hasRetired = false;
+  /** When a superseded process next restores its schedules, as `performance.now()`. */
+  #restoreAt = 0;
 
   constructor(
     private readonly client: Client,
@@ -66,6 +73,11 @@ export class Deployment {
     this.#namespace = namespaces.includes(namespace) ? namespace : (namespaces[0] ?? namespace);
     const sorted = [...definitions.keys()].sort().map((name) => definitions.get(name));
     this.#id = createHash("sha256").update(JSON.stringify(sorted)).digest("hex").slice(0, 32);
+  }
+
+  /** True if another deployment of the application runs, so that the stored schedules can differ from the declared ones. */
+  get hasOthers(): boolean {
+    return this.#standing === "superseded" || this.#wasAlone === false;
   }
 
   /** Makes this deployment the current one, and stores its schedules. */
@@ -109,7 +121,8 @@ export class Deployment {
 
   /** Calls `reconcile` after each interval, until `signal` aborts. */
   async keep(signal: AbortSignal, interval?: number): Promise<void> {
-    const usual = () => (this.#standing === "superseded" ? SUPERSEDED_INTERVAL : CLAIM_INTERVAL);
+    const isWaiting = () => this.#standing === "superseded" || (this.#hasRetired && this.hasOthers);
+    const usual = () => (isWaiting() ? WAITING_INTERVAL : CLAIM_INTERVAL);
     while (await sleep(interval ?? usual(), true, { signal }).catch(() => false)) await this.reconcile(signal);
   }
 
@@ -119,8 +132,12 @@ export class Deployment {
     const path = this.#path + query({ process: this.#process });
     // A claim that stays ends after 2 minutes.
     await this.client
-      .request("DELETE", path, undefined, { timeout: RELEASE_TIMEOUT, idempotencyKey: null })
+      .request("DELETE", path, undefined, { timeout: shutdownTimeout(this.client), idempotencyKey: null })
       .catch(() => {});
+  }
+
+  get #name(): string {
+    return `${this.#namespace}/${this.#application}/${this.#id}`;
   }
 
   get #path(): string {
@@ -132,12 +149,12 @@ export class Deployment {
     let { standing, isAlone } = await this.#claimAsProcess(signal);
     const isDue =
       standing === "current"
-        ? this.#standing !== "current" || (this.#waitsForOthers && isAlone)
+        ? this.#standing !== "current" || (this.#wasAlone === false && isAlone)
         : standing === "unsupported" && !this.#standing;
     try {
       if (isDue) {
         const { retired = [] } = await this.#apply({ isClaimed: standing === "current", signal });
-        this.#waitsForOthers = retired.length > 0 && !isAlone;
+        this.#hasRetired = retired.length > 0;
       }
     } catch (error) {
       if (!isSuperseded(error)) throw error;
@@ -149,14 +166,32 @@ export class Deployment {
       });
     }
     if (standing === "superseded" && this.#standing !== "superseded") {
-      this.logger.info(`a newer deployment of ${this.#application} runs: this process works, and changes no schedules`);
+      this.logger.info(
+        `a newer deployment of ${this.#application} runs: this process works, and keeps its jobs running`,
+      );
     }
+    // Not at the first such claim: in a rolling deployment, this process is about to stop.
+    if (standing !== "superseded") this.#restoreAt = 0;
+    else if (this.#standing === "superseded" && performance.now() >= this.#restoreAt) await this.#restore(signal);
     this.#standing = standing;
+    this.#wasAlone = isAlone;
+  }
+
+  /** Creates and activates the declared schedules that a newer deployment has stopped, and logs those that differ. */
+  async #restore(signal: AbortSignal): Promise<void> {
+    try {
+      await this.#post({ only: "stopped", deployment: this.#name }, false, { signal, timeout: APPLY_TIMEOUT });
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      // The jobs that are stored still need this process.
+      if (!isUnsupported(error)) this.logger.warn(`${this.#application} cannot restore its jobs: ${error.message}`);
+    }
+    this.#restoreAt = performance.now() + RESTORE_INTERVAL;
   }
 
   /** A claim that `stop` cuts off could arrive after the release. So it can finish, unless no node answers. */
   #claimAsProcess(stop: AbortSignal): Promise<Claim> {
-    const grace = () => (this.client.outage ? 0 : RELEASE_TIMEOUT);
+    const grace = () => (this.client.outage ? 0 : shutdownTimeout(this.client));
     return withGrace(stop, grace, async (signal) => {
       const options = { signal, timeout: 10_000, nodeTimeout: 5_000 };
       try {
@@ -175,16 +210,16 @@ export class Deployment {
     type Response = { current: boolean; alone?: boolean };
     try {
       const answer = await this.client.request<Response>("PUT", this.#path, body, { ...options, idempotencyKey: null });
-      return { standing: answer.current ? "current" : "superseded", isAlone: answer.alone ?? false };
+      return { standing: answer.current ? "current" : "superseded", isAlone: answer.alone };
     } catch (error) {
-      if (isUnsupported(error)) return { standing: "unsupported", isAlone: false };
+      if (isUnsupported(error)) return { standing: "unsupported", isAlone: undefined };
       throw error;
     }
   }
 
   async #apply(options: { isClaimed: boolean; dryRun?: boolean; signal?: AbortSignal }): Promise<Changes> {
     const { isClaimed, dryRun = false, ...limits } = options;
-    const parameters = isClaimed ? { deployment: `${this.#namespace}/${this.#application}/${this.#id}` } : {};
+    const parameters = isClaimed ? { deployment: this.#name } : {};
     const changes = await this.#post(parameters, dryRun, { ...limits, timeout: APPLY_TIMEOUT });
     const counts = Object.entries(changes).map(([key, { length }]) => `${length} ${key}`);
     this.logger.info(`schedules of ${this.#application}: ${counts.join(", ")}`);

@@ -9,6 +9,7 @@ import { messageOf } from "./errors.js";
 import { Job, JobStopped, type Logger, PermanentError, RetryError } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
 import type { JobOutput } from "./output.js";
+import { inSpan } from "./tracing.js";
 
 /** Runs a job. What it returns is added to the output: a text as it is, and other values as JSON. */
 export type JobHandler<Payload = unknown> = (job: Job<Payload>) => unknown;
@@ -31,19 +32,19 @@ export async function execute(
   const job = new Job(leased, signal, output, logger, store);
   try {
     signal.throwIfAborted();
-    const result = await withOutput(output, () => handler(job));
+    const result = await withOutput(output, () => inSpan(leased, () => handler(job)));
     // The function may have returned early. No newer firing would do the rest.
     if (isShutdown(signal)) signal.throwIfAborted();
     if (typeof result !== "string" && result != null) output.write(`${valueText(result)}\n`);
     if (typeof result === "string" && result !== "") job.log(result);
     return { outcome: "succeeded" };
   } catch (error) {
-    return failure(error, job);
+    return failure(error, job, output);
   }
 }
 
 /** Returns the report of a thrown value. If a part of it cannot be read, the report keeps the parts before. */
-function failure(error: unknown, job: Job): Report {
+function failure(error: unknown, job: Job, output: JobOutput): Report {
   const { signal } = job;
   const report: Report = { outcome: "retry", error: "the error of the job cannot be printed" };
   try {
@@ -51,6 +52,7 @@ function failure(error: unknown, job: Job): Report {
     if (error instanceof PermanentError) {
       report.outcome = "failed";
       report.error = String(error.message);
+      if (error.cause !== undefined) output.write(`${inspect(error.cause)}\n`);
     } else if (error instanceof RetryError) {
       report.error = String(error.message);
       if (error.after != null) report.retry_after = durationText(error.after);

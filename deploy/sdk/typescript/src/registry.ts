@@ -2,13 +2,31 @@
 
 import { isGeneratorFunction } from "node:util/types";
 
+import type { WorkOptions } from "./campanile.js";
 import type { Connection } from "./connection.js";
 import type { JobHandler } from "./execute.js";
 import { RetryError } from "./job.js";
 import type { Definition } from "./schedule.js";
 
-/** What the test mode needs of each application. */
-export const internals = new WeakMap<object, { readonly registry: Registry; readonly connection: Connection }>();
+/** What the test mode and the adapter for NestJS need of each application. */
+export const internals = new WeakMap<object, Internals>();
+
+interface Internals {
+  readonly registry: Registry;
+  readonly connection: Connection;
+  /** Like `Campanile.run`, for the functions of a framework. */
+  run(options: WorkOptions, framework: Framework): Promise<void>;
+}
+
+/** A framework that decides when its functions can run. */
+export interface Framework {
+  /** The worker takes no firing before this resolves. */
+  readonly started: Promise<void>;
+  /** Returns true if the function of a schedule runs to its end, whatever its signal says. */
+  isUninterruptible(schedule: string): boolean;
+  /** Returns true if this process takes the firings of a function at the moment. */
+  takes(selector: string, hasOtherDeployments: boolean): boolean;
+}
 
 export class Registry {
   /** The schedules by `namespace/name`, in the order of their declaration. */

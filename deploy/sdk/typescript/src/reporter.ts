@@ -27,6 +27,8 @@ export interface Room {
   readonly handlers: readonly string[] | undefined;
   /** True if the path or the body names the handlers of the worker. */
   readonly isNamed: boolean;
+  /** The namespaces in the path. */
+  readonly namespaces: readonly string[];
   /** Starts these leases, and frees the other places. The caller must call it once. */
   fill(leases: readonly LeasedFiring[]): void;
 }

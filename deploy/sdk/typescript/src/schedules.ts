@@ -5,6 +5,7 @@ import { hasCode } from "./errors.js";
 import type { Registry } from "./registry.js";
 import { definition, fullName, type JobOptions, schedulePath, type TaskOptions } from "./schedule.js";
 import type { Task } from "./task.js";
+import { currentTraceparent } from "./tracing.js";
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -146,7 +147,9 @@ export class Schedules {
   /** Runs a schedule now. */
   async trigger(name: string, options: Pick<TaskOptions, "payload" | "overlap"> = {}): Promise<Firing> {
     const path = `${schedulePath(this.#fullName(name))}/trigger`;
-    const raw = await this.connection.request<{ id: string; state: string }>("POST", path, options);
+    const traceparent = currentTraceparent();
+    const headers = traceparent ? { traceparent } : {};
+    const raw = await this.connection.request<{ id: string; state: string }>("POST", path, options, { headers });
     return { id: raw.id, state: raw.state, raw };
   }
 

@@ -6,6 +6,7 @@ import type { Connection } from "./connection.js";
 import { type Duration, durationText } from "./duration.js";
 import { schedulePath, type TaskOptions } from "./schedule.js";
 import { type Change, TimerBatcher } from "./timer-batcher.js";
+import { currentTraceparent } from "./tracing.js";
 import { Limit, type WaitOptions } from "./wait.js";
 
 const MAX_KEY = 256;
@@ -110,7 +111,7 @@ function changeOf(timer: NewTimer): Change {
   const json = JSON.stringify({ key: checkKey(key), ...when, payload, if_absent: ifAbsent || undefined });
   const size = Buffer.byteLength(json) > MAX_PAYLOAD ? Buffer.byteLength(JSON.stringify(payload)) : 0;
   if (size > MAX_PAYLOAD) throw new RangeError(`a payload has at most ${MAX_PAYLOAD} bytes, not ${size}; send an id`);
-  return { key, list: "set", json };
+  return { key, list: "set", json, traceparent: currentTraceparent() };
 }
 
 function checkKey(key: string): string {

@@ -1,7 +1,9 @@
 /** Sends the changes of timers that are made at the same time in shared requests. */
 
 import type { Connection } from "./connection.js";
-import { ApiError, UnavailableError } from "./errors.js";
+import { ApiError, hasCode, UnavailableError } from "./errors.js";
+import { RECHECK } from "./reporter.js";
+import { untraced } from "./tracing.js";
 import { type Limit, within } from "./wait.js";
 
 /** The limits within which requests share one log entry of the cluster. A larger timer is sent alone. */
@@ -14,6 +16,8 @@ export interface Change {
   readonly list: "set" | "cancel";
   /** The item of that list. It is text, so that the caller can change its payload while the change waits. */
   readonly json: string;
+  /** The trace of the caller that sets the timer. */
+  readonly traceparent?: string | undefined;
 }
 
 interface Waiting extends Change {
@@ -31,6 +35,8 @@ export class TimerBatcher {
   #inFlight = 0;
   /** The last request that no node has processed, and when it was sent. */
   #failure: { readonly sent: number; readonly error: UnavailableError } | undefined;
+  /** Until this time, timers have no `traceparent` of their own, because a node was too old for it. */
+  #untracedUntil = 0;
 
   constructor(
     private readonly connection: Connection,
@@ -96,7 +102,7 @@ export class TimerBatcher {
     for (const change of this.#waiting) {
       if (this.#failure && change.since <= this.#failure.sent) change.reject(this.#failure.error);
       else {
-        bytes += Buffer.byteLength(change.json) + 1;
+        bytes += Buffer.byteLength(tracedJson(change)) + 1;
         if (batch.length === MAX_CHANGES || (batch.length > 0 && bytes > MAX_BYTES)) break;
         batch.push(change);
       }
@@ -121,11 +127,29 @@ export class TimerBatcher {
     }
   }
 
-  #request(changes: readonly Change[], limit?: Limit): Promise<{ existed: string[] }> {
-    const items = (name: Change["list"]) => changes.flatMap(({ list, json }) => (list === name ? json : [])).join();
-    const body = Buffer.from(`{"set":[${items("set")}],"cancel":[${items("cancel")}]}`);
-    return this.connection.changeTimers(this.path, body, limit);
+  /** A trace that all timers share goes into the header, which keeps the body small and which old nodes ignore. */
+  async #request(changes: readonly Change[], limit?: Limit): Promise<{ existed: string[] }> {
+    const traces = new Set(changes.filter(({ list }) => list === "set").map(({ traceparent }) => traceparent));
+    const [shared] = traces.size === 1 ? traces : [];
+    const send = (jsonOf: (change: Change) => string) => {
+      const items = (name: Change["list"]) => changes.filter(({ list }) => list === name).map(jsonOf);
+      const body = Buffer.from(`{"set":[${items("set")}],"cancel":[${items("cancel")}]}`);
+      return untraced(() => this.connection.changeTimers(this.path, body, shared, limit));
+    };
+    if (traces.size > 1 && performance.now() >= this.#untracedUntil) {
+      try {
+        return await send(tracedJson);
+      } catch (error) {
+        if (!hasCode(error, "unknown_field")) throw error;
+        this.#untracedUntil = performance.now() + RECHECK;
+      }
+    }
+    return send(({ json }) => json);
   }
+}
+
+function tracedJson({ json, traceparent }: Change): string {
+  return traceparent ? `{"traceparent":"${traceparent}",${json.slice(1)}` : json;
 }
 
 /** Divides a refused batch into two parts of which one may succeed. One is empty if the error concerns all changes. */

@@ -6,6 +6,8 @@ import { UnavailableError } from "./errors.js";
 
 /** The longest delay of `setTimeout`, in milliseconds. */
 const MAX_TIMEOUT = 2 ** 31 - 1;
+/** Milliseconds between two checks whether a grace period has ended. */
+const GRACE_CHECK = 20;
 
 /** A call with one of these options has a request of its own. After it has rejected, it may have been executed. */
 export interface WaitOptions {
@@ -59,7 +61,7 @@ export async function within(step: Promise<unknown>, { timeout, signal }: Rest, 
   }).finally(() => release());
 }
 
-/** Runs a step with a signal that aborts `grace()` milliseconds after `stop`. */
+/** Runs a step with a signal that aborts `grace()` milliseconds after `stop`. The grace can shrink meanwhile. */
 export async function withGrace<T>(
   stop: AbortSignal,
   grace: () => number,
@@ -67,11 +69,16 @@ export async function withGrace<T>(
 ): Promise<T> {
   stop.throwIfAborted();
   const cancel = new AbortController();
-  const cancelSoon = () => setTimeout(() => cancel.abort(), grace()).unref();
+  let timer: NodeJS.Timeout | undefined;
+  const cancelSoon = () => {
+    const stopped = performance.now();
+    timer = setInterval(() => performance.now() - stopped >= grace() && cancel.abort(), GRACE_CHECK).unref();
+  };
   stop.addEventListener("abort", cancelSoon);
   try {
     return await step(cancel.signal);
   } finally {
     stop.removeEventListener("abort", cancelSoon);
+    clearInterval(timer);
   }
 }

@@ -5,13 +5,16 @@ import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Attempt } from "./attempt.js";
-import { type Client, COMMAND_TIMEOUT, query } from "./client.js";
+import { type Client, COMMAND_TIMEOUT, query, shutdownTimeout } from "./client.js";
 import { ApiError, isUnsupported, UnavailableError } from "./errors.js";
 import type { JobHandler } from "./execute.js";
 import type { Logger } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
+import type { Namespaces } from "./namespaces.js";
+import type { Framework } from "./registry.js";
 import { MAX_LEASES, RECHECK, Reporter, type Room } from "./reporter.js";
 import { withGrace } from "./wait.js";
+import type { Watchdog } from "./watchdog.js";
 
 /** Maximum milliseconds that a node waits for new runs before it responds. */
 const MAX_WAIT = 20_000;
@@ -25,14 +28,15 @@ const INTERRUPT_GRACE = 1_000;
 const MAX_IN_PATH = 100;
 /** Maximum number of handlers in the body of a request. A worker with more names none. */
 const MAX_HANDLERS = 5_000;
-/** Maximum milliseconds for the request that removes a worker from the list of the cluster. */
-const SIGN_OFF_TIMEOUT = 2_000;
 
 export interface WorkerOptions {
   readonly queue: string;
-  readonly namespaces: readonly string[];
-  /** The names and former names of the tasks, and `namespace/name` of the jobs. */
-  readonly handlers: readonly string[];
+  readonly namespaces: Namespaces;
+  /**
+   * Returns the names and former names of the tasks, and `namespace/name` of the jobs, or nothing while the worker must
+   * take no firing.
+   */
+  readonly handlers: () => readonly string[] | undefined;
   /** Maximum number of jobs at the same time. */
   readonly concurrency: number;
   /** Milliseconds until a lease ends without a heartbeat. */
@@ -40,6 +44,8 @@ export interface WorkerOptions {
   /** Maximum milliseconds to wait for the running jobs after the stop. */
   readonly drainWithin: number | undefined;
   readonly logger: Logger;
+  readonly framework: Framework | undefined;
+  readonly watchdog: Watchdog | undefined;
 }
 
 /** A worker for one queue. */
@@ -102,7 +108,7 @@ export class Worker {
   async signOff(): Promise<void> {
     // An old node does not have this route. A worker that does not sign off leaves the list later.
     const path = `${this.#path}/workers/${encodeURIComponent(this.#name)}`;
-    await this.client.request("DELETE", path, undefined, { timeout: SIGN_OFF_TIMEOUT }).catch(() => {});
+    await this.client.request("DELETE", path, undefined, { timeout: shutdownTimeout(this.client) }).catch(() => {});
   }
 
   get #free(): number {
@@ -133,8 +139,10 @@ export class Worker {
 
   /** Reserves the free places for one request, which also reports `ended` attempts and so frees their places. */
   #reserve(ended: number): Room {
-    const { namespaces, handlers, ttl } = this.options;
-    const max = this.stop.signal.aborted ? 0 : Math.min(this.#free + ended, MAX_LEASES);
+    const { ttl } = this.options;
+    const [namespaces, wanted] = [this.options.namespaces.current(), this.options.handlers()];
+    const handlers = wanted ?? [];
+    const max = this.stop.signal.aborted || !wanted ? 0 : Math.min(this.#free + ended, MAX_LEASES);
     const reserved = Math.max(0, max - ended);
     this.#reserved += reserved;
     const isNamed = handlers.length <= MAX_HANDLERS && performance.now() >= this.#unnamedUntil;
@@ -146,6 +154,7 @@ export class Worker {
       request: max > 0 ? { worker: this.#name, max, ttl: `${ttl}ms` } : undefined,
       handlers: isNamed && !inPath ? handlers : undefined,
       isNamed,
+      namespaces,
       fill: (leases) => {
         this.#reserved -= reserved;
         for (const leased of leases) void this.#start(leased, sent);
@@ -161,7 +170,7 @@ export class Worker {
     const room = this.#reserve(0);
     let leases: LeasedFiring[] = [];
     try {
-      leases = await this.#lease(room, wait);
+      if (room.request) leases = await this.#lease(room, wait);
       this.isConnected = true;
       if (wait === 0) return;
     } catch (error) {
@@ -171,6 +180,7 @@ export class Worker {
         this.#unnamedUntil = performance.now() + RECHECK;
         return;
       }
+      if (this.options.namespaces.replace(room.namespaces, error)) return;
       if (!(error instanceof UnavailableError)) throw error;
       this.options.logger.warn(`queue ${this.options.queue}: ${error.message}`);
     } finally {
@@ -181,10 +191,13 @@ export class Worker {
   }
 
   async #start(leased: LeasedFiring, sent: number): Promise<void> {
-    const { ttl, logger } = this.options;
-    const attempt = new Attempt(this.client, leased, logger, ttl, sent, this.#reporter.settle);
+    const { ttl, logger, framework, watchdog } = this.options;
+    const isUninterruptible = framework?.isUninterruptible(leased.schedule);
+    const attempt = new Attempt(this.client, leased, logger, ttl, sent, this.#reporter.settle, isUninterruptible);
     this.#attempts.add(attempt);
+    const unprotect = watchdog?.protect(leased.lease);
     await attempt.run(this.handler, this.stop.signal);
+    unprotect?.();
     this.#attempts.delete(attempt);
     this.#wake();
   }
@@ -195,7 +208,7 @@ export class Worker {
     const limits = { timeout: this.options.ttl, nodeTimeout: wait + COMMAND_TIMEOUT };
     return withGrace(
       this.stop.signal,
-      () => SHUTDOWN_GRACE,
+      () => Math.min(SHUTDOWN_GRACE, shutdownTimeout(this.client)),
       (signal) => this.client.request("POST", room.path("lease"), body, { ...limits, signal }),
     );
   }

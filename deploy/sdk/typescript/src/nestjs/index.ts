@@ -2,39 +2,68 @@
  * Runs the `@Cron` and `@Interval` methods of a NestJS application once across its replicas.
  *
  *     imports: [ScheduleModule.forRoot(), CampanileModule.forRoot({ name: "shop" })]
+ *
+ * Only this file loads NestJS, and it has no state. `build-commonjs.mjs` relies on both.
  */
 
-import { type DynamicModule, Logger as NestLogger } from "@nestjs/common";
-import { ModulesContainer } from "@nestjs/core";
+import { ConfigurableModuleBuilder, Logger as NestLogger } from "@nestjs/common";
+import { MetadataScanner, ModulesContainer } from "@nestjs/core";
 
 import { Campanile } from "../campanile.js";
 import type { Logger } from "../job.js";
-import { type CampanileModuleOptions, Runner } from "./runner.js";
+import { LAST_MODULE, LastHooks, orderHooks } from "./lifecycle.js";
+import { NestScheduler } from "./methods.js";
+import { Runner } from "./runner.js";
+import { type CampanileModuleOptions, checkName } from "./settings.js";
 
-export { type CampanileModuleOptions, currentJob } from "./runner.js";
+export { currentJob } from "./calls.js";
+export type { CampanileModuleOptions, CampanileOptionsFactory } from "./settings.js";
 
-/** Import it once, beside `ScheduleModule`. It provides the `Campanile` of the application to all modules. */
-// biome-ignore lint/complexity/noStaticOnlyClass: NestJS identifies a module by its class.
-export class CampanileModule {
-  static forRoot(options: CampanileModuleOptions): DynamicModule {
-    const logger = options.logger ?? nestLogger();
-    return {
-      module: CampanileModule,
-      global: true,
-      providers: [
-        { provide: Campanile, useFactory: () => new Campanile(options.name, { ...options, logger }) },
-        {
-          provide: Runner,
-          inject: [Campanile, ModulesContainer],
-          useFactory: (app: Campanile, modules: ModulesContainer) => new Runner(app, modules, options, logger),
-        },
-      ],
-      exports: [Campanile],
-    };
-  }
+const OPTIONS = "CAMPANILE_MODULE_OPTIONS";
+
+const { ConfigurableModuleClass } = new ConfigurableModuleBuilder<CampanileModuleOptions>({
+  optionsInjectionToken: OPTIONS,
+})
+  .setClassMethodName("forRoot")
+  .setFactoryMethodName("createCampanileOptions")
+  .setExtras({}, ({ module, imports = [], providers = [] }) => ({
+    module,
+    global: true,
+    imports: [...imports, LAST_MODULE],
+    providers: [
+      ...providers,
+      { provide: Campanile, inject: [OPTIONS], useFactory: createApplication },
+      { provide: Runner, inject: [OPTIONS, Campanile, ModulesContainer, LastHooks], useFactory: createRunner },
+    ],
+    exports: [Campanile],
+  }))
+  .build();
+
+/**
+ * Import it once, with `forRoot` or `forRootAsync`, beside `ScheduleModule`. It provides the `Campanile` of the
+ * application to all modules.
+ */
+export class CampanileModule extends ConfigurableModuleClass {}
+
+function createApplication(options: CampanileModuleOptions): Campanile {
+  return new Campanile(checkName(options), { ...options, logger: loggerOf(options) });
 }
 
-function nestLogger(): Logger {
+function createRunner(
+  options: CampanileModuleOptions,
+  app: Campanile,
+  modules: ModulesContainer,
+  last: LastHooks,
+): Runner {
+  const scheduler = () => new NestScheduler(modules, new MetadataScanner());
+  const runner = new Runner(app, scheduler, options, loggerOf(options));
+  orderHooks(modules, runner);
+  last.add(runner);
+  return runner;
+}
+
+function loggerOf(options: CampanileModuleOptions): Logger {
+  if (options.logger) return options.logger;
   const logger = new NestLogger("Campanile");
   return { info: (line) => logger.log(line), warn: (line) => logger.warn(line), error: (line) => logger.error(line) };
 }

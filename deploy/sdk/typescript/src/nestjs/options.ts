@@ -2,7 +2,7 @@
 
 import type { JobOptions, TaskOptions } from "../schedule.js";
 import { parsePattern, patternText } from "./pattern.js";
-import { timeAtClockChange, zoneOf } from "./zone.js";
+import { zoneOf } from "./zone.js";
 
 /** The arguments of `@Cron`. */
 export interface CronOptions {
@@ -14,28 +14,23 @@ export interface CronOptions {
   readonly waitForCompletion?: boolean;
 }
 
-/** NestJS forgets the times at which no process ran. A long outage must not end with a burst of old firings. */
-const COMMON: TaskOptions = { catchUp: { mode: "latest", window: "1h", inQueue: true } };
+const COMMON: TaskOptions = {
+  // NestJS forgets the times at which no process ran. A long outage must not end with a burst of old firings.
+  catchUp: { mode: "latest", window: "1h", inQueue: true },
+  // A retry follows the loss of a replica, so a growing delay would only block the method for longer.
+  retry: { max: "1s" },
+};
 
-export function cronJob(options: CronOptions, acceptClockChanges: boolean): JobOptions {
+export function cronJob(options: CronOptions): JobOptions {
   const { cronTime, name: _, timeZone, utcOffset, disabled, waitForCompletion, ...others } = options;
   const [other] = Object.entries(others).find(([, value]) => value) ?? [];
   if (other) throw new TypeError(`the option ${other} concerns one process; remove it`);
   // A date is often computed at the start, so that each replica has another one.
   if (typeof cronTime !== "string") throw new TypeError("its time is not a pattern; use a timer for a single time");
-  const pattern = parsePattern(cronTime);
-  const zone = zoneOf(timeZone, utcOffset);
-  const time = acceptClockChanges ? undefined : timeAtClockChange(pattern, zone);
-  if (time) {
-    throw new RangeError(
-      `its time ${time} is at a clock change in ${zone}, where the cron package has other rules; ` +
-        "set acceptClockChanges to use those of Campanile",
-    );
-  }
   return {
     ...COMMON,
-    cron: patternText(pattern),
-    timeZone: zone,
+    cron: patternText(parsePattern(cronTime)),
+    timeZone: zoneOf(timeZone, utcOffset),
     overlap: waitForCompletion ? "skip" : "allow",
     ...(disabled && { more: { paused: true } }),
   };

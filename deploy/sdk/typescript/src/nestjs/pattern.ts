@@ -64,17 +64,6 @@ export function isFull(pattern: Pattern, field: Field): boolean {
   return pattern[field].length === high - low + 1;
 }
 
-/** Returns true if the pattern has a time in a minute, whose UTC fields are those of the local time. */
-export function matchesMinute(pattern: Pattern, local: Date): boolean {
-  const [day, weekday] = [pattern.day.includes(local.getUTCDate()), pattern.weekday.includes(local.getUTCDay())];
-  return (
-    (isFull(pattern, "day") || isFull(pattern, "weekday") ? day && weekday : day || weekday) &&
-    pattern.month.includes(local.getUTCMonth() + 1) &&
-    pattern.hour.includes(local.getUTCHours()) &&
-    pattern.minute.includes(local.getUTCMinutes())
-  );
-}
-
 function numberOfName(name: string): string {
   const number = MONTHS.indexOf(name) + 1 || WEEKDAYS.indexOf(name);
   if (number < 0) throw new RangeError(`"${name}" is not the name of a month or weekday`);

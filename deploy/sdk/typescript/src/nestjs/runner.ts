@@ -1,61 +1,101 @@
 /** Runs the scheduled methods of a NestJS application as jobs, from its start to its end. */
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
-import { inspect } from "node:util";
 
-import type { ModulesContainer } from "@nestjs/core";
-
-import type { Campanile, CampanileOptions, WorkOptions } from "../campanile.js";
+import { type Campanile, limitsOf, type WorkOptions } from "../campanile.js";
 import { messageOf } from "../errors.js";
-import { type Job, type Logger, PermanentError, RetryError } from "../job.js";
-import { internals } from "../registry.js";
-import { type Method, NestScheduler } from "./methods.js";
+import { type Logger, RetryError } from "../job.js";
+import { type Framework, internals } from "../registry.js";
+import { fullName } from "../schedule.js";
+import { Calls } from "./calls.js";
+import type { Method, NestScheduler } from "./methods.js";
 import { cronJob, intervalJob } from "./options.js";
+import { type CampanileModuleOptions, whyDisabled } from "./settings.js";
+import { StandIn } from "./stand-in.js";
 
-/** Maximum milliseconds for which the start waits for the cluster. Then the application starts without it. */
-const START_WAIT = 5_000;
-const START_POLL = 20;
-/** Milliseconds between two tries after the cluster has rejected a running application. */
+/** Milliseconds between two tries after the cluster has rejected the application. */
 const RESTART_DELAY = 30_000;
 /** NestJS has no limit, so this is higher than the default of `run`. */
 const CONCURRENCY = 100;
+/** With the wait before the next attempt, a dead replica blocks a method for less than 15 seconds. */
+const TTL = 10_000;
 
-export interface CampanileModuleOptions extends CampanileOptions, Pick<WorkOptions, "ttl" | "drainWithin"> {
-  /** Identifies the application in the cluster. All replicas have the same name and the same methods. */
-  readonly name: string;
-  /** Names of the methods that continue to run in every replica, such as `Prices.refreshCache`. */
-  readonly local?: readonly string[];
-  /** Accepts patterns with a time at a clock change. They then follow the rules of Campanile for that night. */
-  readonly acceptClockChanges?: boolean;
-  /** Maximum number of methods that run at the same time in one replica. The default is 100. */
-  readonly concurrency?: number;
-}
-
-const jobs = new AsyncLocalStorage<Job>();
-
-/** Returns the job that has called the current method, or nothing if the cluster has not called it. */
-export function currentJob(): Job | undefined {
-  return jobs.getStore();
-}
-
-/** NestJS calls the public methods. */
+/** NestJS calls the hooks, before those of other modules. It can call each one twice, such as in a microservice. */
 export class Runner {
   readonly #stop = new AbortController();
+  readonly #calls: Calls;
+  readonly #work: WorkOptions;
+  readonly #whyDisabled: string | undefined;
+  /** The methods that the cluster runs, by the names of their schedules. */
+  readonly #standIns = new Map<string, StandIn>();
+  #isInitialized = false;
   #running: Promise<void> | undefined;
-  #hasStarted = false;
+  #resolveStarted = () => {};
+  readonly #framework: Framework = {
+    started: new Promise((resolve) => {
+      this.#resolveStarted = resolve;
+    }),
+    isUninterruptible: (name) => this.#standIns.has(name),
+    takes: (name, hasOthers) => this.#standIns.get(name)?.takesFirings(hasOthers) ?? true,
+  };
 
   constructor(
     private readonly app: Campanile,
-    private readonly modules: ModulesContainer,
+    private readonly findScheduler: () => NestScheduler,
     private readonly options: CampanileModuleOptions,
     private readonly logger: Logger,
-  ) {}
+  ) {
+    const { concurrency = CONCURRENCY, ttl = TTL } = options;
+    this.#work = { ...options, concurrency, ttl, signal: this.#stop.signal };
+    // The start does not wait for the worker, so it would not see this error.
+    limitsOf(this.#work);
+    this.#whyDisabled = whyDisabled(options);
+    this.#calls = new Calls(logger, this.#stop.signal);
+  }
+
+  onModuleInit(): void {
+    if (this.#isInitialized) return;
+    this.#isInitialized = true;
+    if (this.#whyDisabled) this.logger.info(`NestJS runs the methods itself, because ${this.#whyDisabled}`);
+    else this.#takeOverMethods();
+  }
+
+  /** Stores the schedules in the background, so that the hooks of other providers can use them. */
+  onApplicationBootstrap(): void {
+    if (this.#whyDisabled || this.#running) return;
+    const { registry, run } = this.#internals;
+    if (registry.definitions.size === 0) this.logger.info("no method is scheduled");
+    else this.#running = this.#keepRunning(() => run(this.#work, this.#framework));
+  }
+
+  onModuleDestroy(): Promise<void> {
+    return this.stop();
+  }
+
+  /** Lets the worker take firings. */
+  start(): void {
+    if (!this.#running) return;
+    const { application, namespace } = this.#internals.registry;
+    this.logger.info(`this process takes the firings of ${application} in namespace ${namespace}`);
+    this.#resolveStarted();
+  }
+
+  /** Takes no more firings, and waits for the running methods. */
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  get #internals() {
+    const parts = internals.get(this.app);
+    if (!parts) throw new TypeError("the provider Campanile was replaced; set enabled: false in such a test");
+    return parts;
+  }
 
   /** Declares the jobs. Throws one error that names all methods that cannot become one. */
-  onModuleInit(): void {
+  #takeOverMethods(): void {
     const { local = [] } = this.options;
-    const scheduler = new NestScheduler(this.modules);
+    const scheduler = this.findScheduler();
     const methods = scheduler.methods();
     const problems: string[] = [];
     for (const method of methods.filter(({ name }) => !local.includes(name))) {
@@ -73,74 +113,42 @@ export class Runner {
     for (const name of local.filter((name) => !methods.some((method) => method.name === name))) {
       this.logger.warn(`"local" lists ${name}, but no scheduled method has this name`);
     }
-    scheduler.keepOnly(methods.filter(({ name }) => local.includes(name)).map((method) => this.#guarded(method)));
-  }
-
-  /** Rejects if the cluster rejects the application. An absent cluster only delays the start. */
-  async onApplicationBootstrap(): Promise<void> {
-    if (internals.get(this.app)?.registry.definitions.size === 0) return this.logger.info("no method is scheduled");
-    const running = this.#run();
-    this.#running = running.catch(() => {});
-    const until = performance.now() + START_WAIT;
-    while (!this.app.health().ok && !this.#stop.signal.aborted && performance.now() < until) {
-      await Promise.race([running, sleep(START_POLL)]);
-    }
-    this.#hasStarted = true;
-    if (!this.app.health().ok) this.logger.warn("the cluster has not answered yet; the methods run when it does");
-  }
-
-  /** Waits for the running methods. */
-  async onModuleDestroy(): Promise<void> {
-    this.#stop.abort();
-    await this.#running;
+    const own = methods.filter(({ name }) => local.includes(name));
+    const guarded = own.map((method) => ({ ...method, call: () => this.#calls.locally(method) }));
+    scheduler.mountInstead(guarded, [...this.#standIns.values()]);
   }
 
   #declare(method: Method): void {
-    const options =
-      "cron" in method ? cronJob(method.cron, this.options.acceptClockChanges ?? false) : intervalJob(method.interval);
+    const options = "cron" in method ? cronJob(method.cron) : intervalJob(method.interval);
     const name = method.name.replace(/[^\w.-]/g, "-");
     if (name.length > 200 || !/[a-z\d]/i.test(name)) {
       throw new RangeError("a name needs an ASCII letter or digit, and has at most 200 characters; rename it");
     }
-    this.app.job(name, options, (job) => jobs.run(job, () => call(method, job)));
+    const schedule = fullName(name, this.#internals.registry.namespace);
+    const twin = this.#standIns.get(schedule)?.method;
+    if (twin?.provider === method.provider && twin.module !== method.module) {
+      const cause = `${method.provider.name} is a provider of both ${twin.module} and ${method.module}`;
+      throw new TypeError(`${cause}, so it exists twice; provide it in one module, and import that in the other`);
+    }
+    const standIn = new StandIn(method, () => this.#calls.locally(method), this.logger);
+    this.app.job(name, options, (job) => {
+      // A request for leases that was pending at the stop of the timer still names the method.
+      if (!standIn.takesFirings(false)) throw new RetryError(`${method.name} is stopped in this replica`, 0);
+      return this.#calls.forJob(method, job);
+    });
+    this.#standIns.set(schedule, standIn);
   }
 
-  /** Logs the errors of a local method, as NestJS does. */
-  #guarded(method: Method): Method {
-    const call = async () => {
-      try {
-        await method.call();
-      } catch (error) {
-        this.logger.error(`${method.name}: ${inspect(error)}`);
-      }
-    };
-    return { ...method, call };
-  }
-
-  /** After the start, an error does not end the application, which also serves its users. */
-  async #run(): Promise<void> {
-    const { concurrency = CONCURRENCY, ttl, drainWithin } = this.options;
+  /** A rejection by the cluster does not end the application, which also serves its users. */
+  async #keepRunning(run: () => Promise<void>): Promise<void> {
     const { signal } = this.#stop;
-    const limits = { ...(ttl !== undefined && { ttl }), ...(drainWithin !== undefined && { drainWithin }) };
     while (!signal.aborted) {
       try {
-        return await this.app.run({ ...limits, concurrency, signal });
+        return await run();
       } catch (error) {
-        if (!this.#hasStarted) throw error;
         this.logger.error(`no scheduled method runs; next try in ${RESTART_DELAY / 1000} s: ${messageOf(error)}`);
         await sleep(RESTART_DELAY, undefined, { signal }).catch(() => {});
       }
     }
-  }
-}
-
-/** Like NestJS, ignores the result and does not call a method again after an error, unless that is a `RetryError`. */
-async function call(method: Method, job: Job): Promise<void> {
-  try {
-    await method.call();
-  } catch (error) {
-    if (error instanceof RetryError || job.signal.aborted) throw error;
-    job.log(inspect(error));
-    throw new PermanentError(error instanceof Error || typeof error === "string" ? messageOf(error) : inspect(error));
   }
 }
