@@ -7,9 +7,10 @@ import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Campanile, type WorkOptions } from "../src/index.js";
+import { Campanile, type Firing, type WorkOptions } from "../src/index.js";
 
 export const LIMIT = { timeout: 50_000 };
+export const QUIET = { info: () => {}, warn: () => {}, error: () => {} };
 export const NEVER = { cron: "0 0 29 2 *" };
 
 /** Returns an application in the namespace of its name, which logs to `lines`. */
@@ -38,6 +39,13 @@ export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const list: T[] = [];
   for await (const item of items) list.push(item);
   return list;
+}
+
+/** Returns the state of a firing, and the outcomes of its attempts. */
+export async function progress(app: Campanile, { id }: Pick<Firing, "id">): Promise<string> {
+  type Read = { state: string; attempts: { outcome: string | null }[] };
+  const { state, attempts } = await app.client.request<Read>("GET", `/v1/firings/${id}`);
+  return [state, ...attempts.flatMap(({ outcome }) => outcome ?? [])].join();
 }
 
 export interface Seen {

@@ -2,13 +2,13 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { after, before, test } from "node:test";
+import { after, before, type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { Deployment } from "../src/deployment.js";
-import type { Campanile, Client, Firing } from "../src/index.js";
+import type { Campanile, Client } from "../src/index.js";
 import { internals } from "../src/registry.js";
-import { all, application, LIMIT, NEVER, proxy, type Refuse, start, until } from "./application.js";
+import { all, application, LIMIT, NEVER, progress, proxy, QUIET, type Refuse, start, until } from "./application.js";
 import { Node } from "./node.js";
 
 let node: Node;
@@ -26,14 +26,22 @@ async function stored(app: Campanile): Promise<string[]> {
   return (await all(app.schedules.list({ namespace: app.name }))).map(({ name }) => name);
 }
 
-/** Returns the state of a firing, and the outcomes of its attempts. */
-async function progress(app: Campanile, { id }: Firing): Promise<string> {
-  type Read = { state: string; attempts: { outcome: string | null }[] };
-  const { state, attempts } = await app.client.request<Read>("GET", `/v1/firings/${id}`);
-  return [state, ...attempts.flatMap(({ outcome }) => outcome ?? [])].join();
+/** Runs the deployment of an application with a claim every 10 ms. The returned function ends it. */
+async function deploy(t: TestContext, app: Campanile, lines: string[] = []): Promise<() => Promise<void>> {
+  const logger = { ...QUIET, warn: (line: string) => void lines.push(line) };
+  const deployment = new Deployment(app.client, internals.get(app)?.registry ?? assert.fail(), logger);
+  const stop = new AbortController();
+  t.after(() => stop.abort());
+  await deployment.reconcile(stop.signal);
+  const kept = deployment.keep(stop.signal, 10);
+  return async () => {
+    stop.abort();
+    await kept;
+    await deployment.release();
+  };
 }
 
-test("an old process that restarts changes nothing, and takes only its own jobs", LIMIT, async (t) => {
+test("an old process that restarts deletes nothing, and takes only its own jobs", LIMIT, async (t) => {
   const lines: string[] = [];
   const old = withJobs(application("roll", node.url, lines), "both", "old");
   await old.apply();
@@ -42,6 +50,8 @@ test("an old process that restarts changes nothing, and takes only its own jobs"
   const [foreign, own] = [await old.schedules.trigger("new"), await old.schedules.trigger("both")];
   await until(t, async () => (await progress(old, own)) === "succeeded,succeeded");
   await stop();
+  // On a slow machine, the old process has had the time to restore its own job.
+  await old.schedules.delete("old");
   assert.deepEqual([await stored(old), await progress(old, foreign)], [["both", "new"], "queued"]);
   assert.equal(lines.filter((line) => line.includes("a newer deployment")).length, 1);
   assert.deepEqual((await old.apply({ dryRun: true })).created, ["roll/old"]);
@@ -55,20 +65,56 @@ test("a deployment applies once each time that it becomes current", LIMIT, async
   const count = (start: string) => seen.filter(({ path }) => path.startsWith(start)).length;
   const claims = (more: number, from = count("/v1/applications")) =>
     until(t, () => count("/v1/applications") >= from + more);
-  const stop = new AbortController();
-  t.after(() => stop.abort());
-  const quiet = { info: () => {}, warn: () => {}, error: () => {} };
-  const kept = new Deployment(app.client, internals.get(app)?.registry ?? assert.fail(), quiet).keep(stop.signal, 10);
+  const stop = await deploy(t, app);
   await claims(3);
   await withJobs(application("back", node.url), "new").apply();
-  await claims(3);
-  assert.deepEqual([count("/v1/apply"), await stored(app)], [1, ["new"]]);
+  await claims(4);
+  assert.deepEqual([count("/v1/apply?deployment="), await stored(app)], [1, ["new", "old"]]);
   // Makes the old one current without the wait of 2 minutes.
   await application("back", node.url).client.request("PUT", seen[0]?.path ?? "", { force: true });
   await claims(3);
-  assert.deepEqual([count("/v1/apply"), await stored(app)], [2, ["old"]]);
-  stop.abort();
-  await kept;
+  assert.deepEqual([count("/v1/apply?deployment="), count("/v1/apply?only=stopped")], [2, 1]);
+  await stop();
+});
+
+test("deployments that disagree keep each job running and say so, until one of them ends", LIMIT, async (t) => {
+  const [oldLines, newLines]: [string[], string[]] = [[], []];
+  const old = withJobs(application("split", node.url), "removed", "switched");
+  const states = async () =>
+    (await all(old.schedules.list({ namespace: "split" }))).map((it) => `${it.name} ${it.state}`);
+  const newer = application("split", node.url);
+  newer.job("switched", { ...NEVER, more: { paused: true } }, () => {});
+  const stopOld = await deploy(t, old);
+  const stopNewer = await deploy(t, newer, newLines);
+  assert.deepEqual(await states(), ["removed active", "switched active"]);
+  assert.match(newLines.join(), /split\/switched/);
+  await stopOld();
+  await until(t, async () => (await states()).join() === "switched paused");
+
+  // The old deployment returns, as a replica with other settings does after a restart.
+  const stopAgain = await deploy(t, old, oldLines);
+  await until(t, () => /split\/switched/.test(oldLines.join()));
+  assert.deepEqual(await states(), ["removed active", "switched active"]);
+  await stopAgain();
+  await until(t, async () => (await states()).join() === "switched paused");
+  await stopNewer();
+});
+
+test("a superseded process continues if the cluster does not restore its schedules", LIMIT, async (t) => {
+  for (const [name, status, warnings] of [
+    ["unknown", 400, 0],
+    ["taken", 409, 1],
+  ] as const) {
+    const { url, seen } = await proxy(t, node.url, ({ path }) =>
+      path.includes("stopped") ? [status, "no"] : undefined,
+    );
+    const [app, lines] = [withJobs(application(name, url), "old"), [] as string[]];
+    const stop = await deploy(t, app, lines);
+    await withJobs(application(name, node.url), "new").apply();
+    await until(t, () => seen.slice(0, -3).some(({ path }) => path.includes("stopped")));
+    await stop();
+    assert.equal(lines.filter((line) => line.includes("cannot restore")).length, warnings);
+  }
 });
 
 test("an application does not take the schedule of another", LIMIT, async (t) => {
@@ -125,7 +171,7 @@ test("a claim that is in flight at the stop ends before it is given up", LIMIT, 
 const OLD: Record<string, Refuse> = {
   old: ({ path }) => {
     if (/^\/v1\/(applications|queues\/\w+\/settle)/.test(path)) return [404, "not_found"];
-    return /handler=|deployment=/.test(path) ? [400, "bad_request"] : undefined;
+    return /namespace=|handler=|deployment=/.test(path) ? [400, "bad_request"] : undefined;
   },
   upgrading: ({ path }) => (/applications|handler=|deployment=/.test(path) ? [409, "upgrade_required"] : undefined),
 };

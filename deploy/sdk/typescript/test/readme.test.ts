@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -19,7 +19,40 @@ const PROGRAMS = [
   { page: "../../../docs/guides/sdks.md", name: "guide", expected: "payments until" },
 ];
 
-test("the programs of the documentation work, and end after SIGTERM", { timeout: 200_000 }, async (t) => {
+/** Loads the installed package with both `import` and `require`, with NestJS beside it. */
+function checkFormats(folder: string, compile: readonly string[]): void {
+  const run = (...args: string[]) => execFileSync(process.execPath, args, { cwd: folder, stdio: ["ignore", 2, 2] });
+  symlinkSync(join(PACKAGE, "node_modules/@nestjs"), join(folder, "node_modules/@nestjs"));
+  const program = `import assert from "node:assert/strict";
+    import { createRequire } from "node:module";
+    const require = createRequire(import.meta.url);
+    for (const path of ["campanile", "campanile/testing", "campanile/nestjs"]) {
+      const imported = await import(path);
+      // NestJS accepts either class of the module, which has no state.
+      const names = Object.keys(require(path)).filter((name) => name !== "CampanileModule");
+      assert(names.length > 0);
+      for (const name of names) assert.equal(imported[name], require(path)[name], name);
+    }`;
+  writeFileSync(join(folder, "both.mjs"), program);
+  run("both.mjs");
+  // As in Jest, and in Node.js before 20.19.
+  const flag = "--no-experimental-require-module";
+  if (process.allowedNodeEnvironmentFlags.has(flag)) run(flag, "both.mjs");
+
+  const typed = `import { Campanile } from "campanile";
+    import { CampanileModule } from "campanile/nestjs";
+    import { TestMode } from "campanile/testing";
+    new TestMode(new Campanile("shop"));
+    CampanileModule.forRootAsync({ useFactory: () => ({ name: "shop", enabled: false }) });
+    // @ts-expect-error
+    CampanileModule.forRoot({ enabled: false });`;
+  writeFileSync(join(folder, "typed.ts"), typed);
+  for (const module of ["commonjs", "node16"]) run(...compile, "--module", module, "typed.ts");
+}
+
+test("the programs of the documentation work and end after SIGTERM, and both module formats load", {
+  timeout: 400_000,
+}, async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "campanile-readme-"));
   t.after(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, "package.json"), "{}");
@@ -39,6 +72,8 @@ test("the programs of the documentation work, and end after SIGTERM", { timeout:
   const files = [...PROGRAMS.map(({ name }) => `${name}.mts`), "tests.mts"];
   execFileSync(process.execPath, [compiler, ...options, ...files], { cwd: folder, stdio: ["ignore", 2, 2] });
   execFileSync(process.execPath, ["tests.mjs"], { cwd: folder, timeout: 30_000 });
+
+  checkFormats(folder, [compiler, "--strict", "--noEmit", "--skipLibCheck", "--target", "es2022", ...types]);
 
   const node = await Node.start();
   t.after(() => node.remove());

@@ -109,7 +109,10 @@ test("a worker reports in batches, and takes no lease without room", LIMIT, asyn
   assert.deepEqual(keys.sort(), set.sort());
   assert(most > 1 && most <= 20, `${most} at once`);
   const reports = seen.filter(({ path }) => path.includes("/settle"));
-  assert.deepEqual([...new Set(reports.map(({ path }) => path))], ["/v1/queues/drain/settle?handler=remind"]);
+  assert.deepEqual(
+    [...new Set(reports.map(({ path }) => path))],
+    ["/v1/queues/drain/settle?namespace=drain&handler=remind"],
+  );
   assert(reports.some(({ body }) => JSON.parse(body).reports.length > 1 && JSON.parse(body).lease?.max > 1));
   const status = (await app.schedules.get("remind"))?.raw.status as { running: number; queued: number };
   assert.deepEqual([status.running, status.queued], [0, 0]);

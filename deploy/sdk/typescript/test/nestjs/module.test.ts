@@ -1,33 +1,18 @@
 /** Tests the module in real NestJS applications, with a real node. */
 
 import assert from "node:assert/strict";
-import { after, type TestContext, test } from "node:test";
+import { after, test } from "node:test";
 
-import { type DynamicModule, Module, type Provider } from "@nestjs/common";
-import { NestFactory } from "@nestjs/core";
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from "@nestjs/schedule";
+import { CronTime } from "cron";
 
-import { Campanile } from "../../src/index.js";
-import { CampanileModule, currentJob } from "../../src/nestjs/index.js";
-import { all, LIMIT, NEVER, until } from "../application.js";
+import { CampanileModule, type CampanileModuleOptions, currentJob } from "../../src/nestjs/index.js";
+import { all, LIMIT, NEVER, progress, proxy, until } from "../application.js";
 import { Node } from "../node.js";
+import { create, moduleOf, scheduling, start } from "./application.js";
 
 const node = await Node.start();
 after(() => node.remove());
-
-function campanile(name: string, local: string[] = []): DynamicModule {
-  return CampanileModule.forRoot({ name, namespace: name, endpoints: [node.url], local });
-}
-
-async function start(t: TestContext, imports: DynamicModule[], providers: Provider[]) {
-  @Module({ imports, providers })
-  class Application {}
-  const nest = await NestFactory.createApplicationContext(Application, { logger: false, abortOnError: false });
-  t.after(() => nest.close());
-  const app = nest.get(Campanile);
-  await until(t, () => app.health().ok);
-  return { nest, app };
-}
 
 class Jobs {
   readonly calls: (string | undefined)[] = [];
@@ -56,13 +41,18 @@ class Jobs {
 }
 
 test(
-  "the cluster gets the methods, and NestJS keeps only the local ones, in any order of imports",
+  "the cluster gets all methods but the local ones, in any order of imports and beside any provider",
   LIMIT,
   async (t) => {
     for (const name of ["first", "last"]) {
-      const imports = [campanile(name, ["cache"]), ScheduleModule.forRoot()];
-      const providers = [Jobs, { provide: "alias", useExisting: Jobs }];
-      const { nest, app } = await start(t, name === "first" ? imports : imports.reverse(), providers);
+      const imports = scheduling(name, node.url, { local: ["cache"], acceptClockChanges: true }).reverse();
+      const values = ["https://example.com", 8080, true, null, Symbol(), Object.create(null)];
+      const providers = [
+        Jobs,
+        { provide: "alias", useExisting: Jobs },
+        ...values.map((useValue, index) => ({ provide: `value-${index}`, useValue })),
+      ];
+      const { nest, app } = await start(t, { imports: name === "first" ? imports : imports.reverse(), providers });
       const schedules = await all(app.schedules.list({ namespace: name }));
       assert.deepEqual(
         schedules.map(({ name, state, raw }) => `${name} ${state} ${raw.overlap}`),
@@ -71,8 +61,8 @@ test(
       assert.match(schedules[3]?.next[0]?.toISOString() ?? "", /-02-28T22:00/);
       const registry = nest.get(SchedulerRegistry);
       assert.deepEqual(
-        [registry.getCronJobs().size, registry.getIntervals(), registry.getTimeouts()],
-        [0, ["cache"], ["warm"]],
+        [[...registry.getCronJobs().keys()], registry.getIntervals(), registry.getTimeouts()],
+        [["leap day", "Jobs.fail", "Jobs.off"], ["cache", "Jobs.poll"], ["warm"]],
       );
       assert.equal((await app.schedules.resume("Jobs.off")).state, "active");
     }
@@ -80,7 +70,9 @@ test(
 );
 
 test("a firing calls its method once, and has its error", LIMIT, async (t) => {
-  const { nest, app } = await start(t, [ScheduleModule.forRoot({ intervals: false }), campanile("calls")], [Jobs]);
+  const lines: string[] = [];
+  const imports = scheduling("calls", node.url, {}, lines).with(0, ScheduleModule.forRoot({ intervals: false }));
+  const { nest, app } = await start(t, { imports, providers: [Jobs] });
   const run = async (name: string) => {
     const { id } = await app.schedules.trigger(name);
     type Firing = { id: string; state: string; attempts: { error: string; output: string }[] };
@@ -92,7 +84,10 @@ test("a firing calls its method once, and has its error", LIMIT, async (t) => {
   assert.deepEqual([good.state, nest.get(Jobs).calls], ["succeeded", [good.id]]);
   assert.deepEqual([bad.state, bad.attempts.map(({ error }) => error)], ["failed", ["the disk is full"]]);
   assert.match(bad.attempts[0]?.output ?? "", /at Jobs\.fail/);
+  assert.match(lines.join("\n"), /^error Jobs.fail: Error: the disk is full/m);
   assert.equal(await app.schedules.get("Jobs.poll"), undefined);
+  // A user can run a disabled method.
+  assert.equal((await run("Jobs.off")).state, "succeeded");
   await nest.close();
   assert.equal(app.health().state, "stopped");
 });
@@ -109,10 +104,150 @@ test("the start fails with the name of each method that cannot be carried over",
     @Interval("Odd.twice", 1000) once(): void {}
     @Interval(1000) twice(): void {}
   }
-  await assert.rejects(start(t, [ScheduleModule.forRoot(), campanile("odd")], [Odd]), ({ message }: Error) => {
+  await assert.rejects(start(t, { imports: scheduling("odd", node.url), providers: [Odd] }), ({ message }: Error) => {
     const names = Array.from(message.matchAll(/^ {2}Odd\.(\w+):/gm), ([, name]) => name);
-    assert.deepEqual(names, ["fast", "date", "never", "delayed", "offset", "zone", "night", "twice"]);
+    assert.deepEqual(names, ["fast", "date", "never", "delayed", "offset", "zone", "twice"]);
     return true;
   });
-  await assert.rejects(start(t, [campanile("alone")], [Jobs]), /needs ScheduleModule/);
+  await assert.rejects(
+    start(t, { imports: scheduling("alone", node.url).slice(1), providers: [Jobs] }),
+    /needs ScheduleModule/,
+  );
+});
+
+test(
+  "the start fails for a provider in two modules, and for invalid options, and names the cause",
+  LIMIT,
+  async (t) => {
+    const modules = ["Billing", "Reports"].map((name) => moduleOf({ providers: [Jobs] }, name));
+    const twice = create(t, { imports: [...scheduling("twice", node.url, { local: ["cache"] }), ...modules] });
+    await assert.rejects(twice, /Jobs.poll: Jobs is a provider of both Billing and Reports/);
+    for (const [options, error] of [
+      [{ ttl: 5 }, /ttl must/],
+      [{ enabled: "no" }, /true or false/],
+      [{ name: undefined }, /needs the name/],
+      [{ endpoints: node.url }, /must be a list/],
+    ] as const) {
+      await assert.rejects(create(t, { imports: scheduling("bad", node.url, options as object) }), error);
+    }
+  },
+);
+
+test("forRootAsync takes its options from a factory or a class", LIMIT, async (t) => {
+  const options = (name: string): CampanileModuleOptions => ({
+    name,
+    namespace: name,
+    endpoints: [node.url],
+    local: ["cache"],
+  });
+  const config = moduleOf({ providers: [{ provide: "NAME", useValue: "factory" }], exports: ["NAME"] });
+  class Settings {
+    createCampanileOptions = () => options("class");
+  }
+  const modules = {
+    factory: CampanileModule.forRootAsync({
+      imports: [config],
+      inject: ["NAME"],
+      useFactory: async (name: string) => options(name),
+    }),
+    class: CampanileModule.forRootAsync({ useClass: Settings }),
+  };
+  for (const [name, module] of Object.entries(modules)) {
+    const { app } = await start(t, { imports: [ScheduleModule.forRoot(), module], providers: [Jobs] });
+    assert.equal((await app.schedules.get("Jobs.poll"))?.namespace, name);
+  }
+});
+
+test("a disabled module sends no request, and NestJS runs the methods", LIMIT, async (t) => {
+  const { url, seen } = await proxy(t, node.url);
+  const cases: [object, Record<string, string>][] = [
+    [{ enabled: false }, {}],
+    [{ enabled: "false" }, { CAMPANILE_ENABLED: "true" }],
+    [{}, { CAMPANILE_ENABLED: "false" }],
+    [{}, { JEST_WORKER_ID: "1" }],
+    [{}, { VITEST: "true" }],
+    [{ enabled: true }, { JEST_WORKER_ID: "1" }],
+  ];
+  for (const [options, variables] of cases) {
+    assert.deepEqual(seen, []);
+    let isLocal: boolean | undefined;
+    class Tick {
+      @Interval(1_000) tick(): void {
+        isLocal = currentJob() === undefined;
+      }
+    }
+    Object.assign(process.env, variables);
+    const { nest } = await create(t, { imports: scheduling("switch", url, options), providers: [Tick] });
+    for (const name of Object.keys(variables)) delete process.env[name];
+    await until(t, () => isLocal !== undefined);
+    await nest.close();
+    assert.equal(isLocal, seen.length === 0);
+  }
+  assert.notDeepEqual(seen, []);
+});
+
+test("SchedulerRegistry stops, starts and calls a method in its own replica", LIMIT, async (t) => {
+  const calls: string[] = [];
+  const note = (name: string) => void calls.push(`${name} ${currentJob() ? "cluster" : "local"}`);
+  class Work {
+    @Cron(NEVER.cron, { name: "report" }) report(): void {
+      note("report");
+    }
+    @Cron("* * * * * *", { name: "off", disabled: true }) off(): void {
+      note("off");
+    }
+    @Cron("* * * * * *", { name: "tick" }) tick(): void {
+      note("tick");
+    }
+    @Interval("poll", 2_000_000_000) poll(): void {
+      note("poll");
+    }
+  }
+  const lines: string[] = [];
+  const { nest, app } = await start(t, { imports: scheduling("registry", node.url, {}, lines), providers: [Work] });
+  const registry = nest.get(SchedulerRegistry);
+  const report = registry.getCronJob("report");
+  await report.stop();
+  clearInterval(registry.getInterval("poll"));
+  const firing = await app.schedules.trigger("report");
+  await app.schedules.trigger("poll");
+  calls.length = 0;
+  await until(t, () => calls.length >= 3);
+  assert.deepEqual(new Set(calls), new Set(["tick cluster"]));
+
+  registry.deleteCronJob("tick");
+  calls.length = 0;
+  report.start();
+  await until(t, async () => (await progress(app, firing)).startsWith("succeeded"));
+  await report.fireOnTick();
+  assert.deepEqual(calls.splice(0), ["report cluster", "report local"]);
+
+  registry.getCronJob("off").start();
+  report.setTime(new CronTime("* * * * * *"));
+  await until(t, () => new Set(calls).size === 2);
+  assert.deepEqual(new Set(calls), new Set(["off local", "report local"]));
+  assert.equal(lines.filter((line) => line.includes("runs in every replica")).length, 2);
+});
+
+test("a method that one replica disables runs in the other one, in any order of their starts", LIMIT, async (t) => {
+  for (const order of [
+    [true, false],
+    [false, true],
+  ]) {
+    const [name, lines, calls] = [`primary-${order[0]}`, [] as string[], [] as boolean[]];
+    const replicas = [];
+    for (const isPrimary of order) {
+      class Mail {
+        @Cron("* * * * * *", { disabled: !isPrimary }) send(): void {
+          calls.push(isPrimary);
+        }
+      }
+      replicas.push(await start(t, { imports: scheduling(name, node.url, {}, lines), providers: [Mail] }));
+    }
+    const count = calls.length;
+    await until(t, () => calls.length >= count + 4);
+    if (order[0]) assert(!calls.includes(false));
+    await until(t, () => /warn .*Mail\.send/.test(lines.join()) && calls.includes(true));
+    await Promise.all(replicas.map(({ nest }) => nest.close()));
+  }
 });

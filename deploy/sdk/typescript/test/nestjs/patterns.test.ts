@@ -8,8 +8,11 @@ import { CronTime } from "cron";
 
 import { Client } from "../../src/index.js";
 import { type CronOptions, cronJob } from "../../src/nestjs/options.js";
+import { parsePattern } from "../../src/nestjs/pattern.js";
+import { zoneOf } from "../../src/nestjs/zone.js";
 import { definition } from "../../src/schedule.js";
 import { Node } from "../node.js";
+import { timeAtClockChange } from "./clock-changes.js";
 
 const SEED = Number(process.env.SEED ?? 1);
 const PATTERNS = Number(process.env.PATTERNS ?? 40);
@@ -62,7 +65,9 @@ function pattern(): string {
   return [...seconds, field(0, 59, 10), field(0, 23, 30), field(1, 31, 50), month, weekday].join(" ");
 }
 
-test("a pattern has the times that it has in the cron package, or is refused", { timeout: 600_000 }, async (t) => {
+test("a pattern has the times that it has in the cron package, except at a clock change", {
+  timeout: 600_000,
+}, async (t) => {
   t.diagnostic(`SEED=${SEED}`);
   const node = await Node.start();
   t.after(() => node.remove());
@@ -74,7 +79,7 @@ test("a pattern has the times that it has in the cron package, or is refused", {
   t.after(() => {
     Date.now = realNow;
   });
-  let refused = 0;
+  let skipped = 0;
   for (let count = 0; count < PATTERNS; count += 1) {
     const [place, ...changes] = pick(PLACES);
     const cronTime = pattern();
@@ -84,10 +89,12 @@ test("a pattern has the times that it has in the cron package, or is refused", {
     let specs: unknown;
     try {
       now = NOW;
-      specs = definition("a/b", "a", cronJob({ cronTime, ...place }, false)).specs;
+      specs = definition("a/b", "a", cronJob({ cronTime, ...place })).specs;
+      const time = timeAtClockChange(parsePattern(cronTime), zoneOf(place.timeZone, place.utcOffset));
+      if (time) throw new RangeError(`${time} is at a clock change`);
     } catch (error) {
       assert.match(String(error), /clock change|never runs/, context);
-      refused += 1;
+      skipped += 1;
       continue;
     }
     // As in a process that waits for each time, and then asks for the next one.
@@ -106,25 +113,29 @@ test("a pattern has the times that it has in the cron package, or is refused", {
       context,
     );
   }
-  t.diagnostic(`${PATTERNS - refused} patterns are equal, and ${refused} are refused`);
-  assert(refused < PATTERNS / 3);
+  t.diagnostic(`${PATTERNS - skipped} patterns are equal, and ${skipped} never run or are at a clock change`);
+  assert(skipped < PATTERNS / 3);
 });
 
 test("a pattern that the cron package refuses is refused", () => {
   const patterns = ["* * * *", "* * * * * * *", "0 0 L * *", "0 0 ? * 1", "0 0 * * 5#2", "5-1 * * * *", "*/0 * * * *"];
   for (const cronTime of [...patterns, "60 * * * *", "0 0 * 0 *", "1* * * * *", "0 0 * * monday", "@midnight"]) {
     assert.throws(() => new CronTime(cronTime), cronTime);
-    assert.throws(() => cronJob({ cronTime }, true), RangeError, cronTime);
+    assert.throws(() => cronJob({ cronTime }), RangeError, cronTime);
   }
 });
 
-test("a time at a clock change needs consent, because the cron package can run it twice", (t) => {
+test("a time at a clock change is accepted, although the cron package runs it twice", (t) => {
   const options = { cronTime: "0 3 * * *", timeZone: "Europe/Berlin" };
-  t.mock.method(Date, "now", () => Date.parse("2027-10-30T12:00Z"));
+  const after = new Date("2027-10-30T12:00Z");
+  t.mock.method(Date, "now", () => after.getTime());
   const times = new CronTime(options.cronTime, options.timeZone).sendAt(2).map((time) => time.toISO());
   assert.deepEqual(times, ["2027-10-31T02:00:00.000+01:00", "2027-10-31T03:00:00.000+01:00"]);
-  assert.throws(() => cronJob(options, false), /clock change in Europe\/Berlin/);
-  cronJob(options, true);
-  for (const cronTime of ["0 3 * * 1-5", "0 4 * * *", "0 * * * *", "*/5 * * * *"])
-    cronJob({ ...options, cronTime }, false);
+  assert.deepEqual(definition("a/b", "a", cronJob(options)).specs, [
+    { cron: "0 0 3 * * *", time_zone: "Europe/Berlin" },
+  ]);
+  const differs = (cronTime: string) => timeAtClockChange(parsePattern(cronTime), options.timeZone) !== undefined;
+  assert.deepEqual([options.cronTime, "0 3 * * 1-5", "0 4 * * *", "0 * * * *", "*/5 * * * *"].filter(differs), [
+    options.cronTime,
+  ]);
 });
