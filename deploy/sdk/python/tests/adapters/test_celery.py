@@ -1,97 +1,55 @@
-"""The scheduler for Celery with a real node. The broker and the results are in memory, and the test is the worker."""
+"""The scheduler for Celery with a real node."""
 
-import re
-import subprocess
-import sys
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from datetime import datetime, timedelta, timezone
-from pathlib import Path
+import json
+import threading
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
-from celery import Celery
 from celery.beat import BeatLazyFunc
-from celery.exceptions import ImproperlyConfigured
 from celery.schedules import crontab, schedule
+from in_process import (
+    RARE,
+    Create,
+    attempts,
+    beat,
+    create_fixture,  # noqa: F401
+    ended,
+    firings,
+    next_message,
+    next_messages,
+    received,
+    schedules,
+    trigger,
+)
+from kombu.transport import memory
 
-from campanile import Client, Failed, Job
-from campanile.celery import Scheduler, delivery
-from campanile.celery.delivery import Delivery, Message, task_id_of
-from campanile.celery.settings import valid_name
-from campanile.celery.timers import read_message
-from nodes import Node
-from test_cluster import TEST_TIMEOUT, wait_until
+from campanile import ApiError, Client, Job, NewTimer, Retry
+from campanile.celery import watcher, workers
+from campanile.celery.delivery import HANDOVER_WITHOUT_RECORD
+from campanile.celery.message import task_id_of
+from campanile.celery.settings import application_of, valid_name
+from campanile.celery.timer_client import timer_client_of
+from campanile.lease_timer import parse_time
+from test_cluster import running, wait_until
 
-RARE = crontab(minute=0, hour=0, day_of_month=29, month_of_year=2)
-Create = Callable[..., Any]
-
-
-def add(a: Any, b: Any) -> Any:
-    return a + b
+WORK = {"work": {"task": "add", "schedule": RARE, "args": [1, 2]}}
 
 
 @pytest.fixture
-def create(node: Node, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[Create]:
-    """Returns a function that creates an application. Its name is also its queue and its namespace."""
-    monkeypatch.setenv("CAMPANILE_ENDPOINT", node.url)
-    name = valid_name(request.node.name[-40:])
-    apps = []
-
-    def create(**settings: Any) -> Any:
-        app = Celery(broker="memory://", set_as_current=False, task_cls="campanile.celery:TimerTask")
-        app.conf.update(campanile_application=name, task_default_queue=name, result_backend="cache+memory://")
-        app.conf.update(settings)
-        app.task(name="add", shared=False)(add)
-        apps.append(app)
-        return app
-
-    yield create
-    for app in apps:
-        app.close()
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watcher, "STALL_TIMEOUT", 0.1)
+    monkeypatch.setattr(workers, "TICK", 0.05)
+    monkeypatch.setattr(workers, "SURVEY_INTERVAL", 0.05)
 
 
-@contextmanager
-def beat(app: Any) -> Iterator[None]:
-    scheduler = Scheduler(app)
-    try:
-        scheduler.tick()
-        assert scheduler._running
-        application = scheduler._running[0]
-        wait_until(lambda: scheduler.tick() and application.health().ok)
-        yield
-    finally:
-        scheduler.close()
+@pytest.fixture(params=["checkpoints", "older cluster"])
+def any_cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise ApiError(422, "upgrade_required", "upgrade the cluster")
 
-
-def received(app: Any, queue: str | None = None) -> list[Any]:
-    """Takes all messages from a queue."""
-    with app.connection_for_read() as connection:
-        channel = connection.default_channel
-        return list(iter(lambda: channel.basic_get(queue or app.conf.task_default_queue, no_ack=True), None))
-
-
-def next_message(app: Any, queue: str | None = None) -> Any:
-    messages: list[Any] = []
-
-    def has_one() -> bool:
-        messages.extend(received(app, queue))
-        return bool(messages)
-
-    wait_until(has_one)
-    [message] = messages
-    return message
-
-
-def trigger(app: Any, name: str) -> str:
-    return str(Client().request("POST", f"/v1/schedules/{app.conf.campanile_application}/{name}/trigger", {})["id"])
-
-
-def ended(firing: str) -> Any:
-    client = Client()
-    wait_until(lambda: client.request("GET", f"/v1/firings/{firing}")["state"] in ("succeeded", "failed"))
-    return client.request("GET", f"/v1/firings/{firing}")
+    if request.param == "older cluster":
+        monkeypatch.setattr(Job, "save_checkpoint", refuse)
 
 
 def test_an_entry_is_sent_with_its_options_and_its_firing_has_the_result(create: Create) -> None:
@@ -106,24 +64,114 @@ def test_an_entry_is_sent_with_its_options_and_its_firing_has_the_result(create:
         assert (message.headers["team"], message.properties["priority"]) == ("a", 3)
         assert message.headers["eta"]
         app.backend.mark_as_done(task_id_of(firing), 3)
-        assert ended(firing)["attempts"][-1]["output"] == f"task add[{task_id_of(firing)}]\n3\n"
+        assert ended(firing) == ("succeeded", f"task add[{task_id_of(firing)}]\n3\n")
 
         firing = trigger(app, valid_name("add two (daily)"))
         app.backend.mark_as_failure(next_message(app, "sums").headers["id"], OSError("disk full"), "Traceback: here")
-        failed = ended(firing)
-        assert (failed["state"], failed["attempts"][-1]["error"]) == ("failed", "OSError: disk full")
-        assert "Traceback: here" in failed["attempts"][-1]["output"]
+        assert ended(firing) == ("failed", f"task add[{task_id_of(firing)}]\nTraceback: here\nOSError: disk full")
 
 
+@pytest.mark.parametrize(
+    ("status", "result", "state", "text"),
+    [
+        ("REVOKED", {"exc_type": "TaskRevokedError", "exc_message": ["revoked"]}, "cancelled", "revoked"),
+        ("REVOKED", {"exc_type": "TaskRevokedError", "exc_message": ["expired"]}, "failed", "expired"),
+        ("FAILURE", {"step": 3}, "failed", "the result cannot be read"),
+    ],
+)
+def test_other_ends_of_a_task_end_its_firing(create: Create, status: str, result: Any, state: str, text: str) -> None:
+    app = create(beat_schedule=WORK)
+    with beat(app):
+        firing = trigger(app, "work")
+        key = app.backend.get_key_for_task(next_message(app).headers["id"])
+        app.backend.set(key, json.dumps({"status": status, "result": result}))
+        assert ended(firing)[0] == state
+        assert text in ended(firing)[1]
+
+
+@pytest.mark.usefixtures("any_cluster")
 def test_the_next_copy_waits_for_the_result_and_does_not_send_again(create: Create) -> None:
     app = create(beat_schedule={"work": {"task": "elsewhere", "schedule": RARE}}, beat_cron_starting_deadline=300)
     with beat(app):
         firing = trigger(app, "work")
         task_id = next_message(app).headers["id"]
-    app.backend.mark_as_done(task_id, "done")
-    with beat(app):
-        assert ended(firing)["attempts"][-1]["output"].endswith("an earlier attempt has sent it\ndone\n")
+    with beat(app) as scheduler:
+        wait_until(lambda: scheduler._delivery.watcher._watches)
+        app.backend.mark_as_done(task_id, "done")
+        assert ended(firing)[0] == "succeeded"
     assert received(app) == []
+
+
+@pytest.mark.parametrize("error", [HANDOVER_WITHOUT_RECORD, "killed between the send and the checkpoint"])
+def test_a_task_without_a_checkpoint_is_not_sent_again_if_anything_shows_that_it_was_sent(
+    create: Create, error: str
+) -> None:
+    app = create(beat_schedule=WORK)
+    earlier = application_of(app)
+
+    @earlier.job(cron="0 0 29 2 *", name="work")
+    def work(job: Job) -> None:
+        earlier.stop()
+        if error != HANDOVER_WITHOUT_RECORD:
+            app.backend.mark_as_started(task_id_of(job.firing))
+        raise Retry(error, "2s")
+
+    with running(earlier):
+        firing = trigger(app, "work")
+        wait_until(lambda: attempts(firing))
+    with beat(app) as scheduler:
+        wait_until(lambda: scheduler._delivery.watcher._watches)
+        app.backend.mark_as_done(task_id_of(firing), 3)
+        assert ended(firing)[0] == "succeeded"
+    assert received(app) == []
+
+
+def test_a_backend_that_is_down_does_not_repeat_a_task(create: Create, monkeypatch: pytest.MonkeyPatch) -> None:
+    app, errors = create(beat_schedule=WORK), []
+
+    def fail(*_: object) -> None:
+        errors.append(1)
+        raise ConnectionError("the backend is down")
+
+    with beat(app):
+        with monkeypatch.context() as patch:
+            patch.setattr(type(app.backend), "get", fail)
+            patch.setattr(type(app.backend), "set", fail)
+            firing = trigger(app, "work")
+            wait_until(lambda: len(errors) > 1)
+        app.backend.mark_as_done(next_message(app).headers["id"], 3)
+        assert ended(firing)[0] == "succeeded"
+
+
+@pytest.mark.usefixtures("impatient", "any_cluster")
+@pytest.mark.parametrize("backend", ["cache+memory://", None])
+def test_without_a_worker_attempts_fail_until_one_takes_the_only_message(create: Create, backend: str | None) -> None:
+    app = create(beat_schedule=WORK, result_backend=backend)
+    with beat(app):
+        firing = trigger(app, "work")
+        wait_until(lambda: len(attempts(firing)) > watcher.STALL_ATTEMPTS)
+        assert attempts(firing)[-2]["error"] == f"no worker takes tasks from the queue {app.conf.task_default_queue}"
+        task_id = next_message(app).headers["id"]
+        if backend:
+            app.backend.mark_as_done(task_id, 3)
+        assert ended(firing)[0] == "succeeded"
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_lost_task_is_given_up_when_a_newer_time_has_succeeded(
+    create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def lose(_: object, task: workers.Progress, __: object) -> None:
+        task.stall, task.is_missing = "its worker has died", True
+
+    monkeypatch.setattr(workers.WorkerMonitor, "_assess", lose)
+    app = create(beat_schedule={"poll": {"task": "add", "schedule": 2, "args": [1, 2]}})
+    with beat(app):
+        lost = next_messages(app, 1)[0].headers["campanile_firing"]
+        wait_until(lambda: len(attempts(lost)) > watcher.STALL_ATTEMPTS)
+        app.backend.mark_as_done(next_messages(app, 1)[-1].headers["id"], 3)
+        assert ended(lost)[0] == "cancelled"
+        assert ended(lost)[1].endswith("its worker has died; a newer time has succeeded")
 
 
 @pytest.mark.parametrize(
@@ -135,79 +183,129 @@ def test_the_next_copy_waits_for_the_result_and_does_not_send_again(create: Crea
     ],
 )
 def test_without_a_result_a_firing_says_so(create: Create, settings: dict[str, Any], reason: str) -> None:
-    app = create(**settings)
-    assert reason in str(Delivery(app).deliver(Job(), Message("add", [1, 2], {}, {}), "id"))
+    app = create(beat_schedule=WORK, **settings)
+    with beat(app):
+        firing = trigger(app, "work")
+        next_message(app)
+        assert ended(firing)[0] == "succeeded"
+        assert reason in ended(firing)[1]
+
+
+def test_the_wait_for_a_result_ends_and_a_rerun_of_a_timer_ignores_the_earlier_result(create: Create) -> None:
+    app = create(campanile_result_timeout="1ms")
+    with beat(app):
+        timer = app.tasks["add"]._timer((1, 2), {}, "again", {"countdown": 0.001}, has_own_id=False)
+        timer_client_of(app).task.later(0, payload=timer.payload)
+        next_message(app)
+        firing = firings(app, "celery.timers")[0]["id"]
+        assert "still PENDING" in ended(firing)[1]
+        app.backend.mark_as_done("again", "the result of the run before")
+        assert "still PENDING" in ended(Client().request("POST", f"/v1/firings/{firing}/rerun", {})["id"])[1]
     assert len(received(app)) == 1
 
 
-def test_the_wait_for_results_has_limits(create: Create, monkeypatch: pytest.MonkeyPatch) -> None:
-    app, message = create(campanile_result_timeout="1ms"), Message("add", [1, 2], {}, {})
-    with pytest.raises(Failed, match="still PENDING"):
-        Delivery(app).deliver(Job(), message, "late")
-    app.backend.mark_as_done("again", "the result of the run before")
-    with pytest.raises(Failed, match="still PENDING"):
-        Delivery(app).deliver(Job(kind="rerun"), message, "again")
-    monkeypatch.setattr(delivery, "MAX_FOLLOWED", 0)
-    assert "other firings wait" in str(Delivery(app).deliver(Job(), message, "crowded"))
-    assert len(received(app)) == 3
+def test_many_waiting_results_need_no_threads_and_do_not_delay_the_next_task(create: Create) -> None:
+    app, count = create(beat_schedule=WORK), 300
+    timers = [
+        NewTimer(
+            delay=0,
+            payload=app.tasks["add"]._timer((1, 2), {}, f"many-{n}", {"countdown": 1}, has_own_id=False).payload,
+        )
+        for n in range(count)
+    ]
+    with beat(app) as scheduler:
+        threads = threading.active_count()
+        timer_client_of(app).task.later_many(timers)
+        next_messages(app, count)
+        wait_until(lambda: len(scheduler._delivery.watcher._watches) == count)
+        wait_until(lambda: threading.active_count() < threads + 20)
+        firing = trigger(app, "work")
+        app.backend.mark_as_done(next_message(app).headers["id"], 3)
+        assert ended(firing)[0] == "succeeded"
+        assert not any(firing["state"] == "succeeded" for firing in firings(app, "celery.timers"))
+    assert received(app) == []
 
 
-def test_the_start_fails_with_the_name_of_each_entry_that_cannot_be_carried_over(create: Create) -> None:
+def test_after_an_outage_of_the_broker_only_the_newest_time_is_sent_with_its_own_expiry(
+    create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    entry = {"task": "add", "schedule": 2, "args": [1, 2], "options": {"expires": 600}}
+    app = create(beat_schedule={"poll": entry}, task_publish_retry=False, result_backend=None)
+
+    def refuse(*_: object, **__: object) -> None:
+        raise ConnectionRefusedError("the broker is down")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(memory.Channel, "_put", refuse)
+        with beat(app):
+            wait_until(lambda: any(firing["state"] == "failed" for firing in firings(app, "poll")))
+            assert schedules(app)["poll"]["status"]["health"]["state"] == "unhealthy"
+            # All but the newest one have a newer time.
+            times = {firing["id"]: firing["scheduled_at"] for firing in firings(app, "poll")}
+            outdated = sorted(times, key=times.__getitem__)[:-1]
+            patch.undo()
+            messages = next_messages(app, 1)
+            assert {ended(firing)[0] for firing in outdated} <= {"failed", "cancelled"}
+    scheduled_at = Client().request("GET", f"/v1/firings/{messages[0].headers['campanile_firing']}")["scheduled_at"]
+    assert datetime.fromisoformat(messages[0].headers["expires"]) == parse_time(scheduled_at) + timedelta(seconds=600)
+
+
+def test_only_an_error_of_the_broker_before_it_has_the_task_is_retried(
+    create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    app = create(beat_schedule={**WORK, "wrong": {"task": "add", "schedule": RARE}}, task_publish_retry=False)
+    task = app.tasks["add"]
+    send, calls = task.apply_async, []
+
+    def send_in_between(*args: Any, **kwargs: Any) -> None:
+        calls.append(1)
+        if len(calls) > 1:
+            send(*args, **kwargs)
+        raise ConnectionResetError
+
+    with beat(app):
+        firing = trigger(app, "wrong")
+        assert (ended(firing)[0], len(attempts(firing))) == ("failed", 1)
+        assert "TypeError" in ended(firing)[1]
+        monkeypatch.setattr(task, "apply_async", send_in_between)
+        firing = trigger(app, "work")
+        app.backend.mark_as_done(next_message(app).headers["id"], 3)
+        assert (ended(firing)[0], len(calls)) == ("succeeded", 2)
+
+
+def test_an_entry_that_cannot_be_carried_over_is_reported_by_name_and_stops_no_other(
+    create: Create, caplog: pytest.LogCaptureFixture
+) -> None:
+    # Only older versions of Celery accept such a pattern.
+    never = crontab(day_of_month=30)
+    never.month_of_year = {2}
     entries = {
         "own": {"schedule": type("solar", (schedule,), {})(60)},
         "fraction": {"schedule": 0.5},
         "rounded": {"schedule": timedelta(hours=1), "relative": True},
         "clock": {"schedule": crontab(nowfun=datetime.now)},
         "fixed": {"schedule": 60, "options": {"task_id": "a"}},
-        "fine": {"schedule": 60},
+        "never": {"schedule": never},
+        "misspelt": {"schedule": 60, "kwarg": {}},
     }
-    app = create(beat_schedule={name: {"task": "add", **entry} for name, entry in entries.items()})
-    with pytest.raises(ImproperlyConfigured, match="type solar") as raised:
-        Scheduler(app).tick()
-    assert set(re.findall("^'(.*?)': ", str(raised.value), re.M)) == set(entries) - {"fine"}
+    app = create(beat_schedule={**WORK, **{name: {"task": "add", **entry} for name, entry in entries.items()}})
 
+    def unhealthy() -> set[str]:
+        return {name for name, item in schedules(app).items() if item["status"]["health"]["state"] == "unhealthy"}
 
-def test_a_call_for_later_is_a_timer(create: Create) -> None:
-    app = create()
-    add = app.tasks["add"]
-    # Beat has never run, so this call stores the task for timers.
-    far = add.apply_async((1, 2), countdown=3600)
     with beat(app):
-        assert (add.cancel_timer(far.id), add.cancel_timer(far.id), received(app)) == (True, False, [])
-        with pytest.raises(TypeError):
-            add.apply_async((1,), countdown=60)
-
-        now = datetime.now(timezone.utc)
-        result = add.apply_async((now,), {"b": 2}, eta=now, expires=600, link=add.s(4))
-        message = next_message(app)
-        args, kwargs, embedded = message.decode()
-        assert (args, kwargs, embedded["callbacks"][0]["args"]) == ([now], {"b": 2}, [4])
-        assert (message.headers["id"], message.headers["eta"]) == (result.id, None)
-        assert datetime.fromisoformat(message.headers["expires"]).timestamp() <= time.time() + 600
+        trigger(app, "work")
+        next_message(app)
+        wait_until(lambda: unhealthy() == set(entries))
+    assert all(f"the entry {name!r} does not run" in caplog.text for name in entries)
+    assert "type solar" in schedules(app)["own"]["description"]
 
 
-def test_other_calls_stay_with_celery(create: Create, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_cluster_does_not_get_the_arguments_of_an_entry_without_a_name(create: Create) -> None:
     app = create()
     add = app.tasks["add"]
-    add.delay(1, 2)
-    add.apply_async((1, 2), countdown=60, retries=1)
-    add.apply_async(("x" * 70_000, ""), countdown=60)
-    assert [bool(message.headers["eta"]) for message in received(app)] == [False, True, True]
-    assert "cannot be a timer" in caplog.text
-
-
-def test_a_timer_is_read_only_in_an_accepted_format(create: Create) -> None:
-    app = create()
-    payload = app.tasks["add"]._timer(({1}, 2), {}, "id", {"countdown": 1, "serializer": "pickle"}).payload
-    for unreadable in (payload, None, {"order": 42}):
-        with pytest.raises(Failed, match="can read"):
-            read_message(app, unreadable)  # type: ignore[arg-type]
-    app.conf.accept_content = ["pickle"]
-    assert read_message(app, payload)[0].args == ({1}, 2)
-
-
-def test_the_package_does_not_import_celery() -> None:
-    program = "import campanile, campanile.testing, sys; sys.exit('celery' in sys.modules)"
-    subprocess.run(
-        [sys.executable, "-c", program], cwd=Path(__file__).parents[2] / "src", check=True, timeout=TEST_TIMEOUT
-    )
+    for call in (add.s("secret", b=1), add.s("secret", b=2), add.s("secret", 1) | add.s(2)):
+        app.add_periodic_task(RARE, call)
+    with beat(app):
+        assert len(schedules(app).keys() - {"celery.timers"}) == 3
+        assert "secret" not in json.dumps(schedules(app))

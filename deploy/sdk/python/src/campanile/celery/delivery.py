@@ -1,144 +1,138 @@
-"""Sends the task of a firing through the broker, and ends the firing with its result."""
+"""Runs a firing: sends its task unless an earlier attempt has, records that in the cluster, and starts to watch it."""
 
 from __future__ import annotations
 
-import threading
+import json
 import time
-import uuid
-from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextvars import ContextVar
-from dataclasses import dataclass
-from typing import Any, TypeVar
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, fields, replace
+from datetime import datetime, timedelta, timezone
+from typing import Any, NoReturn
 
-from celery import states
-from celery.backends.base import DisabledBackend
-from celery.backends.rpc import RPCBackend
-from celery.beat import BeatLazyFunc
+from celery import schedules
+from celery.utils.time import maybe_make_aware
 
-from ..job import Failed, Job, Retry
-from ..timer import read_delay
-from .settings import MAX_FOLLOWED
+from ..client import ApiError, Client, UnavailableError
+from ..job import Cancelled, Detached, Failed, Job, Retry
+from ..lease_timer import parse_time
+from .message import Message, Sent, task_id_of
+from .sender import RefusedError, Sender
+from .settings import SCHEDULED
+from .trace_headers import trace_continued
+from .watcher import Watcher
 
-Result = TypeVar("Result")
-
-IDS = uuid.UUID("6f0c1f0e-5a0b-4d55-9d0c-63616d70616e")
-"""The namespace of task ids. With another one, two versions would give one firing two ids."""
-CALL_TIMEOUT = 60.0
-"""Seconds for one call of the broker or of the result backend."""
-FIRST_POLL, LONGEST_POLL = 0.05, 2.0
-"""Seconds between two reads of a result. The wait doubles."""
-
-is_sending: ContextVar[bool] = ContextVar("campanile_is_sending", default=False)
-"""True in the thread that sends the tasks of firings. They must not become timers again."""
-
-
-@dataclass(frozen=True)
-class Message:
-    """One call of a Celery task."""
-
-    task: str
-    args: Sequence[Any]
-    kwargs: Mapping[str, Any]
-    options: Mapping[str, Any]
-
-
-def task_id_of(firing: str) -> str:
-    """Returns the id of the task of a scheduled firing. It is a UUID, which some result backends require."""
-    return str(uuid.uuid5(IDS, firing))
+LATE = timedelta(seconds=5)
+"""The delay of a timer after which there can have been an outage of the cluster."""
+RECORD = "sent: "
+"""Starts the line in the output of an attempt that replaces a checkpoint."""
+HANDOVER_WITHOUT_RECORD = "beat has stopped; the next attempt waits for the result"
+"""The error by which the adapter of format version 6 passes on a task that it has sent."""
 
 
 class Delivery:
     """Runs the firings of one process."""
 
-    def __init__(self, celery: Any) -> None:
-        self._celery = celery
-        self._result_timeout = read_delay(celery.conf.get("campanile_result_timeout") or "1h").total_seconds()
-        self._followed = threading.Semaphore(MAX_FOLLOWED)
-        self._stopping = threading.Event()
-        # Celery opens connections for each thread, and each firing has a new one.
-        self._sender = ThreadPoolExecutor(1, "campanile-broker", self._start_sender)
-        self._reader = ThreadPoolExecutor(1, "campanile-results", celery.set_current)
+    def __init__(self, scheduler: Any, client: Client) -> None:
+        self._celery = scheduler.app
+        self._client = client
+        self._sender = Sender(scheduler)
+        self.watcher = Watcher(scheduler.app, client)
 
-    def stop(self) -> None:
-        """Makes the firings that wait for a result end their attempts, so that another process continues them."""
-        self._stopping.set()
-
-    def deliver(self, job: Job, message: Message, task_id: str) -> object:
-        """Sends a task, unless an earlier attempt is known to have sent it. Returns or raises its result."""
-        job.log(f"task {message.task}[{task_id}]")
-        if reason := _call(self._reader, lambda: self._why_no_result(message)):
-            _call(self._sender, lambda: self._send(message, task_id))
-            return f"sent; the result is unknown, because {reason}"
-        # A task that waits in the broker has no state. So a result of its own says that it was sent.
-        receipt = task_id_of(f"{job.firing}/sent")
-        if job.attempt > 1 and self._read(receipt)["status"] == states.SUCCESS:
-            job.log("an earlier attempt has sent it")
+    def deliver(self, job: Job, prepare: Callable[[], Message], on_sent: Callable[[], None] | None = None) -> NoReturn:
+        """Is the function of a job. `prepare` is called only if the task is still to be sent."""
+        has_checkpoint = job.checkpoint is not None
+        if sent := _read_sent(job.checkpoint) if has_checkpoint else self._find_record(job):
+            job.log(f"task {sent.task or ''}[{sent.id}]\nan earlier attempt has sent it")
+            if not has_checkpoint:
+                job.log(_record(sent))
         else:
-            if job.kind == "rerun":
-                # A timer keeps its task id, which has the result of the run before.
-                _call(self._reader, lambda: self._celery.backend.forget(task_id))
-            _call(self._sender, lambda: self._send(message, task_id, receipt))
-        if not self._followed.acquire(blocking=False):
-            return f"sent; the result is unknown, because {MAX_FOLLOWED} other firings wait for theirs"
+            sent = self._send(job, prepare())
+            if on_sent:
+                on_sent()
+            self._save(job, sent)
+        raise Detached(lambda lease: self.watcher.watch(job, lease, sent))
+
+    def _send(self, job: Job, message: Message) -> Sent:
+        job.log(f"task {message.task}[{message.id}]")
+        if job.kind == "rerun" and not message.entry:
+            # A timer keeps its task id, which has the result of the run before.
+            self.watcher.forget(message.id)
+        elif self._has_reached_worker(job, message):
+            job.log("a worker has it already")
+            return Sent(message.id, time.time(), message.task)
+        if message.entry and job.kind in SCHEDULED:
+            message = self._with_fixed_expiry(message, job.scheduled_at)
         try:
-            return self._follow(job, task_id)
-        finally:
-            self._followed.release()
+            self._check(job, message)
+            with trace_continued(message.options.get("headers")):
+                return self._sender.send(message, lambda: self._check(job, message))
+        except RefusedError as refusal:
+            job.log(f"not sent: {refusal}")
+            raise Cancelled from None
 
-    def _start_sender(self) -> None:
-        self._celery.set_current()
-        is_sending.set(True)
+    def _has_reached_worker(self, job: Job, message: Message) -> bool:
+        """Finds a task whose sender died before the checkpoint, or whose caller gave it to Celery in an outage."""
+        is_late_timer = job.kind == "timer" and datetime.now(timezone.utc) - job.scheduled_at > LATE
+        is_in_doubt = (job.attempt > 1 or is_late_timer) and message.has_own_id
+        return is_in_doubt and not self._sender.why_no_result(message) and self.watcher.has_state(message.id)
 
-    def _why_no_result(self, message: Message) -> str | None:
-        if isinstance(self._celery.backend, DisabledBackend):
-            return "Celery has no result backend"
-        if isinstance(self._celery.backend, RPCBackend):
-            return "the backend rpc stores no results"
-        if self._celery.conf.task_always_eager:
-            return "`task_always_eager` is set"
-        task = self._celery.tasks.get(message.task)
-        if message.options.get("ignore_result", task.ignore_result if task else self._celery.conf.task_ignore_result):
-            return "`ignore_result` is set"
+    def _with_fixed_expiry(self, message: Message, scheduled_at: datetime) -> Message:
+        expires = message.options.get("expires", getattr(self._celery.tasks.get(message.task), "expires", None))
+        if not isinstance(expires, int | float):
+            return message
+        return replace(message, options={**message.options, "expires": scheduled_at + timedelta(seconds=expires)})
+
+    def _check(self, job: Job, message: Message) -> None:
+        """Raises if the task must not be sent anymore."""
+        job.check()
+        if not message.entry or job.kind not in SCHEDULED:
+            return
+        was_held_up = job.attempt > 1 or self._sender.failed_at > job.scheduled_at.timestamp()
+        if was_held_up and message.repeats and _has_newer_time(message.entry.schedule, job.scheduled_at):
+            # A cancelled firing does not count for the health, which must be red for as long as the broker is down.
+            if self._sender.is_failing:
+                raise Failed("not sent: the broker has not taken the task before the next scheduled time")
+            raise RefusedError("a newer scheduled time runs in its place")
+        expires = message.options.get("expires")
+        if isinstance(expires, datetime) and maybe_make_aware(expires) <= datetime.now(timezone.utc):
+            raise Failed("not sent: the task has expired")
+
+    def _save(self, job: Job, sent: Sent) -> None:
+        """Records the send in the checkpoint, or else in the report of this attempt, which any cluster stores."""
+        self.watcher.prepare(job)
+        while True:
+            try:
+                return job.save_checkpoint(asdict(sent))
+            except UnavailableError:
+                if not job.cancelled.is_set():
+                    continue
+            except (ApiError, ValueError):
+                pass
+            job.log(_record(sent))
+            raise Retry("the task is sent, but the cluster has stored no checkpoint; the next attempt watches the task")
+
+    def _find_record(self, job: Job) -> Sent | None:
+        """Returns the send that an earlier attempt has reported without a checkpoint."""
+        if job.attempt == 1:
+            return None
+        for attempt in reversed(self._client.request("GET", f"/v1/firings/{job.firing}")["attempts"]):
+            for line in (attempt.get("output") or "").splitlines():
+                if line.startswith(RECORD):
+                    return _read_sent(json.loads(line.removeprefix(RECORD)))
+            if attempt.get("error") == HANDOVER_WITHOUT_RECORD:
+                return Sent(job.timer or task_id_of(job.firing), parse_time(attempt["started_at"]).timestamp())
         return None
 
-    def _send(self, message: Message, task_id: str, receipt: str | None = None) -> None:
-        args = [_evaluate(value) for value in message.args]
-        kwargs = {key: _evaluate(value) for key, value in message.kwargs.items()}
-        if task := self._celery.tasks.get(message.task):
-            task.apply_async(args, kwargs, task_id=task_id, **message.options)
-        else:
-            self._celery.send_task(message.task, args, kwargs, task_id=task_id, **message.options)
-        if receipt:
-            self._celery.backend.store_result(receipt, f"Campanile has sent {task_id}", states.SUCCESS)
 
-    def _read(self, task_id: str) -> Mapping[str, Any]:
-        return _call(self._reader, lambda: dict(self._celery.backend.get_task_meta(task_id, cache=False)))
-
-    def _follow(self, job: Job, task_id: str) -> object:
-        until, wait = time.monotonic() + self._result_timeout, FIRST_POLL
-        while (meta := self._read(task_id))["status"] not in states.READY_STATES:
-            if time.monotonic() >= until:
-                raise Failed(f"the task is still {meta['status']} after {self._result_timeout:g} seconds")
-            if self._stopping.wait(wait):
-                raise Retry("beat has stopped; the next attempt waits for the result")
-            job.check()
-            wait = min(2 * wait, LONGEST_POLL)
-        result = meta.get("result")
-        if meta["status"] == states.SUCCESS:
-            return result
-        if meta.get("traceback"):
-            job.log(meta["traceback"].rstrip())
-        raise Failed(f"{type(result).__name__}: {result}")
+def _record(sent: Sent) -> str:
+    return RECORD + json.dumps(asdict(sent))
 
 
-def _evaluate(value: Any) -> Any:
-    return value() if isinstance(value, BeatLazyFunc) else value
+def _read_sent(value: Mapping[str, Any]) -> Sent:
+    return Sent(**{field.name: value[field.name] for field in fields(Sent) if field.name in value})
 
 
-def _call(thread: ThreadPoolExecutor, function: Callable[[], Result]) -> Result:
-    call = thread.submit(function)
-    try:
-        return call.result(CALL_TIMEOUT)
-    finally:
-        call.cancel()
+def _has_newer_time(schedule: Any, scheduled_at: datetime) -> bool:
+    if isinstance(schedule, schedules.crontab):
+        return bool(schedule.remaining_estimate(scheduled_at.astimezone(schedule.tz)) <= timedelta(0))
+    return bool(scheduled_at + schedule.run_every <= datetime.now(timezone.utc))

@@ -12,24 +12,25 @@ from ..job import Job
 from ..schedule import RetryPolicy
 from ..task import Task
 
-MAX_FOLLOWED = 100
-"""Firings that wait for the result of their task in one process."""
 MAX_SENDING = 20
-"""Further firings in one process. Tasks without a result must not delay the next ones."""
+"""Firings of one process whose tasks are being sent. Those that wait for a result do not count."""
 TTL = 15.0
 """Seconds after which another process continues the firings of one that has died."""
 RETRY: RetryPolicy = {"max_attempts": 1000, "initial": "1s", "max": "1m"}
 """Outlasts hours without a broker. A task that has failed is not sent again."""
+SCHEDULED = ("scheduled", "catch_up")
+"""The kinds of firings that are for a time of their schedule."""
 TIMERS = "celery.timers"
 """The task that has the timers of all Celery tasks."""
+DATABASE = "celery.database"
+"""The task that the schedules of django-celery-beat call, and the key of their label."""
 
 
 def application_of(celery: Any) -> Campanile:
     """Returns an application without jobs. The environment names the nodes."""
     name = celery.conf.get("campanile_application") or valid_name(f"celery-{celery.main or 'app'}")
     namespace = celery.conf.get("campanile_namespace") or name
-    concurrency = MAX_FOLLOWED + MAX_SENDING
-    return Campanile(name, namespace=namespace, concurrency=concurrency, ttl=TTL, drain_within=10, capture_logs=False)
+    return Campanile(name, namespace=namespace, concurrency=MAX_SENDING, ttl=TTL, drain_within=10, capture_logs=False)
 
 
 def declare_timers(application: Campanile, function: Callable[[Job], object]) -> Task:
@@ -37,9 +38,9 @@ def declare_timers(application: Campanile, function: Callable[[Job], object]) ->
     return application.task(name=TIMERS, description="Celery tasks with an eta or a countdown", retry=RETRY)(function)
 
 
-def valid_name(text: str) -> str:
-    """Returns the text if a schedule can have this name. Otherwise a hash keeps similar texts apart."""
+def valid_name(text: str, readable: str | None = None) -> str:
+    """Returns the text if a schedule can have this name. Otherwise returns `readable` or the text, with a hash."""
     if re.fullmatch(r"[A-Za-z0-9._-]{1,200}", text) and text.strip("."):
         return text
-    readable = re.sub(r"[^A-Za-z0-9._]+", "-", text)[:190].strip("-") or "entry"
+    readable = re.sub(r"[^A-Za-z0-9._]+", "-", readable or text)[:190].strip("-") or "entry"
     return f"{readable}-{hashlib.sha256(text.encode()).hexdigest()[:8]}"

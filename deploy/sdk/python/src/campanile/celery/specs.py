@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import calendar
 import functools
 from collections.abc import Collection, Iterator
 from datetime import datetime, timedelta, timezone, tzinfo
@@ -12,6 +13,7 @@ from zoneinfo import ZoneInfo
 from celery import schedules
 
 MINUTE, WEEK = timedelta(minutes=1), timedelta(weeks=1)
+LEAP_YEAR = 2000
 YEARS = 28
 """Years in which clock changes are examined. In that time, each date falls on each weekday."""
 
@@ -24,19 +26,27 @@ def specs_of(schedule: Any) -> list[dict[str, Any]]:
     if schedule.nowfun:
         raise ValueError("`nowfun` is not supported; use the setting `timezone`")
     if isinstance(schedule, schedules.crontab):
-        return _cron_specs(schedule)
+        return cron_specs(schedule)
     if schedule.relative:
         raise ValueError("`relative` is not supported; use crontab")
-    if schedule.seconds < 1 or schedule.seconds % 1:
-        raise ValueError(f"an interval of {schedule.seconds} seconds is not supported; use whole seconds, at least 1")
-    return [{"every": f"{int(schedule.seconds)}s"}]
+    return interval_specs(schedule.seconds)
 
 
-def _cron_specs(crontab: Any) -> list[dict[str, Any]]:
+def interval_specs(seconds: float, anchor: datetime | None = None) -> list[dict[str, Any]]:
+    """Returns the specs of an interval that counts from `anchor`, or from the Unix epoch."""
+    if seconds < 1 or seconds % 1:
+        raise ValueError(f"an interval of {seconds} seconds is not supported; use whole seconds, at least 1")
+    return [{"every": f"{int(seconds)}s", **({"anchor": anchor.replace(microsecond=0)} if anchor else {})}]
+
+
+def cron_specs(crontab: Any) -> list[dict[str, Any]]:
+    """Returns the specs of a `crontab`."""
     zone = _zone_name(crontab.tz)
     fields = [crontab.minute, crontab.hour, crontab.day_of_month, crontab.month_of_year, crontab.day_of_week]
     if not all(fields):
         raise ValueError("a field of the crontab is empty; give it a value")
+    if min(crontab.day_of_month) > max(calendar.monthrange(LEAP_YEAR, month)[1] for month in crontab.month_of_year):
+        raise ValueError("no month of the crontab has one of its days; choose another day")
     gaps = _gaps(zone, datetime.now(timezone.utc).year)
     # Celery needs both day fields to match, and runs a repeated time once.
     rules = {"time_zone": zone, "day_match": "all", "dst_gap": "skip", "dst_overlap": "first"}

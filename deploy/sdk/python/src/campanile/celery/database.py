@@ -1,0 +1,169 @@
+"""Follows the periodic tasks of django-celery-beat, and runs their firings."""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+import time
+from collections import deque
+from collections.abc import Mapping
+from datetime import datetime, timezone
+from typing import Any, NoReturn
+
+from django.db import InterfaceError, OperationalError
+
+from ..application import Campanile
+from ..job import Cancelled, Failed, Job, Retry
+from . import database_rows as tables
+from .database_rows import Row
+from .database_schedules import RowSchedules
+from .delivery import Delivery
+from .django_connections import close_connections
+from .entries import message_of, schedule_name
+from .message import Message
+from .settings import DATABASE, SCHEDULED, TIMERS
+
+logger = logging.getLogger("campanile")
+
+POLL = 1.0
+"""Seconds between two looks for edits."""
+RELOAD = 60.0
+"""Seconds after which the rows are read again. `QuerySet.update` does not announce its changes."""
+MAX_UNRECORDED = 10_000
+"""Runs that wait for the database. Older ones are not counted in the admin."""
+TIMEOUT = 10.0
+"""Seconds for which a firing waits until its row has been read again."""
+
+
+class Database:
+    """Has one thread for all queries, so that a database that is down delays no task."""
+
+    def __init__(self, celery: Any, application: Campanile, delivery: Delivery, code: Mapping[str, Any]) -> None:
+        """`code` has the entries of `beat_schedule`, as dictionaries."""
+        self._celery = celery
+        self._delivery = delivery
+        self._code = code
+        self.adopted: set[str] | None = None
+        """The entries of `beat_schedule` that have a row, and run from there. `None` until the database answers."""
+        self._rows: dict[str, Row] = {}
+        self._loaded_at = -math.inf
+        self._loaded = threading.Condition()
+        self._last_change: object = None
+        self._needs_load = False
+        self._runs: deque[tuple[Row, datetime]] = deque(maxlen=MAX_UNRECORDED)
+        self._last_error: str | None = None
+        self._wake, self._stop = threading.Event(), threading.Event()
+        self._schedules = RowSchedules(application, self._stop)
+        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Ends the thread after it has recorded the last runs."""
+        self._stop.set()
+        self._wake.set()
+        self._thread.join(POLL)
+
+    def deliver(self, job: Job) -> NoReturn:
+        """Is the function of all its schedules."""
+        name, found = job.schedule.partition("/")[2], []
+
+        def prepare() -> Message:
+            found.append(row := self._find(name))
+            if not row or not (row.model.enabled or job.kind not in SCHEDULED):
+                job.log("not sent: the periodic task was disabled, deleted or moved")
+                raise Cancelled
+            if row.problem:
+                raise Failed(row.problem)
+            options = self._code.get(row.model.name, {}).get("options") or {}
+            defaults = {key: value for key, value in options.items() if key not in tables.COLUMNS}
+            return message_of(row.entry, job, repeats=not row.is_one_off, defaults=defaults)
+
+        def record() -> None:
+            if found[0] and job.kind in SCHEDULED:
+                self._runs.append((found[0], datetime.now(timezone.utc)))
+                if found[0].is_one_off:
+                    self._wake.set()
+
+        self._delivery.deliver(job, prepare, record)
+
+    def _find(self, name: str) -> Row | None:
+        """Reads the rows again before it refuses one or runs a one-off task. Another copy can have newer ones."""
+        if (row := self._rows.get(name)) and row.entry and row.model.enabled and not row.is_one_off:
+            return row
+        asked_at = time.monotonic()
+        with self._loaded:
+            self._needs_load = True
+            self._wake.set()
+            if not self._loaded.wait_for(lambda: self._loaded_at > asked_at, TIMEOUT):
+                raise Retry(f"the periodic tasks cannot be read: {self._last_error or 'the database does not answer'}")
+        return self._rows.get(name)
+
+    def _run(self) -> None:
+        self._celery.set_current()
+        is_last = False
+        while not is_last:
+            self._wake.clear()
+            is_last = self._stop.is_set()
+            try:
+                try:
+                    self._record_runs()
+                finally:
+                    # A database that only refuses writes still has edits.
+                    if not is_last:
+                        self._synchronize()
+                self._last_error = None
+            except Exception as error:
+                close_connections()
+                text = f"{type(error).__name__}: {error}"
+                if text != self._last_error and not self._stop.is_set():
+                    logger.warning("edits of django-celery-beat do not take effect, trying again: %s", text)
+                self._last_error = text
+            if not self._stop.is_set():
+                self._wake.wait(POLL)
+        close_connections()
+
+    def _synchronize(self) -> None:
+        if self.adopted is None:
+            self.adopted = self._adopt() if tables.has_tables() else set()
+        if self._needs_load or tables.last_change() != self._last_change or time.monotonic() > self._loaded_at + RELOAD:
+            self._load()
+        self._schedules.update(self._rows, self._load)
+
+    def _load(self) -> Mapping[str, Row]:
+        self._needs_load = False
+        now, change = time.monotonic(), tables.last_change()
+        rows = self._without_name_conflicts(tables.load(self._celery))
+        with self._loaded:
+            self._rows, self._loaded_at, self._last_change = rows, now, change
+            self._loaded.notify_all()
+        return rows
+
+    def _adopt(self) -> set[str]:
+        adopted = set()
+        for name, fields in self._code.items():
+            # Only a row can have fields such as `enabled` and `one_off`.
+            needs_row = bool(fields.keys() - {"task", "schedule", "args", "kwargs", "options", "relative"})
+            if needs_row or tables.has_row(name):
+                try:
+                    tables.store(self._celery, name, fields)
+                except (InterfaceError, OperationalError):
+                    raise
+                except Exception as error:
+                    logger.warning("the entry %r cannot be stored, so the admin does not control it: %r", name, error)
+                else:
+                    adopted.add(name)
+        return adopted
+
+    def _without_name_conflicts(self, rows: list[Row]) -> dict[str, Row]:
+        declared = {name: entry for name, entry in self._code.items() if name not in (self.adopted or ())}
+        taken = {TIMERS, DATABASE, *(schedule_name(name, entry.get("task", "")) for name, entry in declared.items())}
+        for row in rows:
+            if row.model.name in declared or row.name in taken:
+                self._schedules.report(row, "an entry of `beat_schedule` or the adapter has this name; rename the row")
+        return {row.name: row for row in rows if row.model.name not in declared and row.name not in taken}
+
+    def _record_runs(self) -> None:
+        while self._runs:
+            tables.record_run(*self._runs[0])
+            self._runs.popleft()

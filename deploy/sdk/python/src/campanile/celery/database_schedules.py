@@ -1,0 +1,110 @@
+"""Keeps a schedule in the cluster for each periodic task of django-celery-beat.
+
+These schedules are not part of a deployment, so an edit takes effect at once, whatever deployments run. Each copy of
+beat stores what it has read. None prunes: with older rows, it would delete a new schedule, which would then run again.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from ..application import Campanile
+from ..client import ApiError, Call
+from ..connection import Connection, schedule_path
+from ..schedule import definition
+from .database_rows import Row
+from .entries import report_unsupported, unsupported_fields
+from .settings import DATABASE
+
+CONFIRM = 4.0
+"""Seconds after which a change is stored again, because another copy can have stored an older row and then died."""
+COMPARE = 300.0
+"""Seconds after which all schedules are stored again."""
+TIMEOUT = 10.0
+"""Seconds for one request, with its retries."""
+
+
+class RowSchedules:
+    """The schedules of one application. They have its name in the label `celery.database`."""
+
+    def __init__(self, application: Campanile, stop: threading.Event) -> None:
+        self._application = application
+        self._connection = Connection(application.client, TIMEOUT)
+        self._stop = stop
+        self._known: Mapping[str, Row] = {}
+        self._changed: set[str] = set()
+        """The names that are still to be stored or deleted."""
+        self._unconfirmed: dict[str, float] = {}
+        self._compare_at = 0.0
+        self._problems: dict[str, str] = {}
+
+    def update(self, rows: Mapping[str, Row], load: Callable[[], Mapping[str, Row]]) -> None:
+        """Stores the changes since the last call. `load` reads the rows again."""
+        now = time.monotonic()
+        if now >= self._compare_at:
+            # In this order, a schedule without a row cannot be a new one.
+            stored, rows = self._stored_names(), load()
+            self._changed |= stored | rows.keys()
+            self._compare_at = now + COMPARE
+        if rows is not self._known:
+            self._changed |= self._known.keys() ^ rows.keys()
+            self._changed |= {
+                name for name in self._known.keys() & rows if rows[name].fields != self._known[name].fields
+            }
+            self._known = rows
+        names = self._changed | {name for name, at in self._unconfirmed.items() if at <= now}
+        self._store({name: rows[name] for name in sorted(names & rows.keys())})
+        for name in names - rows.keys():
+            self._send("DELETE", schedule_path(f"{self._application.namespace}/{name}"))
+        self._unconfirmed = {name: at for name, at in self._unconfirmed.items() if at > now}
+        self._unconfirmed |= dict.fromkeys(self._changed, time.monotonic() + CONFIRM)
+        self._changed = set()
+
+    def report(self, row: Row, problem: str) -> None:
+        """Logs once that a row does not run."""
+        if row.model.enabled and self._problems.get(row.model.name) != problem:
+            self._problems[row.model.name] = problem
+            report_unsupported(row.model.name, row.model.task, problem)
+
+    def _store(self, rows: dict[str, Row]) -> None:
+        """An apply is all or nothing, so it is repeated with a replacement for each row that it fails for."""
+        while rows:
+            try:
+                self._send("POST", "/v1/apply", {"schedules": [self._definition(row) for row in rows.values()]})
+                break
+            except ApiError as error:
+                if not (replacements := _rejected(error, list(rows.values()))):
+                    raise
+                rows |= replacements
+        for row in rows.values():
+            if row.problem:
+                self.report(row, row.problem)
+
+    def _stored_names(self) -> set[str]:
+        query = {"namespace": self._application.namespace, "label": f"{DATABASE}={self._application.name}"}
+        return {schedule["name"] for schedule in self._connection.items("/v1/schedules", query)}
+
+    def _definition(self, row: Row) -> dict[str, Any]:
+        application = self._application
+        target = {"name": application.name, "priority": 0, "handler": DATABASE}
+        schedule = definition(f"{application.namespace}/{row.name}", application.name, target, dict(row.fields))
+        return {**schedule, "labels": {DATABASE: application.name}}
+
+    def _send(self, method: str, path: str, body: object = None) -> None:
+        self._connection.send(Call(method, path, body, aborted=self._stop))
+
+
+def _rejected(error: ApiError, rows: list[Row]) -> dict[str, Row]:
+    """Returns a replacement for each row that an error is about."""
+    replacements = {}
+    for item in error.errors:
+        if (place := re.match(r"/schedules/(\d+)", item.pointer)) and (row := rows[int(place[1])]).entry:
+            problem = f"{item.detail} ({item.hint})" if item.hint else item.detail
+            fields = {**unsupported_fields(problem), "paused": None if row.model.enabled else True}
+            replacements[row.name] = replace(row, fields=fields, entry=None, problem=problem)
+    return replacements
