@@ -12,13 +12,10 @@ folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
 run() { node --test --test-reporter=spec "$@"; }
 
-generator=(@nestjs/cli@11.0.13 @nestjs/schematics@11.1.0)
 packages=(
   @nestjs/common@11.2.14 @nestjs/core@11.2.14 @nestjs/platform-express@11.2.14 @nestjs/schedule@6.1.3
   @nestjs/config@4.0.4 @nestjs/axios@4.0.1 axios@1.23.0 @nestjs/typeorm@11.0.3 typeorm@0.3.31 pg@8.23.1
-  reflect-metadata@0.2.2 rxjs@7.8.2
-)
-tools=(
+  reflect-metadata@0.2.2 rxjs@7.8.2 @nestjs/cli@11.0.13 @nestjs/schematics@11.1.0
   @nestjs/testing@11.2.14 @types/jest@30.0.0 @types/node@24.19.5 @types/supertest@7.2.1 jest@30.5.2 supertest@7.3.2
   ts-jest@29.4.15 typescript@5.9.3
 )
@@ -26,28 +23,19 @@ bed=$target/adapters-nestjs
 
 # Generates the project again only after a change of the versions.
 generate() {
-  local versions="${generator[*]} ${packages[*]} ${tools[*]}"
+  local versions=${packages[*]}
   [[ -f $bed/versions && $(<"$bed/versions") == "$versions" ]] && return
   rm -rf "$bed"
   mkdir -p "$bed"
   cd "$bed"
   echo '{}' >package.json
-  npm install --ignore-scripts "${generator[@]}"
+  # The project finds its packages in this parent folder, so one installation serves it and the generator.
+  npm install --ignore-scripts --prefer-offline "${packages[@]}"
   npx nest new shop --strict --skip-git --skip-install --package-manager npm >/dev/null
   cd shop
   sed -i "s/await app.listen(\(.*\));/await app.enableShutdownHooks().listen(\1, '127.0.0.1');/" src/main.ts
   grep -q enableShutdownHooks src/main.ts
-  # The linters are not needed, and `nest` is in the parent folder.
-  npm pkg delete devDependencies
-  npm install --ignore-scripts --save-exact "${packages[@]}" "${tools[@]}"
   echo "$versions" >"$bed/versions"
-}
-
-# Unpacks the SDK into the project in the current folder, as npm does.
-install_sdk() {
-  rm -rf node_modules/campanile
-  mkdir node_modules/campanile
-  tar --extract --strip-components=1 --directory=node_modules/campanile --file="$folder"/campanile.tgz
 }
 
 echo "SEED=$SEED"
@@ -59,7 +47,10 @@ mv "$folder/$(npm pack --silent --pack-destination "$folder")" "$folder/campanil
 wait "$generating"
 
 cd "$bed/shop"
-install_sdk
+# Unpacks the SDK as npm would, without the time that npm takes to check all other packages.
+rm -rf node_modules/campanile
+mkdir -p node_modules/campanile
+tar --extract --strip-components=1 --directory=node_modules/campanile --file="$folder/campanile.tgz"
 cp "$sdk"/test/nestjs/bed/project/* src/
 npm run --silent build
 PROJECT=$PWD run "$sdk/dist/test/nestjs/bed/events.js"

@@ -67,16 +67,20 @@ export class NestScheduler {
     private readonly modules: ModulesContainer,
     private readonly scanner: MetadataScanner,
   ) {
+    let hasExplorer = false;
     // Each call of `forRoot` can make a module of its own.
     for (const { providers } of modules.values()) {
       const options = providers.get("SCHEDULE_MODULE_OPTIONS");
       if (options) this.#enabled.push(options.instance as Enabled);
       for (const { name, instance } of providers.values()) {
         if (name === "SchedulerOrchestrator") this.#orchestrators.push(instance as Orchestrator);
+        hasExplorer ||= name === "ScheduleExplorer";
       }
     }
+    // Version 3 has no options.
+    if (hasExplorer && this.#enabled.length === 0) this.#enabled.push({ cronJobs: true, intervals: true });
     if (this.#enabled.length === 0 || this.#orchestrators.length === 0 || !this.#orchestrators.every(isKnown)) {
-      throw new TypeError("CampanileModule needs ScheduleModule.forRoot() of @nestjs/schedule 4 or later; import both");
+      throw new TypeError("CampanileModule needs ScheduleModule.forRoot() of @nestjs/schedule 3 or later; import both");
     }
   }
 

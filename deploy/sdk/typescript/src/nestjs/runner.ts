@@ -96,9 +96,11 @@ export class Runner {
   #takeOverMethods(): void {
     const { local = [] } = this.options;
     const scheduler = this.findScheduler();
-    const methods = scheduler.methods();
+    const found = scheduler.methods();
+    const methods = found.map((method) => (local.includes(method.name) ? method : withUniqueName(method, found)));
+    const isLocal = ({ name }: Method) => local.includes(name);
     const problems: string[] = [];
-    for (const method of methods.filter(({ name }) => !local.includes(name))) {
+    for (const method of methods.filter((method) => !isLocal(method))) {
       try {
         this.#declare(method);
       } catch (error) {
@@ -113,7 +115,7 @@ export class Runner {
     for (const name of local.filter((name) => !methods.some((method) => method.name === name))) {
       this.logger.warn(`"local" lists ${name}, but no scheduled method has this name`);
     }
-    const own = methods.filter(({ name }) => local.includes(name));
+    const own = methods.filter(isLocal);
     const guarded = own.map((method) => ({ ...method, call: () => this.#calls.locally(method) }));
     scheduler.mountInstead(guarded, [...this.#standIns.values()]);
   }
@@ -126,7 +128,7 @@ export class Runner {
     }
     const schedule = fullName(name, this.#internals.registry.namespace);
     const twin = this.#standIns.get(schedule)?.method;
-    if (twin?.provider === method.provider && twin.module !== method.module) {
+    if (twin && twin.provider === method.provider && twin.module !== method.module) {
       const cause = `${method.provider.name} is a provider of both ${twin.module} and ${method.module}`;
       throw new TypeError(`${cause}, so it exists twice; provide it in one module, and import that in the other`);
     }
@@ -151,4 +153,10 @@ export class Runner {
       }
     }
   }
+}
+
+/** Puts the module before a default name that a different class has too, such as `CleanupService.run`. */
+function withUniqueName(method: Method, methods: readonly Method[]): Method {
+  const isShared = methods.some(({ name, provider }) => name === method.name && provider !== method.provider);
+  return isShared && !method.givenName ? { ...method, name: `${method.module}.${method.name}` } : method;
 }

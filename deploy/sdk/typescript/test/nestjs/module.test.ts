@@ -133,6 +133,23 @@ test(
   },
 );
 
+test("classes with the same name get the names of their modules", LIMIT, async (t) => {
+  const modules = ["Orders", "Stock", "Cache"].map((name) => {
+    class Cleanup {
+      @Cron(NEVER.cron) run(): void {}
+    }
+    return moduleOf({ providers: [Cleanup] }, name);
+  });
+  const { app } = await start(t, {
+    imports: [...scheduling("same", node.url, { local: ["Cache.Cleanup.run"] }), ...modules],
+  });
+  const schedules = await all(app.schedules.list({ namespace: "same" }));
+  assert.deepEqual(
+    schedules.map(({ name }) => name),
+    ["Orders.Cleanup.run", "Stock.Cleanup.run"],
+  );
+});
+
 test("forRootAsync takes its options from a factory or a class", LIMIT, async (t) => {
   const options = (name: string): CampanileModuleOptions => ({
     name,

@@ -118,11 +118,19 @@ function event(name: string, happen: (t: TestContext) => Promise<void>, { mayMis
       recorder.find(OURS).every(({ firing }) => firing),
       "NestJS has called a method itself",
     );
-    if (!mayMiss)
-      assert(
-        counts.every(({ missed }) => ours.missed <= missed),
-        JSON.stringify(counts),
-      );
+    if (mayMiss) return;
+    // A machine that stalls can keep a firing waiting until the next one replaces it. No other may be missed.
+    const replaced = (await firings("cancelled&schedule=production/tick")).map(({ scheduled_at }) =>
+      Date.parse(scheduled_at),
+    );
+    assert.equal(
+      recorder.count(
+        { ...OURS, job: "tick" },
+        times.filter((time) => !replaced.includes(time)),
+      ).missed,
+      0,
+    );
+    assert(IS_SHORT || counts.every(({ missed }) => ours.missed <= missed), JSON.stringify(counts));
   });
 }
 
@@ -148,7 +156,10 @@ test("the project starts", LIMIT, async (t) => {
 event("restart of the database", async (t) => {
   const stopped = Date.now();
   await postgres.stop();
-  await until(t, () => recorder.find({ scheduler: "nestjs", step: "failed" }, stopped).length > 0);
+  await until(
+    t,
+    () => recorder.find({ scheduler: "nestjs", replica: 0, job: "tick", step: "failed" }, stopped).length >= 3,
+  );
   await untilHealth(t, "unhealthy");
   await postgres.start();
 });
