@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import math
 import threading
@@ -19,6 +20,7 @@ from .client import (
     Call,
     CampanileError,
     Client,
+    Json,
     UnavailableError,
     is_lease_lost,
 )
@@ -163,7 +165,9 @@ class Lease:
         sent = time.monotonic()
         # Leave time to try other nodes.
         timeout = min(max(self._timer.ttl / 6, 0.5), RESPONSE_TIMEOUT if sent < self._timer.end else LONGEST_WAIT)
-        body = {"ttl": duration_text(timedelta(seconds=self._timer.ttl)), **fields}
+        # A node counts the bytes of a checkpoint as they are sent, so letters must not be escaped.
+        fields = {"ttl": duration_text(timedelta(seconds=self._timer.ttl)), **fields}
+        body = Json(json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode())
         try:
             response = self._client.send(Call("POST", f"{self._path}/heartbeat", body, timeout, aborted), until)
         except CampanileError as error:

@@ -115,6 +115,8 @@ class Sender:
             error = error.__context__ or error
         if type(error).__name__ in ("AlreadyQueued", "DuplicateTaskError"):
             raise RefusedError(_describe(error))
+        if self._celery.conf.task_always_eager:
+            raise Failed(_describe(error))
         if any(isinstance(cause, self._broker_errors()) for cause in _causes(error)):
             raise self._retry(_describe(error))
         raise Failed(f"not sent: {_describe(error)}")

@@ -22,8 +22,9 @@ def trace_headers() -> dict[str, Any]:
         integration = sentry.get_client().get_integration("celery")
         if integration and integration.propagate_traces and (trace := sentry.get_traceparent()):
             baggage = ",".join(filter(None, [headers.get("baggage"), sentry.get_baggage()]))
-            # Otherwise Sentry would replace the trace with that of beat.
-            headers |= {"sentry-trace": trace, "baggage": baggage, "sentry-propagate-traces": False}
+            of_sentry = {"sentry-trace": trace, "baggage": baggage}
+            # In a worker, Sentry reads the nested headers. In beat, it would replace the trace with its own.
+            headers |= {**of_sentry, "headers": of_sentry, "sentry-propagate-traces": False}
     return headers
 
 
