@@ -76,6 +76,10 @@ export class Campanile {
       registry: this.#registry,
       connection: this.#connection,
       run: (options, framework) => untraced(() => this.#serve(options, this.#deployment(), framework)),
+      findsOtherDeployments: async () => {
+        await this.#session?.deployment?.reconcile(this.#session.stop);
+        return this.#session?.deployment?.hasOthers ?? false;
+      },
     });
   }
 

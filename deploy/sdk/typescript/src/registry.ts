@@ -16,6 +16,8 @@ interface Internals {
   readonly connection: Connection;
   /** Like `Campanile.run`, for the functions of a framework. */
   run(options: WorkOptions, framework: Framework): Promise<void>;
+  /** Claims without waiting for the interval, and returns true if another deployment of the application runs. */
+  findsOtherDeployments(): Promise<boolean>;
 }
 
 /** A framework that decides when its functions can run. */

@@ -41,7 +41,8 @@ export const LAST_MODULE: DynamicModule = {
 /** Moves the module of a provider to the front, and `LAST_MODULE` to the end. NestJS sorts them before the first hook. */
 export function orderHooks(modules: ModulesContainer, first: object): void {
   for (const module of modules.values()) {
-    if (module.providers.has(first.constructor)) module.distance = Number.MAX_VALUE;
+    // Other global modules have the greatest finite distance.
+    if (module.providers.has(first.constructor)) module.distance = Number.POSITIVE_INFINITY;
     if (module.metatype === CampanileLifecycleModule) module.distance = -1;
   }
 }

@@ -133,9 +133,10 @@ export class Runner {
       throw new TypeError(`${cause}, so it exists twice; provide it in one module, and import that in the other`);
     }
     const standIn = new StandIn(method, () => this.#calls.locally(method), this.logger);
-    this.app.job(name, options, (job) => {
-      // A request for leases that was pending at the stop of the timer still names the method.
-      if (!standIn.takesFirings(false)) throw new RetryError(`${method.name} is stopped in this replica`, 0);
+    this.app.job(name, options, async (job) => {
+      // Since the request for leases, the timer can have been stopped, or a new deployment can have resumed the schedule.
+      const hasOthers = standIn.isDisabled && (await this.#internals.findsOtherDeployments());
+      if (!standIn.takesFirings(hasOthers)) throw new RetryError(`${method.name} is stopped in this replica`, 0);
       return this.#calls.forJob(method, job);
     });
     this.#standIns.set(schedule, standIn);

@@ -29,7 +29,7 @@ export class StandIn {
     else this.#interval = registry.getInterval(this.method.name);
     this.#cronTime = this.#job?.cronTime;
     this.#lastTick = this.#job?.lastDate();
-    if (!this.#isDisabled) this.#keepTicking();
+    if (!this.isDisabled) this.#keepTicking();
   }
 
   /** The callback of the timer. Calls the method only for what the cluster does not know. */
@@ -39,7 +39,7 @@ export class StandIn {
     // The timer sets a new date before each tick, so this is a call of `fireOnTick`.
     if (job.lastDate() === this.#lastTick) return this.call();
     this.#lastTick = job.lastDate();
-    if (!this.#isDisabled && job.cronTime === this.#cronTime) return this.#keepTicking();
+    if (!this.isDisabled && job.cronTime === this.#cronTime) return this.#keepTicking();
     if (!this.#hasWarned) {
       const what = "was started or given another time through SchedulerRegistry, so it runs in every replica";
       this.logger.warn(`${this.method.name} ${what}; list it in "local", or use Campanile.schedules`);
@@ -51,7 +51,7 @@ export class StandIn {
   /** Returns true if this replica takes the firings of the method. */
   takesFirings(hasOtherDeployments: boolean): boolean {
     // Its schedule is paused, so a firing is the wish of a user, unless another deployment keeps the schedule active.
-    if (this.#isDisabled) return !hasOtherDeployments;
+    if (this.isDisabled) return !hasOtherDeployments;
     const job = this.#job;
     if (job) return Boolean(job.isActive ?? job.running) && job.cronTime === this.#cronTime;
     const { name } = this.method;
@@ -66,7 +66,7 @@ export class StandIn {
     for (let tries = 0; tries < 3 && this.#job?.running === false; tries += 1) this.#job.start();
   }
 
-  get #isDisabled(): boolean {
+  get isDisabled(): boolean {
     return "cron" in this.method && Boolean(this.method.cron.disabled);
   }
 }

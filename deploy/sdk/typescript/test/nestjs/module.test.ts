@@ -263,8 +263,8 @@ test("a method that one replica disables runs in the other one, in any order of 
     }
     const count = calls.length;
     await until(t, () => calls.length >= count + 4);
-    if (order[0]) assert(!calls.includes(false));
-    await until(t, () => /warn .*Mail\.send/.test(lines.join()) && calls.includes(true));
+    await until(t, () => /warn .*Mail\.send/.test(lines.join()));
+    assert(!calls.includes(false));
     await Promise.all(replicas.map(({ nest }) => nest.close()));
   }
 });
