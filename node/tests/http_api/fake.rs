@@ -73,9 +73,18 @@ impl Api {
 
     /// Returns a follower that forwards its writes to `leader`. Both accept the same tokens.
     pub(crate) fn follower_of(leader: &Self) -> Self {
-        let follower = Self::on(leader.log.clone(), 2, leader.app.authenticator.clone());
+        let ServiceOptions { write_timeout, read_timeout, .. } = *leader.app.service.options();
+        let follower = Self::build(leader.log.clone(), 2, leader.app.authenticator.clone(), |options| {
+            (options.write_timeout, options.read_timeout) = (write_timeout, read_timeout);
+        });
         follower.node.members.connect(NodeId(1), forwarded_request_handler(&leader.app));
         follower
+    }
+
+    /// Returns a leader whose requests time out soon, for tests that wait for that. Its followers have the same limits.
+    pub(crate) fn impatient() -> Self {
+        let limit = Duration::from_secs(2);
+        Self::with_options(|options| (options.write_timeout, options.read_timeout) = (limit, limit))
     }
 
     /// Returns a leader with changed options.
@@ -107,8 +116,9 @@ impl Api {
         let node = Node::new(log.clone(), id, Members::new(3));
         let clock = log.clone();
         let mut options = ServiceOptions {
-            write_timeout: Duration::from_millis(500),
-            read_timeout: Duration::from_millis(500),
+            // A busy machine must not make a request time out. The lifetime of a generated key grows with longer limits.
+            write_timeout: Duration::from_secs(30),
+            read_timeout: Duration::from_secs(30),
             keepalive_interval: KEEPALIVE_INTERVAL,
             ..ServiceOptions::default()
         };

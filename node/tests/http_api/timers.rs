@@ -4,8 +4,6 @@ mod batches;
 mod command_line;
 mod firings;
 
-use std::time::Duration;
-
 use campanile_core::time::Span;
 use campanile_core::timer::TimerLimits;
 use serde_json::{Value, json};
@@ -33,7 +31,6 @@ pub(crate) async fn cluster() -> Api {
 async fn cluster_with(limits: TimerLimits) -> Api {
     let api = Api::with_options(|options| {
         options.timer_limits = limits;
-        options.write_timeout = Duration::from_secs(30);
     });
     let put = api.put(SCHEDULE, &task()).await;
     assert_eq!(put.status, 201, "{}", put.text);
