@@ -157,6 +157,19 @@ impl Deployments {
         self.all_claims(application).filter(move |(_, _, at)| lasts(*at, led_since, now)).map(|(id, ..)| id)
     }
 
+    /// Returns true if another deployment runs, and all replicas of this one claim as processes. Such replicas apply again
+    /// when the other one has stopped. A deploy step, or a replica with an older SDK, applies only once.
+    pub(crate) fn can_wait_for_another(
+        &self,
+        DeploymentId { application, id }: &DeploymentId,
+        led_since: Timestamp,
+        now: Timestamp,
+    ) -> bool {
+        let claims = self.all_claims(application).filter(|(_, _, at)| lasts(*at, led_since, now));
+        let (own, others): (Vec<_>, Vec<_>) = claims.partition(|(deployment, ..)| *deployment == &**id);
+        !others.is_empty() && !own.is_empty() && own.iter().all(|(_, process, _)| process.is_some())
+    }
+
     /// Returns deployment, process and time of each claim. Before format version 6, a deployment has one.
     fn all_claims(&self, application: &ScheduleName) -> impl Iterator<Item = (&str, Option<u64>, Timestamp)> {
         let processes = self.processes.get(application);

@@ -18,6 +18,7 @@ use crate::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revisio
 use crate::mutant::{self, Mutant};
 use crate::period::Period;
 use crate::time::{Span, Timestamp};
+use crate::trace::TraceContext;
 
 /// Identifies a firing. The id stays the same in every attempt and on every node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -182,6 +183,9 @@ impl UpstreamResult {
 /// The maximum length of the error in an [`UpstreamResult`] or a dead letter, in bytes.
 pub const MAX_ERROR_BYTES: usize = 512;
 
+/// The maximum size of the checkpoint of a firing, in bytes.
+pub const MAX_CHECKPOINT_BYTES: usize = 2_048;
+
 /// A firing that has not ended yet. Ended firings are removed from the state; the ledger keeps their history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Firing {
@@ -227,6 +231,10 @@ pub struct Firing {
     pub may_have_run: Since<7, MayHaveRun>,
     /// The schedules that `on_success` and `on_failure` named when it was decided.
     pub followers: Since<7, Option<Box<Followers>>>,
+    /// The trace of the request that has set its timer or triggered it.
+    pub trace: Since<7, Option<Box<TraceContext>>>,
+    /// The JSON text that a heartbeat has stored last, for later attempts.
+    pub checkpoint: Since<7, Option<Box<str>>>,
     /// The phase.
     pub phase: Phase,
 }
@@ -336,6 +344,11 @@ impl ConcurrencyGroup {
 }
 
 impl Firing {
+    /// Returns the bytes that count against the quota of its namespace: its own payload and its checkpoint.
+    pub(crate) fn quota_bytes(&self) -> usize {
+        [&self.payload, &self.checkpoint.0].into_iter().flatten().map(|text| text.len()).sum()
+    }
+
     /// Returns its concurrency group.
     #[must_use]
     pub fn concurrency_group(&self) -> ConcurrencyGroup {

@@ -220,7 +220,7 @@ fn timers_are_valid(machine: &Machine) -> Result<(), String> {
         return Err(format!("schedule {uid} has timers, but does not exist"));
     }
     let counted = machine.live_firings().filter(|firing| machine.schedule(firing.id.uid).is_some());
-    let payloads: usize = counted.filter_map(|firing| Some(firing.payload.as_ref()?.len())).sum();
+    let payloads: usize = counted.map(|firing| firing.quota_bytes()).sum();
     if payloads as u64 != machine.payload_usage.bytes {
         return Err("the size of all payloads is wrong".into());
     }

@@ -41,6 +41,8 @@ pub mod occurrences;
 
 pub mod describe;
 
+pub mod trace;
+
 pub mod attempt;
 
 pub mod firing;

@@ -145,8 +145,12 @@ impl Recreated {
         let mut all = timers.by_time(Timestamp::from_millis(i64::MIN), "").peekable();
         while all.peek().is_some() {
             let changes = all.by_ref().take(MAX_CHANGES).map(|timer| {
-                let set =
-                    SetTimer { when: When::At(timer.at), payload: timer.payload.into(), if_absent: false };
+                let set = SetTimer {
+                    when: When::At(timer.at),
+                    payload: timer.payload.into(),
+                    if_absent: false,
+                    trace: Since(timer.trace),
+                };
                 TimerChange { key: timer.key.into(), set: Some(set) }
             });
             let change = ChangeTimers {

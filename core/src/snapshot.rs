@@ -46,6 +46,7 @@ use crate::task::{FormerNames, NamesOfTasks};
 use crate::time::Timestamp;
 use crate::timer::{SkimmedTimers, TimerSet};
 use crate::token::Token;
+use crate::trace::TraceContext;
 use crate::unreported::{AttemptKey, LostFiring};
 
 use list::List;
@@ -138,6 +139,8 @@ struct LiveFiring {
     runs_for: Since<6, Option<Box<RunsFor>>>,
     may_have_run: Since<7, MayHaveRun>,
     followers: Since<7, Option<Box<Followers>>>,
+    trace: Since<7, Option<Box<TraceContext>>>,
+    checkpoint: Since<7, Option<Box<str>>>,
     phase: Phase,
 }
 
@@ -384,6 +387,8 @@ impl LiveFiring {
             runs_for: firing.runs_for.clone(),
             may_have_run: firing.may_have_run,
             followers: firing.followers.clone(),
+            trace: firing.trace.clone(),
+            checkpoint: firing.checkpoint.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -418,6 +423,8 @@ impl LiveFiring {
             runs_for: self.runs_for,
             may_have_run: self.may_have_run,
             followers: self.followers,
+            trace: self.trace,
+            checkpoint: self.checkpoint,
             phase,
         }
     }

@@ -254,6 +254,12 @@ impl MachineState {
         self.deployments.running(application, self.current_leader.since, now)
     }
 
+    /// Returns true if another deployment runs, and this one will apply its schedules again when that one has stopped.
+    #[must_use]
+    pub fn can_wait_for_another(&self, deployment: &DeploymentId, now: Timestamp) -> bool {
+        self.deployments.can_wait_for_another(deployment, self.current_leader.since, now)
+    }
+
     /// Returns the index of the last applied log entry.
     #[must_use]
     pub fn applied(&self) -> LogIndex {

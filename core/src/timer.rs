@@ -1,8 +1,9 @@
 //! Timers: delayed triggers of a schedule. A timer is a key, a time and a payload.
 //!
-//! A timer takes 28 bytes more than its payload and twice its key. It leaves the state when it fires or is cancelled. The
-//! rules are in [`crate::machine`].
+//! A timer takes 28 bytes more than its payload and twice its key, and 26 more with a trace. It leaves the state when it
+//! fires or is cancelled. The rules are in [`crate::machine`].
 
+use std::borrow::Cow;
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::packed::{PackedMap, RECORD_HEADER, SkimmedMap};
 use crate::places::FOR_EACH_FREE;
 use crate::time::Timestamp;
+use crate::trace::TraceContext;
 
 /// The longest key, in bytes.
 pub const MAX_KEY: usize = 256;
@@ -20,6 +22,8 @@ pub const MAX_CHANGES: usize = 10_000;
 pub const MAX_UNFINISHED: u32 = 10_000;
 /// The bytes that count for a schedule with timers, beside those of the timers.
 const SET_BYTES: u64 = 2_048;
+/// Says that a trace context precedes the payload of a stored timer. No text begins with this byte, so other timers need none.
+const TRACE_MARK: u8 = 0xff;
 
 /// A timer that waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,14 +34,32 @@ pub struct Timer<'a> {
     pub at: Timestamp,
     /// The JSON text for its firing. Empty means the payload of the schedule.
     pub payload: &'a str,
+    /// The trace of the request that has set it.
+    pub trace: Option<TraceContext>,
 }
 
-impl Timer<'_> {
-    /// Returns the bytes that a timer with this key and this payload counts against the limits.
+impl<'a> Timer<'a> {
+    /// Returns the bytes that it counts against the limits.
     #[must_use]
-    pub const fn size(key: &str, payload: &str) -> u64 {
-        (2 * (RECORD_HEADER + size_of::<Timestamp>() + key.len()) + payload.len()) as u64
+    pub fn size(&self) -> u64 {
+        (2 * (RECORD_HEADER + size_of::<Timestamp>() + self.key.len()) + self.value().len()) as u64
     }
+
+    /// Returns its payload and its trace as they are stored.
+    fn value(&self) -> Cow<'a, [u8]> {
+        let payload = self.payload.as_bytes();
+        self.trace.map_or(payload.into(), |trace| [&[TRACE_MARK][..], &trace.0, payload].concat().into())
+    }
+
+    fn stored(key: &'a str, at: Timestamp, value: &'a [u8]) -> Self {
+        let (trace, payload) = split_value(value);
+        Self { key, at, payload: text(payload), trace }
+    }
+}
+
+fn split_value(value: &[u8]) -> (Option<TraceContext>, &[u8]) {
+    let traced = value.strip_prefix(&[TRACE_MARK]).and_then(<[u8]>::split_first_chunk);
+    traced.map_or((None, value), |(trace, payload)| (Some(TraceContext(*trace)), payload))
 }
 
 /// The most bytes of timers that wait. From format version 7 on, the payloads of unfinished firings count too.
@@ -67,7 +89,7 @@ impl Default for TimerLimits {
 /// The timers of one schedule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimerSet {
-    /// From time and key to the payload.
+    /// From time and key to the trace and the payload.
     by_time: PackedMap,
     /// From the key to the time. Snapshots have this index too, because sorting millions of keys would delay a start.
     by_key: PackedMap,
@@ -130,25 +152,25 @@ impl TimerSet {
             let after = match decide(place, before.is_some()) {
                 Change::Keep => return before.map(time_bytes),
                 Change::Cancel => None,
-                Change::Set(at, payload) => Some((at, payload)),
+                Change::Set(timer) => Some(timer),
             };
-            let writes = [before.map(|at| (at, None)), after.map(|(at, payload)| (at, Some(payload)))];
+            let writes = [before.map(|at| (at, None)), after.map(|timer| (timer.at, Some(timer.value())))];
             for (at, payload) in writes.into_iter().flatten() {
                 positions.push(position(at, keys[place]));
                 payloads.push(payload);
             }
-            after.map(|(at, _)| time_bytes(at))
+            after.map(|timer| time_bytes(timer.at))
         });
-        self.by_time.update(&positions, |place, _| payloads[place]);
+        self.by_time.update(&positions, |place, _| payloads[place].as_deref());
     }
 
     /// Removes and returns the first timers, as long as `is_due` accepts them.
     pub(crate) fn take_while(&mut self, is_due: impl FnMut(&Timer<'_>) -> bool) -> Vec<DueTimer> {
-        let number = |Timer { key, at, payload }: Timer<'_>| {
+        let number = |Timer { key, at, payload, trace }: Timer<'_>| {
             let place = if self.fired.0 == at { self.fired.1 } else { 0 };
             self.fired = (at, place + 1);
             let payload = (!payload.is_empty()).then(|| payload.into());
-            DueTimer { key: key.into(), at, place, payload }
+            DueTimer { key: key.into(), at, place, payload, trace }
         };
         let due: Vec<DueTimer> = self.by_time.iter().map(timer_of).take_while(is_due).map(number).collect();
         self.change(&Vec::from_iter(due.iter().map(|timer| &*timer.key)), |_, _| Change::Cancel);
@@ -159,15 +181,15 @@ impl TimerSet {
     pub(crate) fn is_consistent(&self) -> bool {
         let hash = |at: &[u8], key: &[u8]| FixedState::default().hash_one((at, key));
         let by_key = self.by_key.iter().fold(0, |sum, (key, at)| sum ^ hash(at, key));
-        let by_time = self.by_time.iter().try_fold(0, |sum, (position, payload)| {
+        let by_time = self.by_time.iter().try_fold(0, |sum, (position, value)| {
             let (at, key) = position.split_at_checked(size_of::<Timestamp>())?;
-            str::from_utf8(key).and(str::from_utf8(payload)).ok().map(|_| sum ^ hash(at, key))
+            str::from_utf8(key).and(str::from_utf8(split_value(value).1)).ok().map(|_| sum ^ hash(at, key))
         });
         !self.is_empty() && by_time == Some(by_key)
     }
 
     fn with_payload<'a>(&'a self, key: &'a str, at: Timestamp) -> Option<Timer<'a>> {
-        Some(Timer { key, at, payload: text(self.by_time.get(&position(at, key))?) })
+        Some(Timer::stored(key, at, self.by_time.get(&position(at, key))?))
     }
 }
 
@@ -175,8 +197,7 @@ impl TimerSet {
 pub(crate) enum Change<'a> {
     Keep,
     Cancel,
-    /// Its new time and payload.
-    Set(Timestamp, &'a str),
+    Set(Timer<'a>),
 }
 
 /// A timer that has left its set to fire.
@@ -186,6 +207,7 @@ pub(crate) struct DueTimer {
     /// Its place among the timers of its millisecond.
     pub(crate) place: u32,
     pub(crate) payload: Option<Box<str>>,
+    pub(crate) trace: Option<TraceContext>,
 }
 
 /// Returns bytes that sort like the time.
@@ -202,8 +224,8 @@ fn position(at: Timestamp, key: &str) -> Vec<u8> {
     [&time_bytes(at), key.as_bytes()].concat()
 }
 
-fn timer_of<'a>((position, payload): (&'a [u8], &'a [u8])) -> Timer<'a> {
-    Timer { key: text(&position[size_of::<Timestamp>()..]), at: read_time(position), payload: text(payload) }
+fn timer_of<'a>((position, value): (&'a [u8], &'a [u8])) -> Timer<'a> {
+    Timer::stored(text(&position[size_of::<Timestamp>()..]), read_time(position), value)
 }
 
 fn text(bytes: &[u8]) -> &str {

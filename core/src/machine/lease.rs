@@ -80,7 +80,7 @@ impl LeaseFromQueue {
 }
 
 /// Extends a lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtendLease {
     /// The firing.
     pub firing: FiringId,
@@ -88,6 +88,8 @@ pub struct ExtendLease {
     pub attempt: AttemptNumber,
     /// The new duration, counted from now. A lease never gets shorter.
     pub ttl: Span,
+    /// A JSON text that later attempts receive. `None` keeps the one that the firing has.
+    pub checkpoint: Since<7, Option<Box<str>>>,
 }
 
 /// Starts attempts on firings that a node has chosen to send.
@@ -188,9 +190,18 @@ fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> bool {
     true
 }
 
-/// Extends a lease. This writes no ledger row, because it decides nothing. An expired lease can
-/// still be extended until a tick ends it. So a short time without a leader does not interrupt the holders.
+/// Extends a lease, and stores its checkpoint. This writes no ledger row, because it decides nothing.
 pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension, LeaseError> {
+    let extension = renew(cx, item)?;
+    if let Some(checkpoint) = &item.checkpoint.0 {
+        cx.state.set_checkpoint(item.firing, checkpoint);
+    }
+    Ok(extension)
+}
+
+/// An expired lease can still be renewed until a tick ends it. So a short time without a leader does not interrupt the
+/// holders.
+fn renew(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension, LeaseError> {
     let now = cx.commit.at;
     let requested = now + item.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
     if let Err(error) = settle::running(cx, item.firing, item.attempt) {

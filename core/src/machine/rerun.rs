@@ -19,6 +19,7 @@ use crate::idempotency::RequestMeta;
 use crate::reply::{Rejection, Reply};
 use crate::schedule::Schedule;
 use crate::time::Timestamp;
+use crate::trace::TraceContext;
 
 /// Runs a scheduled time again. With run zero, runs one that has not fired yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +43,8 @@ pub struct Rerun {
     pub timer: Since<5, Option<Box<str>>>,
     /// What the repeated firing ran for.
     pub runs_for: Since<6, RunsFor>,
+    /// The trace of the request.
+    pub trace: Since<7, Option<TraceContext>>,
     /// The request.
     pub request: RequestMeta,
 }
@@ -64,6 +67,7 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
         worker,
         timer: command.timer.0.clone(),
         runs_for: command.runs_for.0,
+        trace: command.trace.0,
         ..NewFiring::of(id, command.kind)
     };
     let Some(reply) = trigger::fire_by_request(cx, new, command.overlap)? else {

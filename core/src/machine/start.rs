@@ -14,6 +14,7 @@ use crate::format::{Needs, Since};
 use crate::id::{AttemptNumber, Revision};
 use crate::in_doubt::Origin;
 use crate::time::{Span, Timestamp};
+use crate::trace::TraceContext;
 
 /// The data of a new firing.
 #[derive(Clone)]
@@ -29,6 +30,7 @@ pub(super) struct NewFiring {
     /// The key of its timer.
     pub(super) timer: Option<Box<str>>,
     pub(super) runs_for: RunsFor,
+    pub(super) trace: Option<TraceContext>,
     /// The origin of a follow-up, which its kind does not tell.
     pub(super) origin: Option<Origin<'static>>,
 }
@@ -46,6 +48,7 @@ impl NewFiring {
             worker: None,
             timer: None,
             runs_for: RunsFor::default(),
+            trace: None,
             origin: None,
         }
     }
@@ -110,7 +113,7 @@ pub(super) fn start_as(
     definition: Arc<Definition>,
 ) {
     let may_have_run = Since(restore::classify_new(cx, new.id, new.kind, new.origin));
-    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, .. } = new;
+    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, trace, .. } = new;
     let followers = Since(cx.state.followers_of(&definition));
     let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.since(6));
     let now = cx.commit.at;
@@ -144,6 +147,8 @@ pub(super) fn start_as(
         runs_for: Since(runs_for.map(Box::new)),
         may_have_run,
         followers,
+        trace: Since(trace.map(Box::new)),
+        checkpoint: Since(None),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);

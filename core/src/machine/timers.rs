@@ -13,7 +13,7 @@ use super::{defer, lifecycle, namespace};
 use crate::definition::ScheduleName;
 use crate::event::Event;
 use crate::firing::{FiringId, FiringKind};
-use crate::format::Needs;
+use crate::format::{Needs, Since};
 use crate::id::{LogIndex, MAX_TIMERS_PER_SCHEDULE, RerunNumber, ScheduleUid};
 use crate::idempotency::RequestMeta;
 use crate::reply::{Rejection, Reply, TimersChanged};
@@ -21,6 +21,7 @@ use crate::schedule::Schedule;
 use crate::staged::StagedSet;
 use crate::time::{Span, Timestamp};
 use crate::timer::{Change, DueTimer, MAX_CHANGES, MAX_KEY, Timer, TimerLimits, TimerSet};
+use crate::trace::TraceContext;
 
 /// The most keys in one row of the ledger.
 const KEYS_PER_ROW: usize = 256;
@@ -60,6 +61,16 @@ pub struct SetTimer {
     pub payload: Box<str>,
     /// Whether a timer with this key stays as it is.
     pub if_absent: bool,
+    /// The trace of the request.
+    pub trace: Since<7, Option<TraceContext>>,
+}
+
+impl SetTimer {
+    /// Returns the timer that this sets at `now`.
+    #[must_use]
+    pub fn timer<'a>(&'a self, key: &'a str, now: Timestamp) -> Timer<'a> {
+        Timer { key, at: self.when.resolve(now), payload: &self.payload, trace: self.trace.0 }
+    }
 }
 
 /// When a timer fires.
@@ -88,7 +99,8 @@ impl TimerChange {
     /// Returns at least its size in a log entry, in bytes.
     #[must_use]
     pub fn encoded_size(&self) -> usize {
-        self.key.len() + self.set.as_ref().map_or(0, |set| set.payload.len()) + 32
+        let trace = |set: &SetTimer| set.trace.0.map_or(0, |_| TraceContext::BYTES);
+        self.key.len() + self.set.as_ref().map_or(0, |set| set.payload.len() + trace(set)) + 33
     }
 }
 
@@ -146,8 +158,9 @@ fn check_limits(
                 .then(|| format!("a schedule has at most {MAX_TIMERS_PER_SCHEDULE} timers"))
         })
     };
-    let sizes =
-        changes.iter().filter_map(|change| Some(Timer::size(&change.key, &change.set.as_ref()?.payload)));
+    let sizes = changes
+        .iter()
+        .filter_map(|change| Some(change.set.as_ref()?.timer(&change.key, cx.commit.at).size()));
     let at_most: u64 = sizes.sum();
     if current.is_some_and(|set| exceeded(set.len() + changes.len(), at_most).is_none()) {
         return Ok(());
@@ -195,7 +208,7 @@ fn apply_to(timers: &mut TimerSet, changes: &[&TimerChange], now: Timestamp) -> 
         existed[place] = exists;
         match &changes[place].set {
             Some(SetTimer { if_absent: true, .. }) if exists => Change::Keep,
-            Some(SetTimer { when, payload, .. }) => Change::Set(when.resolve(now), payload),
+            Some(set) => Change::Set(set.timer(keys[place], now)),
             None => Change::Cancel,
         }
     });
@@ -246,7 +259,7 @@ pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
     fired
 }
 
-fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, place, payload }: DueTimer) {
+fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, place, payload, trace }: DueTimer) {
     let id_of = |place| FiringId { uid, scheduled_at: at, run: RerunNumber::of_timer(place) };
     let id = match &cx.state.gap {
         // An earlier restore can have chosen the same place.
@@ -262,5 +275,5 @@ fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, place, 
         admission @ (Admission::Start | Admission::Hold) => admission,
     };
     let new = NewFiring::of(id.unwrap_or(id_of(place)), FiringKind::Timer(Needs));
-    start::start(cx, NewFiring { payload, timer: Some(key), ..new }, admission);
+    start::start(cx, NewFiring { payload, timer: Some(key), trace, ..new }, admission);
 }

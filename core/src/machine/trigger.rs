@@ -15,6 +15,7 @@ use crate::period::Period;
 use crate::reply::{DecidedFiring, Rejection, Reply};
 use crate::schedule::ScheduleVersion;
 use crate::time::Timestamp;
+use crate::trace::TraceContext;
 
 /// Fires a schedule once, now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,8 @@ pub struct Trigger {
     pub overlap: Option<Overlap>,
     /// For a schedule that runs after others: the period that contains the scheduled time.
     pub period: Since<6, Option<Period>>,
+    /// The trace of the request.
+    pub trace: Since<7, Option<TraceContext>>,
     /// The request.
     pub request: RequestMeta,
 }
@@ -51,8 +54,8 @@ pub(super) fn trigger(cx: &mut ApplyContext<'_>, command: &Trigger) -> Result<Re
         return Err(Rejection::StalePlan);
     }
     let runs_for = RunsFor { chain_at: None, period: command.period.0 };
-    let new =
-        NewFiring { payload: command.payload.clone(), runs_for, ..NewFiring::of(id, FiringKind::Manual) };
+    let (payload, trace) = (command.payload.clone(), command.trace.0);
+    let new = NewFiring { payload, runs_for, trace, ..NewFiring::of(id, FiringKind::Manual) };
     let Some(reply) = fire_by_request(cx, new, command.overlap)? else { return Ok(Reply::Overlapped) };
     cx.state.update_unindexed(id.uid, |schedule| schedule.last_manual_time = command.scheduled_at);
     Ok(reply)

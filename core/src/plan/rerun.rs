@@ -10,6 +10,7 @@ use crate::id::RerunNumber;
 use crate::schedule::{Schedule, ScheduleState};
 use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
+use crate::trace::TraceContext;
 
 /// Values that a user sets for one firing.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -18,6 +19,8 @@ pub struct FiringOverrides {
     pub payload: Option<Box<str>>,
     /// Replaces the overlap rule of the definition.
     pub overlap: Option<Overlap>,
+    /// The trace that its attempts continue.
+    pub trace: Option<TraceContext>,
 }
 
 impl Planner {
@@ -135,6 +138,7 @@ fn body(
         worker: None,
         timer: Since(None),
         runs_for: Since::default(),
+        trace: Since(overrides.trace),
         request,
     }
 }

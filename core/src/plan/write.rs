@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use super::Planner;
+use super::{FiringOverrides, Planner};
 use crate::command::{
     Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RequestMeta,
     ResumeSchedule, Trigger, WaitingFirings,
 };
-use crate::definition::{Definition, Overlap, ScheduleName};
+use crate::definition::{Definition, ScheduleName};
 use crate::format::Since;
 use crate::occurrences::SpecError;
 use crate::schedule::Schedule;
@@ -161,8 +161,7 @@ impl Planner {
         state: &MachineState,
         at: Timestamp,
         wanted: WriteTarget,
-        payload: Option<Box<str>>,
-        overlap: Option<Overlap>,
+        FiringOverrides { payload, overlap, trace }: FiringOverrides,
     ) -> Option<Operation> {
         let schedule = state.named(&wanted.name);
         if schedule.is_some_and(|schedule| self.is_taken(state, schedule, at)) {
@@ -175,6 +174,7 @@ impl Planner {
             payload,
             overlap,
             period: Since(schedule.and_then(|schedule| self.runs_for(state, schedule, at, &[]).period)),
+            trace: Since(trace),
             request: wanted.request,
         }))
     }

@@ -36,6 +36,15 @@ impl MachineState {
         }
     }
 
+    /// Replaces the checkpoint of an unfinished firing.
+    pub(crate) fn set_checkpoint(&mut self, id: FiringId, checkpoint: &str) {
+        let Some(mut firing) = self.firings.remove(&id) else { return };
+        self.count_payload(&firing, -1);
+        Arc::make_mut(&mut firing).checkpoint.0 = Some(checkpoint.into());
+        self.count_payload(&firing, 1);
+        self.firings.insert(id, firing);
+    }
+
     pub(crate) fn remove_firing(&mut self, id: FiringId) -> Option<Arc<Firing>> {
         let firing = self.firings.remove(&id)?;
         self.due.leave_firing(&firing, &self.schedules);

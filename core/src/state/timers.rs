@@ -91,12 +91,13 @@ impl MachineState {
         (both.iter().map(|usage| usage.bytes).sum(), largest.unwrap_or(0))
     }
 
-    /// Counts the payload of a firing that begins (1) or ceases (-1) to count in its namespace.
+    /// Counts the payload and the checkpoint of a firing that begins (1) or ceases (-1) to count in its namespace.
     pub(super) fn count_payload(&mut self, firing: &Firing, by: i32) {
-        if let Some(payload) = &firing.payload
+        let bytes = firing.quota_bytes();
+        if bytes > 0
             && let Some(schedule) = self.schedules.get(&firing.id.uid)
         {
-            let size = (1, payload.len() as u64);
+            let size = (1, bytes as u64);
             let (before, after) = if by > 0 { ((0, 0), size) } else { (size, (0, 0)) };
             self.payload_usage.replace(schedule.name.namespace(), before, after);
         }

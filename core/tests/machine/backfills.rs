@@ -258,6 +258,7 @@ fn invalid_reruns_and_watermark_changes_change_nothing() {
             payload: None,
             overlap: None,
             worker: None,
+            trace: Default::default(),
             request: request(),
             timer: Default::default(),
         })

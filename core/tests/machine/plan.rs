@@ -199,7 +199,7 @@ fn plans(world: &mut World, at: Timestamp) -> Vec<(&'static str, Option<Operatio
         ("pause", Some(planner.pause(machine, at, write_target("job"), PauseOptions::default()))),
         ("pause until", Some(planner.pause(machine, at, write_target("other"), pause))),
         ("resume", Some(planner.resume(machine, at, write_target("paused"), ResumeFrom::Now))),
-        ("trigger", planner.trigger(machine, at, write_target("job"), None, None)),
+        ("trigger", planner.trigger(machine, at, write_target("job"), Default::default())),
         ("apply", planner.apply(machine, at, set).ok()),
     ]
 }

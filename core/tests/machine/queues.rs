@@ -142,7 +142,7 @@ impl Simulation {
     fn fire(&mut self) {
         let place = self.dice.below(8) as usize;
         let (name, queue, priority, key) = self.schedules[place].clone();
-        let planned = self.planner.trigger(&self.machine, self.now, write_target(&name), None, None);
+        let planned = self.planner.trigger(&self.machine, self.now, write_target(&name), Default::default());
         let Some(body) = planned else { return };
         let Reply::Fired(DecidedFiring { id, .. }) = self.commit(body).0 else {
             panic!("seed {}: expected a firing", self.seed)
@@ -240,7 +240,12 @@ impl Simulation {
         let Some(item) = self.any(|item| item.attempt.0 > 0) else { return };
         let is_old = self.dice.one_in(4);
         let attempt = AttemptNumber(item.attempt.0 - u32::from(is_old));
-        let extend = ExtendLease { firing: item.id, attempt, ttl: Span::from_secs(1 + self.dice.below(20)) };
+        let extend = ExtendLease {
+            firing: item.id,
+            attempt,
+            ttl: Span::from_secs(1 + self.dice.below(20)),
+            checkpoint: Default::default(),
+        };
         let extended = self.work(LeaseOps { extends: vec![extend], ..LeaseOps::default() }).extended[0];
         assert_eq!(extended.is_ok(), item.leased && !is_old, "seed {}: {extended:?}", self.seed);
     }

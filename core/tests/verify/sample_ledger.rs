@@ -86,7 +86,8 @@ impl Story {
             story.planner.set_watermark(&story.machine, s(135), write_target(), s(165), &nothing).unwrap();
         story.commit(s(135), ahead);
         story.tick_and_work(s(170));
-        let trigger = story.planner.trigger(&story.machine, s(172), write_target(), None, None).unwrap();
+        let trigger =
+            story.planner.trigger(&story.machine, s(172), write_target(), Default::default()).unwrap();
         story.commit(s(172), trigger);
         story.put(s(175), every(20));
         story.tick_and_work(s(180));

@@ -143,7 +143,12 @@ impl World {
         self.leases
             .slow
             .iter()
-            .map(|(firing, attempt)| ExtendLease { firing: *firing, attempt: *attempt, ttl })
+            .map(|(firing, attempt)| ExtendLease {
+                firing: *firing,
+                attempt: *attempt,
+                ttl,
+                checkpoint: Default::default(),
+            })
             .collect()
     }
 

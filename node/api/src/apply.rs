@@ -81,7 +81,8 @@ pub struct ApplyResponse {
     pub unchanged: Vec<String>,
     /// Schedules that were deleted, since they have the prune label and are not in the set.
     pub pruned: Vec<String>,
-    /// Tasks that have the prune label and are not in the set, but stay because they are in use.
+    /// Schedules that the set would delete or pause, but that stay as they are: tasks that are in use, and what another
+    /// deployment may still run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<String>,
     /// Definitions that are valid, but often a mistake. Each `pointer` starts with the index in the set.
@@ -122,8 +123,25 @@ pub struct ApplyParams {
     pub deployment: Option<DeploymentId>,
     /// The former names of tasks, with their names in the set.
     pub formerly: BTreeMap<ScheduleName, ScheduleName>,
-    /// Creates the tasks that do not exist, and changes nothing else.
-    pub only_missing_tasks: bool,
+    /// Limits what the set changes.
+    pub only: Option<PartialApply>,
+}
+
+impl ApplyParams {
+    /// Returns true if a definition has the prune label of the set.
+    #[must_use]
+    pub fn has_prune_label(&self, definition: &CoreDefinition) -> bool {
+        self.prune.as_ref().is_some_and(|(key, value)| definition.about.labels.get(key) == Some(value))
+    }
+}
+
+/// What a deployment can apply although a newer one runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PartialApply {
+    /// Creates the tasks that do not exist.
+    MissingTasks,
+    /// Creates the schedules that do not exist, and replaces those that another definition has paused.
+    Stopped,
 }
 
 /// Reads the body of an apply request.
@@ -226,7 +244,7 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
         let detail = format!("{former} is in the set, and is a former name of {name}");
         fields.add_error("schedules", detail, "remove it from `formerly`");
     }
-    ApplyParams { schedules, prune, dry_run, deployment: None, formerly, only_missing_tasks: false }
+    ApplyParams { schedules, prune, dry_run, deployment: None, formerly, only: None }
 }
 
 fn read_former_names(json: Json<'_>, name: &ScheduleName, definition: &CoreDefinition) -> Vec<ScheduleName> {

@@ -9,17 +9,19 @@ use std::collections::BTreeMap;
 use super::after::Period;
 use campanile_core::attempt::{self, MAX_OUTPUT};
 use campanile_core::definition::MAX_WORKER_LABELS;
+pub use campanile_core::firing::MAX_CHECKPOINT_BYTES;
 pub use campanile_core::retry::MAX_RETRY_AFTER;
 use campanile_core::time::Span;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::command::Command;
 use super::label::check_label;
 use super::object_reader::{FromJson, Json, ObjectReader, from_json};
-use super::payload::{JsonBody, Payload, raw_payload};
+use super::payload::{JsonBody, Payload, compact, raw_payload};
 use super::policy::RetryOnCodes;
-use super::problem::Problem;
+use super::problem::{Code, FieldError, Problem};
 use super::suggest::check_printable;
 use super::time::{DurationText, Rfc3339};
 
@@ -125,6 +127,13 @@ pub struct LeasedFiring {
     /// The W3C trace context of the attempt.
     #[serde(default)]
     pub traceparent: String,
+    /// True if `traceparent` is that of the request that has set the timer or triggered the firing. Otherwise it is made
+    /// from the ids of the firing and the attempt, is not sampled, and is not the parent of any span.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inherits_trace: bool,
+    /// The last checkpoint that an earlier attempt has stored with a heartbeat. Left out if there is none.
+    #[serde(default, deserialize_with = "raw_payload", skip_serializing_if = "Payload::is_empty")]
+    pub checkpoint: Payload,
     /// The labels of the schedule.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -162,6 +171,47 @@ pub struct HeartbeatRequest {
     /// The new duration of the lease, counted from now. The default is the duration from the lease request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<DurationText>,
+}
+
+/// A heartbeat that can also record the progress of the work.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct HeartbeatWithCheckpoint {
+    /// The heartbeat.
+    #[serde(flatten)]
+    pub heartbeat: HeartbeatRequest,
+    /// Any JSON value of up to 2,048 bytes. Later attempts of the firing receive it. Without one, the stored one stays.
+    #[serde(skip_serializing_if = "Payload::is_empty")]
+    #[schema(required = false)]
+    pub checkpoint: Payload,
+}
+
+impl HeartbeatWithCheckpoint {
+    /// Reads the body of a request. The numbers of the checkpoint keep all their digits.
+    ///
+    /// # Errors
+    /// `unknown_field` or `invalid_schedule`, with every error.
+    pub fn read(bytes: &[u8]) -> Result<Self, Problem> {
+        let mut body = JsonBody::parse(bytes)?;
+        let value = body.value.as_object_mut().and_then(|fields| fields.remove("checkpoint"));
+        let heartbeat = super::object_reader::read(&body)?;
+        if value.is_none_or(|value| value.is_null()) {
+            return Ok(Self { heartbeat, checkpoint: Payload::default() });
+        }
+        let fields: BTreeMap<String, &RawValue> =
+            serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).unwrap_or_default();
+        let text = fields.get("checkpoint").map(|raw| compact(raw.get())).unwrap_or_default();
+        if text.len() > MAX_CHECKPOINT_BYTES {
+            let error = FieldError {
+                pointer: "/checkpoint".into(),
+                detail: format!("has {} bytes, more than {MAX_CHECKPOINT_BYTES}", text.len()),
+                hint: "store the data elsewhere, and send its address".into(),
+                column: None,
+            };
+            return Err(Problem::validation(Code::InvalidSchedule, vec![error]));
+        }
+        Ok(Self { heartbeat, checkpoint: Payload(text) })
+    }
 }
 
 /// The state of a lease after a heartbeat.

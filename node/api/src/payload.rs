@@ -135,6 +135,14 @@ pub fn compact(text: &str) -> Box<str> {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Payload(pub Box<str>);
 
+impl Payload {
+    /// Returns true if there is no value.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 impl From<Value> for Payload {
     fn from(value: Value) -> Self {
         Self(value.to_string().into())

@@ -102,5 +102,5 @@ pub(super) fn check_note(note: &str, fields: &ObjectReader<'_>) {
 /// Returns the values that replace those of the definition for one firing.
 #[must_use]
 pub fn overrides(payload: Payload, overlap: Option<Overlap>) -> FiringOverrides {
-    FiringOverrides { payload: Some(payload.0).filter(|payload| !payload.is_empty()), overlap }
+    FiringOverrides { payload: Some(payload.0).filter(|payload| !payload.is_empty()), overlap, trace: None }
 }

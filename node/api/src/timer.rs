@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use campanile_core::command::{SetTimer, TimerChange, When};
+use campanile_core::format::Since;
 use campanile_core::reply::TimersChanged;
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::timer::Timer as CoreTimer;
 pub use campanile_core::timer::{MAX_CHANGES, MAX_KEY};
+use campanile_core::trace::TraceContext;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -39,7 +41,7 @@ pub struct Timer {
 }
 
 impl From<CoreTimer<'_>> for Timer {
-    fn from(CoreTimer { key, at, payload }: CoreTimer<'_>) -> Self {
+    fn from(CoreTimer { key, at, payload, .. }: CoreTimer<'_>) -> Self {
         Self { key: key.into(), at: Rfc3339(at), payload: Payload(payload.into()) }
     }
 }
@@ -73,6 +75,9 @@ pub struct NewTimer {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub if_absent: bool,
+    /// The W3C trace context that its firing continues, instead of that in the header. An invalid one is ignored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traceparent: Option<String>,
 }
 
 /// Sets and cancels up to 10,000 timers. Each key can occur only once.
@@ -185,7 +190,7 @@ fn read_set(fields: &mut ObjectReader<'_>, if_absent: bool) -> Option<SetTimer> 
             return None;
         }
     };
-    Some(SetTimer { when, payload: payload.0, if_absent })
+    Some(SetTimer { when, payload: payload.0, if_absent, trace: Since(None) })
 }
 
 /// The items of a batch as text, so that each payload keeps its bytes.
@@ -238,7 +243,9 @@ pub fn read_batch(bytes: &[u8]) -> Result<Vec<TimerChange>, Problem> {
         json.object(|fields| {
             let key = fields.required::<Key>("key", "is missing", "any text, such as \"order-42\"");
             let if_absent = fields.read("if_absent").unwrap_or(false);
-            Some(TimerChange { set: Some(read_set(fields, if_absent)?), key: key?.0 })
+            let trace =
+                Since(fields.read::<String>("traceparent").and_then(|text| TraceContext::parse(&text)));
+            Some(TimerChange { set: Some(SetTimer { trace, ..read_set(fields, if_absent)? }), key: key?.0 })
         })
     });
     let cancels = read_items("cancel", &cancel, &errors, |json| {

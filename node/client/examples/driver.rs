@@ -173,6 +173,7 @@ fn definition(fields: &Value) -> Definition {
             "formerly" => definition.with_former_names(list(value).iter().map(text)),
             "max_attempts" => definition.with_max_attempts(value.as_u64().expect("a number") as u32),
             "retry_for_hours" if *value == true => definition.with_retry_for_hours(),
+            "paused" => definition.with_fields(json!({ "paused": value })),
             "catch_up" => definition.with_fields(json!({ "catch_up": { "mode": value } })),
             "follow" if *value == true => definition.follow_task(),
             _ => definition,
@@ -200,10 +201,15 @@ async fn function(task: Value, job: Job, steps: Value) -> Result<Returned, Failu
     let leased = job.leased();
     write(&json!({
         "event": "job", "task": task, "schedule": leased.schedule, "timer": job.timer(), "firing": leased.firing,
-        "attempt": leased.attempt, "payload": steps,
+        "attempt": leased.attempt, "payload": steps, "checkpoint": job.checkpoint::<Value>()?,
     }));
     if let Some(line) = steps["log"].as_str() {
         (0..steps["repeat"].as_u64().unwrap_or(1)).for_each(|_| job.log(line));
+    }
+    if let Some(checkpoint) = steps["checkpoints"].get(leased.attempt as usize - 1).filter(|it| !it.is_null())
+    {
+        job.save_checkpoint(checkpoint).await?;
+        job.log(json!({ "saved": job.checkpoint::<Value>()? }));
     }
     if let Some(time) = duration(&steps["sleep"]) {
         tokio::time::sleep(time).await;

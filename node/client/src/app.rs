@@ -52,6 +52,7 @@
 //! |---|---|
 //! | renames a task | With [`Definition::with_former_names`], its timers and schedules stay with it. |
 //! | has no function for a task | The task stays while it has work or schedules, or while another deployment runs. |
+//! | removes or pauses a job | That takes effect when no other deployment runs. |
 //! | is rolled back | The old declarations return within seconds after the last new process has stopped. |
 //!
 //! # Requests
@@ -80,6 +81,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::queue::Namespaces;
 use campanile_core::task::APPLICATION;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -115,7 +117,7 @@ pub struct App {
     taken: BTreeMap<String, ScheduleName>,
     /// The options of the worker of each queue.
     worker: Options,
-    served_namespaces: Vec<String>,
+    served_namespaces: Option<Vec<String>>,
     drain_within: Option<Duration>,
 }
 
@@ -146,7 +148,7 @@ impl App {
             link: Arc::new(Link::new(backend)),
             declared: BTreeMap::new(),
             taken: BTreeMap::new(),
-            served_namespaces: Vec::new(),
+            served_namespaces: None,
             drain_within: None,
         }
     }
@@ -186,10 +188,11 @@ impl App {
         self
     }
 
-    /// Runs only firings of these namespaces. The default is all.
+    /// Runs only firings of these namespaces. An empty list means all. The default is those of the application: the one of
+    /// [`App::with_namespace`], and those of its jobs and tasks.
     #[must_use]
     pub fn with_served_namespaces(mut self, namespaces: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.served_namespaces = namespaces.into_iter().map(Into::into).collect();
+        self.served_namespaces = Some(namespaces.into_iter().map(Into::into).collect());
         self
     }
 
@@ -324,8 +327,8 @@ impl App {
 
     /// Stores the jobs and tasks, all or none, even if a newer deployment runs.
     ///
-    /// Deletes the schedules with the label of the application that it no longer declares. A task that is in use stays,
-    /// and is listed as `retired`.
+    /// Deletes the schedules in its namespaces that have its label, and that it no longer declares. A task that is in use
+    /// stays, and is listed as `retired`.
     ///
     /// # Errors
     /// Fails if a definition is invalid, with the code `conflict` if a schedule belongs to another application, and
@@ -338,7 +341,7 @@ impl App {
     /// Stores the jobs and tasks, and runs their firings until `stop` is cancelled. Then waits for the running ones.
     ///
     /// It waits for an absent cluster without a limit. While a replica with newer declarations runs, it stores
-    /// only its missing tasks. A rollback takes effect within seconds after the last such replica has stopped, or
+    /// only what is missing or paused there. A rollback takes effect within seconds after the last such replica has stopped, or
     /// 2 minutes after it was killed.
     ///
     /// The future does not borrow the application, so that it can be spawned.
@@ -359,6 +362,14 @@ impl App {
     pub fn work(&self, stop: CancellationToken) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let app = self.clone();
         async move { work::run(&app, None, stop).await }
+    }
+
+    /// Staging has the same queue as production, so only the namespaces keep their firings apart. A token can lack the default one.
+    fn own_namespaces(&self) -> Vec<Vec<String>> {
+        let declared: BTreeSet<&str> = self.declared.keys().map(ScheduleName::namespace).collect();
+        let all = declared.iter().copied().chain([&*self.namespace]).collect();
+        let choices = [all, declared].into_iter().filter(|names| names.len() <= Namespaces::MAX);
+        choices.map(|names| names.into_iter().map(str::to_owned).collect()).collect()
     }
 
     fn deployment(&self) -> Result<Deployment, Error> {

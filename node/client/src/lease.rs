@@ -12,10 +12,12 @@ use serde_json::Value;
 
 use super::{ApiRequest, ApiResponse, Client, Error};
 use campanile_api::lease::{
-    HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, SettleRequest, SettleResponse,
+    HeartbeatRequest, HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, SettleRequest,
+    SettleResponse,
 };
 use campanile_api::lease_batch::SettleBatch;
 use campanile_api::output::{OutputPart, OutputProgress};
+use campanile_api::payload::Payload;
 
 /// Maximum time for a node to run one command, including forwarding to the leader.
 pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,6 +57,31 @@ impl Client {
                 .send_with_retry(&heartbeat_call(lease, request)?.attempt_timeout(self.rpc_timeout()), until)
                 .await?,
         )
+    }
+
+    /// Stores a checkpoint with a heartbeat.
+    pub(crate) async fn save_checkpoint(
+        &self,
+        lease: &str,
+        checkpoint: &Payload,
+        until: Instant,
+    ) -> Result<(), Error> {
+        let mut request = HeartbeatWithCheckpoint::default();
+        request.checkpoint = checkpoint.clone();
+        // As text, so that numbers keep all digits.
+        let text = serde_json::to_string(&request).expect("a JSON text serializes");
+        let call = ApiRequest::post_text(
+            format!("/v1/leases/{}/heartbeat", segment(lease)?),
+            text,
+            "application/json",
+        );
+        match self.send_with_retry(&call.raw().attempt_timeout(self.rpc_timeout()), until).await {
+            Err(Error::Problem(mut problem)) if problem.code == "unknown_field" => {
+                problem.detail += "; checkpoints need nodes that know them: upgrade the cluster";
+                Err(Error::Problem(problem))
+            }
+            response => response.map(drop),
+        }
     }
 
     /// Reports the outcome of a job. Repeating the call returns the same response.

@@ -202,6 +202,12 @@ impl Worker {
         Ok(Self { poller: Poller::new(client, options) })
     }
 
+    /// Takes only firings of the first of these lists of namespaces that the token allows. With none, the token decides.
+    pub(crate) fn with_own_namespaces(mut self, choices: Vec<Vec<String>>) -> Self {
+        self.poller.own_namespaces = choices.into();
+        self
+    }
+
     /// Takes only firings of these namespaces. With an empty list, which is the default, it takes all.
     #[must_use]
     pub fn with_namespaces(mut self, namespaces: impl IntoIterator<Item = impl Into<String>>) -> Self {

@@ -1,7 +1,7 @@
 //! The parts of a firing that webhook receivers and workers both get: its body and its trace context.
 
 use campanile_core::cron::timestamp_text;
-use campanile_core::firing::{Firing, FiringId, UpstreamResult};
+use campanile_core::firing::{Firing, UpstreamResult};
 use campanile_core::id::AttemptNumber;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -34,14 +34,19 @@ fn notice(firing: &Firing, cause: &UpstreamResult) -> String {
     .to_string()
 }
 
-/// Returns the W3C trace context of an attempt. Each firing is one trace, and each attempt is one span. The ids are
-/// hashes, so every node and every retry uses the same trace. The last bit is always set, because an id of all zeros is
-/// invalid.
-pub(crate) fn traceparent(firing: FiringId, attempt: AttemptNumber) -> String {
-    let trace = Sha256::new_with_prefix(firing.to_string());
+/// Returns the W3C trace context of an attempt: that of the request that caused the firing, or one for correlating logs.
+///
+/// In the latter, each firing is one trace and each attempt is one span. The ids are hashes, so every node and every retry
+/// uses the same trace. The last bit is always set, because an id of all zeros is invalid. It is not sampled, because the node
+/// records no span.
+pub(crate) fn traceparent(firing: &Firing, attempt: AttemptNumber) -> String {
+    if let Some(inherited) = &firing.trace.0 {
+        return inherited.to_string();
+    }
+    let trace = Sha256::new_with_prefix(firing.id.to_string());
     let span = trace.clone().chain_update("/").chain_update(attempt.to_string());
     let (mut trace, mut span) = (trace.finalize(), span.finalize());
     trace[15] |= 1;
     span[7] |= 1;
-    ["00", &hex(&trace[..16]), &hex(&span[..8]), "01"].join("-")
+    ["00", &hex(&trace[..16]), &hex(&span[..8]), "00"].join("-")
 }

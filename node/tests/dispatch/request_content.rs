@@ -107,7 +107,12 @@ async fn the_request_of_a_timer_has_its_payload_and_its_percent_encoded_key() {
     cluster.propose(|_, _| Some(Operation::SetFormatVersion(FormatVersion(5)))).await;
     cluster.put("a/b", &on_demand(&receiver.url)).await;
     let payload = r#"{"id":1234567890123456789}"#;
-    let set = Some(SetTimer { when: When::After(Span::ZERO), payload: payload.into(), if_absent: false });
+    let set = Some(SetTimer {
+        when: When::After(Span::ZERO),
+        payload: payload.into(),
+        if_absent: false,
+        trace: Since(None),
+    });
     let change = ChangeTimers {
         name: ScheduleName::parse("a/b").unwrap(),
         staged: None,

@@ -189,7 +189,7 @@ impl TestCluster {
         loop {
             let mut planner = Planner::new(PlannerOptions::default());
             let target = write_target(name);
-            let plan = move |at, machine: &Machine| planner.trigger(machine, at, target, None, None);
+            let plan = move |at, machine: &Machine| planner.trigger(machine, at, target, Default::default());
             match self.propose(plan).await {
                 Some(Reply::Fired(firing)) => return firing.id,
                 None => tokio::task::yield_now().await,

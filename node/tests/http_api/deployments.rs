@@ -54,7 +54,7 @@ async fn an_older_deployment_is_current_two_minutes_after_the_last_claim_of_a_ne
 
 #[tokio::test]
 async fn a_superseded_deployment_changes_nothing() {
-    let api = Api::with_options(|options| options.write_timeout = std::time::Duration::from_secs(30));
+    let api = Api::leader();
     claim(&api, "old", false).await;
     assert_eq!(apply(&api, "a/shop/old", &declared("shop", &["both", "old"])).await.status, 200);
     claim(&api, "new", false).await;
@@ -147,4 +147,86 @@ async fn format_version_4_refuses_claims_but_applies_the_set() {
     let api = Api::at_version(4);
     assert_eq!(api.put(&format!("{DEPLOYMENTS}/1"), &json!({})).await.problem(), (409, "upgrade_required"));
     assert_eq!(apply(&api, "a/shop/1", &declared("shop", &["report"])).await.status, 200);
+}
+
+async fn claim_as_process(api: &Api, id: &str) {
+    assert_eq!(api.put(&format!("{DEPLOYMENTS}/{id}"), &json!({"process": "p"})).await.status, 200);
+}
+
+async fn states(api: &Api) -> Value {
+    let all = items(api, "/v1/schedules").await;
+    all.iter().map(|it| json!([it["name"], it["status"]["state"]])).collect()
+}
+
+fn warned(response: &Response) -> Value {
+    let warnings = response.body["warnings"].as_array().unwrap().iter();
+    warnings.filter(|it| it["code"] == "other_deployment").map(|it| it["pointer"].clone()).collect()
+}
+
+#[tokio::test]
+async fn an_application_prunes_only_in_its_own_namespaces() {
+    let api = Api::leader();
+    assert_eq!(apply(&api, "a/shop/one", &declared("shop", &["tick"])).await.status, 200);
+    let mut staging = declared("shop", &["tick", "gone"]);
+    staging["schedules"].as_array_mut().unwrap().iter_mut().for_each(|it| it["namespace"] = "staging".into());
+    assert_eq!(apply(&api, "staging/shop/two", &staging).await.body["pruned"], json!([]));
+    let empty = apply(&api, "staging/shop/two", &declared("shop", &[])).await;
+    assert_eq!(empty.body["pruned"], json!(["staging/gone", "staging/tick"]));
+    assert_eq!(api.get("/v1/schedules/a/tick").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_job_runs_for_as_long_as_one_deployment_declares_it() {
+    let api = Api::leader();
+    let primary = declared("shop", &["disabled", "changed", "removed"]);
+    let mut other = declared("shop", &["disabled", "changed"]);
+    (other["schedules"][0]["paused"], other["schedules"][1]["payload"]) = (true.into(), 2.into());
+    let all_active = json!([["changed", "active"], ["disabled", "active"], ["removed", "active"]]);
+    claim_as_process(&api, "primary").await;
+    apply(&api, "a/shop/primary", &primary).await;
+    claim_as_process(&api, "other").await;
+    let beside = apply(&api, "a/shop/other", &other).await;
+    assert_eq!(beside.body["retired"], json!(["a/disabled", "a/removed"]));
+    assert_eq!(
+        (&beside.body["changed"], warned(&beside)),
+        (&json!(["a/changed"]), json!(["/schedules/0", "/prune_label"]))
+    );
+    assert_eq!(states(&api).await, all_active);
+
+    api.send("DELETE", &format!("{DEPLOYMENTS}/primary?process=p"), &[], "").await;
+    assert_eq!(warned(&apply(&api, "a/shop/other", &other).await), json!([]));
+    assert_eq!(states(&api).await, json!([["changed", "active"], ["disabled", "paused"]]));
+
+    claim_as_process(&api, "primary").await;
+    let back = apply(&api, "a/shop/primary&only=stopped", &primary).await;
+    assert_eq!(warned(&back), json!(["/schedules/0", "/schedules/1", "/schedules/2"]));
+    assert_eq!(states(&api).await, all_active);
+    assert_eq!(api.get("/v1/schedules/a/changed").await.body["payload"], 2, "the newer definition stays");
+}
+
+#[tokio::test]
+async fn an_older_deployment_resumes_neither_the_pause_of_a_person_nor_that_of_another_application() {
+    let api = Api::leader();
+    apply(&api, "a/shop/new", &declared("shop", &["by-hand"])).await;
+    assert_eq!(api.post("/v1/schedules/a/by-hand/pause", &json!({})).await.status, 200);
+    let mut foreign = declared("other", &["foreign"]);
+    foreign["schedules"][0]["paused"] = true.into();
+    apply(&api, "a/other/one", &foreign).await;
+    assert_eq!(
+        apply(&api, "a/shop/old&only=stopped", &declared("shop", &["by-hand", "foreign"])).await.status,
+        200
+    );
+    assert_eq!(states(&api).await, json!([["by-hand", "paused"], ["foreign", "paused"]]));
+}
+
+#[tokio::test]
+async fn a_deploy_step_prunes_at_once_because_it_will_not_apply_again() {
+    let api = Api::leader();
+    claim_as_process(&api, "old").await;
+    apply(&api, "a/shop/old", &declared("shop", &["both", "old"])).await;
+    claim(&api, "new", true).await;
+    assert_eq!(
+        apply(&api, "a/shop/new", &declared("shop", &["both"])).await.body["pruned"],
+        json!(["a/old"])
+    );
 }

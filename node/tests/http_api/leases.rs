@@ -1,7 +1,9 @@
 //! Tests leases over HTTP: acquire, wait, extend and settle, and the responses for a lost lease.
 
+mod checkpoints;
 mod errors;
 mod late;
+mod traces;
 
 use campanile_core::time::Span;
 use serde_json::{Value, json};
@@ -20,7 +22,10 @@ fn queued() -> Value {
 
 /// Returns a cluster with that schedule.
 async fn cluster() -> Api {
-    let api = Api::leader();
+    with_schedule(Api::leader()).await
+}
+
+async fn with_schedule(api: Api) -> Api {
     let put = api.put("/v1/schedules/a/b", &queued()).await;
     assert_eq!(put.status, 201, "{}", put.text);
     api

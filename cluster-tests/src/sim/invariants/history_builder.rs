@@ -20,7 +20,7 @@ use campanile_core::firing::FiringId;
 use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
+use campanile_core::plan::{FiringOverrides, PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
 use campanile_core::queue::QueueSettings;
 use campanile_core::reply::{LeasedFiring, Reply, SettleResult};
 use campanile_core::spec::Spec;
@@ -222,8 +222,15 @@ impl HistoryBuilder {
         key: Option<&str>,
         overlap: Option<Overlap>,
     ) -> Reply {
-        let body =
-            self.planner.trigger(&self.machine, self.now(), wanted(schedule, key), None, overlap).unwrap();
+        let body = self
+            .planner
+            .trigger(
+                &self.machine,
+                self.now(),
+                wanted(schedule, key),
+                FiringOverrides { overlap, ..FiringOverrides::default() },
+            )
+            .unwrap();
         self.commit(body)
     }
 

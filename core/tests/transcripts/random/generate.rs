@@ -53,7 +53,7 @@ const LINES: &[(u64, &str)] = &[
         back-up\nclock <soon>\nrestore hold\nrelease[ skip] by=operator",
     ),
     (1, "release[ skip] by=operator<request>"),
-    (3, "(extend <lost-attempt> ttl=(5s|30s)|settle <lost-attempt> <result>)"),
+    (3, "(extend <lost-attempt> ttl=(5s|30s)<progress>|settle <lost-attempt> <result>)"),
     (1, "format-level <next-version>"),
     (1, "(admit peer<request>|identities (1|2) (1|2)|compare-ledger|record backup<request>)"),
     (1, "(restate most=(1|2|9)|drop-before <checkpoint>)"),
@@ -74,10 +74,10 @@ const LINES: &[(u64, &str)] = &[
         1,
         "put a/x <in-queue> lane=k<policy>\nput a/y <times> <in-queue> lane=k overlap=(skip|queue_all)\nclock <soon>\ntrigger a/x",
     ),
-    (5, "trigger <known><overrides><request>"),
+    (5, "trigger <known><overrides><trace><request>"),
     (1, "put a/z queue=p\ntrigger a/z payload=<large>\ntimer a/z <changes> limit=4400 namespace-limit=4300"),
     (1, "put b/x every=2s ping=2s\nclock <later>\ntick\ntrigger b/x overlap=queue_all"),
-    (2, "trigger-at <known> scheduled_at=(<earlier>|<now>|<second>)<overrides><request>"),
+    (2, "trigger-at <known> scheduled_at=(<earlier>|<now>|<second>)<overrides><trace><request>"),
     (3, "rerun <fired><overrides><request>"),
     (
         2,
@@ -99,7 +99,7 @@ const LINES: &[(u64, &str)] = &[
     // Attempts
     (2, "begin (<next-attempt>|<old-attempt>)[ lease=1s]"),
     (2, "settle <old-attempt> <result>[ output=text]"),
-    (2, "extend (<attempt>|<old-attempt>) ttl=(5s|30s)"),
+    (2, "extend (<attempt>|<old-attempt>) ttl=(5s|30s)<progress>"),
     (2, "together <settle> ; <take> ; (<take>|<timer>|begin)"),
     // Timers and deployments
     (5, "<timer>"),
@@ -166,8 +166,10 @@ const PARTS: &[(&str, &str)] = &[
     ("timer", "timer <known> <changes>[ limit=(2200|4400 namespace-limit=4300)]<request>"),
     (
         "changes",
-        "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=(1|<large>)][ if-absent]|cancel=(k1|k2))",
+        "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=(1|<large>)][ if-absent]<trace>|cancel=(k1|k2))",
     ),
+    ("trace", "(||| trace=(1|2|3))"),
+    ("progress", "[ checkpoint=(1|2|<large>)]"),
     ("definition", "(<times>|<times>|<times>|<after>|) <target><policy><actions>"),
     ("after", "after=(a/x|a/y|a/x,a/y|a/y,b/x)[ period=(2s|10s|1m)][ wait-for-last]"),
     (

@@ -17,6 +17,7 @@ use campanile_storage::{Kind, codec};
 use serde::Serialize;
 use strum::VariantNames;
 
+use super::attempt_input::AttemptInput;
 use super::recovery::Recovery;
 use super::rules::Rules;
 use super::shares;
@@ -40,6 +41,7 @@ pub struct Audit {
     rules: Rules,
     pub recovery: Recovery,
     followers: Followers,
+    attempt_input: AttemptInput,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
     pub staged: Vec<LogIndex>,
@@ -113,6 +115,7 @@ impl Audit {
         self.rules.check(entry);
         self.recovery.check(entry);
         self.followers.check(entry);
+        self.attempt_input.check(entry);
         shares::check(entry);
         self.note_cases(entry);
     }

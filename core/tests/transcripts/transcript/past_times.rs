@@ -123,10 +123,11 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Result<Operation, Plan
     })
 }
 
-fn overrides(words: &Words) -> FiringOverrides {
+pub fn overrides(words: &Words) -> FiringOverrides {
     FiringOverrides {
         payload: words.value("payload").map(Into::into),
         overlap: words.value("overlap").map(verbs::overlap),
+        trace: super::attempt_input::trace(words),
     }
 }
 

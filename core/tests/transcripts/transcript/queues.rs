@@ -153,10 +153,15 @@ fn workers(words: &Words) -> UpdateWorkers {
     }
 }
 
-/// `extend NAME scheduled_at=… [attempt=N] ttl=30s`.
+/// `extend NAME scheduled_at=… [attempt=N] ttl=30s [checkpoint=C]`.
 fn extend(runner: &Runner, words: &Words) -> ExtendLease {
     let ttl = words.value("ttl").map_or(Span::from_secs(30), span);
-    ExtendLease { firing: firing(runner, words), attempt: attempt(words), ttl }
+    ExtendLease {
+        firing: firing(runner, words),
+        attempt: attempt(words),
+        ttl,
+        checkpoint: Since(words.value("checkpoint").map(Into::into)),
+    }
 }
 
 /// `together take a … ; settle b …`: several lease operations in one log entry.

@@ -52,7 +52,7 @@ pub fn plan(words: &Words) -> Option<Operation> {
     })
 }
 
-/// `[set=A,B at=TIME|delay=SPAN [payload=P] [if-absent]] [cancel=C,D]`.
+/// `[set=A,B at=TIME|delay=SPAN [payload=P] [if-absent] [trace=N]] [cancel=C,D]`.
 fn changes(words: &Words) -> Vec<TimerChange> {
     let keys = |list| words.value(list).into_iter().flat_map(|keys| keys.split(','));
     let set = || SetTimer {
@@ -61,6 +61,7 @@ fn changes(words: &Words) -> Vec<TimerChange> {
             .map_or_else(|| When::After(span(words.value("delay").unwrap())), |at| When::At(instant(at))),
         payload: words.value("payload").unwrap_or("").into(),
         if_absent: words.flag("if-absent"),
+        trace: Since(super::attempt_input::trace(words)),
     };
     let sets = keys("set").map(|key| TimerChange { key: key.into(), set: Some(set()) });
     sets.chain(keys("cancel").map(|key| TimerChange { key: key.into(), set: None })).collect()

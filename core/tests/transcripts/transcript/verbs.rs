@@ -75,14 +75,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             Some(runner.planner.resume(&runner.machine, at, write_target(words), from))
         }
         "trigger" => {
-            let payload = words.value("payload").map(Into::into);
-            runner.planner.trigger(
-                &runner.machine,
-                at,
-                write_target(words),
-                payload,
-                words.value("overlap").map(overlap),
-            )
+            runner.planner.trigger(&runner.machine, at, write_target(words), past_times::overrides(words))
         }
         "begin" => Some(begin(runner, words)),
         "settle" => Some(settle(runner, words)),

@@ -20,6 +20,8 @@ use campanile_api::ledger::hex;
 const CLAIM_INTERVAL: Duration = Duration::from_secs(30);
 /// The same while a newer deployment runs, so that a rollback takes effect soon.
 const SUPERSEDED_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two comparisons of its schedules with those of a newer deployment that keeps running.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(600);
 /// Time without a claim after which an older deployment may have applied. The cluster allows that after 120 s.
 const MAX_SILENCE: Duration = Duration::from_secs(100);
 /// How long a stop waits for a claim in flight, and then for the request that gives it up.
@@ -37,8 +39,10 @@ pub(super) struct Deployment {
     standing: Option<Standing>,
     /// True if it must apply again although it was current.
     is_outdated: bool,
-    /// True if the last apply has kept tasks, possibly only for another deployment.
-    applies_when_alone: bool,
+    /// True if another deployment ran at the last claim. It may have kept schedules from being deleted, or created some.
+    was_beside_another: bool,
+    /// When it has last compared its schedules with those of the newer deployment.
+    compared_at: Option<Instant>,
     /// The random name of this process in its claims.
     process: String,
     /// When a node has last accepted a claim of this process.
@@ -78,7 +82,8 @@ impl Deployment {
             body,
             standing: None,
             is_outdated: false,
-            applies_when_alone: false,
+            was_beside_another: false,
+            compared_at: None,
             process: random_key()?,
             claimed_at: None,
             claiming: None,
@@ -100,37 +105,50 @@ impl Deployment {
         let claimed_before = self.claimed_at;
         let (mut standing, is_alone) = self.claim(client).await?;
         let was_silent = claimed_before.is_some_and(|at| at.elapsed() > MAX_SILENCE);
-        self.is_outdated |= was_silent || (is_alone && self.applies_when_alone);
+        self.is_outdated |= was_silent || (is_alone && self.was_beside_another);
+        self.was_beside_another = !is_alone;
         match (self.standing, standing) {
             // One old node does not change what a new one has said.
             (Some(_), Standing::Unsupported) => return Ok(()),
             (Some(Standing::Current), Standing::Current) if !self.is_outdated => {}
             (_, Standing::Superseded) => {}
             _ => match self.conclude(client.try_once(&self.apply_call(standing)).await) {
-                Ok(applied) => {
-                    self.is_outdated = false;
-                    self.applies_when_alone = !is_alone && !applied.retired.is_empty();
-                }
+                Ok(_) => (self.is_outdated, self.compared_at) = (false, None),
                 Err(error) if error.has_code("version_conflict") => standing = Standing::Superseded,
                 Err(error) => return Err(error),
             },
         }
-        if standing == Standing::Superseded && self.standing.is_none() {
-            let call = self.apply_call(standing).query("only", "missing_tasks");
-            match self.conclude(client.try_once(&call).await) {
-                // Older nodes do not know the parameter.
-                Err(error) if error.status() == Some(400) => {}
-                created => drop(created?),
+        let is_due = self.compared_at.is_none_or(|at| at.elapsed() > COMPARE_INTERVAL);
+        match (self.standing, standing) {
+            (None, Standing::Superseded) => self.apply_only("missing_tasks", client).await?,
+            (Some(Standing::Superseded), Standing::Superseded) if is_due => {
+                match self.apply_only("stopped", client).await {
+                    Err(error) if error.is_retryable() => return Err(error),
+                    // An old definition that has become invalid must not end a replica that works.
+                    Err(error) => {
+                        tracing::warn!(%error, "the schedules of this deployment were not compared")
+                    }
+                    Ok(()) => {}
+                }
+                self.compared_at = Some(Instant::now());
             }
+            _ => {}
         }
         if self.standing.replace(standing) != Some(standing) && standing == Standing::Superseded {
             let application = self.application.name();
-            tracing::info!(
-                application,
-                "a newer deployment runs: this one runs jobs, and changes no schedules"
-            );
+            tracing::info!(application, "a newer deployment runs: its definitions apply");
         }
         Ok(())
+    }
+
+    /// Applies what a superseded deployment may.
+    async fn apply_only(&self, part: &str, client: &Client) -> Result<(), Error> {
+        let call = self.apply_call(Standing::Superseded).query("only", part);
+        match self.conclude(client.try_once(&call).await) {
+            // Older nodes do not know the parameter.
+            Err(error) if error.status() == Some(400) => Ok(()),
+            applied => applied.map(drop),
+        }
     }
 
     /// Returns the time until the next claim.

@@ -43,7 +43,10 @@ impl Memory {
             new.timer.at.map_or_else(|| *now + new.timer.delay.unwrap_or_default().0, |at| at.0.max(*now));
         let id = (schedule.clone(), new.key.clone());
         if !(new.if_absent && timers.contains_key(&id)) {
-            timers.insert(id, CoreTimer { key: &new.key, at, payload: &new.timer.payload.0 }.into());
+            timers.insert(
+                id,
+                CoreTimer { key: &new.key, at, payload: &new.timer.payload.0, trace: None }.into(),
+            );
         }
     }
 

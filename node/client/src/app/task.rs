@@ -66,6 +66,7 @@ pub struct SetTimer {
     key: Option<String>,
     if_absent: bool,
     timeout: Option<Duration>,
+    traceparent: Option<String>,
 }
 
 impl<P> Task<P> {
@@ -122,7 +123,14 @@ impl<P: Serialize> Task<P> {
             request.payload = payload_of(payload)?;
             Ok(request)
         });
-        SetTimer { queue: self.queue.clone(), request, key: None, if_absent: false, timeout: None }
+        SetTimer {
+            queue: self.queue.clone(),
+            request,
+            key: None,
+            if_absent: false,
+            timeout: None,
+            traceparent: None,
+        }
     }
 
     /// Sets up to 10,000 timers of this task, all or none, and returns their keys. Their shortest timeout counts.
@@ -243,10 +251,17 @@ impl SetTimer {
         self
     }
 
+    /// Lets the attempts continue a trace: they get this W3C `traceparent`. Older nodes ignore it.
+    pub fn with_traceparent(mut self, traceparent: impl Into<String>) -> Self {
+        self.traceparent = Some(traceparent.into());
+        self
+    }
+
     fn check(self) -> Result<NewTimer, Error> {
         let mut timer = NewTimer::default();
         (timer.key, timer.timer, timer.if_absent) =
             (self.key.map_or_else(random_key, Ok)?, self.request?, self.if_absent);
+        timer.traceparent = self.traceparent;
         check_key(&timer.key).map(|()| timer)
     }
 }

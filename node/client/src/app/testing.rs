@@ -176,7 +176,7 @@ impl TestApp {
         if !payload.0.is_empty() {
             leased.payload = payload;
         }
-        let job = Job::new(Arc::new(leased), watch::channel(None).1);
+        let job = Job::new(Arc::new(leased), watch::channel(None).1, None);
         let outcome = job.scope(function.call(job.clone())).await.with_last_lines(job.output());
         let SettleRequest { outcome, error, .. } = outcome.request().clone();
         Ok(Run { schedule: name.to_string(), timer, outcome, error, output: job.output().text() })

@@ -105,7 +105,11 @@ fn workers(app: &App) -> Result<Vec<Worker>, Error> {
     let worker = |(queue, handlers): (&str, Vec<&str>)| {
         let options = Options { queue: queue.to_owned(), ..app.worker.clone() };
         let worker = Worker::new(client.with_own_preference(), options)?.with_handlers(handlers);
-        Ok(worker.with_namespaces(&app.served_namespaces).with_contact(app.link.status.contact.clone()))
+        let worker = match &app.served_namespaces {
+            Some(listed) => worker.with_namespaces(listed),
+            None => worker.with_own_namespaces(app.own_namespaces()),
+        };
+        Ok(worker.with_contact(app.link.status.contact.clone()))
     };
     queues.into_iter().map(worker).collect()
 }

@@ -31,8 +31,8 @@ impl Holder {
     /// Creates the holder of a lease, for work that needs `grace` to stop. Sends no request.
     #[must_use]
     pub fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
-        let renewer = LeaseRenewer::new(client, grant, grace);
-        let job = Job::new(grant.leased.clone(), renewer.stop.subscribe());
+        let renewer = LeaseRenewer::new(client.clone(), grant, grace);
+        let job = Job::new(grant.leased.clone(), renewer.stop.subscribe(), Some(client));
         Self { renewer, job, upload: OnceLock::new() }
     }
 

@@ -1,17 +1,21 @@
 //! The input and the result of a job handler.
 
 use std::fmt::Display;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::{JobOutput, span};
-use campanile_api::lease::{LeasedFiring, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, tail};
+use crate::{Client, Error};
+use campanile_api::lease::{
+    LeasedFiring, MAX_CHECKPOINT_BYTES, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, tail,
+};
 use campanile_api::output::last_lines;
+use campanile_api::payload::Payload;
 use campanile_api::time::DurationText;
 
 /// Reasons to cancel a job.
@@ -61,11 +65,19 @@ pub struct Job {
     /// True after the handler has learned that it must stop.
     was_told: Arc<AtomicBool>,
     output: JobOutput,
+    checkpoint: Arc<Mutex<Payload>>,
+    /// `None` in a test without a cluster.
+    client: Option<Arc<Client>>,
 }
 
 impl Job {
-    pub(crate) fn new(leased: Arc<LeasedFiring>, stop: watch::Receiver<Option<StopReason>>) -> Self {
-        Self { leased, stop, was_told: Arc::default(), output: JobOutput::default() }
+    pub(crate) fn new(
+        leased: Arc<LeasedFiring>,
+        stop: watch::Receiver<Option<StopReason>>,
+        client: Option<Arc<Client>>,
+    ) -> Self {
+        let checkpoint = Arc::new(Mutex::new(leased.checkpoint.clone()));
+        Self { leased, stop, was_told: Arc::default(), output: JobOutput::default(), checkpoint, client }
     }
 
     /// Returns the job whose handler calls this. Tasks and threads that the handler spawns have none.
@@ -97,6 +109,39 @@ impl Job {
     /// Fails if the payload is not a `P`.
     pub fn payload<P: DeserializeOwned>(&self) -> Result<P, serde_json::Error> {
         serde_json::from_str(if self.leased.payload.0.is_empty() { "null" } else { &self.leased.payload.0 })
+    }
+
+    /// Reads the last checkpoint of this or an earlier attempt. `None` if none has saved one.
+    ///
+    /// # Errors
+    /// Fails if the checkpoint is not a `C`.
+    pub fn checkpoint<C: DeserializeOwned>(&self) -> Result<Option<C>, serde_json::Error> {
+        let Payload(text) = &*self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner);
+        (!text.is_empty()).then(|| serde_json::from_str(text)).transpose()
+    }
+
+    /// Records the progress of the job for its later attempts. Returns when the cluster has replicated it.
+    ///
+    /// # Errors
+    /// Fails if the value is `null` or has more than 2,048 bytes as JSON, if the lease is lost, if the nodes are too old, and
+    /// if none responds within the time limit of the client.
+    pub async fn save_checkpoint(&self, value: &(impl Serialize + Sync)) -> Result<(), Error> {
+        let invalid = |why: String| Error::InvalidConfig(format!("the checkpoint {why}"));
+        let text = serde_json::to_string(value).map_err(|error| invalid(format!("is not JSON: {error}")))?;
+        if text == "null" {
+            return Err(invalid("is null: save a value, such as the last finished id".into()));
+        } else if text.len() > MAX_CHECKPOINT_BYTES {
+            let size = format!("has {} bytes, more than {MAX_CHECKPOINT_BYTES}", text.len());
+            return Err(invalid(format!("{size}: store the data elsewhere, and save its address")));
+        }
+        let checkpoint = Payload(text.into());
+        if let Some(client) = &self.client {
+            client
+                .save_checkpoint(&self.leased.lease, &checkpoint, Instant::now() + client.timeout())
+                .await?;
+        }
+        *self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner) = checkpoint;
+        Ok(())
     }
 
     /// Adds a line to the output.

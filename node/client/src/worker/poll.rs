@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::state;
@@ -46,6 +46,8 @@ pub(super) struct Poller {
     pub(super) options: Options,
     pub(super) attempts: Attempts,
     pub(super) namespaces: Vec<String>,
+    /// Further namespaces that it names, unless a node rejects them. The first list is used, and dropped if it is forbidden.
+    pub(super) own_namespaces: Mutex<Vec<Vec<String>>>,
     pub(super) handlers: Vec<String>,
     pub(super) contact: Contact,
     pub(super) is_permanent: bool,
@@ -54,6 +56,7 @@ pub(super) struct Poller {
     was_accepted: AtomicBool,
     permanence: NewFeature,
     naming: NewFeature,
+    scoping: NewFeature,
 }
 
 /// A part of the API that older nodes reject. Holds the time of the last rejection.
@@ -85,6 +88,7 @@ impl Poller {
             options,
             attempts: Attempts::default(),
             namespaces: Vec::new(),
+            own_namespaces: Mutex::default(),
             handlers: Vec::new(),
             contact: Contact::default(),
             is_permanent: false,
@@ -92,6 +96,7 @@ impl Poller {
             was_accepted: AtomicBool::new(false),
             permanence: NewFeature::default(),
             naming: NewFeature::default(),
+            scoping: NewFeature::default(),
         }
     }
 
@@ -238,8 +243,9 @@ impl Poller {
     /// Adds to a request what the worker is, and which firings it takes.
     pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
-        let mut call =
-            self.namespaces.iter().fold(call, |call, namespace| call.query("namespace", namespace));
+        let own = self.own_namespaces().first().filter(|_| self.scoping.is_usable()).cloned();
+        let namespaces = self.namespaces.iter().chain(own.iter().flatten());
+        let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));
         if self.handlers.len() <= state::MAX_HANDLERS && self.naming.is_usable() {
             match &mut call.body {
                 Some(RequestBody::Json(body)) if self.handlers.len() > MAX_HANDLERS => {
@@ -256,16 +262,26 @@ impl Poller {
         let has = |parameter: &str| call.query.iter().any(|(name, _)| name == parameter);
         let in_body = matches!(&call.body, Some(RequestBody::Json(body)) if body.get("handlers").is_some());
         let is_unknown = error.status() == Some(400);
+        let has_own = has("namespace") && self.namespaces.is_empty();
         let is_bad_body = in_body && (error.has_code("unknown_field") || error.status() == Some(413));
         if is_bad_body || ((has("handler") || in_body) && (is_unknown || error.has_code("upgrade_required")))
         {
             self.naming.set_rejected();
         } else if has("permanent") && is_unknown {
             self.permanence.set_rejected();
+        } else if has_own && (is_unknown || error.has_code("upgrade_required")) {
+            self.scoping.set_rejected();
+        } else if has_own && error.status() == Some(403) {
+            let named = call.query.iter().filter(|(name, _)| name == "namespace").count();
+            self.own_namespaces().retain(|choice| choice.len() < named);
         } else {
             return false;
         }
         true
+    }
+
+    fn own_namespaces(&self) -> MutexGuard<'_, Vec<Vec<String>>> {
+        self.own_namespaces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn wait(&self) -> Duration {

@@ -14,7 +14,7 @@ use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::write::Caller;
-use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, read_apply};
+use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, PartialApply, read_apply};
 use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
 use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
@@ -29,9 +29,12 @@ use campanile_api::problem::Problem;
     params(
         ("deployment" = Option<String>, Query, description = "`namespace/application/id`, if an application declares the \
             set. It is refused with `version_conflict` while a newer deployment runs, and with `conflict` if a schedule has \
-            another value in the prune label. One-offs in the past are stored as finished."),
+            another value in the prune label. One-offs in the past are stored as finished. It prunes only in the namespaces \
+            of the set and the application. While another deployment runs, a deployment whose claims all have a `process` \
+            deletes and pauses nothing."),
         ("only" = Option<String>, Query, description = "`missing_tasks` creates the tasks of the set that do not exist, and \
-            changes nothing else. Any deployment can do so."),
+            changes nothing else. `stopped` creates all missing schedules, replaces those that another definition has paused, \
+            and warns of all differences. Any deployment can do either."),
     ),
     request_body = ApplyRequest,
     responses((status = 200, description = "The result for each schedule.", body = ApplyResponse)),
@@ -44,13 +47,10 @@ pub(crate) async fn apply(
     body: Body,
 ) -> ApiResult {
     let deployment = params.one("deployment")?.map(|text| read_deployment(&text)).transpose()?;
-    let only_missing_tasks = match params.one("only")?.as_deref() {
-        None => false,
-        Some("missing_tasks") => true,
-        Some(_) => {
-            return Err(Problem::bad_request("the query parameter \"only\" must be missing_tasks").into());
-        }
-    };
+    let only = params.enum_value("only", &["missing_tasks", "stopped"])?.map(|word| match word {
+        "stopped" => PartialApply::Stopped,
+        _ => PartialApply::MissingTasks,
+    });
     params.reject_unknown()?;
     deployment.iter().try_for_each(|known| principal.check_namespace(known.application.namespace()))?;
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
@@ -58,7 +58,7 @@ pub(crate) async fn apply(
     let namespaces = principal.namespaces();
     let of_user = namespaces.clone();
     let order = app.service.run_blocking_for_write(move |service| {
-        let mut order = ApplyParams { deployment, only_missing_tasks, ..read_apply(&body)? };
+        let mut order = ApplyParams { deployment, only, ..read_apply(&body)? };
         service.mark_authors(&mut order, &of_user);
         Ok(order)
     });

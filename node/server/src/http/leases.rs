@@ -19,8 +19,8 @@ use crate::auth::Principal;
 use crate::service::workers::WorkerOptions;
 use crate::service::write::Caller;
 use campanile_api::lease::{
-    HeartbeatRequest, HeartbeatResponse, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_WAIT, SettleRequest,
-    SettleResponse, WithHandlers,
+    HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_WAIT,
+    SettleRequest, SettleResponse, WithHandlers,
 };
 use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
 use campanile_api::lease_id::LeaseId;
@@ -181,7 +181,7 @@ pub(crate) async fn watch(
         ("lease" = String, Path, description = "The id of the lease."),
         ("Idempotency-Key" = Option<String>, Header, description = "Accepted, but not needed: heartbeats can be repeated."),
     ),
-    request_body(content = HeartbeatRequest, description = "All fields are optional."),
+    request_body(content = HeartbeatWithCheckpoint, description = "All fields are optional."),
     responses((status = 200, description = "The lease was extended.", body = HeartbeatResponse)),
 )]
 pub(crate) async fn heartbeat(
@@ -193,8 +193,10 @@ pub(crate) async fn heartbeat(
 ) -> ApiResult {
     let lease = read_lease_ref(&lease)?;
     principal.check_lease(&app, lease).await?;
-    let HeartbeatRequest { ttl } = read_json(&app, check_body_size(body)?, read).await?;
-    ok(&app.service.leases.heartbeat(lease, ttl.map(|ttl| ttl.0)).await?)
+    let HeartbeatWithCheckpoint { heartbeat, checkpoint, .. } =
+        parse_short_or_blocking(&app, check_body_size(body)?, HeartbeatWithCheckpoint::read).await?;
+    let checkpoint = Some(checkpoint.0).filter(|text| !text.is_empty());
+    ok(&app.service.leases.heartbeat(lease, heartbeat.ttl.map(|ttl| ttl.0), checkpoint).await?)
 }
 
 /// Report the result of an attempt.

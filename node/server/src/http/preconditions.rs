@@ -1,4 +1,4 @@
-//! Reads the schedule name in a path, and the headers `If-Match` and `If-None-Match`.
+//! Reads the schedule name in a path, and the headers `If-Match`, `If-None-Match` and `traceparent`.
 
 use axum::extract::FromRequestParts;
 use axum::extract::Path;
@@ -7,9 +7,12 @@ use axum::http::{HeaderMap, HeaderName, header};
 use campanile_core::command::Precondition;
 use campanile_core::definition::ScheduleName;
 use campanile_core::id::LogIndex;
+use campanile_core::trace::TraceContext;
 
 use super::response::ApiError;
 use campanile_api::problem::{Code, FieldError, Problem};
+
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// The schedule name in a path.
 #[derive(Debug)]
@@ -59,7 +62,7 @@ pub(crate) fn single_header<'a>(
     }
 }
 
-/// Returns the preconditions of a write and the media type of its body.
+/// Returns the preconditions of a write, the media type of its body and its trace context.
 ///
 /// # Errors
 /// `bad_request` if one of them is repeated or not ASCII.
@@ -71,7 +74,15 @@ pub(crate) fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap, Proble
     }
     // The list of workers shows their clients.
     given.extend(headers.get(header::USER_AGENT).map(|value| (header::USER_AGENT, value.clone())));
+    given.extend(
+        trace_context(headers).and(headers.get(TRACEPARENT)).map(|value| (TRACEPARENT, value.clone())),
+    );
     Ok(given)
+}
+
+/// Returns the trace context of a request, if it has a valid one.
+pub(crate) fn trace_context(headers: &HeaderMap) -> Option<TraceContext> {
+    single_header(headers, &TRACEPARENT).ok().flatten().and_then(TraceContext::parse)
 }
 
 /// Returns the precondition of a write.

@@ -13,7 +13,7 @@ use campanile_core::definition::ScheduleName;
 
 use super::App;
 use super::body::read_json;
-use super::preconditions::{SchedulePath, precondition};
+use super::preconditions::{SchedulePath, precondition, trace_context};
 use super::query::{NoParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, search_ledger, with_etag};
 use crate::auth::Principal;
@@ -240,6 +240,7 @@ pub(crate) async fn resume(
     post, path = "/v1/schedules/{namespace}/{name}/trigger", operation_id = "trigger_schedule", tag = "schedules",
     params(
         ("namespace" = String, Path), ("name" = String, Path),
+        ("traceparent" = Option<String>, Header, description = "The W3C trace context that the firing continues."),
     ),
     request_body(content = TriggerRequest, description = "All fields are optional."),
     responses((status = 202, description = "The new firing.", body = Firing)),
@@ -249,10 +250,11 @@ pub(crate) async fn trigger(
     Extension(caller): Extension<Caller>,
     SchedulePath(name): SchedulePath,
     _: NoParams,
+    headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
     let order = read_json(&app, body, read).await?;
-    let fired = app.service.trigger(&caller, name, order).await?;
+    let fired = app.service.trigger(&caller, name, order, trace_context(&headers)).await?;
     Ok(json(StatusCode::ACCEPTED, &app.service.decided(&fired)))
 }
 

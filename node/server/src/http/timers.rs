@@ -11,11 +11,10 @@ use axum::response::IntoResponse;
 use campanile_api::timer::FoundTimers;
 use campanile_core::command::{Precondition, TimerChange};
 use campanile_core::definition::ScheduleName;
-use campanile_core::timer::Timer as CoreTimer;
 
 use super::App;
 use super::body::{SET_LIMIT, parse_short_or_blocking, read_json};
-use super::preconditions::{SchedulePath, precondition, schedule_name};
+use super::preconditions::{SchedulePath, precondition, schedule_name, trace_context};
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiError, ApiResult, json, ok, read_state, search_ledger};
 use crate::service::Consistency;
@@ -57,6 +56,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TimerPath {
         ("namespace" = String, Path), ("name" = String, Path),
         ("key" = String, Path, description = "Any text of 1 to 256 bytes, percent-encoded."),
         ("If-None-Match" = Option<String>, Header, description = "`*`: a timer that waits under this key stays as it is."),
+        ("traceparent" = Option<String>, Header, description = "The W3C trace context that the firing continues."),
     ),
     request_body = TimerRequest,
     responses(
@@ -77,7 +77,8 @@ pub(crate) async fn put(
         Precondition::Unchanged(_) => return Err(no_tags().into()),
         condition => condition == Precondition::Absent,
     };
-    let set = read_json(&app, body, move |body| read_timer(body, if_absent)).await?;
+    let mut set = read_json(&app, body, move |body| read_timer(body, if_absent)).await?;
+    set.trace.0 = trace_context(&headers).filter(|_| app.service.stores_traces());
     let changes = Arc::from([TimerChange { key: key.as_str().into(), set: Some(set.clone()) }]);
     let changed = app.service.change_timers(&caller, name, &changes).await?;
     let status = match (changed.existed(0), if_absent) {
@@ -88,10 +89,7 @@ pub(crate) async fn put(
         (true, false) => StatusCode::OK,
         (false, _) => StatusCode::CREATED,
     };
-    Ok(json(
-        status,
-        &Timer::from(CoreTimer { key: &key, at: set.when.resolve(changed.at), payload: &set.payload }),
-    ))
+    Ok(json(status, &Timer::from(set.timer(&key, changed.at))))
 }
 
 /// Get a timer that waits.
@@ -149,7 +147,10 @@ fn no_tags() -> Problem {
 /// Either all changes succeed or none, also if a node fails meanwhile. The body has at most 16 MiB.
 #[utoipa::path(
     post, path = "/v1/schedules/{namespace}/{name}/timers", operation_id = "change_timers", tag = "timers",
-    params(("namespace" = String, Path), ("name" = String, Path)),
+    params(
+        ("namespace" = String, Path), ("name" = String, Path),
+        ("traceparent" = Option<String>, Header, description = "The W3C trace context that the firing continues."),
+    ),
     request_body = TimerBatch,
     responses(
         (status = 200, description = "What has changed.", body = TimerBatchResult),
@@ -161,11 +162,17 @@ pub(crate) async fn change(
     Extension(caller): Extension<Caller>,
     SchedulePath(name): SchedulePath,
     _: NoParams,
+    headers: HeaderMap,
     body: Body,
 ) -> ApiResult {
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
     let body = to_bytes(body, SET_LIMIT).await.map_err(|_| Problem::bad_request("the body is incomplete"))?;
-    let changes: Arc<[TimerChange]> = parse_short_or_blocking(&app, body, read_batch).await?.into();
+    let mut changes = parse_short_or_blocking(&app, body, read_batch).await?;
+    let (of_request, stores_traces) = (trace_context(&headers), app.service.stores_traces());
+    for set in changes.iter_mut().filter_map(|change| change.set.as_mut()) {
+        set.trace.0 = set.trace.0.or(of_request).filter(|_| stores_traces);
+    }
+    let changes: Arc<[TimerChange]> = changes.into();
     ok(&TimerBatchResult::of(&changes, &app.service.change_timers(&caller, name, &changes).await?))
 }
 

@@ -1,7 +1,7 @@
 //! Combines several commands into one log entry, and splits the reply.
 
 use campanile_core::command::{
-    BeginAttempts, ChangeTimers, LeaseFromQueue, LeaseOps, SettleAttempt, TimerChange,
+    BeginAttempts, ChangeTimers, ExtendLease, LeaseFromQueue, LeaseOps, SettleAttempt, TimerChange,
 };
 use campanile_core::format::Since;
 use campanile_core::id::MAX_LEASES_PER_ENTRY;
@@ -121,6 +121,7 @@ fn bytes_of(work: &LeaseOps) -> usize {
         let changes = change.changes.iter().map(TimerChange::encoded_size).sum::<usize>();
         2 * PART + change.name.as_str().len() + change.request.by.len() + key + changes
     };
+    let extend = |item: &ExtendLease| PART + item.checkpoint.0.as_ref().map_or(0, |text| text.len());
     let begin = |begin: &BeginAttempts| PART + begin.items.len() * 48;
     let take = |take: &LeaseFromQueue| {
         let labels = take.labels.iter().map(|(key, value)| key.len() + value.len() + 4);
@@ -129,7 +130,7 @@ fn bytes_of(work: &LeaseOps) -> usize {
     };
     work.settles.iter().map(bytes_of_report).sum::<usize>()
         + work.timers.0.iter().map(timers).sum::<usize>()
-        + work.extends.len() * PART
+        + work.extends.iter().map(extend).sum::<usize>()
         + work.takes.iter().map(take).sum::<usize>()
         + work.begins.iter().map(begin).sum::<usize>()
 }
@@ -144,7 +145,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::time::Duration;
 
-    use campanile_core::command::ExtendLease;
     use campanile_core::definition::WorkerLabels;
     use campanile_core::firing::FiringId;
     use campanile_core::id::{AttemptNumber, RerunNumber, ScheduleUid};
@@ -164,7 +164,12 @@ mod tests {
 
     fn extends(count: usize) -> LeaseOps {
         let firing = FiringId { uid: ScheduleUid(1), scheduled_at: Timestamp::EPOCH, run: RerunNumber(0) };
-        let extend = ExtendLease { firing, attempt: AttemptNumber(1), ttl: Span::from_secs(1) };
+        let extend = ExtendLease {
+            firing,
+            attempt: AttemptNumber(1),
+            ttl: Span::from_secs(1),
+            checkpoint: Default::default(),
+        };
         LeaseOps { extends: vec![extend; count], ..LeaseOps::default() }
     }
 

@@ -99,7 +99,12 @@ mod tests {
     fn the_request_encoding_is_stable_and_responses_are_decoded() {
         let firing =
             FiringId { uid: ScheduleUid(7), scheduled_at: Timestamp::from_millis(1), run: RerunNumber(0) };
-        let extend = ExtendLease { firing, attempt: AttemptNumber(2), ttl: Span::from_secs(60) };
+        let extend = ExtendLease {
+            firing,
+            attempt: AttemptNumber(2),
+            ttl: Span::from_secs(60),
+            checkpoint: Default::default(),
+        };
         let work = LeaseOps { extends: vec![extend], ..LeaseOps::default() };
         let frame = encode_request(FormatVersion::OLDEST, &work, Duration::from_millis(900));
         assert_eq!(decode_request(&frame), Ok((work, Duration::from_millis(900))));

@@ -5,6 +5,7 @@ mod deployment;
 mod dry_run;
 mod prune;
 mod rename;
+mod rollout;
 mod staged;
 
 use std::collections::BTreeMap;
@@ -17,11 +18,9 @@ use campanile_core::occurrences::SpecError;
 use campanile_core::plan::BulkWrite;
 use campanile_core::reply::{Change, Rejection, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
-use campanile_core::task::is_task;
 use campanile_core::time::Timestamp;
 
 use super::Service;
-use super::dry_run::change;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::schedules::unexpected;
 use super::validate::{PastTimes, cannot_evaluate};
@@ -33,6 +32,7 @@ use campanile_api::object_reader::ValidationErrors;
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::schedule::Warning;
 use deployment::check_deployment;
+use rollout::change_by;
 
 /// The schedule names for the parts of the last planned command: first puts, then prunes.
 type PlannedNames = Arc<Mutex<Vec<ScheduleName>>>;
@@ -43,7 +43,7 @@ struct ValidSet {
     warnings: Vec<Warning>,
     /// The schedules to delete.
     prunes: Vec<Arc<Schedule>>,
-    /// The tasks that are not in the set, but stay.
+    /// The schedules that the set would delete or pause, but that stay as they are.
     retired: Vec<String>,
     /// The old and the new names of tasks, and the state after their renames.
     renames: Vec<(ScheduleName, ScheduleName)>,
@@ -144,11 +144,17 @@ impl Service {
         let rename::Renames { names: renames, machine: renamed, mut warnings } =
             rename::plan(before, order, now)?;
         let (machine, errors, mut size) = (&*renamed, ValidationErrors::default(), 0);
+        let mut retired = Vec::new();
         let of_user = NamespaceCheck::new(machine, namespaces);
         let set = order.schedules.iter().map(|(name, definition)| (name, &**definition)).collect();
         for (place, (name, definition)) in order.schedules.iter().enumerate() {
             let pointer = format!("/schedules/{place}");
             let current = machine.named(name).map(|schedule| &**schedule);
+            warnings.extend(rollout::disagreement(machine, order, (name, definition), &pointer));
+            if rollout::pause_waits(machine, order, name, definition) {
+                retired.push(name.to_string());
+                warnings.push(rollout::postponed(name, &pointer, "paused"));
+            }
             if change_by(machine, order, name, definition) == Change::Unchanged {
                 continue;
             }
@@ -175,7 +181,8 @@ impl Service {
         }
         let pruned = prune::plan(machine, order, namespaces, now);
         warnings.extend(pruned.warnings);
-        let (prunes, retired, renamed) = (pruned.deleted, pruned.retired, renamed.clone());
+        retired.extend(pruned.retired);
+        let (prunes, renamed) = (pruned.deleted, renamed.clone());
         errors.finish(Some(ValidSet { warnings, prunes, retired, renames, renamed, size }))
     }
 
@@ -248,9 +255,9 @@ fn plan(
         // The candidates were collected earlier, because that scans all schedules. A schedule that got the label since
         // then is not pruned, and neither is one that lost it.
         let carries = |name: &&ScheduleName| {
-            machine
-                .named(name)
-                .is_some_and(|named| prune::has_label(&order, named) && machine.work_of(named).is_none())
+            machine.named(name).is_some_and(|named| {
+                order.has_prune_label(&named.definition) && machine.work_of(named).is_none()
+            })
         };
         let names = candidates.iter().map(|schedule| &schedule.name);
         let prunes: Vec<ScheduleName> = names.filter(carries).cloned().collect();
@@ -274,15 +281,6 @@ fn refuse(
     errors.merge_nested(&pointer_of(order, Some(name)), problem);
     let problem = errors.finish(None::<()>).err();
     PlanOutcome::Refuse(problem.unwrap_or_else(|| Problem::new(Code::InvalidSchedule, bad.to_string())))
-}
-
-/// Returns what a set does to one of its schedules.
-fn change_by(machine: &Machine, order: &ApplyParams, name: &ScheduleName, definition: &Definition) -> Change {
-    if order.only_missing_tasks && (!is_task(name, definition) || machine.named_now_or_before(name).is_some())
-    {
-        return Change::Unchanged;
-    }
-    change(machine.named(name).map(|schedule| &**schedule), definition)
 }
 
 /// Converts a rejection into an error that names the schedule and its position in the set.

@@ -8,10 +8,11 @@ use std::time::Duration;
 use campanile_core::command::{Operation, Precondition};
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
+use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
 use campanile_core::task::{APPLICATION, is_task};
+use campanile_core::trace::TraceContext;
 use tokio::time::Instant;
 
 use super::Service;
@@ -194,18 +195,26 @@ impl Service {
         caller: &Caller,
         name: ScheduleName,
         trigger: TriggerRequest,
+        trace: Option<TraceContext>,
     ) -> Result<DecidedFiring, WriteError> {
         self.wait_for_workers(&name).await;
-        let instead = overrides(trigger.payload, trigger.overlap);
+        let trace = trace.filter(|_| self.stores_traces());
+        let instead = FiringOverrides { trace, ..overrides(trigger.payload, trigger.overlap) };
         if let Some(scheduled_at) = trigger.scheduled_at {
             return self.trigger_at(caller, name, scheduled_at.0, instead).await;
         }
         let wanted = WriteTarget { name, condition: Precondition::None, request: caller.request() };
         let plan: PlanWrite = Arc::new(move |planner, at, machine| {
-            let body = planner.trigger(machine, at, wanted.clone(), instead.payload.clone(), instead.overlap);
+            let body = planner.trigger(machine, at, wanted.clone(), instead.clone());
             body.map_or(PlanOutcome::RetryNextMillisecond, propose)
         });
         expect_fired(&self.write(caller, plan).await?)
+    }
+
+    /// Returns false while the format has no traces. A request then loses its trace, which is better than a failure.
+    #[must_use]
+    pub fn stores_traces(&self) -> bool {
+        self.cluster_handle().state().format_level().0 >= 7
     }
 
     /// Waits until the leader has collected the workers of a new schedule that runs on every worker.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{cluster, fire, get_firing, lease, send, single};
+use super::{cluster, fire, get_firing, lease, send, single, with_schedule};
 use crate::fake::{Api, Fault};
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn an_outcome_whose_reply_was_lost_settles_the_firing_once() {
 
 #[tokio::test]
 async fn a_disconnected_or_stopping_node_returns_503_to_workers() {
-    let leader = cluster().await;
+    let leader = with_schedule(Api::impatient()).await;
     let follower = Api::follower_of(&leader);
     fire(&leader);
     let held = single(&lease(&follower, json!({})).await);
@@ -47,7 +47,7 @@ async fn a_disconnected_or_stopping_node_returns_503_to_workers() {
 
 #[tokio::test]
 async fn a_lease_request_returns_unknown_outcome_if_the_leader_never_responds() {
-    let leader = cluster().await;
+    let leader = with_schedule(Api::impatient()).await;
     let follower = Api::follower_of(&leader);
     fire(&leader);
     follower.silence_leader();

@@ -48,7 +48,7 @@ fn work() -> LeaseOps {
     let (firing, attempt, ttl) = (firing(), AttemptNumber(1), Span::from_secs(60));
     LeaseOps {
         settles: vec![SettleAttempt { firing, attempt, report: report() }],
-        extends: vec![ExtendLease { firing, attempt, ttl }],
+        extends: vec![ExtendLease { firing, attempt, ttl, checkpoint: Default::default() }],
         takes: vec![LeaseFromQueue {
             queue: "told".into(),
             worker: "host/1".into(),
@@ -159,6 +159,7 @@ pub(crate) fn commands() -> Vec<Command> {
             payload: Some("1".into()),
             overlap: Some(Overlap::Replace),
             period: Since::default(),
+            trace: Default::default(),
             request: plain(),
         }),
         Operation::AdmitNode(AdmitNode {
@@ -188,6 +189,7 @@ pub(crate) fn commands() -> Vec<Command> {
             overlap: None,
             worker: Some("host/1".into()),
             runs_for: Since::default(),
+            trace: Default::default(),
             request: plain(),
             timer: Since::default(),
         }),

@@ -83,6 +83,7 @@ fn trigger(scheduled_at: Timestamp) -> Operation {
         payload: Some("1".into()),
         overlap: None,
         period: Since::default(),
+        trace: Default::default(),
         request: plain(),
     })
 }

@@ -60,7 +60,7 @@ pub(super) fn commands() -> Vec<Command> {
         served: vec![ScheduleUid(2)],
         needs: Needs,
     };
-    let set = |when| Some(SetTimer { when, payload: "1".into(), if_absent: true });
+    let set = |when| Some(SetTimer { when, payload: "1".into(), if_absent: true, trace: Since(None) });
     let changes = [("a", set(When::At(at(5)))), ("b", set(When::After(Span::from_secs(6)))), ("c", None)]
         .map(|(key, set)| TimerChange { key: key.into(), set });
     let part = StagedPart {

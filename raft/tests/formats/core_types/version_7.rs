@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Command, Operation, RecordRestore};
+use campanile_core::command::{
+    ChangeTimers, Command, ExtendLease, LeaseOps, Operation, RecordRestore, Rerun, SetTimer, TimerChange,
+    Trigger, When,
+};
 use campanile_core::format::{Needs, Since};
 use campanile_core::gap::BackupAnalysis;
 use campanile_core::id::{BackfillId, Epoch, ScheduleUid};
 use campanile_core::period::Period;
+use campanile_core::timer::TimerLimits;
+use campanile_core::trace::TraceContext;
 
-use super::values::at;
+use super::values::{at, name, plain};
 
 pub(super) fn commands() -> Vec<Command> {
     let mut analysis = BackupAnalysis::default();
@@ -19,5 +24,32 @@ pub(super) fn commands() -> Vec<Command> {
     analysis.periods.insert(ScheduleUid(10), Period { from: at(2), until: at(4) });
     let restore =
         RecordRestore { from: at(1), hold: true, analysis: Since(Some(Arc::new(analysis))), needs: Needs };
-    vec![Command { at: at(4), epoch: Epoch(1), body: Operation::RecordRestore(restore) }]
+    let later = super::commands::commands().into_iter().filter_map(|command| with_new_fields(command.body));
+    let bodies = [Operation::RecordRestore(restore)].into_iter().chain(later);
+    bodies.map(|body| Command { at: at(4), epoch: Epoch(1), body }).collect()
+}
+
+fn with_new_fields(old: Operation) -> Option<Operation> {
+    let trace = Since(TraceContext::parse("00-0af7651916cd43dd8448eb211c80319c-00f067aa0ba902b7-01"));
+    Some(match old {
+        Operation::Trigger(trigger) => Operation::Trigger(Trigger { trace, ..trigger }),
+        Operation::Rerun(rerun) => Operation::Rerun(Rerun { trace, ..rerun }),
+        Operation::LeaseOps(work) => {
+            let extend = ExtendLease { checkpoint: Since(Some("7".into())), ..work.extends.first()?.clone() };
+            let set = SetTimer { when: When::At(at(5)), payload: "1".into(), if_absent: false, trace };
+            let timers = ChangeTimers {
+                name: name(),
+                staged: None,
+                changes: [TimerChange { key: "a".into(), set: Some(set) }].into(),
+                limits: TimerLimits::default(),
+                request: plain(),
+            };
+            Operation::LeaseOps(LeaseOps {
+                extends: vec![extend],
+                timers: Since(vec![timers]),
+                ..LeaseOps::default()
+            })
+        }
+        _ => return None,
+    })
 }

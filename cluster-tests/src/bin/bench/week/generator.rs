@@ -218,7 +218,7 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
                     .put(machine, now, wanted(&name)?, edited)
                     .map_err(|bad| anyhow::anyhow!("{bad}"))?
             }
-            2 => match self.leader.planner.trigger(machine, now, wanted(&name)?, None, None) {
+            2 => match self.leader.planner.trigger(machine, now, wanted(&name)?, Default::default()) {
                 Some(trigger) => trigger,
                 None => return Ok(()),
             },

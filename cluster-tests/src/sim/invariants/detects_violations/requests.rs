@@ -1,5 +1,6 @@
 //! Requests that act twice or never, also with a full table of idempotency keys.
 
+use campanile_api::schedule_commands::overrides;
 use campanile_core::capacity::Capacities;
 use campanile_core::command::{Operation, RequestMeta};
 use campanile_core::definition::Policy;
@@ -32,8 +33,7 @@ fn of_node(text: &str) -> RequestMeta {
 fn trigger(builder: &mut HistoryBuilder, mark: &str, request: RequestMeta) {
     builder.moment += 100;
     let (now, wanted) = (builder.now(), WriteTarget { request, ..wanted("n/a", None) });
-    let body =
-        builder.planner.trigger(&builder.machine, now, wanted, Some(json!(mark).to_string().into()), None);
+    let body = builder.planner.trigger(&builder.machine, now, wanted, overrides(json!(mark).into(), None));
     builder.commit(body.unwrap());
 }
 

@@ -12,7 +12,12 @@ use super::super::timers_fire_once::TimersFireOnce;
 const PROPERTY: &str = "each timer fires once or is cancelled";
 
 fn set(builder: &mut HistoryBuilder) {
-    let set = SetTimer { when: When::At(instant(5_000)), payload: "7".into(), if_absent: false };
+    let set = SetTimer {
+        when: When::At(instant(5_000)),
+        payload: "7".into(),
+        if_absent: false,
+        trace: Since(None),
+    };
     let change = ChangeTimers {
         name: name("n/a"),
         staged: None,

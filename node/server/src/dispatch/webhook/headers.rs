@@ -92,7 +92,7 @@ fn ours(
         ("campanile-run", firing.id.run.shown().to_string()),
         ("campanile-fencing-token", order.lease.fencing_token.to_string()),
         ("campanile-node", order.node.to_string()),
-        ("traceparent", traceparent(firing.id, order.lease.attempt)),
+        ("traceparent", traceparent(firing, order.lease.attempt)),
         ("webhook-id", id.to_owned()),
         ("webhook-timestamp", unix_secs.to_string()),
     ]

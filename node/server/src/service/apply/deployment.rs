@@ -96,7 +96,7 @@ pub(super) fn check_deployment(
     order: &ApplyParams,
     now: Timestamp,
 ) -> Result<(), Problem> {
-    let Some(deployment) = order.deployment.as_ref().filter(|_| !order.only_missing_tasks) else {
+    let Some(deployment) = order.deployment.as_ref().filter(|_| order.only.is_none()) else {
         return Ok(());
     };
     if machine.is_superseded(deployment, now) {

@@ -10,6 +10,7 @@ use campanile_core::schedule::Schedule;
 use campanile_core::task::{APPLICATION, Work};
 use campanile_core::time::Timestamp;
 
+use super::rollout;
 use crate::history::NamespaceFilter;
 use crate::service::lint::warning;
 use campanile_api::apply::ApplyParams;
@@ -35,23 +36,38 @@ pub(super) fn plan(
     now: Timestamp,
 ) -> Pruned {
     let mut pruned = Pruned::default();
-    if order.prune.is_none() || order.only_missing_tasks {
+    if order.prune.is_none() || order.only.is_some() {
         return pruned;
     }
     let wanted: BTreeSet<&ScheduleName> = order.schedules.iter().map(|(name, _)| name).collect();
+    let homes: BTreeSet<&str> = wanted.iter().map(|name| name.namespace()).collect();
+    // Staging has the same label as production, in another namespace.
+    let is_own = |namespace: &str| {
+        order
+            .deployment
+            .as_ref()
+            .is_none_or(|own| homes.contains(namespace) || own.application.namespace() == namespace)
+    };
     let (absent, staying): (Vec<_>, Vec<_>) = machine
         .by_name(Bound::Unbounded)
         .filter(|schedule| !wanted.contains(&schedule.name))
-        .partition(|schedule| has_label(order, schedule) && namespaces.includes(&schedule.name));
+        .partition(|schedule| {
+            order.has_prune_label(&schedule.definition)
+                && namespaces.includes(&schedule.name)
+                && is_own(schedule.name.namespace())
+        });
     let declared = || order.schedules.iter().map(|(name, definition)| (name, &**definition));
     let uses = Uses::of(declared().chain(staying.iter().map(|it| (&it.name, &*it.definition))));
-    let homes: BTreeSet<&str> = wanted.iter().map(|name| name.namespace()).collect();
+    let must_wait = rollout::must_wait(machine, order, now);
     for schedule in absent {
         let (name, work) = (&schedule.name, machine.work_of(schedule));
         let is_used =
             || uses.includes(schedule) || another_deployment_runs(machine, order, name, &homes, now);
         if schedule.is_task() && (work.is_some() || is_used()) {
             pruned.retired.push(name.to_string());
+        } else if work.is_none() && must_wait {
+            pruned.retired.push(name.to_string());
+            pruned.warnings.push(rollout::postponed(name, "/prune_label", "deleted"));
         } else if work.is_none() {
             pruned.deleted.push(schedule.clone());
         }
@@ -76,12 +92,6 @@ pub(super) fn plan(
         pruned.warnings.extend(uses.without_function(machine, order, &homes));
     }
     pruned
-}
-
-/// Returns true if a schedule has the prune label of a set.
-pub(super) fn has_label(order: &ApplyParams, schedule: &Schedule) -> bool {
-    let label = order.prune.as_ref();
-    label.is_some_and(|(key, value)| schedule.definition.about.labels.get(key) == Some(value))
 }
 
 /// Returns true if a task may belong to another deployment that runs. The cluster does not know what each one declares. The

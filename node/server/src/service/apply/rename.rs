@@ -36,9 +36,7 @@ pub(super) fn plan(before: &Arc<Machine>, order: &ApplyParams, now: Timestamp) -
     let wanted: BTreeSet<&ScheduleName> = order.schedules.iter().map(|(name, _)| name).collect();
     for (to, definition) in order.schedules.iter().filter(|(name, definition)| is_task(name, definition)) {
         let machine = &renames.machine;
-        if machine.named(to).is_some()
-            || order.only_missing_tasks && machine.named_now_or_before(to).is_some()
-        {
+        if machine.named(to).is_some() || order.only.is_some() && machine.named_now_or_before(to).is_some() {
             continue;
         }
         let former = order.formerly.iter().filter(|(_, new)| *new == to).map(|(old, _)| old);

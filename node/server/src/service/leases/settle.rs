@@ -7,6 +7,7 @@ use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{ExtendLease, SettleAttempt};
 use campanile_core::event::AfterAttempt;
 use campanile_core::firing::FiringResult;
+use campanile_core::format::Since;
 use campanile_core::reply::{LeaseError, SettleResult};
 use campanile_core::time::{Span, Timestamp};
 
@@ -25,7 +26,7 @@ use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339 as ShownInstant;
 
 impl Leases {
-    /// Extends a lease until `ttl` from now. The default is the duration with which it was taken.
+    /// Extends a lease until `ttl` from now, and stores its checkpoint. The default is the duration with which it was taken.
     ///
     /// # Errors
     /// `lease_lost` if the lease has ended; otherwise as [`Leases::lease`].
@@ -33,6 +34,7 @@ impl Leases {
         &self,
         lease: LeaseId,
         ttl: Option<Span>,
+        checkpoint: Option<Box<str>>,
     ) -> Result<HeartbeatResponse, WriteError> {
         let firing = leased(&self.replica, lease).await?;
         let continues_until = || self.replica.cluster.state().continues_until(lease.firing, lease.attempt);
@@ -49,7 +51,8 @@ impl Leases {
             Some(ttl) => ttl,
             None => self.original_ttl(lease).await?,
         };
-        let extend = ExtendLease { firing: lease.firing, attempt: lease.attempt, ttl };
+        let extend =
+            ExtendLease { firing: lease.firing, attempt: lease.attempt, ttl, checkpoint: Since(checkpoint) };
         let deadline = self.replica.write_deadline();
         match self.commands.extend(extend, deadline).await {
             Ok(Ok(extended)) => Ok(HeartbeatResponse {
