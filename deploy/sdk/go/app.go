@@ -58,13 +58,17 @@ type App struct {
 	// TTL is the duration of a lease without a heartbeat, between one second and one hour. If a process dies, its jobs
 	// start again after this time. The default is one minute.
 	TTL time.Duration
-	// Namespaces limits this process to the jobs of these namespaces. The default is all that the token allows.
+	// Namespaces limits this process to the jobs of these namespaces. The default is Namespace, and those of the declared
+	// jobs and tasks. An empty list that is not nil means all that the token allows.
 	Namespaces []string
 	// Namespace is the namespace of names that have none. The default is "default".
 	Namespace string
 	// DrainWithin limits the wait for running jobs at a shutdown. After it, their contexts end with [ErrShutdown], and
 	// they have 2 more seconds to return. The default is no limit.
 	DrainWithin time.Duration
+	// Traceparent, if set, returns the W3C trace context of a caller, or "". The jobs of its timers and triggers get it
+	// as [Job.Traceparent].
+	Traceparent func(ctx context.Context) string
 
 	// schedules have names with a namespace.
 	schedules []Schedule
@@ -157,8 +161,8 @@ func (a *App) Call(ctx context.Context, job *Job) Result {
 // It waits for an absent cluster until ctx is done. It fails only if waiting cannot help: for an invalid schedule, a
 // rejected token, a lasting limit, or a schedule that belongs to another application.
 //
-// While processes with a newer set of schedules run, it only creates its missing tasks and runs jobs. It stores its
-// own schedules again when those processes have stopped, as after a rollback, or 2 minutes after they have died.
+// While processes with a newer set of schedules run, it only restores what they lack or have paused. It stores all its
+// schedules again when those processes have stopped, as after a rollback, or 2 minutes after they have died.
 func (a *App) Run(ctx context.Context) error {
 	endApply := a.beginApply()
 	defer endApply()
@@ -265,7 +269,7 @@ func (a *App) worker(queue string, drained context.Context) *worker {
 	w := &worker{
 		client:      a.client(),
 		queue:       queue,
-		namespaces:  a.Namespaces,
+		namespaces:  a.servedNamespaces(),
 		name:        fmt.Sprintf("%s/%d", host, os.Getpid()),
 		concurrency: cmp.Or(max(a.Concurrency, 0), defaultConcurrency),
 		ttl:         cmp.Or(a.TTL, defaultTTL),
@@ -281,6 +285,13 @@ func (a *App) worker(queue string, drained context.Context) *worker {
 		}
 	}
 	return w
+}
+
+func (a *App) traceparent(ctx context.Context) string {
+	if a.Traceparent == nil {
+		return ""
+	}
+	return a.Traceparent(ctx)
 }
 
 func (a *App) namespace() string {

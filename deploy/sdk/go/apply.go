@@ -20,6 +20,8 @@ const (
 	claimInterval = 30 * time.Second
 	// supersededInterval is the same for a superseded deployment, so that a rollback takes effect soon.
 	supersededInterval = 5 * time.Second
+	// compareInterval is the time between two comparisons with the schedules of a newer deployment that keeps running.
+	compareInterval = 10 * time.Minute
 	// releaseTime limits a claim that is in flight at the stop, and the request that gives the claim up.
 	releaseTime = 2 * time.Second
 )
@@ -31,7 +33,7 @@ type Changes struct {
 	Unchanged []string `json:"unchanged"`
 	// Pruned lists the schedules that were deleted because the application does not declare them anymore.
 	Pruned []string `json:"pruned"`
-	// Retired lists the tasks that are not declared anymore, and stay because they are still in use.
+	// Retired lists the schedules that are not deleted or paused yet, because they are in use or another deployment runs.
 	Retired  []string  `json:"retired"`
 	Warnings []Warning `json:"warnings"`
 }
@@ -46,7 +48,7 @@ type Warning struct {
 	Message string `json:"message"`
 }
 
-// Apply stores the declared schedules in the cluster. It deletes the schedules of the application that are not declared
+// Apply stores the declared schedules in the cluster. It deletes those in its namespaces that are not declared
 // anymore, except tasks that are still in use, and does not touch others. Either all changes succeed or none. It fails
 // with the code "conflict" if a schedule belongs to another application.
 //
@@ -111,8 +113,10 @@ type deployment struct {
 
 	// hasOwnClaim is true after a node has accepted a claim of the process.
 	hasOwnClaim bool
-	// waitsForOthers is true if the last apply has kept tasks, possibly only because another deployment ran.
+	// waitsForOthers is true if another deployment ran at the last claim. It may have kept or created schedules.
 	waitsForOthers bool
+	// comparedAt is when the superseded deployment last called restoreStopped.
+	comparedAt time.Time
 	// isClaimed is false if the cluster does not support deployments.
 	isClaimed bool
 	// isApplied and isSuperseded describe the time since the deployment last became current or superseded.
@@ -171,10 +175,8 @@ func (d *deployment) update(ctx context.Context) error {
 		standing, err := d.claim(ctx, false)
 		isCurrent := standing.Current
 		if isCurrent && (!d.isApplied || d.waitsForOthers && standing.Alone) {
-			var changes *Changes
-			if changes, err = d.apply(ctx); err == nil {
-				d.waitsForOthers = len(changes.Retired) > 0 && !standing.Alone
-			}
+			_, err = d.apply(ctx)
+			d.comparedAt = time.Time{}
 		}
 		switch {
 		case hasCode(err, "upgrade_required"):
@@ -196,7 +198,10 @@ func (d *deployment) update(ctx context.Context) error {
 		if !isCurrent && !d.isSuperseded {
 			log.Info("a newer deployment runs, so its schedules stay", "application", d.app.Name, "deployment", d.id)
 		}
-		d.isApplied, d.isSuperseded = isCurrent, !isCurrent
+		if !isCurrent && d.isSuperseded && time.Since(d.comparedAt) > compareInterval {
+			d.restoreStopped(ctx)
+		}
+		d.isApplied, d.isSuperseded, d.waitsForOthers = isCurrent, !isCurrent, !standing.Alone
 		return nil
 	}
 }
@@ -245,10 +250,14 @@ func (d *deployment) path() string {
 	return "/v1/applications/" + url.PathEscape(d.namespace) + "/" + url.PathEscape(d.app.Name) + "/deployments/" + d.id
 }
 
+func (d *deployment) query() string {
+	return "?deployment=" + url.QueryEscape(d.namespace+"/"+d.app.Name+"/"+d.id)
+}
+
 func (d *deployment) apply(ctx context.Context) (*Changes, error) {
 	a, query := d.app, ""
 	if d.isClaimed {
-		query = "?deployment=" + url.QueryEscape(d.namespace+"/"+a.Name+"/"+d.id)
+		query = d.query()
 	}
 	changes, err := d.post(ctx, query)
 	if err == nil {
@@ -266,6 +275,14 @@ func (d *deployment) createMissingTasks(ctx context.Context) error {
 		d.app.client().logger().Info("missing tasks created", "application", d.app.Name, "created", changes.Created)
 	}
 	return err
+}
+
+// restoreStopped keeps the jobs running that a newer deployment has deleted or paused, and logs what else differs.
+func (d *deployment) restoreStopped(ctx context.Context) {
+	if _, err := d.post(ctx, d.query()+"&only=stopped"); err != nil && !isUnsupported(err) && ctx.Err() == nil {
+		d.app.client().logger().Warn("the schedules of this deployment were not compared", "error", err)
+	}
+	d.comparedAt = time.Now()
 }
 
 // post sends the declarations, and logs the warnings.

@@ -3,6 +3,7 @@ package campanile
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -66,6 +67,9 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 		w.keep(ctx, l, cancelJob, lose)
 	})
 	stopWatching := startAfter(held, watchDelay, func(ctx context.Context) { w.watch(ctx, l, cancelJob, lose) })
+	l.store = func(ctx context.Context, checkpoint json.RawMessage) error {
+		return w.storeCheckpoint(ctx, l.ID, checkpoint)
+	}
 	finishUpload := w.startUpload(ctx, l)
 	started := time.Now()
 	err := call(jobCtx, w.handler(&l.Job), &l.Job)

@@ -45,7 +45,7 @@ func TestOutcomeOfAJobThatReturnsNilDependsOnWhyItWasStopped(t *testing.T) {
 			})}}
 			l := granted(time.Hour)
 			l.MayOutlive = true
-			w := &worker{client: client, ttl: 3 * time.Second, drained: context.Background(), handlers: handlers{
+			w := &worker{namespaces: &servedNamespaces{}, client: client, ttl: 3 * time.Second, drained: context.Background(), handlers: handlers{
 				l.Schedule: func(ctx context.Context, _ *Job) error {
 					sleep(ctx, 3*time.Second)
 					return nil

@@ -33,6 +33,8 @@ type change struct {
 	// item is the JSON in the list "set" or "cancel".
 	item     []byte
 	isCancel bool
+	// traceparent is a further field of the item, which older nodes do not know.
+	traceparent string
 
 	// The mutex of the queue guards these fields. next is the following change of the same key.
 	next        *change
@@ -43,6 +45,11 @@ type change struct {
 	done    chan struct{}
 	existed bool
 	err     error
+}
+
+// size returns about how many bytes the change takes in a request.
+func (c *change) size() int {
+	return len(c.item) + 2*len(c.traceparent) + 1
 }
 
 // A batch is the changes of one request.
@@ -182,7 +189,7 @@ func (t *Task) fill(b *batch, isFirst bool) {
 		c := q.ready[0]
 		if c.isAbandoned {
 			q.release(c)
-		} else if size += len(c.item) + 1; size > maxChangeBytes && len(b.changes) > 0 {
+		} else if size += c.size(); size > maxChangeBytes && len(b.changes) > 0 {
 			break
 		} else {
 			c.batch, b.changes = b, append(b.changes, c)
@@ -241,8 +248,7 @@ func (q *changeQueue) recordFailure(err error) {
 // sendChanges sets the result of each change. A change that the cluster rejects does not fail the others.
 func (t *Task) sendChanges(ctx context.Context, changes []*change) {
 	var answer struct{ Existed []string }
-	r := request{method: http.MethodPost, path: t.path, body: encodeChanges(changes), onFailure: t.changes.recordFailure}
-	err := t.post(ctx, r, &answer)
+	err := t.postChanges(ctx, changes, t.changes.recordFailure, &answer)
 	if isInvalid(err) && len(changes) > 1 {
 		t.sendChanges(ctx, changes[:len(changes)/2])
 		t.sendChanges(ctx, changes[len(changes)/2:])
@@ -262,6 +268,17 @@ func (t *Task) sendChanges(ctx context.Context, changes []*change) {
 	}
 }
 
+// postChanges sends changes in one request. Older nodes get them without their traces.
+func (t *Task) postChanges(ctx context.Context, changes []*change, onFailure func(error), result any) error {
+	r := request{method: http.MethodPost, path: t.path, body: encodeChanges(changes, true), onFailure: onFailure}
+	err := t.post(ctx, r, result)
+	if isUnknownToCluster(err) && slices.ContainsFunc(changes, func(c *change) bool { return c.traceparent != "" }) {
+		r.body = encodeChanges(changes, false)
+		return t.post(ctx, r, result)
+	}
+	return err
+}
+
 // isInvalid reports whether the cluster rejected a request for something in its body.
 func isInvalid(err error) bool {
 	var rejected *Error
@@ -270,16 +287,20 @@ func isInvalid(err error) bool {
 }
 
 // encodeChanges returns the body of a request.
-func encodeChanges(changes []*change) encodedJSON {
+func encodeChanges(changes []*change, withTraces bool) encodedJSON {
 	size := len(`{"set":[],"cancel":[]}`)
 	for _, c := range changes {
-		size += len(c.item) + 1
+		size += c.size()
 	}
 	appendList := func(body []byte, start string, isCancel bool) []byte {
 		body, separator := append(body, start...), ""
 		for _, c := range changes {
-			if c.isCancel == isCancel {
-				body, separator = append(append(body, separator...), c.item...), ","
+			if c.isCancel != isCancel {
+				continue
+			}
+			body, separator = append(append(body, separator...), c.item...), ","
+			if withTraces && c.traceparent != "" {
+				body = append(appendText(append(body[:len(body)-1], `,"traceparent":`...), c.traceparent), '}')
 			}
 		}
 		return body

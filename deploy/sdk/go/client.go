@@ -107,6 +107,8 @@ type request struct {
 	grace time.Duration
 	// ifAbsent makes the request fail if the resource exists.
 	ifAbsent bool
+	// traceparent, if set, is the header with the trace context.
+	traceparent string
 	// onFailure, if set, is called each time that all endpoints have failed.
 	onFailure func(error)
 }
@@ -199,6 +201,9 @@ func (c *Client) try(ctx context.Context, endpoint string, r request, body []byt
 	}
 	if r.ifAbsent {
 		httpRequest.Header.Set("If-None-Match", "*")
+	}
+	if r.traceparent != "" {
+		httpRequest.Header.Set("Traceparent", r.traceparent)
 	}
 	httpRequest.Header.Set("User-Agent", userAgent)
 	token := c.token.Load().(string)

@@ -83,6 +83,11 @@ func isUnsupported(err error) bool {
 	return hasCode(err, "bad_request", "not_found", "method_not_allowed", "upgrade_required")
 }
 
+// isUnknownToCluster reports whether this is how an old node rejects a field, or a cluster with such a node.
+func isUnknownToCluster(err error) bool {
+	return hasCode(err, "unknown_field", "upgrade_required")
+}
+
 // hasCode reports whether the cluster rejected a request with one of the codes.
 func hasCode(err error, codes ...string) bool {
 	if err == nil {

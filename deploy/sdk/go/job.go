@@ -98,10 +98,17 @@ type Job struct {
 	Labels map[string]string `json:"labels"`
 	// Traceparent is the W3C trace context of the attempt.
 	Traceparent string `json:"traceparent"`
+	// InheritsTrace is true if Traceparent is that of the request that set the timer or triggered the firing. Otherwise
+	// it is not the parent of any span.
+	InheritsTrace bool `json:"inherits_trace"`
 	// Payload is the payload of the timer or the schedule. [WithPayload] decodes it.
 	Payload json.RawMessage `json:"payload"`
+	// Checkpoint is the last value that this or an earlier attempt gave to [Job.SaveCheckpoint], or nil.
+	Checkpoint json.RawMessage `json:"checkpoint"`
 
 	output output
+	// store sends a checkpoint to the cluster. It is nil in a test without one.
+	store func(ctx context.Context, checkpoint json.RawMessage) error
 }
 
 // Log adds a line to the output of the job. It formats its arguments like [fmt.Println].

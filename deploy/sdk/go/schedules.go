@@ -200,7 +200,7 @@ func (s Schedules) call(ctx context.Context, name string, r request) (*StoredSch
 // create posts a body, and returns the id in the response.
 func (s Schedules) create(ctx context.Context, path string, body any) (string, error) {
 	var created struct{ ID string }
-	err := s.app.do(ctx, request{method: http.MethodPost, path: path, body: body}, &created)
+	err := s.app.do(ctx, request{method: http.MethodPost, path: path, body: body, traceparent: s.app.traceparent(ctx)}, &created)
 	return created.ID, err
 }
 

@@ -134,6 +134,7 @@ func (t *Task) set(ctx context.Context, timer NewTimer) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("campanile: %w", err)
 	}
+	c.traceparent = t.app.traceparent(ctx)
 	if _, err := t.submit(ctx, c); err != nil {
 		return "", err
 	}
@@ -150,16 +151,16 @@ func (t *Task) LaterMany(ctx context.Context, timers []NewTimer) (keys []string,
 		return nil, nil
 	}
 	changes, keys := make([]*change, len(timers)), make([]string, len(timers))
+	traceparent := t.app.traceparent(ctx)
 	for i, timer := range timers {
 		if changes[i], err = timer.change(); err != nil {
 			return nil, fmt.Errorf("campanile: timer %d: %w", i, err)
 		}
-		keys[i] = changes[i].key
+		keys[i], changes[i].traceparent = changes[i].key, traceparent
 	}
-	r := request{method: http.MethodPost, path: t.path, body: encodeChanges(changes)}
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	if err := t.post(ctx, r, nil); err != nil {
+	if err := t.postChanges(ctx, changes, nil, nil); err != nil {
 		return nil, err
 	}
 	return keys, nil

@@ -33,7 +33,7 @@ const (
 type worker struct {
 	client      *Client
 	queue       string
-	namespaces  []string
+	namespaces  *servedNamespaces
 	name        string
 	concurrency int
 	ttl         time.Duration
@@ -176,7 +176,7 @@ func (w *worker) names() (inPath, inBody []string) {
 // path returns the path of an action on the queue, with the namespaces and the given handlers.
 func (w *worker) path(action string, handlers []string) string {
 	path := "/v1/queues/" + url.PathEscape(w.queue) + "/" + action
-	if query := (url.Values{"namespace": w.namespaces, "handler": handlers}).Encode(); query != "" {
+	if query := (url.Values{"namespace": w.namespaces.names(), "handler": handlers}).Encode(); query != "" {
 		path += "?" + query
 	}
 	return path
@@ -210,7 +210,7 @@ func (w *worker) poll(ctx context.Context, room int, wait time.Duration) ([]*lea
 			return nil, sent, nil
 		case len(inPath)+len(inBody) > 0 && isUnsupported(err), len(inBody) > 0 && isInvalid(err):
 			w.withoutNames.start()
-		case !isTemporary(err):
+		case !w.namespaces.fallBack(err) && !isTemporary(err):
 			return nil, sent, err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 type script struct {
 	Log             *string
 	Repeat          int
+	Checkpoints     []any
 	Attempts        *int
 	Sleep, After    millis
 	Hold, End, Text string
@@ -28,7 +29,7 @@ func handler(name string) campanile.Handler {
 	return func(ctx context.Context, job *campanile.Job) error {
 		event := object{
 			"event": "job", "task": name, "schedule": job.Schedule, "timer": nil, "firing": job.Firing,
-			"attempt": job.Attempt, "payload": job.Payload,
+			"attempt": job.Attempt, "payload": job.Payload, "checkpoint": job.Checkpoint,
 		}
 		if job.Timer != "" {
 			event["timer"] = job.Timer
@@ -41,6 +42,12 @@ func handler(name string) campanile.Handler {
 func follow(ctx context.Context, job *campanile.Job, s script) (any, error) {
 	for count := 0; s.Log != nil && count < cmp.Or(s.Repeat, 1); count++ {
 		job.Log(*s.Log)
+	}
+	if job.Attempt <= len(s.Checkpoints) && s.Checkpoints[job.Attempt-1] != nil {
+		if err := job.SaveCheckpoint(ctx, s.Checkpoints[job.Attempt-1]); err != nil {
+			return nil, err
+		}
+		job.Logf(`{"saved":%s}`, job.Checkpoint)
 	}
 	time.Sleep(s.Sleep.duration())
 	switch s.Hold {

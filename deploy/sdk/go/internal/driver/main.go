@@ -33,6 +33,7 @@ type declaration struct {
 	Cron          string
 	TimeZone      *string `json:"time_zone"`
 	Every         millis
+	Paused        bool
 }
 
 type timer struct {
@@ -204,6 +205,9 @@ func (d declaration) schedule() campanile.Schedule {
 	}
 	if d.MaxAttempts != 0 {
 		schedule.Retry.MaxAttempts = d.MaxAttempts
+	}
+	if d.Paused {
+		schedule.Extra = object{"paused": true}
 	}
 	schedule.CatchUp.Mode = d.CatchUp
 	return schedule

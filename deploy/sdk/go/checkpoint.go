@@ -1,0 +1,54 @@
+package campanile
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+)
+
+const maxCheckpoint = 2048
+
+// SaveCheckpoint records the progress of the job, so that a later attempt can continue from [Job.Checkpoint]. The value
+// has at most 2,048 bytes as JSON. The call returns when the cluster has replicated it, and gives up when ctx is done;
+// without a deadline in ctx, after 30 seconds. Do not call it from several goroutines at once.
+//
+// The error wraps [ErrLeaseLost] if another attempt may run.
+func (j *Job) SaveCheckpoint(ctx context.Context, value any) error {
+	text, err := encodeJSON(value)
+	switch {
+	case err != nil:
+		return fmt.Errorf("campanile: cannot write the checkpoint as JSON: %w", err)
+	case string(text) == "null":
+		return errors.New("campanile: the checkpoint is nil: save a value, such as the last finished id")
+	case len(text) > maxCheckpoint:
+		return fmt.Errorf("campanile: the checkpoint has %d bytes, and at most %d: save a reference to it", len(text), maxCheckpoint)
+	}
+	if j.store != nil {
+		if err := j.store(ctx, text); err != nil {
+			return err
+		}
+	}
+	j.Checkpoint = text
+	return nil
+}
+
+// storeCheckpoint sends a heartbeat beside those that keep the lease.
+func (w *worker) storeCheckpoint(ctx context.Context, lease string, checkpoint json.RawMessage) error {
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	err := w.client.send(ctx, request{
+		method:     http.MethodPost,
+		path:       "/v1/leases/" + lease + "/heartbeat",
+		body:       map[string]any{"ttl": durationText(w.ttl), "checkpoint": checkpoint},
+		tryTimeout: tryTimeout,
+	}, nil)
+	switch {
+	case isLeaseLost(err):
+		return fmt.Errorf("%w: %w", ErrLeaseLost, err)
+	case isUnknownToCluster(err):
+		return fmt.Errorf("checkpoints need newer nodes: upgrade the cluster: %w", err)
+	}
+	return err
+}

@@ -1,0 +1,70 @@
+package campanile
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// maxNamespaces is the maximum number of namespaces that a request for leases can name.
+const maxNamespaces = 32
+
+// servedNamespaces are those in which a worker asks for firings. Staging has the same queue as production, so only the
+// namespaces keep them apart.
+type servedNamespaces struct {
+	listed []string
+
+	mutex sync.Mutex
+	// own has lists of the application's namespaces, the longest first. A token may not allow each of them.
+	own         [][]string
+	unsupported fallback
+}
+
+func (a *App) servedNamespaces() *servedNamespaces {
+	if a.Namespaces != nil {
+		return &servedNamespaces{listed: a.Namespaces}
+	}
+	var declared []string
+	for _, schedule := range a.schedules {
+		namespace, _, _ := strings.Cut(schedule.Name, "/")
+		declared = append(declared, namespace)
+	}
+	served := &servedNamespaces{}
+	for _, names := range [][]string{append([]string{a.namespace()}, declared...), declared} {
+		slices.Sort(names)
+		if names = slices.Compact(names); len(names) <= maxNamespaces {
+			served.own = append(served.own, names)
+		}
+	}
+	return served
+}
+
+// names returns the namespaces for the next request. Without any, the token decides.
+func (s *servedNamespaces) names() []string {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if len(s.own) == 0 || s.unsupported.isActive() {
+		return s.listed
+	}
+	return s.own[0]
+}
+
+// fallBack reports whether a request with fewer namespaces can succeed after this error.
+func (s *servedNamespaces) fallBack(err error) bool {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	var rejected *Error
+	switch {
+	case len(s.own) == 0 || s.unsupported.isActive():
+		return false
+	case isUnsupported(err):
+		s.unsupported.start()
+	case errors.As(err, &rejected) && rejected.Status == http.StatusForbidden:
+		s.own = s.own[1:]
+	default:
+		return false
+	}
+	return true
+}
