@@ -56,6 +56,8 @@ def options(fields: Fields) -> Fields:
     given = pick(fields, "name", "cron", "time_zone", "formerly", "follow", "payload")
     if "every" in fields:
         given["every"] = fields["every"] * MILLISECOND
+    if "paused" in fields:
+        given["more"] = pick(fields, "paused")
     if "catch_up" in fields:
         given["catch_up"] = {"mode": fields["catch_up"]}
     if "max_attempts" in fields:
@@ -91,11 +93,15 @@ def function(fields: Fields) -> Callable[..., object]:
 
 
 def follow(task: str, job: Job) -> object:
-    facts = {name: getattr(job, name) for name in ("schedule", "timer", "firing", "attempt", "payload")}
+    facts = {name: getattr(job, name) for name in ("schedule", "timer", "firing", "attempt", "payload", "checkpoint")}
     write({"event": "job", "task": task, **facts})
     steps = job.payload or {}
     for _ in range(steps.get("repeat", 1) if "log" in steps else 0):
         job.log(steps["log"])
+    for checkpoint in steps.get("checkpoints", [])[job.attempt - 1 : job.attempt]:
+        if checkpoint is not None:
+            job.save_checkpoint(checkpoint)
+            job.log(json.dumps({"saved": job.checkpoint}))
     time.sleep(steps.get("sleep", 0) / 1000)
     while "hold" in steps and not released.wait(0.05):
         if steps["hold"] == "polite":

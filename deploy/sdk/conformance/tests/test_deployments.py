@@ -131,3 +131,31 @@ def test_an_old_replica_that_restarts_works_and_undoes_nothing(case):
     new.release()
     traffic.check()
     assert stored_release(case) == 2
+
+
+def test_staging_neither_deletes_nor_runs_the_work_of_production(case):
+    production = case.stored(REMIND, jobs=[{"name": "nightly", "cron": "0 0 29 2 *"}])
+    waiting = production.later(task="remind", delay=0)
+    wait_for("the firing of production", case.firings, LIMIT)
+    staging = case.start(REMIND, namespace=f"{case.name}-staging")
+    own = staging.later(task="remind", delay=0)
+    case.wait_for_success(staging, own)
+    assert case.schedules().keys() == {"remind", "nightly"}
+    # A queue serves the oldest firing first.
+    assert waiting not in [job["timer"] for job in staging.jobs]
+
+
+def test_a_job_runs_for_as_long_as_one_replica_declares_it(case):
+    disabled, removed = ({"name": name, "cron": "0 0 29 2 *"} for name in ("disabled", "removed"))
+    running = {"disabled": "active", "removed": "active"}
+
+    def states():
+        return {name: found["status"]["state"] for name, found in case.schedules().items() if name != "remind"}
+
+    primary = case.start(REMIND, jobs=[disabled, removed])
+    case.start(REMIND, jobs=[{**disabled, "paused": True}])
+    assert states() == running
+    primary.stop()
+    wait_for("the definitions of the other replica", lambda: states() == {"disabled": "paused"}, LIMIT)
+    case.start(REMIND, jobs=[disabled, removed])
+    wait_for("the jobs of the primary", lambda: states() == running, LIMIT)

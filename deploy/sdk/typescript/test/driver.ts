@@ -33,6 +33,7 @@ interface Declaration {
   cron?: string;
   time_zone?: string;
   every?: number;
+  paused?: boolean;
 }
 
 interface TimerFields {
@@ -66,6 +67,7 @@ interface Request extends Declaration, TimerFields {
 interface Script {
   log?: string;
   repeat?: number;
+  checkpoints?: unknown[];
   sleep?: number;
   hold?: "polite" | "deaf";
   attempts?: number;
@@ -137,10 +139,14 @@ const endings = {
 
 function handler({ name }: Declaration): (job: Job) => Promise<unknown> {
   return async (job) => {
-    const { name: schedule, timer = null, idempotencyKey: firing, attempt, payload } = job;
-    write({ event: "job", task: name, schedule, timer, firing, attempt, payload });
+    const { name: schedule, timer = null, idempotencyKey: firing, attempt, payload, checkpoint = null } = job;
+    write({ event: "job", task: name, schedule, timer, firing, attempt, payload, checkpoint });
     const script = (payload ?? {}) as Script;
     for (let count = 0; script.log !== undefined && count < (script.repeat ?? 1); count += 1) job.log(script.log);
+    if (script.checkpoints?.[attempt - 1]) {
+      await job.saveCheckpoint(script.checkpoints[attempt - 1]);
+      job.log(JSON.stringify({ saved: job.checkpoint }));
+    }
     if (script.sleep) await sleep(script.sleep);
     if (script.hold === "deaf") await released;
     if (script.hold === "polite") {
@@ -162,7 +168,8 @@ function optionsOf(given: Declaration): JobOptions & TaskOptions {
   const attempts = maxAttempts === undefined ? undefined : { maxAttempts };
   const retry = given.retry_for_hours ? { ...retryForHours, ...attempts } : attempts;
   const every = given.every === undefined ? undefined : `${given.every}ms`;
-  return present({ formerly, retry, catchUp: catch_up && { mode: catch_up }, cron, timeZone, every });
+  const more = given.paused ? { paused: true } : undefined;
+  return present({ formerly, retry, catchUp: catch_up && { mode: catch_up }, cron, timeZone, every, more });
 }
 
 function timerOf({ delay, at, key, payload, if_absent: ifAbsent }: TimerFields): NewTimer {
