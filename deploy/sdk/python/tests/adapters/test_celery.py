@@ -204,8 +204,9 @@ def test_the_wait_for_a_result_ends_and_a_rerun_of_a_timer_ignores_the_earlier_r
     assert len(received(app)) == 1
 
 
+@pytest.mark.usefixtures("impatient")
 def test_many_waiting_results_need_no_threads_and_do_not_delay_the_next_task(create: Create) -> None:
-    app, count = create(beat_schedule=WORK), 300
+    app, count = create(beat_schedule=WORK), 150
     timers = [
         NewTimer(
             delay=0,
@@ -216,9 +217,11 @@ def test_many_waiting_results_need_no_threads_and_do_not_delay_the_next_task(cre
     with beat(app) as scheduler:
         threads = threading.active_count()
         timer_client_of(app).task.later_many(timers)
-        next_messages(app, count)
         wait_until(lambda: len(scheduler._delivery.watcher._watches) == count)
         wait_until(lambda: threading.active_count() < threads + 20)
+        wait_until(lambda: any(len(f["attempts"]) > watcher.STALL_ATTEMPTS for f in firings(app, "celery.timers")))
+        assert sum(len(firing["attempts"]) > 1 for firing in firings(app, "celery.timers")) < count / 2
+        assert len(received(app)) == count
         firing = trigger(app, "work")
         app.backend.mark_as_done(next_message(app).headers["id"], 3)
         assert ended(firing)[0] == "succeeded"

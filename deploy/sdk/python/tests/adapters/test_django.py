@@ -91,10 +91,10 @@ def kill_a_beat(bed: Bed) -> None:
     for side in bed.sides:
         kill(side.beats.pop(0))
     edit = "row = PeriodicTask.objects.get(name='edited'); row.enabled = False; row.save()"
-    assert bed.ours.shell(edit).wait(LIMIT) == 0
-    began = time.monotonic()
+    bed.ours.shell(f"{edit}; import time; print(time.time(), file=open('edited', 'w'), flush=True)")
     wait_for("the edit", lambda: bed.lab.health(f"{NAMESPACE}/edited") == "held")
-    took = time.monotonic() - began
+    now, edited = time.time(), bed.lab.folder / "edited"
+    took = now - float(wait_for("the time of the edit", lambda: edited.exists() and edited.read_text()))
     print(f"an edit in the database took effect after {took:.1f} s")
     assert took < (60 if IS_SHORT else 10)
     time.sleep(OUTAGE)

@@ -64,7 +64,7 @@ class Delivery:
             message = self._with_fixed_expiry(message, job.scheduled_at)
         try:
             self._check(job, message)
-            with trace_continued(message.options.get("headers")):
+            with trace_continued(message.options.get("headers") or {}):
                 return self._sender.send(message, lambda: self._check(job, message))
         except RefusedError as refusal:
             job.log(f"not sent: {refusal}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from ..tracing import current_traceparent
@@ -17,27 +17,28 @@ def trace_headers() -> dict[str, Any]:
         from opentelemetry import propagate  # noqa: PLC0415
 
         propagate.inject(headers)
-    sentry = sys.modules.get("sentry_sdk")
-    if sentry and hasattr(sentry, "get_client"):
-        integration = sentry.get_client().get_integration("celery")
-        if integration and integration.propagate_traces and (trace := sentry.get_traceparent()):
-            baggage = ",".join(filter(None, [headers.get("baggage"), sentry.get_baggage()]))
-            of_sentry = {"sentry-trace": trace, "baggage": baggage}
-            # In a worker, Sentry reads the nested headers. In beat, it would replace the trace with its own.
-            headers |= {**of_sentry, "headers": of_sentry, "sentry-propagate-traces": False}
+    if (sentry := _sentry()) and (trace := sentry.get_traceparent()):
+        baggage = ",".join(filter(None, [headers.get("baggage"), sentry.get_baggage()]))
+        headers |= {"sentry-trace": trace, "baggage": baggage}
     return headers
 
 
 @contextmanager
-def trace_continued(headers: Mapping[str, Any] | None) -> Iterator[None]:
+def trace_continued(headers: Mapping[str, Any]) -> Iterator[None]:
     """Makes the trace in the headers current, because an instrumented beat replaces them with the current one."""
-    if not (headers and "traceparent" in headers and "opentelemetry.propagate" in sys.modules):
-        yield
-        return
-    from opentelemetry import context, propagate  # noqa: PLC0415
+    with ExitStack() as stack:
+        if "traceparent" in headers and "opentelemetry.propagate" in sys.modules:
+            from opentelemetry import context, propagate  # noqa: PLC0415
 
-    token = context.attach(propagate.extract(headers))
-    try:
+            stack.callback(context.detach, context.attach(propagate.extract(headers)))
+        if "sentry-trace" in headers and (sentry := _sentry()):
+            stack.enter_context(sentry.isolation_scope())
+            sentry.continue_trace(dict(headers))
         yield
-    finally:
-        context.detach(token)
+
+
+def _sentry() -> Any:
+    """Returns Sentry's package, from version 2 on, if it passes traces to Celery tasks."""
+    sentry: Any = sys.modules.get("sentry_sdk")
+    integration = hasattr(sentry, "isolation_scope") and sentry.get_client().get_integration("celery")
+    return sentry if integration and integration.propagate_traces else None

@@ -42,6 +42,8 @@ STALL_TIMEOUT = 10.0
 """Seconds for which a task must be stalled before its attempt fails."""
 STALL_ATTEMPTS = 3
 """Failed attempts that make a schedule unhealthy. The next attempt waits for as long as the task is stalled."""
+STALL_PAUSE = 60.0
+"""Seconds after such an attempt in which newer firings of its schedule do not fail theirs."""
 
 
 @dataclass(eq=False)
@@ -67,11 +69,14 @@ class Watcher:
         self._lock = threading.Lock()
         self._stopping = threading.Event()
         self._has_news = threading.Event()
+        self._stalls: dict[str, tuple[float, float]] = {}
+        """For each schedule, when the last task with a failed attempt was sent, and until when newer ones wait."""
         self._backend_error: str | None = None
         self._reading_since: float | None = None
         # Celery opens a connection to the backend for each thread.
         self._backend = ThreadPoolExecutor(1, "campanile-results", celery.set_current)
-        self._requests = ThreadPoolExecutor(8, "campanile-leases")
+        self._renewals = ThreadPoolExecutor(4, "campanile-renewals")
+        self._reporters = ThreadPoolExecutor(8, "campanile-reports")
         self._reports: set[Future[None]] = set()
         self._monitor = WorkerMonitor(celery, lambda: [watch.progress for watch in self._all()], self._stopping)
 
@@ -87,7 +92,7 @@ class Watcher:
         for watch in self._all():
             self._end(watch, "retry", "beat has stopped; the next attempt watches the task")
         wait(self._reports.copy(), timeout)
-        for threads in (self._requests, self._backend):
+        for threads in (self._renewals, self._reporters, self._backend):
             threads.shutdown(wait=False, cancel_futures=True)
 
     def prepare(self, job: Job) -> None:
@@ -222,21 +227,33 @@ class Watcher:
             self._check_timeout(watch)
         stall = self._stall_of(watch)
         watch.stalled_since = (watch.stalled_since or now) if stall else None
-        if stall and now - (watch.stalled_since or now) >= STALL_TIMEOUT and watch.job.attempt <= STALL_ATTEMPTS:
+        if stall and now - (watch.stalled_since or now) >= STALL_TIMEOUT and self._reports_stall(watch):
             self._end(watch, "retry", stall)
         elif watch.lease.is_renewal_due() and (not watch.renewal or watch.renewal.done()):
-            watch.renewal = self._submit(self._renew, watch)
+            watch.renewal = _submit(self._renewals, self._renew, watch)
+
+    def _reports_stall(self, watch: _Watch) -> bool:
+        """Chooses the oldest stalled firing of a schedule. The failed attempts of thousands would delay the sending."""
+        now, sent_at = time.monotonic(), watch.progress.sent.at
+        oldest, until = self._stalls.get(watch.job.schedule, (sent_at, now))
+        if watch.job.attempt > STALL_ATTEMPTS or (sent_at > oldest and now < until):
+            return False
+        self._stalls = {schedule: stall for schedule, stall in self._stalls.items() if now < stall[1]}
+        self._stalls[watch.job.schedule] = sent_at, now + STALL_PAUSE
+        return True
 
     def _renew(self, watch: _Watch) -> None:
         watch.lease.set_ttl(self._ttl())
         if watch in self._watches and not watch.lease.renew():
             self._end(watch, "cancelled")
-        elif (stall := watch.progress.stall) and watch.progress.is_missing and self._has_newer_success(watch.job):
+        elif (stall := watch.progress.stall) and watch.progress.is_missing and self._has_newer_success(watch):
             self._end(watch, "cancelled", f"{stall}; a newer time has succeeded")
 
-    def _has_newer_success(self, job: Job) -> bool:
+    def _has_newer_success(self, watch: _Watch) -> bool:
         """The failed attempts of a lost task would make its schedule unhealthy again a minute after each success."""
-        if job.kind not in SCHEDULED or job.attempt <= STALL_ATTEMPTS:
+        job, now = watch.job, time.monotonic()
+        is_lasting = job.attempt > STALL_ATTEMPTS or now - (watch.stalled_since or now) > STALL_PAUSE
+        if job.kind not in SCHEDULED or not is_lasting:
             return False
         path = f"{schedule_path(job.schedule)}/firings?state=succeeded&limit=1"
         try:
@@ -250,15 +267,9 @@ class Watcher:
             if watch not in self._watches:
                 return
             del self._watches[watch]
-        if report := self._submit(self._report, watch.lease, outcome, error):
+        if report := _submit(self._reporters, self._report, watch.lease, outcome, error):
             self._reports.add(report)
             report.add_done_callback(self._reports.discard)
-
-    def _submit(self, request: Callable[..., None], *args: object) -> Future[None] | None:
-        # After `stop`, the threads take no more work.
-        with suppress(RuntimeError):
-            return self._requests.submit(request, *args)
-        return None
 
     def _report(self, lease: Lease, outcome: str, error: str) -> None:
         try:
@@ -267,6 +278,13 @@ class Watcher:
             logger.warning("%s: the result %r does not count: %s", lease.name, outcome, refusal)
         else:
             logger.info("%s: %s%s", lease.name, state, f": {error}" if error else "")
+
+
+def _submit(threads: ThreadPoolExecutor, request: Callable[..., None], *args: object) -> Future[None] | None:
+    # After `stop`, the threads take no more work.
+    with suppress(RuntimeError):
+        return threads.submit(request, *args)
+    return None
 
 
 def _text(describe: Callable[[], str]) -> str:
