@@ -73,5 +73,5 @@ example() {
   run sdk/dist/test/nestjs/{module,lifecycle}.test.js
 }
 example
-example @nestjs/common@10.4.22 @nestjs/core@10.4.22 @nestjs/schedule@4.1.2
+example @nestjs/common@10.4.22 @nestjs/core@10.4.22 @nestjs/schedule@5.0.1
 example @nestjs/common@12.7.2 @nestjs/core@12.7.0 @nestjs/schedule@12.0.4
