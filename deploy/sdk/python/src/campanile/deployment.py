@@ -176,7 +176,7 @@ class Deployment:
             # An application that starts stores its schedules before it asks for work.
             if not (self._stop and warning.get("code") == "no_worker"):
                 subject = _with_name(warning["pointer"], names) or f"application {self._application}"
-                logger.warning("%s: %s", subject, warning["message"])
+                logger.warning("%s: %s", subject, warning["message"].removeprefix(f"{subject} "))
         changes = Changes(*(answer.get(kind, []) for kind in ("created", "changed", "unchanged", "pruned", "retired")))
         logger.info("application %s: %s", self._application, changes)
         return changes
