@@ -140,7 +140,7 @@ export class TimerBatcher {
       try {
         return await send(tracedJson);
       } catch (error) {
-        if (!hasCode(error, "unknown_field")) throw error;
+        if (!hasCode(error, "unknown_field") && !hasCode(error, "upgrade_required")) throw error;
         this.#untracedUntil = performance.now() + RECHECK;
       }
     }

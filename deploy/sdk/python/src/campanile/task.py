@@ -218,7 +218,8 @@ class Task:
         try:
             return set(self._connection.send(Call("POST", self._path, body), until)["existed"])
         except ApiError as error:
-            if error.code != "unknown_field" or (plain := list(map(without_trace, items))) == items:
+            is_too_new = error.code in ("unknown_field", "upgrade_required")
+            if not is_too_new or (plain := list(map(without_trace, items))) == items:
                 raise
         self._traces.deny()
         return self._post(plain, cancels, until)
