@@ -8,7 +8,7 @@
 #   make test         run all tests; reports where the time went
 #   make test-all     run the long versions too: more faults and seeds
 #   make sdks         check and test the Python, Go and TypeScript SDKs; skips a language that is not installed
-#   make adapters     test the adapters for Celery and NestJS while processes and leaders are killed; needs redis-server
+#   make adapters     compare the adapters with the schedulers of Django and NestJS in generated projects; SHORT=1 for CI
 #   make compat       upgrade a cluster of each release under load, and run its workers and SDK programs; RELEASES=5 selects one
 #   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
 #   make test-deploy  test the packages, image and manifests, and against real servers; says what it skips; parts need root
@@ -138,6 +138,7 @@ sdks: target/debug/campanile $(DRIVER)
 	$(call timed,SDKs,deploy/sdk/check.sh)
 
 adapters: target/debug/campanile
+	@.ci/setup python3 venv node npm redis-server initdb
 	$(call timed,Celery,deploy/sdk/python/tests/adapters.sh)
 	$(call timed,NestJS,deploy/sdk/typescript/test/adapters.sh)
 
