@@ -99,6 +99,15 @@ fn is_later_lease_end(difference: &str) -> bool {
     times.is_some_and(|(before, now)| time(before).is_some() && time(before) < time(now))
 }
 
+/// Returns true if a difference is only that a generated trace context does not claim to be sampled, which was wrong.
+fn is_unforced_sampling(difference: &str) -> bool {
+    let contexts =
+        difference.split_once("/traceparent was ").and_then(|(_, both)| both.split_once(", and now is "));
+    contexts.is_some_and(|(before, now)| {
+        before.strip_suffix("-01\"").is_some_and(|ids| now == format!("{ids}-00\""))
+    })
+}
+
 /// Writes a decompressed file into a folder.
 fn write(release: Release, folder: &TempDir, name: &str) -> PathBuf {
     let file = folder.path().join(name);
@@ -183,6 +192,7 @@ impl Node {
         });
         // A restored node has the newest format, in which its time without a leader extends the leases of workers.
         breaks.retain(|text| !(self.is_restored && is_later_lease_end(text)));
+        breaks.retain(|text| !is_unforced_sampling(text));
         frozen::assert_compatible(&breaks);
     }
 

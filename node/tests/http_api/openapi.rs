@@ -26,8 +26,9 @@ fn the_committed_document_matches_the_handlers() {
 
 #[tokio::test]
 async fn every_operation_is_served_and_has_a_summary() {
-    // The writes after the transfer of the leadership time out, which also shows that they are served.
-    let api = Api::with_options(|options| options.write_timeout = std::time::Duration::from_millis(100));
+    // The requests after the transfer of the leadership time out, which also shows that they are served.
+    let limit = std::time::Duration::from_millis(100);
+    let api = Api::with_options(|options| (options.write_timeout, options.read_timeout) = (limit, limit));
     let document = api.get("/v1/openapi.json").await.body;
     assert_eq!(document["openapi"], "3.1.0");
     let mut operations = 0;

@@ -74,7 +74,7 @@ async fn a_superseded_application_with_many_tasks_works_with_nodes_of_format_5()
     assert!(app.health().ok);
     let leases = sent_to("/v1/queues/shop/lease");
     assert_eq!(leases[0].body["handlers"].as_array().unwrap().len(), 101);
-    assert_eq!((leases[1].body.get("handlers"), leases[1].query.as_str()), (None, ""));
+    assert_eq!((leases[1].body.get("handlers"), leases[1].query.as_str()), (None, "namespace=default"));
 
     let error = tasks[0].later(HOUR, &()).await.unwrap_err();
     assert!(error.has_code("not_found") && error.to_string().contains("`apply` or `run` first"), "{error}");

@@ -168,7 +168,10 @@ async fn an_application_works_with_old_nodes_and_during_their_upgrade() {
         assert!(app.health().ok);
         stop.cancel();
         in_time(running).await.unwrap().unwrap();
-        assert_eq!(["/deployments/", "/v1/apply", "/lease?handler", "/shop/settle"].map(count), [1; 4]);
+        assert_eq!(
+            ["/deployments/", "/v1/apply", "/lease?namespace=default&handler", "/shop/settle"].map(count),
+            [1; 4]
+        );
         assert!(
             node.requests()
                 .iter()
