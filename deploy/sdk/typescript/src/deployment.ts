@@ -230,7 +230,7 @@ export class Deployment {
   async #post(parameters: Parameters<typeof query>[0], dryRun: boolean, options: RequestOptions): Promise<Changes> {
     const application = this.#application;
     const body = { schedules: this.#definitions, prune_label: { application }, dry_run: dryRun };
-    type Response = Changes & { warnings: { pointer: string; message: string }[] };
+    type Response = Changes & { warnings: { code: string; pointer: string; message: string }[] };
     const answer = await this.client
       .request<Response>("POST", `/v1/apply${query(parameters)}`, body, options)
       .catch((error: unknown) => {
@@ -239,8 +239,11 @@ export class Deployment {
         throw new ApiError(error.status, error.code, error.detail, errors);
       });
     const { warnings, created, changed, unchanged, pruned, retired } = answer;
-    for (const { pointer, message } of warnings)
+    for (const { code, pointer, message } of warnings) {
+      // An application that runs stores its schedules before it asks for work.
+      if (code === "no_worker" && this.#hasOwnClaim) continue;
       this.logger.warn(`${this.#withName(pointer) || application}: ${message}`);
+    }
     return { created, changed, unchanged, pruned, ...(retired && { retired }) };
   }
 
