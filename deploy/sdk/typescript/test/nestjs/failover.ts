@@ -109,8 +109,6 @@ test("through kills of replicas and leaders, every time runs under one id", { ti
     return find();
   };
 
-  /** From the kill of a leader until all nodes are ready again. */
-  const elections: [number, number][] = [];
   for (let round = 1; round <= 3; round += 1) {
     const { pid } = (await nextCall()) ?? {};
     const busy = replicas.findIndex((replica) => replica.pid === pid);
@@ -124,12 +122,10 @@ test("through kills of replicas and leaders, every time runs under one id", { ti
       leader = (await Promise.all(states)).findIndex((state) => state.leader === state.node);
       return leader >= 0;
     });
-    const killed = Date.now();
     await kill(nodes[leader]);
     await nextCall();
     nodes[leader] = startNode(leader);
     await ready();
-    elections.push([killed, Date.now()]);
   }
 
   const end = Date.now();
@@ -147,11 +143,7 @@ test("through kills of replicas and leaders, every time runs under one id", { ti
     assert.equal(firings.length, Math.floor((end - first) / period) + 1, name);
     const own = calls().filter((call) => call.name === name);
     for (const [index, { id, state }] of firings.entries()) {
-      const due = first + index * period;
-      const ofTime = own.filter(({ time }) => time === due);
-      // After an election, a replica can need longer than a period to find the leader. The next time then replaces this one.
-      const isInElection = elections.some(([from, to]) => from - period <= due && due <= to);
-      if (isInElection && state === "cancelled" && ofTime.length === 0) continue;
+      const ofTime = own.filter(({ time }) => time === first + index * period);
       const attempts = ofTime.filter(({ hasEnded }) => !hasEnded).map(({ attempt }) => attempt);
       assert.deepEqual([state, [...new Set(ofTime.map((call) => call.id))]], ["succeeded", [id]], `${name} ${index}`);
       assert(ofTime.some(({ hasEnded }) => hasEnded));
