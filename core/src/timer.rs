@@ -42,7 +42,8 @@ impl<'a> Timer<'a> {
     /// Returns the bytes that it counts against the limits.
     #[must_use]
     pub fn size(&self) -> u64 {
-        (2 * (RECORD_HEADER + size_of::<Timestamp>() + self.key.len()) + self.value().len()) as u64
+        let trace = self.trace.map_or(0, |_| size_of_val(&TRACE_MARK) + TraceContext::BYTES);
+        (2 * (RECORD_HEADER + size_of::<Timestamp>() + self.key.len()) + trace + self.payload.len()) as u64
     }
 
     /// Returns its payload and its trace as they are stored.

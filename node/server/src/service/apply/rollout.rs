@@ -1,6 +1,6 @@
 //! What a set may change while two deployments of its application run.
 //!
-//! The cluster cannot tell a rollout from replicas that differ for good, such as one with a job disabled. So a job runs for as
+//! The cluster cannot tell a rollout from replicas that differ permanently, such as one with a job disabled. So a job runs for as
 //! long as one of them declares it: the newer deployment stops it only when it is alone, and the older one restarts it.
 
 use campanile_core::definition::{Definition, ScheduleName};
