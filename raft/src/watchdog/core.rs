@@ -4,7 +4,8 @@
 //! end without a report. This watchdog also records when a quorum last answered this node as a leader.
 
 use std::sync::Arc;
-use tokio::time::Instant;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
 
 use campanile_core::id::Term;
 use campanile_storage::log::Log;
@@ -15,6 +16,9 @@ use crate::fatal::{Fatal, with_cause};
 use crate::leader_contact::LeaderContact;
 use crate::runtime::watch;
 use crate::types::TypeConfig;
+
+/// How long a task that has panicked can take to report that.
+const UNWINDING: Duration = Duration::from_secs(5);
 
 /// Watches until consensus has ended. `stop` is cancelled when the node stops it on purpose.
 pub(crate) async fn serve(
@@ -40,10 +44,16 @@ pub(crate) async fn serve(
             break "consensus has ended".into();
         }
     };
-    if !stop.is_cancelled() {
-        // The log has a more readable error.
-        fatal.stop(log.error().map_or(reason, |error| with_cause(&error)));
+    if stop.is_cancelled() {
+        return;
     }
+    // The log has a more readable error.
+    if let Some(error) = log.error() {
+        return fatal.stop(with_cause(&error));
+    }
+    // A panic closes the channels of its task, and so ends the core, before the task records its message.
+    let _ = timeout(UNWINDING, fatal.watch().wait_for(Option::is_some)).await;
+    fatal.stop(reason);
 }
 
 #[cfg(test)]
@@ -55,8 +65,8 @@ mod tests {
     use super::*;
     use crate::view::AppliedState;
 
-    #[tokio::test]
-    async fn the_node_stops_if_consensus_ends_without_an_error() {
+    /// Ends consensus without an error. Returns why the node stops if a panic is recorded a second later.
+    async fn reason_with(panic: Option<&str>) -> Option<String> {
         let store = Box::new(MemoryLog::open(&MemoryDisk::default()));
         let (log, _writer) = Log::without_thread(store, Limits::default()).unwrap();
         let (sender, metrics) = watch::channel(RaftMetrics::new_initial(1));
@@ -65,7 +75,19 @@ mod tests {
         let watching =
             tokio::spawn(serve(metrics, log, leader_contact, fatal.clone(), CancellationToken::new()));
         drop(sender);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        panic.into_iter().for_each(|message| fatal.stop(message));
         watching.await.unwrap();
-        assert_eq!(fatal.reason().as_deref(), Some("consensus has ended"));
+        fatal.reason()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_node_stops_if_consensus_ends_without_an_error() {
+        assert_eq!(reason_with(None).await.as_deref(), Some("consensus has ended"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_is_the_reason_even_if_consensus_ends_before_it_is_recorded() {
+        assert_eq!(reason_with(Some("consensus panicked")).await.as_deref(), Some("consensus panicked"));
     }
 }
