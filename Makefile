@@ -6,12 +6,15 @@
 #   make check        format, lints of all languages, links, docs and licences; changes no source file
 #   make fix          fix what `check` can fix by itself
 #   make test         run all tests; reports where the time went
+#   make test-portable  run the worker's tests with the code for macOS; needs Linux
+#   make check-macos  type-check and lint for macOS on Apple silicon; needs Linux and micromamba
 #   make test-all     run the long versions too: more faults and seeds
 #   make sdks         check and test the Python, Go and TypeScript SDKs; skips a language that is not installed
 #   make adapters     compare the adapters with the schedulers of Django and NestJS in generated projects; SHORT=1 for CI
 #   make compat       upgrade a cluster of each release under load, and run its workers and SDK programs; RELEASES=5 selects one
 #   make dist         build the archive, the Debian package, the wheel and the packages of the SDKs into target/packages
 #   make test-deploy  test the packages, image and manifests, and against real servers; says what it skips; parts need root
+#   make test-publishing  test install.sh, and the scripts that set the address and tag the Go module; needs Go
 #   make test-keycloak  sign in at a real Keycloak, in a browser and on the command line; KEYCLOAK=directory; needs Java
 #   make screenshots  write pictures of the dashboard with 60 schedules to target/screens
 #   make bench        benchmark three processes of the release build; also writes target/bench.json
@@ -28,12 +31,12 @@
 #   make crash-tests  kill nodes KILLS times, cut the power of the log CUTS times; the latter needs root and loop devices
 #   make network-faults  cut, delay and lose packets between real nodes, and start them with wrong disks; needs root
 
-SHELL       := bash
-.SHELLFLAGS := -euo pipefail -c
+# macOS has make 3.81, which ignores .SHELLFLAGS. Without -e, a step that is timed could not fail.
+SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
-.PHONY: test-waiting test-computing test-docs test-dashboard
+.PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: check-macos test-portable test-waiting test-computing test-docs test-dashboard
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -68,7 +71,7 @@ demo: demo-setup ui
 # The program embeds the dashboard. Without npm, the other targets continue and the program has none; with CI=true, that is
 # an error.
 UI := node/ui/dist/index.html
-HAS_NODE := command -v npm >/dev/null && printf 'v20.19\n%s\n' "$$(node --version)" | sort --check=quiet --version-sort
+HAS_NODE := command -v npm >/dev/null && node -e 'const [a, b] = process.versions.node.split("."); process.exit(+(a * 1000 + +b < 20019))'
 
 ui: $(UI)
 
@@ -95,6 +98,9 @@ check: tools
 		else echo "cargo-deny is not installed: licences and bans are NOT checked; run: .ci/setup cargo-deny"; \
 		[ "$${CI:-}" != true ]; fi)
 
+check-macos:
+	.ci/check-macos
+
 fix: tools
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
@@ -116,8 +122,19 @@ test: test-setup ui
 	@$(if $(filter sdks,$(WITH)),$(MAKE) --no-print-directory $(DRIVER))
 	@.ci/steps "test-waiting test-dashboard $(filter sdks,$(WITH))" test-computing "test-docs $(filter-out sdks,$(WITH))"
 
+# These tests watch processes in /proc, or use loop devices, limits, systemd and further loopback addresses.
+ifneq ($(shell uname -s),Linux)
+NEED_LINUX := binary(/^(worker|serve|cluster|examples|compat|log_faults|snapshot_memory)$$/) | test(/^import::(systemd|machine)/)
+NEED_LINUX += | (binary(dispatch) & test(/^egress::/)) | (binary(consensus) & test(/^tls::/)) | test(pieces_of_a_value_are_hidden)
+endif
+
 test-waiting:
-	$(call timed,tests that wait,$(NEXTEST) --profile waiting)
+	@$(if $(NEED_LINUX),echo 'NOT TESTED: these tests need Linux: $(NEED_LINUX)')
+	$(call timed,tests that wait,$(NEXTEST) --profile waiting $(if $(NEED_LINUX),-E 'not ($(NEED_LINUX))'))
+
+# It replaces target/debug/campanile, so it cannot run beside other tests.
+test-portable: test-setup
+	$(call timed,portable worker,$(CARGO) nextest run --workspace --locked --test worker --features campanile/portable --profile portable)
 
 test-computing:
 	$(call timed,tests that compute,nice $(NEXTEST) --profile computing)
@@ -127,7 +144,7 @@ test-docs:
 
 test-dashboard:
 	$(call timed,dashboard,if $(HAS_BROWSER); \
-		then node --test --test-concurrency=1 --test-reporter=spec node/ui/test/*.test.js; \
+		then CHROMIUM=$${CHROMIUM:-$$(command -v chromium)} node --test --test-concurrency=1 --test-reporter=spec node/ui/test/*.test.js; \
 		else echo "npm or Chromium is not installed: the dashboard is NOT tested"; [ "$${CI:-}" != true ]; fi)
 
 test-all:
@@ -151,6 +168,11 @@ dist:
 
 test-deploy: ui
 	$(call timed,deployment files,deploy/test.sh $(BINARY))
+
+test-publishing:
+	@.ci/setup python3 git go dash curl wget shasum
+	$(call timed,install.sh,python3 -B deploy/tests/install_script.py)
+	$(call timed,address of the repository,python3 -B deploy/tests/address.py)
 
 # The archive is at keycloak.org, and in Maven Central as org.keycloak:keycloak-quarkus-dist.
 test-keycloak: test-setup ui
@@ -256,7 +278,7 @@ demo-setup:
 	@.ci/setup cc node npm
 
 test-setup:
-	@.ci/setup cc node npm chromium python3 mkfs.ext4 losetup xz ssh-keygen cargo-nextest
+	@.ci/setup cc node npm chromium python3 ps xz ssh-keygen cargo-nextest $(if $(NEED_LINUX),,mkfs.ext4 losetup)
 
 tools:
 	@$(CARGO) fmt --version >/dev/null 2>&1 || rustup component add rustfmt

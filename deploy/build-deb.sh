@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Builds a Debian package around a static binary, and prints its path: build-deb.sh [BINARY]
 #
-# Without BINARY, builds it first. The package works on Debian 11, Ubuntu 22.04 and newer. Needs only dpkg-deb.
+# Without BINARY, builds it first. The package works on Debian 11, Ubuntu 22.04 and newer. Needs dpkg-deb.
+# Without the tools of build-licenses.py, it lacks the licences of the dependencies. With CI=true, that is an error.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 binary=${1:-$(deploy/build-static.sh)}
@@ -36,6 +37,7 @@ complete fish fish/vendor_completions.d/campanile.fish
   printf '\n%s\n\n' "MIT License:"
   cat LICENSE-MIT
 } | install -D -m 0644 /dev/stdin "$root/usr/share/doc/campanile/copyright"
+(umask 022 && deploy/build-licenses.py "$root/usr/share/doc/campanile") || [[ ${CI:-} != true ]]
 
 install -D -m 0755 -t "$root/DEBIAN" deploy/debian/postinst deploy/debian/prerm deploy/debian/postrm
 cat > "$root/DEBIAN/control" <<END
@@ -43,6 +45,7 @@ Package: campanile
 Version: $version
 Architecture: $architecture
 Maintainer: The Campanile authors <campanile@localhost>
+Homepage: https://HOST/REPO
 Section: admin
 Priority: optional
 Installed-Size: $(du --summarize --apparent-size --block-size=1K "$root" | cut -f 1)

@@ -2,6 +2,7 @@
 # Builds everything that people install into target/packages, for `make dist`: build-dist.sh [BINARY]
 #
 # Without BINARY, builds a static one first. Needs dpkg-deb, git, Python with venv, and npm. Publishes nothing.
+# Without Cargo, the packages lack the licences of the dependencies. With CI=true, that is an error.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 binary=${1:-$(deploy/build-static.sh)}
@@ -19,18 +20,16 @@ package=$(deploy/build-deb.sh "$binary")
 mv "$package" "$out/"
 architecture=$(dpkg-deb --field "$out"/*.deb Architecture)
 
-install -D -m 0755 "$binary" "$work/archive/campanile"
-install -m 0644 -t "$work/archive" LICENSE-APACHE LICENSE-MIT
-tar --create --gzip --owner=0 --group=0 --file="$out/campanile-v$version-linux-$architecture.tar.gz" \
-  --directory="$work/archive" campanile LICENSE-APACHE LICENSE-MIT
+deploy/build-archive.sh "$binary" "$out"
 
 # pip puts the scripts of a wheel on the PATH. A static program fits every C library.
 wheel=$work/wheel/campanile_scheduler-$version
 machine=$([[ $architecture == arm64 ]] && echo aarch64 || echo x86_64)
 install -D -m 0755 "$binary" "$wheel.data/scripts/campanile"
-install -D -m 0644 -t "$wheel.dist-info/licenses" LICENSE-APACHE LICENSE-MIT
+deploy/build-licenses.py "$wheel.dist-info/licenses" || [[ ${CI:-} != true ]]
 printf '%s\n' "Metadata-Version: 2.4" "Name: campanile-scheduler" "Version: $version" \
-  "Summary: The program campanile, a highly available cron" "License-Expression: Apache-2.0 OR MIT" >"$wheel.dist-info/METADATA"
+  "Summary: The program campanile, a highly available cron" "License-Expression: Apache-2.0 OR MIT" \
+  "Project-URL: Repository, https://HOST/REPO" >"$wheel.dist-info/METADATA"
 printf '%s\n' "Wheel-Version: 1.0" "Root-Is-Purelib: false" \
   "Tag: py3-none-"{manylinux_2_17,musllinux_1_2}"_$machine" >"$wheel.dist-info/WHEEL"
 "$python" -m wheel pack --dest-dir "$out" "$work/wheel" >&2
@@ -48,4 +47,6 @@ echo "{\"Version\": \"v$version\"}" >"$versions/v$version.info"
 echo "v$version" >"$versions/list"
 tar --create --gzip --owner=0 --group=0 --file="$out/campanile-v$version-go-proxy.tar.gz" --directory="$out" go
 
+cp install.sh "$out/"
+(cd "$out" && sha256sum campanile* install.sh >SHA256SUMS)
 ls "$out"

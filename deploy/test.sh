@@ -42,7 +42,7 @@ fi
 echo "== scripts and workflow"
 scripts=(deploy/*.sh deploy/*/*.sh deploy/debian/* deploy/kubernetes/run-cronjob)
 ! has shellcheck "scripts" || shellcheck --external-sources "${scripts[@]}"
-! has actionlint "release workflow" || actionlint .github/workflows/*.yml
+! has actionlint "workflows" || actionlint .github/workflows/*.yml
 
 echo "== alerts"
 if has promtool "alerts"; then
@@ -76,6 +76,13 @@ echo "== packages"
 deploy/build-dist.sh "$binary"
 package=$(echo target/packages/*.deb)
 check "ways to install" installs.py npm go cargo
+echo "== install.sh and the address of the repository"
+if has dash "install.sh" && has curl "install.sh" && has wget "install.sh" && has shasum "install.sh"; then
+  deploy/tests/install_script.py target/packages
+fi
+if has go "address" && has npm "address"; then
+  deploy/tests/address.py --jobs
+fi
 
 echo "== names on Debian 11 and 13"
 if [ "$(id -u)" != 0 ]; then
@@ -89,9 +96,15 @@ elif has debootstrap "names" && has ip "names"; then
 fi
 
 echo "== image and package"
-# Both Dockerfiles describe the same image.
+# Both Dockerfiles describe the same images.
 diff <(sed -n '/^USER/,$p' deploy/Dockerfile) <(sed -n '/^USER/,$p' deploy/Dockerfile.binary)
 dpkg-deb --info "$package"
+
+if [ "$(id -u)" != 0 ]; then
+  skip "trial image: only root can create its namespaces"
+else
+  check "trial image" trial_image.py apt-get curl ip nsenter ps unshare
+fi
 
 if [ "$(id -u)" != 0 ]; then
   skip "package, image, compose file and install guide: only root can start containers with systemd"

@@ -74,6 +74,7 @@ pub use on_calendar::OnCalendar;
 pub(crate) use seconds::{SecondSet, fill_scheduled_times};
 pub use spec::{
     CronError, CronErrorKind, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, Occurrence,
+    open_ended_step,
 };
 pub(crate) use zone::unknown as unknown_zone;
 pub use zone::{install_tzdb, known_zone, local_text, parse_timestamp, timestamp_text, tzdb_version};

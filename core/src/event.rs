@@ -550,3 +550,8 @@ pub const MIN_OUTAGE: Span = Span::from_secs(1);
 pub const BY_CATCH_UP: &str = "campanile (catch_up)";
 /// The name under which a restore cancels firings and holds the cluster. No user can have it.
 pub const BY_RESTORE: &str = "campanile (restore)";
+/// The `by` of a firing that is cancelled because its ping came just before its scheduled time.
+pub const BY_EARLY_PING: &str = "campanile (early ping)";
+
+/// The `action` of a user who dismisses the failure of a schedule. Its `target` is the name of the schedule.
+pub const DISMISS_FAILURE: &str = "dismiss_failure";

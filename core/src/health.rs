@@ -12,6 +12,8 @@
 //! | one setback | after [`LONG_PATIENCE`] |
 //!
 //! So a daily job that hangs is unhealthy when it has cost its next time, and a busy job can lose a time now and then.
+//! Work that has stopped since a failure is the reason instead of that failure, because people can filter failures.
+//!
 //! `apply` never calls this module, so its rules can change without a new format version.
 
 mod progress;
@@ -23,7 +25,7 @@ use crate::definition::{Action, ScheduleName};
 use crate::firing::{FiringId, FiringResult};
 use crate::hold::{self, Hold};
 use crate::problem::Problem;
-use crate::schedule::{Schedule, ScheduleState};
+use crate::schedule::{RecentFiring, Schedule, ScheduleState};
 use crate::spec::Spec;
 use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
@@ -105,7 +107,7 @@ pub fn of(judge: Judge<'_>, schedule: &Schedule) -> Option<Trouble> {
     let trouble =
         if schedule.definition.upstream().is_empty() { own } else { judge.with_upstream(schedule, own) }?;
     // The state remembers only 20 results, and a report remembers the start.
-    let reported = judge.state.problems().of(schedule.uid).filter(|_| !trouble.reason.is_intended());
+    let reported = judge.ongoing_problem(schedule).filter(|_| !trouble.reason.is_intended());
     Some(Trouble {
         since: reported.map_or(trouble.since, |problem| problem.since.min(trouble.since)),
         ..trouble
@@ -127,14 +129,25 @@ pub fn ends(problem: &Problem, schedule: &Schedule, trouble: Option<&Trouble>) -
 impl Judge<'_> {
     /// Judges a schedule without those that it runs after.
     fn own(self, schedule: &Schedule) -> Option<Trouble> {
+        let failed_at = (schedule.consecutive_failures > 0)
+            .then(|| latest_failure(schedule).map_or(schedule.updated_at, decided_at));
         self.stopped(schedule)
-            .or_else(|| self.failed(schedule))
-            .or_else(|| self.behind(schedule))
+            .or_else(|| self.behind(schedule, failed_at))
             .or_else(|| self.undecided(schedule))
+            .or_else(|| self.failed(schedule))
             .or_else(|| self.missing(schedule))
             .or_else(|| self.machine_away(schedule))
             .or_else(|| self.lacks_follow_up(schedule))
             .or_else(|| ended(schedule))
+    }
+
+    /// Returns the reported problem of a schedule, unless a success has interrupted it: that of a flapping schedule stays
+    /// open. A job for every machine can succeed on the others.
+    fn ongoing_problem(&self, schedule: &Schedule) -> Option<&Problem> {
+        self.state.problems().of(schedule.uid).filter(|problem| {
+            schedule.last_success_at().is_none_or(|at| at <= problem.since)
+                || schedule.definition.target.is_for_every_worker()
+        })
     }
 
     fn is_old(self, since: Timestamp) -> bool {
@@ -166,12 +179,16 @@ impl Judge<'_> {
         if schedule.consecutive_failures == 0 {
             return None;
         }
-        let failures = || schedule.newest_outcomes().filter(|past| past.state.is_failure());
         let in_a_row = schedule.newest_outcomes().take_while(|past| past.state != FiringResult::Succeeded);
-        let first = in_a_row.filter(|past| past.state.is_failure()).last().or_else(|| failures().next());
-        let decided_at = first.map(|past| past.scheduled_at + Span::from_millis(past.lateness_ms.into()));
-        let firing = failures().next().map(|past| past.id(schedule.uid));
-        Some(Trouble { firing, ..Trouble::new(Reason::Failed, decided_at.unwrap_or(schedule.updated_at)) })
+        // Older failures were dismissed.
+        let counted =
+            in_a_row.filter(|past| past.state.is_failure()).take(schedule.consecutive_failures as usize);
+        let latest = latest_failure(schedule);
+        let since = counted.last().or(latest).map_or(schedule.updated_at, decided_at);
+        Some(Trouble {
+            firing: latest.map(|past| past.id(schedule.uid)),
+            ..Trouble::new(Reason::Failed, since)
+        })
     }
 
     /// A scheduled time or a timer is due, and no tick has taken it.
@@ -206,13 +223,21 @@ impl Judge<'_> {
     /// Returns when a hold of the schedule or of its queue may have ended. Work has the whole patience from then on. That
     /// does not apply to a reported problem, which an edit must not end.
     fn resumed_at(self, schedule: &Schedule) -> Timestamp {
-        if self.state.problems().of(schedule.uid).is_some() {
+        if self.ongoing_problem(schedule).is_some() {
             return Timestamp::EPOCH;
         }
         let queue = schedule.definition.target.queue().and_then(|name| self.state.queue(name));
         let resumed = self.state.problems().arrears_of(schedule.uid).and_then(|arrears| arrears.resumed_at);
         queue.map(|queue| queue.updated_at).max(resumed).unwrap_or(Timestamp::EPOCH)
     }
+}
+
+fn latest_failure(schedule: &Schedule) -> Option<&RecentFiring> {
+    schedule.newest_outcomes().find(|past| past.state.is_failure())
+}
+
+fn decided_at(past: &RecentFiring) -> Timestamp {
+    past.scheduled_at + Span::from_millis(past.lateness_ms.into())
 }
 
 /// A recurring schedule has passed its `end_at` or its `max_firings`. One that had single times has simply done its work.

@@ -56,6 +56,7 @@ mod cycle;
 mod decide;
 mod defer;
 mod deployment;
+mod dismiss;
 mod dropped;
 mod finish;
 mod follow_up;

@@ -85,6 +85,8 @@ pub struct Maintenance {
     pub until: Timestamp,
     /// Whether a freeze ends like an outage: it skips no time, and the `catch_up` of each schedule decides afterwards.
     pub catch_up: Since<6, bool>,
+    /// Whether a schedule that such a freeze has held runs at least once afterwards, whatever its catch-up window.
+    pub run_once: Since<7, bool>,
     /// The log index of the last change; used as the entity tag.
     pub updated_index: LogIndex,
     /// The user who made that change.
@@ -97,6 +99,23 @@ impl Maintenance {
     pub fn covers(&self, at: Timestamp) -> bool {
         (self.from..self.until).contains(&at)
     }
+
+    /// Returns the time in which it defers decisions, if it is a freeze that catches up.
+    #[must_use]
+    pub fn deferral(&self) -> Option<Deferral> {
+        self.catch_up.0.then_some(Deferral { from: self.from, until: self.until, run_once: self.run_once.0 })
+    }
+}
+
+/// The time in which a freeze leaves scheduled times undecided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Deferral {
+    /// Its first millisecond.
+    pub from: Timestamp,
+    /// The first millisecond after it.
+    pub until: Timestamp,
+    /// See [`Maintenance::run_once`].
+    pub run_once: bool,
 }
 
 /// All windows.

@@ -24,6 +24,8 @@ pub const MAX_NAMED_WORKERS: usize = 10;
 
 /// The maximum number of problems of the cluster that one notice describes.
 const MAX_TEXTS: usize = 20;
+/// The maximum number of firings whose output one notice delivers. Older ones are only counted.
+const MAX_OUTPUTS: usize = 100;
 
 /// Events of one kind for one schedule that were not reported yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +70,8 @@ pub struct About {
     /// The lowest number of failures in a row that the problem reaches for the first time. `u32::MAX` if it reaches none,
     /// and 0 before format version 6, which knows no problems.
     pub news_from: u32,
+    /// The firings that have printed something, the newest last.
+    pub outputs: Since<7, Vec<FiringId>>,
 }
 
 impl Notice {
@@ -84,11 +88,15 @@ impl About {
         let mut ended = self.ended;
         ended.retain(|kind| !later.ended.contains(kind));
         ended.extend(later.ended);
+        let mut outputs = self.outputs.0;
+        outputs.extend(later.outputs.0);
+        outputs.drain(..outputs.len().saturating_sub(MAX_OUTPUTS));
         Self {
             reason: later.reason.or(self.reason),
             texts,
             ended,
             news_from: self.news_from.min(later.news_from),
+            outputs: Since(outputs),
         }
     }
 }

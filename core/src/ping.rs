@@ -16,6 +16,10 @@ use crate::time::{Span, Timestamp};
 const REPEATS_WITHIN: Span = Span::from_secs(60);
 /// A run that begins this long before a scheduled time was probably meant for it.
 const NEARLY: Span = Span::from_secs(60);
+/// A run that begins this long before a scheduled time counts for it, if no other comes.
+const CLOCK_TOLERANCE: Span = Span::from_secs(30);
+/// The largest difference between two time zones.
+const ZONES_APART: Span = Span::from_secs(26 * 3_600);
 /// The number of run ids that a schedule remembers.
 const KEPT_RUNS: usize = 32;
 
@@ -124,18 +128,34 @@ pub fn owner(state: &MachineState, uid: ScheduleUid, request: Request) -> Owner<
     firing.map_or(Owner::Unexpected, Owner::Firing)
 }
 
+/// Returns true if a run began just before the time of a firing that has had no ping. A run counts for one time only.
+pub(crate) fn claim_early_run(state: &mut MachineState, firing: &Firing) -> bool {
+    let is_early = firing.definition.target.ping().is_some()
+        && unexpected_before(state, firing).is_some_and(|early| early <= CLOCK_TOLERANCE);
+    if is_early && let Some(log) = state.pings.get_mut(&firing.id.uid) {
+        log.unexpected_at = None;
+    }
+    is_early
+}
+
 /// Returns the error of a firing that has had no ping.
 pub(crate) fn absence(state: &MachineState, firing: &Firing, grace: Span) -> String {
-    let (id, error) = (firing.id, format!("no ping within {grace}"));
-    let before =
-        state.pings.get(&id.uid).and_then(|log| log.unexpected_at).filter(|at| *at < id.scheduled_at);
-    match before
-        .map(|at| id.scheduled_at.since(at))
-        .filter(|early| *early <= NEARLY && firing.kind.has_own_time())
-    {
-        Some(early) => {
+    let error = format!("no ping within {grace}");
+    let was_last = state.pings.get(&firing.id.uid).is_some_and(|log| log.newest == log.unexpected_at);
+    match unexpected_before(state, firing) {
+        Some(early) if early <= NEARLY => {
             format!("{error}; one came {early} before the scheduled time, so check the clock of the job")
         }
-        None => error,
+        Some(early) if early <= ZONES_APART && was_last && state.format_level().0 >= 7 => {
+            let early = Span::from_secs((early.as_millis() + 30_000) / 60_000 * 60);
+            format!("{error}; the last one came {early} before the scheduled time, so check the time zone")
+        }
+        Some(_) | None => error,
     }
+}
+
+/// Returns how long before the time of a firing the last run began that no firing waited for.
+fn unexpected_before(state: &MachineState, firing: &Firing) -> Option<Span> {
+    let (at, scheduled_at) = (state.pings.get(&firing.id.uid)?.unexpected_at?, firing.id.scheduled_at);
+    (at < scheduled_at && firing.kind.has_own_time()).then(|| scheduled_at.since(at))
 }

@@ -32,6 +32,7 @@ use crate::format::Since;
 use crate::gap::Gap;
 use crate::id::{LogIndex, ScheduleUid};
 use crate::in_doubt::Origin;
+use crate::maintenance::Deferral;
 use crate::mutant::{self, Mutant};
 use crate::occurrences::{Occurrences, ParseCache, SpecError};
 use crate::schedule::{Schedule, ScheduleState};
@@ -40,6 +41,7 @@ use crate::state::MachineState;
 use crate::time::{Span, Timestamp};
 
 pub use backfill::{BackfillPreview, FiringHistory};
+pub use catch_up::first_run_after;
 pub use gap::GapWork;
 pub use options::PlannerOptions;
 pub use prepared::Prepared;
@@ -243,15 +245,17 @@ impl Planner {
         self.guard(state, schedule, |planner, schedule| {
             let series = planner.series(state, &schedule.definition)?;
             let from = undecided_after(state, schedule);
-            let options = planner.options.of(state, schedule);
+            let (options, freezes) = (planner.options.of(state, schedule), run_once_freezes(state, schedule));
             let is_skipped = |gap: &&Gap| {
                 gap.skipped_by.is_some()
                     && gap.classify(state, schedule, Origin::ScheduledTime(from.next_millis()))
                         == MayHaveRun::Likely
             };
             Ok(match state.gap.as_ref().filter(is_skipped) {
-                Some(gap) => catch_up::skip_gap(&options, schedule, &series, (from, gap.until), now),
-                None => catch_up::decide(&options, schedule, &series, from, now),
+                Some(gap) => {
+                    catch_up::skip_gap(&freezes, &options, schedule, &series, (from, gap.until), now)
+                }
+                None => catch_up::decide(&freezes, &options, schedule, &series, from, now),
             })
         })
     }
@@ -265,13 +269,13 @@ impl Planner {
         tick: &mut Tick,
     ) -> usize {
         let decision = self.guard(state, schedule, |planner, schedule| {
-            let options = planner.options.of(state, schedule);
+            let (options, freezes) = (planner.options.of(state, schedule), run_once_freezes(state, schedule));
             let series = planner.series(state, &schedule.definition)?;
             // An unlimited catch-up also covers the pause.
             if schedule.definition.policy.catch_up == CatchUp::UNLIMITED {
-                return Ok(catch_up::decide(&options, schedule, &series, schedule.watermark, now));
+                return Ok(catch_up::decide(&freezes, &options, schedule, &series, schedule.watermark, now));
             }
-            Ok(catch_up::end_pause(&options, schedule, &series, until, now))
+            Ok(catch_up::end_pause(&freezes, &options, schedule, &series, until, now))
         });
         let instants = 1 + decision.fire.len() + decision.skips.len();
         tick.pause_ends.push(PauseEnd { uid: schedule.uid, until, decision });
@@ -339,6 +343,13 @@ fn undecided_after(state: &MachineState, schedule: &Schedule) -> Timestamp {
         Some((forgotten, next_at)) => schedule.watermark.max(forgotten.min(next_at - Span::from_millis(1))),
         None => schedule.watermark,
     }
+}
+
+/// Returns the freezes after which a schedule runs at least once, also those that were removed.
+fn run_once_freezes(state: &MachineState, schedule: &Schedule) -> Vec<Deferral> {
+    let present = (!state.windows.is_empty()).then(|| state.windows.iter()).into_iter().flatten();
+    let known = present.chain(&state.removed_freezes).filter(|freeze| freeze.run_once.0);
+    known.filter(|freeze| freeze.selector.selects(schedule)).filter_map(|freeze| freeze.deferral()).collect()
 }
 
 /// Limits the new watermark to the last decided time. A tick moves the watermark to a scheduled time, not to

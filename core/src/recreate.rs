@@ -122,8 +122,9 @@ impl Recreated {
         // The hold of an earlier restore has no work left to hold.
         let windows = old.windows.iter().filter(|window| &*window.updated_by != BY_RESTORE);
         for window in windows.filter(|window| window.until > old.clock.max(at)) {
-            let Maintenance { kind, name, selector, note, from, until, catch_up, updated_by, .. } =
-                Maintenance::clone(window);
+            let Maintenance {
+                kind, name, selector, note, from, until, catch_up, run_once, updated_by, ..
+            } = Maintenance::clone(window);
             let (from, request) = (Some(from), by(&updated_by));
             let put = PutMaintenance {
                 kind,
@@ -133,6 +134,7 @@ impl Recreated {
                 from,
                 until,
                 catch_up,
+                run_once,
                 condition,
                 request,
                 needs,

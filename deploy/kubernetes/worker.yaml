@@ -58,6 +58,7 @@ spec:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
+            seccompProfile: {type: RuntimeDefault}
           volumeMounts:
             - {name: files, mountPath: /etc/campanile, readOnly: true}
             - {name: cache, mountPath: /tmp}

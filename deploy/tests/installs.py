@@ -24,13 +24,7 @@ def package(pattern):
 def test_program(way, install):
     """`install` returns the path of the program."""
     with Lab() as lab:
-        program = install(lab)
-        lab.start_node(program)
-        lab.start("worker", program, "worker")
-        lab.run(program, "schedule", "create", "job", "--every=1d", "--command", "echo hello")
-        lab.run(program, "schedule", "trigger", "job", "--wait")
-        assert lab.run(program, "logs", "job").strip() == "hello"
-        assert "app.js" in lab.get("/") and len(lab.get("/app.js")) > 100_000, "the program has no dashboard"
+        lab.run_first_job(install(lab))
         print(f"{way}: a job ran, and the dashboard is served")
 
 
@@ -62,10 +56,10 @@ def from_clone(lab):
     return with_cargo(lab, "--path", "clone/node")
 
 
-def test_sdk(way, language, file, install):
+def test_sdk(way, language, file, install, tree=ROOT):
     """Runs the first program of the README. `install` returns the command that starts it."""
     with Lab() as lab:
-        readme = (ROOT / "deploy/sdk" / language / "README.md").read_text()
+        readme = (tree / "deploy/sdk" / language / "README.md").read_text()
         lab.write(file, re.search(r"```(?:python|go|js)\n(.*?)```", readme, re.DOTALL)[1])
         command = install(lab)
         lab.start_node()
@@ -117,32 +111,45 @@ def with_go(lab, env, *edit):
     return ["./quickstart"]
 
 
+def with_go_from_source(lab, env, *edit):
+    """Imports the module by its name in the source tree, also if the README has its published path."""
+    program = (lab.folder / "main.go").read_text()
+    lab.write("main.go", re.sub(r'"\S+/deploy/sdk/go"', '"example.com/campanile"', program))
+    return with_go(lab, env, *edit)
+
+
 def with_go_from_git(lab):
     # git reads this host from the repository on this machine.
     host = "git.example.test/campanile"
     env = {"GOPRIVATE": "git.example.test", "GIT_ALLOW_PROTOCOL": "https:file", "GIT_CONFIG_COUNT": "1"}
     env |= {"GIT_CONFIG_KEY_0": f"url.file://{ROOT}.insteadOf", "GIT_CONFIG_VALUE_0": f"https://{host}"}
-    return with_go(lab, env, ["mod", "edit", f"-replace=example.com/campanile={host}.git/deploy/sdk/go@HEAD"])
+    replace = f"-replace=example.com/campanile={host}.git/deploy/sdk/go@HEAD"
+    return with_go_from_source(lab, env, ["mod", "edit", replace])
 
 
-test_program("archive", from_archive)
-test_program("Debian package", from_deb)
-test_program("pipx", with_pipx)
-for source in [
-    package("campanile_sdk-*.whl"),
-    package("campanile_sdk-*.tar.gz"),
-    f"{GIT}#subdirectory=deploy/sdk/python",
-]:
-    test_sdk(f"pip install {source}", "python", "jobs.py", lambda lab, source=source: with_pip(lab, source))
-test_celery(f"{package('campanile_sdk-*.whl')}[celery]")
-# After a name, pip 23 accepts only a URL with a host.
-test_celery(f"campanile-sdk[celery] @ git+file://localhost{ROOT}#subdirectory=deploy/sdk/python")
-for source in [package("campanile-*.tgz"), GIT]:
-    test_sdk(f"npm install {source}", "typescript", "jobs.mjs", lambda lab, source=source: with_npm(lab, source))
-    test_nestjs(source)
-proxy = {"GOPROXY": f"file://{PACKAGES}/go", "GONOSUMDB": "example.com"}
-test_sdk("Go from a file proxy", "go", "main.go", lambda lab: with_go(lab, proxy))
-test_sdk("Go from git", "go", "main.go", with_go_from_git)
-if os.environ.get("WITH_CARGO") != "0":
-    test_program("cargo install --git", lambda lab: with_cargo(lab, "--git", f"file://{ROOT}", "campanile"))
-    test_program("cargo install --path", from_clone)
+def main():
+    test_program("archive", from_archive)
+    test_program("Debian package", from_deb)
+    test_program("pipx", with_pipx)
+    for source in [
+        package("campanile_sdk-*.whl"),
+        package("campanile_sdk-*.tar.gz"),
+        f"{GIT}#subdirectory=deploy/sdk/python",
+    ]:
+        test_sdk(f"pip install {source}", "python", "jobs.py", lambda lab, source=source: with_pip(lab, source))
+    test_celery(f"{package('campanile_sdk-*.whl')}[celery]")
+    # After a name, pip 23 accepts only a URL with a host.
+    test_celery(f"campanile-sdk[celery] @ git+file://localhost{ROOT}#subdirectory=deploy/sdk/python")
+    for source in [package("campanile-*.tgz"), GIT]:
+        test_sdk(f"npm install {source}", "typescript", "jobs.mjs", lambda lab, source=source: with_npm(lab, source))
+        test_nestjs(source)
+    proxy = {"GOPROXY": f"file://{PACKAGES}/go", "GONOSUMDB": "example.com"}
+    test_sdk("Go from a file proxy", "go", "main.go", lambda lab: with_go_from_source(lab, proxy))
+    test_sdk("Go from git", "go", "main.go", with_go_from_git)
+    if os.environ.get("WITH_CARGO") != "0":
+        test_program("cargo install --git", lambda lab: with_cargo(lab, "--git", f"file://{ROOT}", "campanile"))
+        test_program("cargo install --path", from_clone)
+
+
+if __name__ == "__main__":
+    main()

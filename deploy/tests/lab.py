@@ -13,7 +13,8 @@ import urllib.request
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-BINARY = str(Path(os.environ["CAMPANILE_BINARY"]).resolve())
+BINARY = str(Path(os.environ.get("CAMPANILE_BINARY", ROOT / "target/debug/campanile")).resolve())
+NOBODY = 65534
 TOKEN = "the-admin-token-of-the-tests"
 
 
@@ -38,9 +39,15 @@ def wait_for(what, check, seconds=90):
 class Lab:
     """A temporary folder with the logs of its processes. They are printed if the test fails."""
 
+    def __init__(self, ordinary_user=False):
+        """With `ordinary_user`, a test that runs as root starts its processes as `nobody`."""
+        self.user = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if ordinary_user and os.getuid() == 0 else {}
+
     def __enter__(self):
         self._directory = tempfile.TemporaryDirectory(prefix="campanile-")
         self.folder = Path(self._directory.name)
+        if self.user:
+            os.chown(self.folder, NOBODY, NOBODY)
         self.processes = []
         own = ("CAMPANILE_", "AWS_", "KUBE")
         self.env = {name: value for name, value in os.environ.items() if not name.startswith(own)}
@@ -66,14 +73,14 @@ class Lab:
 
     def start(self, name, *command, env=None, cwd=None):
         with (self.folder / f"{name}.log").open("ab") as log:
-            options = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "start_new_session": True}
+            options = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "start_new_session": True} | self.user
             process = subprocess.Popen(command, env=self.env | (env or {}), cwd=cwd or self.folder, **options)
         self.processes.append(process)
         return process
 
     def run(self, *command, env=None, cwd=None, **options):
         """Runs a command that must succeed, and returns its output."""
-        options = {"check": True, "text": True, "capture_output": True} | options
+        options = {"check": True, "text": True, "capture_output": True} | self.user | options
         return subprocess.run(command, env=self.env | (env or {}), cwd=cwd or self.folder, **options).stdout
 
     def start_node(self, binary=BINARY, env=None):
@@ -84,6 +91,15 @@ class Lab:
         arguments = ["serve", "--dev", "--listen", f"127.0.0.1:{port}", "--data-dir", f"data-{port}"]
         self.start("node", binary, *arguments, env={"CAMPANILE_API__TOKEN_FILE": str(token)} | (env or {}))
         self.run(binary, "health", "--wait", "60s")
+
+    def run_first_job(self, program):
+        """Checks that an installed program runs a job and serves the dashboard."""
+        self.start_node(program)
+        self.start("worker", program, "worker")
+        self.run(program, "schedule", "create", "job", "--every=1d", "--command", "echo hello")
+        self.run(program, "schedule", "trigger", "job", "--wait")
+        assert self.run(program, "logs", "job").strip() == "hello"
+        assert "app.js" in self.get("/") and len(self.get("/app.js")) > 100_000, "the program has no dashboard"
 
     def campanile(self, *arguments, **options):
         return self.run(BINARY, *arguments, **options)

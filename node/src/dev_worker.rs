@@ -35,7 +35,11 @@ fn start_worker(config: &Config) -> Result<DevWorker> {
     ensure!(api.listen.port() != 0, "--worker needs a fixed port: use --listen 127.0.0.1:7700");
     let is_encrypted = api.cert_file.is_some() || tls.cert_file.is_some();
     let scheme = if is_encrypted { "https" } else { "http" };
-    let endpoints = vec![Endpoint::parse(&format!("{scheme}://{}", api.listen))?];
+    let address = match api.listen.is_wildcard() {
+        true => format!("localhost:{}", api.listen.port()),
+        false => api.listen.to_string(),
+    };
+    let endpoints = vec![Endpoint::parse(&format!("{scheme}://{address}"))?];
     let token = api.token.as_ref().map(|token| Token::new(token.expose())).transpose()?;
     // The worker can identify itself with the certificate of its node.
     let (ca_file, cert_file, key_file) = (tls.ca_file.clone(), tls.cert_file.clone(), tls.key_file.clone());

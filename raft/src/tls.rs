@@ -3,11 +3,12 @@
 //! The files can be replaced while the node runs: [`watch`] reads them again. Each server and client asks the
 //! [`CertificateStore`] for the current certificate when it opens a connection.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -65,6 +66,7 @@ struct Certificates {
     key: Arc<CertifiedKey>,
     roots: Option<Arc<RootCertStore>>,
     expires_at: Timestamp,
+    renew_by: Timestamp,
     generation: u64,
 }
 
@@ -152,6 +154,12 @@ impl CertificateStore {
         self.current.borrow().expires_at
     }
 
+    /// Returns from when on the renewal of the certificate is overdue.
+    #[must_use]
+    pub fn renew_by(&self) -> Timestamp {
+        self.current.borrow().renew_by
+    }
+
     /// Waits until there is a newer certificate than that of `generation`.
     pub async fn renewed_since(&self, generation: u64) {
         let mut changes = self.current.subscribe();
@@ -184,9 +192,10 @@ impl Pem {
 impl Certificates {
     fn parse(files: &CertificateFiles, pem: Pem) -> Result<Self, String> {
         let chain = certificates(&files.cert, &pem.cert)?;
-        let mut expires_at = Timestamp::NEVER;
+        let (mut expires_at, mut renew_by) = (Timestamp::NEVER, Timestamp::NEVER);
         for certificate in &chain {
-            expires_at = expires_at.min(expiry(&files.cert, certificate)?);
+            let validity = validity(&files.cert, certificate)?;
+            (expires_at, renew_by) = (expires_at.min(validity.end), renew_by.min(renewal_deadline(validity)));
         }
         let key_file = files.key.display();
         let key = PrivateKeyDer::from_pem_slice(&pem.key)
@@ -200,7 +209,7 @@ impl Certificates {
         })?;
         let ca = files.ca.as_deref().zip(pem.ca.as_deref());
         let roots = ca.map(|(path, pem)| roots(path, pem)).transpose()?;
-        Ok(Self { pem, key: Arc::new(key), roots: roots.map(Arc::new), expires_at, generation: 1 })
+        Ok(Self { pem, key: Arc::new(key), roots: roots.map(Arc::new), expires_at, renew_by, generation: 1 })
     }
 }
 
@@ -214,12 +223,20 @@ fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
     }
 }
 
-/// Returns when a certificate expires. Fails if it has expired.
-fn expiry(path: &Path, certificate: &CertificateDer<'_>) -> Result<Timestamp, String> {
+/// Returns the start of the last sixth of a validity, at most 30 days before its end. cert-manager and ACME clients renew
+/// when a third is left.
+fn renewal_deadline(validity: Range<Timestamp>) -> Timestamp {
+    let sixth = Span::from_millis(validity.end.since(validity.start).as_millis() / 6);
+    validity.end - sixth.min(Span::from_secs(30 * 86_400))
+}
+
+/// Returns when a certificate is valid. Fails if it has expired.
+fn validity(path: &Path, certificate: &CertificateDer<'_>) -> Result<Range<Timestamp>, String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate)
         .map_err(|error| format!("{} has an invalid certificate: {error}", path.display()))?;
     let not_after = certificate.validity().not_after;
-    let expires_at = Timestamp::from_millis(not_after.timestamp().saturating_mul(1_000));
+    let [from, until] = [certificate.validity().not_before, not_after]
+        .map(|at| Timestamp::from_millis(at.timestamp().saturating_mul(1_000)));
     // rustls uses the same clock to check the certificates of peers.
     let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
     if not_after.timestamp() <= now {
@@ -228,7 +245,7 @@ fn expiry(path: &Path, certificate: &CertificateDer<'_>) -> Result<Timestamp, St
             path.display()
         ));
     }
-    Ok(expires_at)
+    Ok(from..until)
 }
 
 /// Returns the CA certificates in a file.
@@ -265,6 +282,19 @@ pub async fn watch(stores: Vec<Arc<CertificateStore>>, stop: CancellationToken) 
                 Ok(false) | Err(_) => {}
             }
             *reported = reloaded.err();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_is_overdue_in_the_last_sixth_but_at_most_for_thirty_days() {
+        let day = |number: u64| Timestamp::EPOCH + Span::from_secs(number * 86_400);
+        for (life, overdue_from) in [(6, 5), (90, 75), (3_650, 3_620)] {
+            assert_eq!(renewal_deadline(day(0)..day(life)), day(overdue_from));
         }
     }
 }

@@ -5,11 +5,8 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::num::NonZeroU64;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-
-use rustix::fs::{Advice, fadvise};
 
 /// Creates an empty file with mode 0600, because backups and snapshots contain secrets in plain text.
 ///
@@ -80,12 +77,6 @@ pub fn remove_if_exists(path: &Path) -> io::Result<()> {
 /// If it exists and cannot be removed.
 pub fn remove_dir_if_exists(dir: &Path) -> io::Result<()> {
     unless_missing(fs::remove_dir_all(dir))
-}
-
-/// Lets the system read `len` bytes from `offset`, without waiting for them.
-pub(crate) fn prefetch(file: &File, offset: u32, len: usize) {
-    // A file system without this advice reads them later.
-    let _advised = fadvise(file, offset.into(), NonZeroU64::new(len as u64), Advice::WillNeed);
 }
 
 fn unless_missing(removed: io::Result<()>) -> io::Result<()> {

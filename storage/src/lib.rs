@@ -25,6 +25,7 @@ pub mod ledger;
 pub mod log;
 pub mod mutant;
 mod note;
+mod platform;
 pub mod snapshot;
 mod varint;
 

@@ -7,8 +7,6 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
-
 use super::{Cluster, Host};
 use crate::binary;
 
@@ -29,9 +27,10 @@ impl Cluster {
     /// # Panics
     /// If the node is not running.
     pub fn fill_disk(&self, node: usize, bytes: u64) {
-        let pid = self.pid(node).and_then(|pid| Pid::from_raw(pid.cast_signed())).expect("the node runs");
-        let limit = Rlimit { current: Some(bytes), ..getrlimit(Resource::Fsize) };
-        prlimit(Some(pid), Resource::Fsize, limit).expect("the limits of a child can be changed");
+        let pid = self.pid(node).expect("the node runs");
+        let set =
+            Command::new("prlimit").args([format!("--pid={pid}"), format!("--fsize={bytes}:")]).status();
+        assert!(set.is_ok_and(|status| status.success()), "prlimit cannot change the limits of the node");
     }
 
     /// Waits until a node exits by itself.

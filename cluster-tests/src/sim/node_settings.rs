@@ -66,12 +66,12 @@ impl Default for NodeSettings {
             election_min: Duration::from_millis(150),
             election_max: Duration::from_millis(300),
             pace: Pace {
-                quiet: Span::from_secs(2),
-                longest: Span::from_secs(12),
+                group_wait: Span::from_secs(3),
                 gap: Duration::from_secs(15),
                 retry: Duration::from_secs(2),
                 give_up: Span::from_secs(120),
                 patience: Span::from_secs(15),
+                stable_after: Span::from_secs(40),
                 ..Pace::default()
             },
             capacities: Capacities::default(),

@@ -193,6 +193,7 @@ impl Node {
         // A restored node has the newest format, in which its time without a leader extends the leases of workers.
         breaks.retain(|text| !(self.is_restored && is_later_lease_end(text)));
         breaks.retain(|text| !is_unforced_sampling(text));
+        allow_stops_after_failures(&mut breaks);
         frozen::assert_compatible(&breaks);
     }
 
@@ -262,4 +263,17 @@ impl Node {
         let report = self.get("/v1/verify").await;
         assert_eq!(report["clean"], true, "{report}");
     }
+}
+
+/// Releases up to format 6 gave `failed` as the reason also if the next run hung or never started, which hid that stop. Only the
+/// reason of such a schedule may differ, with its time and its firing.
+fn allow_stops_after_failures(breaks: &mut Vec<String>) {
+    let corrected = |text: &String| {
+        let (health, now) = text.split_once(" /health /reason was \"failed\", and now is ")?;
+        ["\"slow\"", "\"unsent\""].contains(&now).then(|| health.to_owned())
+    };
+    let fields =
+        |health: String| ["reason", "since", "firing"].map(|field| format!("{health} /health /{field} was "));
+    let allowed: Vec<String> = breaks.iter().filter_map(corrected).flat_map(fields).collect();
+    breaks.retain(|text| !allowed.iter().any(|start| text.starts_with(start)));
 }

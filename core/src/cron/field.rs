@@ -129,7 +129,7 @@ fn read_item(field: Field, item: Token<'_>, values: &mut Values) -> Result<(), C
     Ok(())
 }
 
-/// Parses `*/n` and `a-b/n`.
+/// Parses `*/n`, `a-b/n`, and `a/n`, which runs from `a` to the end of the field.
 fn read_stepped(
     field: Field,
     item: Token<'_>,
@@ -140,18 +140,15 @@ fn read_stepped(
     if let Some((_, second)) = step.split('/') {
         return Err(second.refuse("two slashes in one item", "one step is enough: `*/5` or `10-30/5`"));
     }
+    let last = field.range().0 + field.width() - 1;
     let (low, high) = match base.text {
-        "*" => (field.range().0, field.range().0 + field.width() - 1),
+        "*" => (field.range().0, last),
         text if text.contains('-') => read_range(field, base)?,
         "" => {
             return Err(item.refuse("a step without a range", format!("write `*/{}`", step.text)));
         }
-        text => {
-            read_value(field, base)?;
-            let top = if field == Field::DayOfWeek { 6 } else { field.range().1 };
-            let hint = format!("write `{text}-{top}/{}` to start at {text}, or `*/{}`", step.text, step.text);
-            return Err(item.refuse(format!("a step on the single value `{text}`"), hint));
-        }
+        // Sunday as 7 is after the last weekday.
+        _ => read_value(field, base).map(|first| (first, last.max(first)))?,
     };
     let width = field.width();
     let advice = format!("write a step between 1 and {width} in the {} field", field.name());
@@ -221,5 +218,33 @@ fn spread(field: Field, low: u32, high: u32, step: u32) -> u64 {
     match field {
         Field::DayOfWeek => (set | set >> 7) & field.all(),
         _ => set,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::cron::{Cron, CronSpec, open_ended_step};
+    use crate::time::Timestamp;
+
+    #[test]
+    fn a_step_from_one_value_runs_to_the_end_of_its_field() {
+        let times = |text: &str| {
+            let cron = Cron::parse(&CronSpec::new(text, "UTC")).expect(text);
+            let next = |after| cron.next(after).map(|it| it.at);
+            std::iter::successors(next(Timestamp::EPOCH), |at| next(*at)).take(60).collect::<Vec<_>>()
+        };
+        for (open, listed) in [
+            ("0/15 * * * *", "0,15,30,45 * * * *"),
+            ("1,50/4 * * * *", "1,50,54,58 * * * *"),
+            ("0 40/10 14 * * ?", "0 40,50 14 * * *"),
+            ("0 20/3 * * *", "0 20,23 * * *"),
+            ("0 0 11/10 OCT/2 *", "0 0 11,21,31 10,12 *"),
+            ("0 0 * * 1/2", "0 0 * * 1,3,5"),
+            ("0 0 * * 7/2", "0 0 * * 0"),
+        ] {
+            assert_eq!(times(open), times(listed), "{open}");
+            assert!(open_ended_step(open).is_some() && open_ended_step(listed).is_none(), "{open}");
+        }
+        assert_eq!(open_ended_step("*/5 1-9/2 * * MON-FRI/2"), None);
     }
 }

@@ -2,14 +2,16 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
+use crate::format::Needs;
 use crate::time::Timestamp;
 
 /// A cron pattern with its time zone and options.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CronSpec {
     /// The pattern as the user wrote it.
+    #[serde(serialize_with = "serialize_pattern")]
     pub text: Box<str>,
     /// An IANA zone name.
     pub time_zone: Box<str>,
@@ -39,6 +41,21 @@ impl CronSpec {
         let mut fields = self.text.split_ascii_whitespace().rev().skip(1);
         (fields.next(), fields.next()) == (Some("*"), Some("*"))
     }
+}
+
+/// Returns the first step that has a start instead of a range, such as `5/10`.
+#[must_use]
+pub fn open_ended_step(pattern: &str) -> Option<&str> {
+    let mut items = pattern.split(|letter: char| letter == ',' || letter.is_whitespace());
+    items.find(|item| item.split_once('/').is_some_and(|(start, _)| !start.contains(['*', '-'])))
+}
+
+/// A leader of an earlier release could not evaluate an open-ended step.
+fn serialize_pattern<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    if open_ended_step(text).is_some() {
+        Needs::<7>::check(&serializer)?;
+    }
+    serializer.serialize_str(text)
 }
 
 /// How two restricted day fields combine.

@@ -40,10 +40,13 @@ pub enum NoticeKind {
     ClusterProblem(Needs<6>),
     /// A problem of the cluster has ended.
     ClusterRecovered(Needs<6>),
+    /// A firing has printed something, whatever its result. Only the settings of a schedule can ask for it.
+    Output(Needs<7>),
 }
 
 impl NoticeKind {
-    /// The kinds that a setting can name, in the order of the documentation. They include the others.
+    /// The kinds that any setting can name, in the order of the documentation. They include the others, except
+    /// [`NoticeKind::Output`].
     pub const ALL: [Self; 6] =
         [Self::Failed, Self::Recovered, Self::Late, Self::Skipped, Self::Missing, Self::Slow(Needs)];
     /// The kinds of a setting that names none.
@@ -65,6 +68,7 @@ impl NoticeKind {
             Self::CaughtUp(_) => "caught_up",
             Self::ClusterProblem(_) => "cluster_problem",
             Self::ClusterRecovered(_) => "cluster_recovered",
+            Self::Output(_) => "output",
         }
     }
 }
@@ -170,7 +174,7 @@ impl NotifySettings {
         use NoticeKind::{Failed, Late, Missing, Recovered, Skipped};
         let has = |kind| self.on.contains(&kind);
         match kind {
-            Failed | Recovered | Late | Skipped | Missing => has(kind),
+            Failed | Recovered | Late | Skipped | Missing | NoticeKind::Output(_) => has(kind),
             NoticeKind::TooLate(_) => has(Missing) || has(Skipped),
             NoticeKind::Waiting(_) | NoticeKind::WorkerAway(_) => has(Missing) || has(Late),
             NoticeKind::Served(_) => has(Recovered) && (has(Missing) || has(Late)),

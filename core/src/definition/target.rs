@@ -143,6 +143,8 @@ pub struct Command {
     pub max_memory: Since<5, Option<u64>>,
     /// The most processor time that its processes use together. `None` means no limit.
     pub max_cpu_time: Since<5, Option<Span>>,
+    /// The exit codes that count as a success, besides 0.
+    pub success_codes: Since<7, Box<[u8]>>,
     /// The queue of the workers that can run it.
     pub queue: QueueTarget,
 }
@@ -264,6 +266,7 @@ impl Target {
                 map_size(&command.env)
                     + map_size(&command.secret_env.0)
                     + command.env_files.0.iter().map(|path| path.len() + 8).sum::<usize>()
+                    + command.success_codes.0.len()
                     + command.queue.encoded_size()
                     + texts.iter().map(|text| text.len()).sum::<usize>()
                     + options.iter().sum::<usize>()
@@ -334,6 +337,7 @@ impl Command {
             timeout: None,
             max_memory: Since(None),
             max_cpu_time: Since(None),
+            success_codes: Since::default(),
             queue: QueueTarget::new(queue, 0),
         }
     }

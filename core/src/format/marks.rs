@@ -94,12 +94,20 @@ impl<'de, const V: u16, T: Deserialize<'de> + Default> Deserialize<'de> for Sinc
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Needs<const V: u16>;
 
-impl<const V: u16> Serialize for Needs<V> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+impl<const V: u16> Needs<V> {
+    /// Fails if `serializer` encodes at an older version than `V`.
+    pub(crate) fn check<S: Serializer>(serializer: &S) -> Result<(), S::Error> {
         match has(V, serializer.is_human_readable()).map_err(ser::Error::custom)? {
-            true => serializer.serialize_unit(),
+            true => Ok(()),
             false => Err(too_new(V)),
         }
+    }
+}
+
+impl<const V: u16> Serialize for Needs<V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::check(&serializer)?;
+        serializer.serialize_unit()
     }
 }
 

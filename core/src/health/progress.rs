@@ -2,7 +2,7 @@
 
 use super::{Judge, LONG_PATIENCE, Reason, Trouble};
 use crate::attempt::Holder;
-use crate::firing::{Firing, FiringKind, Phase};
+use crate::firing::{Firing, FiringKind, FiringResult, Phase};
 use crate::problem::{Arrears, Loss};
 use crate::query;
 use crate::schedule::Schedule;
@@ -14,8 +14,9 @@ const SETBACKS: u64 = 3;
 const READ: usize = 100;
 
 impl Judge<'_> {
-    /// Returns the trouble of a schedule whose work is due and does not succeed.
-    pub(super) fn behind(self, schedule: &Schedule) -> Option<Trouble> {
+    /// Returns the trouble of a schedule whose work is due and does not succeed. If it last failed at `failed_at`, only
+    /// what is wrong besides that counts.
+    pub(super) fn behind(self, schedule: &Schedule, failed_at: Option<Timestamp>) -> Option<Trouble> {
         let arrears = self.state.problems().arrears_of(schedule.uid);
         if schedule.unfinished == 0 && arrears.is_none() {
             return None;
@@ -25,10 +26,16 @@ impl Judge<'_> {
         let firings: Vec<&Firing> = firings
             .filter(|firing| !firing.is_notification() && firing.definition.target.ping().is_none())
             .collect();
+        let is_idle = firings.is_empty();
+        let is_new =
+            |trouble: &Trouble| failed_at.is_none_or(|at| is_lost_after(at, schedule, trouble, is_idle));
+        let has_old_firing = || firings.iter().any(|firing| self.is_old(due_since(firing)));
         slow(&firings)
             .or_else(|| self.not_started(schedule, &firings))
-            .or_else(|| self.lost(schedule, arrears?.loss?, firings.is_empty()))
-            .or_else(|| self.set_back(schedule, &firings, arrears))
+            .or_else(|| self.lost(schedule, arrears?.loss?, is_idle).filter(is_new))
+            .or_else(|| {
+                self.set_back(schedule, &firings, arrears).filter(|it| is_new(it) || has_old_firing())
+            })
     }
 
     /// A firing could start, and no worker or node takes it. Waiting for a limit of its queue is a setback instead.
@@ -150,6 +157,15 @@ impl Judge<'_> {
             None => Trouble { firing: firing.map(|firing| firing.id), ..Trouble::new(reason, since) },
         }
     }
+}
+
+/// Returns true if work was lost after a failure, and not because of it. Only a success clears a loss, so it can be older.
+fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, trouble: &Trouble, is_idle: bool) -> bool {
+    let has_lost_last_time = schedule.newest_outcomes().next().is_some_and(|newest| {
+        newest.state == FiringResult::Cancelled || is_idle && newest.scheduled_at < schedule.watermark
+    });
+    !matches!(trouble.reason, Reason::Stuck | Reason::FollowUpMissing)
+        && (trouble.since > failed_at || has_lost_last_time)
 }
 
 fn slow(firings: &[&Firing]) -> Option<Trouble> {

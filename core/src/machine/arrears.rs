@@ -112,6 +112,13 @@ pub(super) fn succeeded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, took: Span)
     before.has_lapse
 }
 
+/// Forgets the lost work of a schedule. Returns true if it had some.
+pub(super) fn write_off(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
+    let loss = cx.state.problems.arrears_of(uid).and_then(|arrears| arrears.loss);
+    change(cx, uid, |arrears| arrears.loss = None);
+    loss.is_some()
+}
+
 pub(super) fn forget(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     change(cx, uid, |arrears| *arrears = Arrears::default());
 }

@@ -11,9 +11,9 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::context::ApplyContext;
 use super::{
-    backfill, bulk, calendar, cancel, deployment, format, identities, leader, lease_ops, maintenance,
-    namespace, notice, ping, problem, queue, rerun, restore, retention, roster, schedule, staged, task, tick,
-    token, trigger, watermark, workers,
+    backfill, bulk, calendar, cancel, deployment, dismiss, format, identities, leader, lease_ops,
+    maintenance, namespace, notice, ping, problem, queue, rerun, restore, retention, roster, schedule,
+    staged, task, tick, token, trigger, watermark, workers,
 };
 use crate::event::LedgerDigest;
 use crate::format::FormatVersion;
@@ -27,6 +27,7 @@ pub use super::calendar::{DeleteCalendar, NextChange, PutCalendar, RecomputeNext
 pub use super::cancel::CancelFiring;
 pub use super::decide::{Decision, Fire};
 pub use super::deployment::ClaimDeployment;
+pub use super::dismiss::DismissFailure;
 pub use super::dropped::Skip;
 pub use super::follow_up::FireFollowUp;
 pub use super::identities::RecordIdentities;
@@ -229,6 +230,8 @@ operations! {
     ReleaseRestore(ReleaseRestore) by user => restore::release;
     /// Gives a task another name.
     RenameTask(RenameTask) by user => task::rename;
+    /// Forgets the failures and the lost work of a schedule.
+    DismissFailure(DismissFailure) by user => dismiss::dismiss;
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::{arrears, notice};
-use crate::event::{BY_CATCH_UP, BY_RESTORE, DropReason, Event, SkipReason};
+use crate::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
 use crate::firing::Firing;
 use crate::follow_up::{FollowUp, FollowUpAction};
 use crate::format::Since;
@@ -40,6 +40,8 @@ pub(super) enum Canceller<'a> {
     CatchUp,
     /// A restore, for a ping or a backup of the past.
     Restore,
+    /// A job whose clock is slightly ahead has run for this time already.
+    EarlyPing,
 }
 
 /// Records that a firing is cancelled. `finish::cancel` ends it.
@@ -49,6 +51,7 @@ pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canc
         Canceller::Overlap => ("campanile", Some(Reason::Replaced)),
         Canceller::CatchUp => (BY_CATCH_UP, Some(Reason::Waiting)),
         Canceller::Restore => (BY_RESTORE, None),
+        Canceller::EarlyPing => (BY_EARLY_PING, None),
     };
     cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
     loss.into_iter().for_each(|reason| arrears::firing_cancelled(cx, firing, reason));

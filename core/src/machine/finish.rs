@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::context::ApplyContext;
 use super::dropped::{self, Canceller};
-use super::{lifecycle, release, results};
+use super::{lifecycle, notice, release, results};
 use crate::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::dead_letter::DeadLetterRecord;
 use crate::definition::{
@@ -52,12 +52,14 @@ pub(super) fn finish_firing(
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
     if !firing.is_notification() {
+        report.into_iter().for_each(|report| notice::output_reported(cx, firing.id, report));
         results::count(cx, firing, state);
         release::release_after(cx, firing);
     }
 }
 
-/// Ends a firing whose only worker is away. The absence is reported once, so only the ledger and dependents learn of it.
+/// Ends a firing whose only worker is gone. The absence of a permanent worker is reported once, and that of another is no
+/// problem, so only the ledger and dependents learn of it.
 pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
     remove(cx, firing, None, FiringResult::TimedOut);
     cx.state.count_end(firing.id.uid, FiringResult::TimedOut);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::context::ApplyContext;
 use super::phase;
-use super::{finish, lifecycle, results};
+use super::{finish, lifecycle, notice, results};
 use crate::attempt::{AttemptReport, AttemptResult, tail};
 use crate::dead_letter::DeadLetterRecord;
 use crate::event::{Correction, Event};
@@ -140,6 +140,7 @@ fn emit(
     report: &AttemptReport,
     correction: Option<Correction>,
 ) {
+    notice::output_reported(cx, firing, report);
     let report = finish::shortened(report);
     cx.emit(Event::ReportedLate { firing, attempt, report, correction: Since(correction) });
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::lease;
+use super::{lease, problem};
 use crate::event::{Event, LedgerDigest, MIN_OUTAGE};
 use crate::id::{Epoch, NodeId, Term};
 use crate::idempotency::{IdempotencyCache, RequestMeta};
@@ -73,7 +73,7 @@ pub(super) fn start_epoch(cx: &mut ApplyContext<'_>, command: &LeaderEpoch) -> R
 fn emit_outage(cx: &mut ApplyContext<'_>, command: &LeaderEpoch) {
     let to = cx.commit.at;
     if let Some(from) = command.leaderless_since.filter(|from| to.since(*from) > MIN_OUTAGE) {
-        cx.emit(Event::Outage { from, to });
+        problem::outage_ended(cx, from);
     }
 }
 

@@ -35,6 +35,8 @@ pub struct PutMaintenance {
     pub until: Timestamp,
     /// See [`Maintenance::catch_up`].
     pub catch_up: Since<6, bool>,
+    /// See [`Maintenance::run_once`].
+    pub run_once: Since<7, bool>,
     /// The precondition.
     pub condition: Precondition,
     /// The request.
@@ -71,11 +73,13 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutMaintenance) -> Result
         from: command.from.filter(|from| *from > now).unwrap_or(began),
         until: command.until,
         catch_up: command.catch_up,
+        run_once: command.run_once,
         updated_index: cx.commit.index,
         updated_by: command.request.by.clone(),
     };
     let content = |window: &Maintenance| {
-        (window.selector.clone(), window.note.clone(), window.from, window.until, window.catch_up)
+        let Maintenance { selector, note, from, until, catch_up, run_once, .. } = window.clone();
+        (selector, note, from, until, catch_up, run_once)
     };
     if let Some(old) = old.as_ref().filter(|old| content(old) == content(&window)) {
         return Ok(Reply::Setting(Change::Unchanged, old.updated_index, Needs));

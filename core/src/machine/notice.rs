@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::{arrears, problem};
+use crate::attempt::AttemptReport;
 use crate::definition::NoticeKind;
 use crate::event::SkipReason;
 use crate::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
 use crate::format::{Needs, Since};
 use crate::id::{RerunNumber, ScheduleUid};
 use crate::maintenance::{Maintenance, MaintenanceKind};
-use crate::notice::{Notice, ReportedNotice};
+use crate::notice::{About, Notice, ReportedNotice};
 use crate::problem::{Problem, Reason};
 use crate::reply::Reply;
 use crate::schedule::ScheduleState;
@@ -84,6 +85,19 @@ pub(super) fn firing_ended(
                 );
             }
         }
+    }
+}
+
+/// Adds a notice for a firing that has printed something, if its schedule asks for that.
+pub(super) fn output_reported(cx: &mut ApplyContext<'_>, firing: FiringId, report: &AttemptReport) {
+    let kind = NoticeKind::Output(Needs);
+    let settings = || cx.state.schedule(firing.uid)?.definition.policy.notify.as_deref();
+    if !report.output.is_empty()
+        && settings().is_some_and(|settings| settings.selects(kind))
+        && let Some(notice) = problem::notice_of(cx, firing.uid, kind)
+    {
+        let about = Since(About { outputs: Since(vec![firing]), ..About::default() });
+        problem::add(cx, Notice { firing: Some(firing), about, ..notice });
     }
 }
 

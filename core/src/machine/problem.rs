@@ -18,7 +18,10 @@ use crate::notice::{About, Notice};
 use crate::problem::{ClusterProblem, Problem, Reason};
 use crate::reply::Reply;
 use crate::shares::Room;
-use crate::time::Timestamp;
+use crate::time::{Span, Timestamp};
+
+/// The shortest outage that is reported to people. A failover or a restart takes less.
+const REPORTED_OUTAGE: Span = Span::from_secs(60);
 
 /// The changes of health that the leader has found.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,12 +216,29 @@ fn update_cluster(cx: &mut ApplyContext<'_>, problems: &[ClusterProblem]) {
     ];
     for (kind, these, those) in changes {
         for problem in these.iter().filter(|problem| those.iter().all(|other| other.key != problem.key)) {
-            let name = ScheduleName::parse("campanile/cluster").expect("a valid name");
-            let about = Since(About { texts: vec![problem.text.clone()], ..About::default() });
-            // These two notices have room also in a full table.
-            cx.state.notices.add(Notice { about, ..blank(cx, Notice::CLUSTER, name, kind) }, Room::UNLIMITED);
+            add_for_cluster(cx, kind, &problem.text);
         }
     }
+}
+
+/// Records that the cluster has had no working leader since `from`. Nobody could report that at the time, so a long
+/// outage gets the notices of its start and of its end at once.
+pub(super) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
+    let to = cx.commit.at;
+    cx.emit(Event::Outage { from, to });
+    if cx.since(7) && to.since(from) >= REPORTED_OUTAGE {
+        let length = Span::from_secs(to.since(from).as_millis() / 1_000);
+        let text = format!("no jobs ran for {length}, because the cluster had no leader");
+        add_for_cluster(cx, NoticeKind::ClusterProblem(Needs), &text);
+        add_for_cluster(cx, NoticeKind::ClusterRecovered(Needs), &text);
+    }
+}
+
+fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, text: &str) {
+    let name = ScheduleName::parse("campanile/cluster").expect("a valid name");
+    let about = Since(About { texts: vec![text.into()], ..About::default() });
+    // The notices of the cluster have room also in a full table.
+    cx.state.notices.add(Notice { about, ..blank(cx, Notice::CLUSTER, name, kind) }, Room::UNLIMITED);
 }
 
 /// Returns the names of workers for a notice.

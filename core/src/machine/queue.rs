@@ -5,8 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::defer;
-use super::lifecycle;
+use super::{defer, dismiss, lifecycle};
 use crate::event::Event;
 use crate::firing::FiringId;
 use crate::id::LogIndex;
@@ -299,6 +298,7 @@ pub(super) fn discard(cx: &mut ApplyContext<'_>, command: &DiscardDeadLetters) -
         if cx.state.dead_letters.remove(*firing) {
             discarded += 1;
             cx.emit(Event::DeadLetterDiscarded { firing: *firing, by: command.request.by.clone() });
+            dismiss::dead_letter_discarded(cx, firing.uid, &command.request.by);
             if cx.since(5) {
                 lifecycle::remove_if_done(cx, firing.uid);
             }

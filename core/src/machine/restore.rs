@@ -93,6 +93,7 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordRestore) -> Repl
             from,
             until: now + MAX_LENGTH,
             catch_up: Since(true),
+            run_once: Since(false),
             updated_index: cx.commit.index,
             updated_by: BY_RESTORE.into(),
         };

@@ -4,7 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::finish::{emit_attempt_ended, end_firing};
+use super::dropped::Canceller;
+use super::finish::{self, emit_attempt_ended, end_firing};
 use super::phase;
 use super::{grant, late, lifecycle, notice, restore, waiting};
 use crate::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
@@ -141,10 +142,12 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
     }
-    if let Some(target) = firing.definition.target.ping() {
+    if cx.since(7) && ping::claim_early_run(cx.state, &firing) {
+        finish::cancel(cx, &firing, Canceller::EarlyPing);
+        lifecycle::remove_if_done(cx, id.uid);
+    } else if let Some(target) = firing.definition.target.ping() {
         return fail(cx, &firing, &ping::absence(cx.state, &firing, target.grace));
-    }
-    if firing.missed_at(now).is_some() && firing.deadline() > now {
+    } else if firing.missed_at(now).is_some() && firing.deadline() > now {
         waiting::cancel_missed(cx, &firing);
         lifecycle::remove_if_done(cx, id.uid);
     } else {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::context::ApplyContext;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{defer, join, lease, lifecycle, schedule, settle, timers};
+use super::{defer, join, lease, lifecycle, problem, schedule, settle, timers};
 use crate::event::{Event, SkipReason};
 use crate::firing::{FiringId, FiringKind};
 use crate::format::Since;
@@ -94,9 +94,8 @@ const LONGEST_IDLE: Span = Span::from_secs(2 * 60 * 60);
 
 pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     let mut ticked = TickResult::default();
-    let (from, to) = (cx.before, cx.commit.at);
-    if command.is_empty() && to.since(from) > LONGEST_IDLE {
-        cx.emit(Event::Outage { from, to });
+    if command.is_empty() && cx.commit.at.since(cx.before) > LONGEST_IDLE {
+        problem::outage_ended(cx, cx.before);
     }
     let rules_current = command.rules_at == cx.state.rules_at();
     if command.stalled_for.0 > Span::ZERO {

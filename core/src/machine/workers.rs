@@ -7,13 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use super::refusal::Refusal;
+use super::{finish, lifecycle, release};
 use crate::definition::{Definition, Overlap, WorkerSelection};
+use crate::firing::Firing;
 use crate::format::Since;
 use crate::id::ScheduleUid;
 use crate::queue::Namespaces;
 use crate::reply::{Rejection, Reply};
 use crate::schedule::Schedule;
-use crate::state::group_of;
+use crate::state::{WorkerGroup, group_of};
 
 /// Changes the list of live workers that schedules with `deliver: every_worker` use. The leader knows from all
 /// nodes which workers ask for work.
@@ -34,7 +36,31 @@ pub struct UpdateWorkers {
 pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateWorkers) -> Reply {
     let group = (command.queue.clone(), command.selection.clone());
     let has_other_names = cx.state.update_live_workers(&group, &command.added, &command.removed);
+    if cx.since(7) && has_other_names && !command.removed.is_empty() {
+        end_firings_of(cx, &group, command.removed.iter().collect());
+    }
     Reply::Changed(cx.state.update_live_namespaces(&group, &command.namespaces.0) || has_other_names)
+}
+
+/// Ends the firings that wait for ephemeral workers that have left. Such a worker is not expected back.
+fn end_firings_of(cx: &mut ApplyContext<'_>, group: &WorkerGroup, mut left: BTreeSet<&Arc<str>>) {
+    left.retain(|name| !cx.state.roster.workers().contains_key(&(group.0.clone(), Arc::clone(name))));
+    let is_orphan = |firing: &&Arc<Firing>| {
+        firing.lease().is_none()
+            && !firing.is_notification()
+            && firing.worker.as_deref().is_some_and(|worker| left.contains(worker))
+            && group_of(&firing.definition).as_ref() == Some(group)
+    };
+    let of_queue = cx.state.by_queue.get(&group.0).into_iter().flatten();
+    let of_group = of_queue
+        .filter_map(|uid| cx.state.schedule(*uid))
+        .filter(|schedule| schedule.unfinished > 0 && schedule.definition.target.is_for_every_worker());
+    let orphans = of_group.flat_map(|schedule| cx.state.live_firings_of(schedule.uid)).filter(is_orphan);
+    for firing in orphans.cloned().collect::<Vec<_>>() {
+        finish::end_for_absence(cx, &firing);
+        release::release_after(cx, &firing);
+        lifecycle::remove_if_done(cx, firing.id.uid);
+    }
 }
 
 /// Checks that a queue does not get too many selections of workers if the definition replaces that of `before`.

@@ -7,66 +7,123 @@
 //! ```
 //! Skipped times are counted by arithmetic. Only times that fire are visited one by one, and their number is
 //! bounded.
+//!
+//! After a freeze with [`Deferral::run_once`], the newest time is never too late, and it stands for the older ones.
 
 use super::{PlannerOptions, jitter};
 use crate::command::{Decision, Fire, Skip};
-use crate::definition::CatchUpMode;
+use crate::definition::{CatchUp, CatchUpMode};
 use crate::event::SkipReason;
 use crate::firing::FiringKind;
 use crate::format::Needs;
+use crate::maintenance::Deferral;
 use crate::occurrences::Occurrences;
 use crate::schedule::Schedule;
 use crate::time::{Span, Timestamp};
 
+/// A preview assumes that the tick comes this long after the end of a freeze.
+const TICK_DELAY: Span = Span::from_secs(1);
+
+/// What becomes of the times in a range, each list in order.
+#[derive(Default)]
+struct Outcome {
+    skips: Vec<Skip>,
+    /// Missed times that fire.
+    late: Vec<Timestamp>,
+    /// Times within the failover grace that fire.
+    fresh: Vec<Timestamp>,
+}
+
 /// Decides the times in `(from, now]`. `from` is the watermark, or later if nothing before it can be
-/// undecided.
+/// undecided. `freezes` are those that may have held the schedule.
 pub(super) fn decide(
+    freezes: &[Deferral],
     options: &PlannerOptions,
     schedule: &Schedule,
     series: &Occurrences,
     from: Timestamp,
     now: Timestamp,
 ) -> Decision {
-    let mut decision = empty(schedule, series, now.max(from));
-    if now <= from {
-        return decision;
+    let outcome = apply_rule(freezes, options, schedule.definition.policy.catch_up, series, from, now);
+    let on_time = |scheduled_at| Fire {
+        scheduled_at,
+        kind: FiringKind::Scheduled,
+        delay: jitter::delay(schedule, series, scheduled_at),
+    };
+    let fire = outcome.late.into_iter().map(late).chain(outcome.fresh.into_iter().map(on_time)).collect();
+    Decision { skips: outcome.skips, fire, ..empty(schedule, series, now.max(from)) }
+}
+
+/// Returns the first time that runs at the end of the freezes that defer the time `at`. All later ones run too, and earlier
+/// ones are skipped. `freezes` are those that select the schedule.
+#[must_use]
+pub fn first_run_after(
+    freezes: &[Deferral],
+    options: &PlannerOptions,
+    rule: CatchUp,
+    series: &Occurrences,
+    at: Timestamp,
+) -> Timestamp {
+    let (mut from, mut until) = (at, at);
+    while let Some(freeze) = freezes.iter().find(|freeze| (freeze.from..freeze.until).contains(&until)) {
+        (from, until) = (from.min(freeze.from), freeze.until);
     }
-    let rule = schedule.definition.policy.catch_up;
+    let outcome = apply_rule(freezes, options, rule, series, before(from, Span::ZERO), until + TICK_DELAY);
+    outcome.late.first().or(outcome.fresh.first()).copied().unwrap_or(until)
+}
+
+fn apply_rule(
+    freezes: &[Deferral],
+    options: &PlannerOptions,
+    rule: CatchUp,
+    series: &Occurrences,
+    from: Timestamp,
+    now: Timestamp,
+) -> Outcome {
+    let mut outcome = Outcome::default();
+    if now <= from {
+        return outcome;
+    }
     // Both are the last millisecond that is too old. A time that is exactly as old as the limit is still
     // included.
     let missed = before(now, options.failover_grace).max(from);
     let lost = rule.window.map_or(from, |window| before(now, window)).clamp(from, missed);
+    let has_held_a_time = |freeze: &Deferral| {
+        let (after, until) =
+            (before(freeze.from, Span::ZERO).max(from), before(freeze.until, Span::ZERO).min(now));
+        after < until && last_of(series, after, until).is_some()
+    };
+    let runs_once = freezes.iter().any(|freeze| freeze.run_once && has_held_a_time(freeze));
+    let (lost, too_old) = match runs_once.then(|| last_of(series, from, now)).flatten() {
+        Some(newest) => (lost.min(before(newest, Span::ZERO)), SkipReason::Coalesced),
+        None => (lost, SkipReason::TooLate),
+    };
 
-    let mut skip = Skips { series, skips: &mut decision.skips };
+    let mut skip = Skips { series, skips: &mut outcome.skips };
     match rule.mode {
         CatchUpMode::None => skip.all(SkipReason::TooLate, from, missed),
         CatchUpMode::Latest => {
-            skip.all(SkipReason::TooLate, from, lost);
+            skip.all(too_old, from, lost);
             if let Some(newest) = last_of(series, lost, missed) {
                 skip.all(SkipReason::Coalesced, lost, newest - Span::from_millis(1));
-                decision.fire.push(late(newest));
+                outcome.late.push(newest);
             }
         }
         CatchUpMode::All => {
-            skip.all(SkipReason::TooLate, from, lost);
-            let newest = newest_of(series, lost, missed, options.max_catch_up);
-            if let Some(oldest) = newest.first() {
+            skip.all(too_old, from, lost);
+            outcome.late = newest_of(series, lost, missed, options.max_catch_up);
+            if let Some(oldest) = outcome.late.first() {
                 skip.all(SkipReason::Limit, lost, *oldest - Span::from_millis(1));
             }
-            decision.fire.extend(newest.into_iter().map(late));
         }
     }
-    let fresh = newest_of(series, missed, now, options.max_catch_up.max(options.instants_per_tick));
-    if let Some(oldest) = fresh.first() {
+    outcome.fresh = newest_of(series, missed, now, options.max_catch_up.max(options.instants_per_tick));
+    if let Some(oldest) = outcome.fresh.first() {
         // A grace of several hours can contain more times than fit into one entry. The surplus is recorded as
         // skipped.
         skip.all(SkipReason::Limit, missed, *oldest - Span::from_millis(1));
     }
-    for scheduled_at in fresh {
-        let delay = jitter::delay(schedule, series, scheduled_at);
-        decision.fire.push(Fire { scheduled_at, kind: FiringKind::Scheduled, delay });
-    }
-    decision
+    outcome
 }
 
 /// Missed times fire without jitter.
@@ -84,6 +141,7 @@ pub(super) fn skip_pause(schedule: &Schedule, series: &Occurrences, now: Timesta
 /// Ends a pause at `until`. Times in the pause are skipped; later ones, including `until` itself, follow the
 /// catch-up rule.
 pub(super) fn end_pause(
+    freezes: &[Deferral],
     options: &PlannerOptions,
     schedule: &Schedule,
     series: &Occurrences,
@@ -92,20 +150,21 @@ pub(super) fn end_pause(
 ) -> Decision {
     let last_paused = (until - Span::from_millis(1)).max(schedule.watermark);
     let gap = skip_pause(schedule, series, last_paused);
-    let mut decision = decide(options, schedule, series, last_paused, now);
+    let mut decision = decide(freezes, options, schedule, series, last_paused, now);
     decision.skips.splice(0..0, gap.skips);
     decision
 }
 
 /// Skips the times of a gap that an operator has left out. Later ones follow the catch-up rule.
 pub(super) fn skip_gap(
+    freezes: &[Deferral],
     options: &PlannerOptions,
     schedule: &Schedule,
     series: &Occurrences,
     (after, until): (Timestamp, Timestamp),
     now: Timestamp,
 ) -> Decision {
-    let (mut decision, mut skips) = (decide(options, schedule, series, until, now), Vec::new());
+    let (mut decision, mut skips) = (decide(freezes, options, schedule, series, until, now), Vec::new());
     Skips { series, skips: &mut skips }.all(SkipReason::Frozen(Needs), after, until);
     decision.skips.splice(0..0, skips);
     decision

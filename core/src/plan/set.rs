@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use super::{Planner, WriteTarget};
-use crate::command::{
-    BulkApply, DeleteSchedule, Operation, Precondition, PutSchedule, RequestMeta, StageSchedules,
-};
+use crate::command::{BulkApply, DeleteSchedule, Operation, Precondition, RequestMeta, StageSchedules};
 use crate::definition::{Definition, ScheduleName};
 use crate::format::Since;
 use crate::id::{LogIndex, ScheduleUid};
@@ -39,8 +37,11 @@ impl Planner {
     ) -> Result<Operation, (usize, SpecError)> {
         // Only the set has an idempotency key. Its parts are never retried alone.
         let request = RequestMeta { origin: None, by: wanted.request.by.clone(), key: None };
-        let puts = self.put_all(state, at, wanted.puts, &request)?;
         let part = |name| WriteTarget { name, condition: Precondition::None, request: request.clone() };
+        let mut puts = Vec::with_capacity(wanted.puts.len());
+        for (place, (name, definition)) in wanted.puts.into_iter().enumerate() {
+            puts.push(self.put_schedule(state, at, part(name), definition).map_err(|error| (place, error))?);
+        }
         let prunes: Vec<DeleteSchedule> =
             wanted.prunes.into_iter().map(|name| self.delete_schedule(state, at, part(name))).collect();
         Ok(Operation::BulkApply(BulkApply { puts, prunes, request: wanted.request }))
@@ -59,33 +60,18 @@ impl Planner {
         puts: Vec<(ScheduleName, Arc<Definition>)>,
         prunes: Vec<ScheduleUid>,
     ) -> Result<Operation, (usize, SpecError)> {
-        let puts = self.put_all(state, at, puts, &RequestMeta { origin: None, by: "".into(), key: None })?;
-        let staged = |put: PutSchedule| StagedSchedule {
-            // A staged schedule begins before its only time, however old. A tick then records that it is too late.
-            next_at: match *put.definition.specs {
-                [Spec::At(only)] if only <= at => Some(only),
-                _ => put.next_at,
-            },
-            name: put.name,
-            definition: put.definition,
-        };
-        let puts = puts.into_iter().map(staged).collect();
-        let part = StagedPart { rules_at: state.rules_at(), puts, prunes, timers: Since::default() };
-        Ok(Operation::StageSchedules(StageSchedules { set, part: Arc::new(part) }))
-    }
-
-    fn put_all(
-        &mut self,
-        state: &MachineState,
-        at: Timestamp,
-        puts: Vec<(ScheduleName, Arc<Definition>)>,
-        request: &RequestMeta,
-    ) -> Result<Vec<PutSchedule>, (usize, SpecError)> {
-        let mut planned = Vec::with_capacity(puts.len());
+        let mut staged = Vec::with_capacity(puts.len());
         for (place, (name, definition)) in puts.into_iter().enumerate() {
-            let part = WriteTarget { name, condition: Precondition::None, request: request.clone() };
-            planned.push(self.put_schedule(state, at, part, definition).map_err(|error| (place, error))?);
+            let series = self.series(state, &definition).map_err(|error| (place, error))?;
+            let next_at = match *definition.specs {
+                // A staged schedule begins before its only time, however old. A tick then records that it is too late.
+                [Spec::At(only)] if only <= at => Some(only),
+                // Ignores the watermark of a stored schedule, which can be deleted or rewound before the set is applied.
+                _ => series.next(at).map(|occurrence| occurrence.at),
+            };
+            staged.push(StagedSchedule { name, definition, next_at });
         }
-        Ok(planned)
+        let part = StagedPart { rules_at: state.rules_at(), puts: staged, prunes, timers: Since::default() };
+        Ok(Operation::StageSchedules(StageSchedules { set, part: Arc::new(part) }))
     }
 }

@@ -1,6 +1,7 @@
 apiVersion: v2
 name: campanile
 description: A highly available cron for teams
+home: https://HOST/REPO
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -27,6 +28,8 @@ func TestProgramsOfTheDocumentationRunUntilSIGTERM(t *testing.T) {
 			}
 			_, program, _ := strings.Cut(string(text), "```go\npackage main\n")
 			program, _, _ = strings.Cut(program, "```")
+			// The pages can have the path of a release, and the source tree has another name.
+			program = regexp.MustCompile(`"\S+/deploy/sdk/go"`).ReplaceAllString(program, `"example.com/campanile"`)
 			folder := t.TempDir()
 			if err := os.WriteFile(filepath.Join(folder, "main.go"), []byte("package main\n"+program), 0o644); err != nil {
 				t.Fatal(err)

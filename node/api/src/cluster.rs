@@ -66,11 +66,14 @@ pub struct Cluster {
 /// Something that is wrong with the cluster itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterProblem {
-    /// `jobs_stopped`, `node_lost`, `node_unfit`, `disk_low`, `backup` (the node cannot write one), `certificate` or
-    /// `api_certificate`.
+    /// `jobs_stopped`, `node_lost`, `node_unfit`, `disk_low`, `backup` (the node cannot write one), `certificate`,
+    /// `api_certificate`, `restore_held`, `secrets_key` (no node can decrypt some secrets) or `notification_failed`.
     pub kind: String,
-    /// The id of the node that has it. `null` for `jobs_stopped`.
+    /// The id of the node that has it. `null` for a problem of the whole cluster.
     pub node: Option<u64>,
+    /// Tells problems of the whole cluster apart that have the same kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
     /// The reason and the remedy, for people.
     pub detail: String,
 }
@@ -80,11 +83,21 @@ impl ClusterProblem {
     pub const JOBS_STOPPED: &str = "jobs_stopped";
     /// The kind for a node that is not up.
     pub const NODE_LOST: &str = "node_lost";
+    /// The kind for a cluster that starts nothing until a person ends the hold of its restore.
+    pub const RESTORE_HELD: &str = "restore_held";
+    /// The kind for a recipient that does not accept its notifications.
+    pub const NOTIFICATION_FAILED: &str = "notification_failed";
+
+    /// Returns a problem of the whole cluster.
+    #[must_use]
+    pub fn of_cluster(kind: &str, detail: String) -> Self {
+        Self { kind: kind.into(), node: None, id: None, detail }
+    }
 
     /// Returns a problem of one node.
     #[must_use]
     pub fn of_node(kind: &str, node: u64, detail: String) -> Self {
-        Self { kind: kind.into(), node: Some(node), detail }
+        Self { kind: kind.into(), node: Some(node), id: None, detail }
     }
 }
 

@@ -2,7 +2,7 @@
 
 pub mod service;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::definition::{Command as CoreCommand, DeliverTo, MAX_PRIORITY, QueueTarget};
 use campanile_core::format::Since;
@@ -77,6 +77,11 @@ pub struct Command {
     /// By default, there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_cpu_time: Option<DurationText>,
+    /// Exit codes that count as a success besides 0, such as 1 for `grep` or 24 for `rsync`. Workers of earlier releases
+    /// ignore them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<u16>, examples(json!([1, 24])))]
+    pub success_codes: Vec<u8>,
     /// The queue of the workers that can run the command.
     #[serde(default = "default_queue")]
     #[schema(
@@ -159,6 +164,7 @@ impl From<&CoreCommand> for Command {
             timeout,
             max_memory,
             max_cpu_time,
+            success_codes,
             queue,
         } = command;
         let (worker_labels, deliver) = selection_of(queue);
@@ -175,6 +181,7 @@ impl From<&CoreCommand> for Command {
             timeout: timeout.map(DurationText),
             max_memory: max_memory.0.map(ByteSize),
             max_cpu_time: max_cpu_time.0.map(DurationText),
+            success_codes: success_codes.0.to_vec(),
             queue: queue.queue.to_string(),
             priority: queue.priority,
             worker_labels,
@@ -201,6 +208,9 @@ impl FromJson for CoreCommand {
                 timeout: fields.read("timeout"),
                 max_memory: Since(fields.read("max_memory").map(|ByteSize(bytes)| bytes)),
                 max_cpu_time: Since(fields.read("max_cpu_time")),
+                success_codes: Since(
+                    fields.read_with("success_codes", read_success_codes).unwrap_or_default(),
+                ),
                 queue: QueueTarget {
                     queue: fields.read("queue").unwrap_or_else(|| DEFAULT_QUEUE.into()),
                     priority: fields.read_in_range("priority", -MAX_PRIORITY..=MAX_PRIORITY).unwrap_or(0),
@@ -246,6 +256,18 @@ fn check_texts(fields: &ObjectReader<'_>, command: &CoreCommand) {
 fn is_account_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     (1..=200).contains(&name.len()) && !name.starts_with('-') && name.bytes().all(is_plain)
+}
+
+/// Reads a list of exit codes. People often list 0 too, which always counts.
+fn read_success_codes(json: Json<'_>) -> Option<Box<[u8]>> {
+    let codes = json.items(|json| {
+        let code = json.value().as_u64().and_then(|code| u8::try_from(code).ok());
+        if code.is_none() {
+            json.add_error("is not an exit code between 0 and 255", "such as [1, 24]");
+        }
+        code
+    })?;
+    Some(codes.into_iter().filter(|code| *code > 0).collect::<BTreeSet<u8>>().into_iter().collect())
 }
 
 /// Reads one path, or a list.
@@ -336,6 +358,16 @@ mod tests {
         let problem = read::<CoreCommand>(&JsonBody::parse(text.as_bytes()).unwrap()).unwrap_err();
         let pointers: Vec<&str> = problem.errors.iter().map(|error| error.pointer.as_str()).collect();
         assert_eq!(pointers, ["/env/1A", "/env/CAMPANILE_LEASE", "/run", "/user", "/working_dir"]);
+    }
+
+    #[test]
+    fn success_codes_are_a_set_of_exit_codes() {
+        let read = |codes: &str| {
+            let text = format!(r#"{{"run": "date", "success_codes": {codes}}}"#);
+            read::<CoreCommand>(&JsonBody::parse(text.as_bytes()).unwrap())
+        };
+        assert_eq!(*read("[24, 0, 1, 24]").unwrap().success_codes.0, [1, 24]);
+        assert_eq!(read("[1, 256]").unwrap_err().errors[0].pointer, "/success_codes/1");
     }
 
     #[test]

@@ -49,6 +49,12 @@ pub struct DeadLetter {
     pub status: Option<u16>,
     /// The error of the last attempt.
     pub error: Option<String>,
+    /// The `error` of the firing, which also has the most telling line of its output. Left out if retention has deleted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_line: Option<String>,
+    /// Whether its schedule has recovered since. Left out if not, and for a timer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub succeeded_since: bool,
     /// The key of its timer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timer: Option<String>,
@@ -78,6 +84,9 @@ pub struct DeadLetterFilter {
     pub after: Option<Rfc3339>,
     /// Only firings that ended before this time.
     pub before: Option<Rfc3339>,
+    /// Only the latest failure of each schedule that still fails. Leaves out those that are paused or only expect pings.
+    #[schema(required = false)]
+    pub failing: bool,
     /// Selects all dead letters if no other field is given.
     #[schema(required = false)]
     pub all: bool,
@@ -159,6 +168,8 @@ impl DeadLetter {
             attempts: letter.attempts.0,
             status: letter.status,
             error: (!letter.error.is_empty()).then(|| letter.error.to_string()),
+            error_line: None,
+            succeeded_since: false,
             timer: letter.timer.0.as_deref().map(str::to_owned),
             payload: None,
         }
@@ -168,8 +179,8 @@ impl DeadLetter {
 impl DeadLetterFilter {
     fn read(fields: &mut ObjectReader<'_>) -> Self {
         const CRITERIA: [&str; 6] = ["schedule", "namespace", "queue", "state", "after", "before"];
-        let all = fields.read("all").unwrap_or(false);
-        if !all && CRITERIA.iter().all(|name| fields.get(name).is_none()) {
+        let [all, failing] = ["all", "failing"].map(|name| fields.read(name).unwrap_or(false));
+        if !all && !failing && CRITERIA.iter().all(|name| fields.get(name).is_none()) {
             fields.add_error(
                 "all",
                 "no dead letters are selected",
@@ -183,11 +194,12 @@ impl DeadLetterFilter {
             state: fields.enum_value("state", &DEAD_LETTER_STATES),
             after: fields.read("after"),
             before: fields.read("before"),
+            failing,
             all,
         }
     }
 
-    /// Returns true if the dead letter matches all given fields.
+    /// Returns true if the dead letter matches all given fields but `failing`, which depends on its schedule.
     #[must_use]
     pub fn matches(&self, letter: &DeadLetterRecord) -> bool {
         let queue = letter.queue.as_deref();

@@ -52,6 +52,10 @@ pub struct Firing {
     pub state: String,
     /// The reason for a skip or a cancellation, what the firing waits for, or the error of its last attempt.
     pub reason: Option<String>,
+    /// Why it or its last attempt has failed, in one line for people: the most telling line of the output with the exit code,
+    /// or the HTTP status with the start of the response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// Only for skipped times: the first one and their number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skipped: Option<SkippedRange>,

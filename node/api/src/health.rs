@@ -1,6 +1,6 @@
 //! The health of a schedule: whether its work gets done.
 
-use campanile_core::health::{State, Trouble};
+use campanile_core::health::{Reason, State, Trouble};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -19,6 +19,9 @@ pub struct Health {
     /// The reason for people, in one line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+    /// The `error` of `firing`, if the reason is its failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// Since when it is not healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Rfc3339>,
@@ -31,6 +34,13 @@ pub struct Health {
     pub cause: Option<String>,
 }
 
+/// The result of dismissing the failure of a schedule.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Dismissal {
+    /// False if it had neither a failure nor lost work.
+    pub dismissed: bool,
+}
+
 impl Health {
     /// Returns the health for the result of [`campanile_core::health::of`].
     #[must_use]
@@ -41,9 +51,32 @@ impl Health {
             intended: state == State::Held,
             reason: trouble.map(|trouble| trouble.reason.as_str().into()),
             detail,
+            error: None,
             since: trouble.map(|trouble| Rfc3339(trouble.since)),
             firing: trouble.and_then(|trouble| trouble.firing).map(|id| id.to_string()),
             cause: trouble.and_then(|trouble| trouble.cause.as_ref()).map(ToString::to_string),
         }
+    }
+
+    /// Returns the command line that helps most with the schedule of this name.
+    #[must_use]
+    pub fn next_command(&self, name: &str) -> String {
+        let reason = Reason::ALL.iter().find(|reason| Some(reason.as_str()) == self.reason.as_deref());
+        let words = match (reason, &self.firing, &self.cause) {
+            (Some(Reason::PausedByRule), ..) => format!("schedule resume {name}"),
+            (Some(Reason::Waiting | Reason::WorkerAway | Reason::NoWorker), ..) => "worker ls".into(),
+            (Some(Reason::Unsent), ..) => "cluster hosts".into(),
+            (Some(Reason::QueueLimit), ..) => "queue ls".into(),
+            (Some(Reason::NamespaceLimit), ..) => "namespace ls".into(),
+            (Some(Reason::TooLate | Reason::Dropped), ..) => format!("schedule trigger {name}"),
+            (Some(Reason::Undecided), ..) => "cluster status".into(),
+            (Some(Reason::Upstream), _, Some(cause)) => format!("schedule get {cause}"),
+            (Some(Reason::UpstreamMissing | Reason::FollowUpMissing | Reason::Replaced), ..) => {
+                format!("schedule edit {name}")
+            }
+            (_, Some(firing), _) => format!("firing get {firing}"),
+            (_, None, _) => format!("schedule get {name}"),
+        };
+        format!("campanile {words}")
     }
 }

@@ -22,7 +22,8 @@ pub struct Hold {
     /// Its planned end, exclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Rfc3339>,
-    /// What becomes of a scheduled time in it: it is `skipped`, it will `wait`, or `catch_up` decides at the end.
+    /// What becomes of a scheduled time in it: it is `skipped`, it will `wait`, or `catch_up` decides at the end. The
+    /// hold of one particular time is `skipped` also if `catch_up` will skip that time.
     pub times: String,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use campanile_core::definition::{MAX_LABELS, check_segment};
-use campanile_core::maintenance::{Maintenance as CoreMaintenance, Selector};
+use campanile_core::maintenance::{Deferral, Maintenance as CoreMaintenance, Selector};
 use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -37,6 +37,10 @@ pub struct MaintenanceRequest {
     /// If true, a freeze skips no time. It ends like an outage: the `catch_up` of each schedule decides what runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub catch_up: bool,
+    /// If true, each schedule that a freeze has held runs at least once at its end, whatever its catch-up window. Only the
+    /// mode `none` does not. It implies `catch_up`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_once: bool,
 }
 
 /// A freeze or a silence.
@@ -77,6 +81,7 @@ impl From<&CoreMaintenance> for MaintenanceRequest {
             from: Some(Rfc3339(window.from)),
             until: Rfc3339(window.until),
             catch_up: window.catch_up.0,
+            run_once: window.run_once.0,
         }
     }
 }
@@ -87,6 +92,13 @@ impl MaintenanceRequest {
     pub fn selector(&self) -> Selector {
         let labels = self.labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
         Selector { namespace: self.namespace.as_deref().map(Into::into), labels: labels.collect() }
+    }
+
+    /// Returns the time in which it defers decisions, if it is a freeze that catches up.
+    #[must_use]
+    pub fn deferral(&self) -> Option<Deferral> {
+        let from = self.from.map_or(Timestamp::EPOCH, |from| from.0);
+        self.catch_up.then_some(Deferral { from, until: self.until.0, run_once: self.run_once })
     }
 }
 
@@ -111,10 +123,14 @@ impl FromJson for MaintenanceRequest {
             if let Err(why) = check_printable(&note, MAX_NOTE, false) {
                 fields.add_error("note", why, "shorten it to one line");
             }
-            let catch_up = fields.read("catch_up").unwrap_or(false);
+            let (catch_up, run_once) = (fields.read("catch_up"), fields.read("run_once").unwrap_or(false));
+            if run_once && catch_up == Some(false) {
+                fields.add_error("run_once", "needs a freeze that catches up", "leave out catch_up");
+            }
+            let catch_up = catch_up.unwrap_or(run_once);
             let until =
                 fields.required("until", "is missing", "the end, such as \"2027-01-09T06:00:00Z\"")?;
-            Some(Self { namespace, labels, note, from, until, catch_up })
+            Some(Self { namespace, labels, note, from, until, catch_up, run_once })
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use campanile_core::definition::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings, ScheduleName};
-use campanile_core::format::Since;
+use campanile_core::format::{Needs, Since};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -21,7 +21,8 @@ const MAX_ADDRESS: usize = 254;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Notify {
     /// The events that are reported: `failed`, `recovered`, `late`, `skipped`, `slow` and `missing`, which includes
-    /// `slow`. The default is `failed`, `recovered` and `missing`.
+    /// `slow`. A schedule can also name `output`, which sends whatever a run prints. The default is `failed`, `recovered`
+    /// and `missing`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on: Option<Vec<String>>,
     /// E-mail addresses. The configuration of the nodes needs a mail server in `[smtp]`.
@@ -91,7 +92,7 @@ pub struct NotifyEvent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reported_as: Option<String>,
     /// `failed`, `recovered`, `late`, `skipped`, `missing`, `slow`, `waiting`, `worker_away`, or `served` at the end of the last two.
-    /// `cluster_problem` and `cluster_recovered` are about the cluster.
+    /// `cluster_problem` and `cluster_recovered` are about the cluster. `output` is one run that has printed something.
     pub kind: String,
     /// The `reason` of the schedule's health, if the event begins a problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,6 +110,30 @@ pub struct NotifyEvent {
     pub in_a_row: Option<u32>,
     /// The error of the last run, or why the times were skipped. Only for the first 10 events, like `firing`.
     pub reason: Option<String>,
+    /// The `error` of the last run, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The command line of the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The URL of its webhook, without credentials and query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The worker of the last attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
+    /// The command lines that help with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next: Vec<String>,
+    /// Whether the problem has come back soon after its end. It then stays open until it has been gone for a while.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub flapping: bool,
+    /// Identifies a problem of the cluster. The event of its end has the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    /// What the run has printed, for the kind `output`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<String>,
     /// When the first one was recorded.
     pub first_at: Rfc3339,
     /// When the last one was recorded.
@@ -183,7 +208,8 @@ impl From<&NotifySettings> for Notify {
 
 impl FromJson for NoticeKind {
     fn from_json(json: Json<'_>) -> Option<Self> {
-        json.enum_value(&Self::ALL.map(|kind| (kind.as_str(), kind)))
+        let kinds = Self::ALL.into_iter().chain([Self::Output(Needs)]);
+        json.enum_value(&kinds.map(|kind| (kind.as_str(), kind)).collect::<Vec<_>>())
     }
 }
 
@@ -248,6 +274,9 @@ impl FromJson for RecipientsRequest {
                 format!("more than {MAX_ADDRESSES} addresses"),
                 "use a mailing list",
             );
+        }
+        if settings.selects(NoticeKind::Output(Needs)) {
+            json.add_error_inside("/on", "cannot have \"output\" here", "name it in `notify` of a schedule");
         }
         Some(Self(settings))
     }

@@ -21,6 +21,20 @@ pub struct Upcoming {
     pub complete: bool,
     /// The first 1,000 items, by time.
     pub items: Vec<UpcomingWork>,
+    /// With the parameter `freeze`: what such a freeze over the range does, for the first 1,000 schedules with times in it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub frozen: Vec<FrozenTimes>,
+}
+
+/// What a freeze does with the scheduled times of one schedule.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FrozenTimes {
+    /// The schedule, `namespace/name`.
+    pub schedule: String,
+    /// The number of its times that run late, at the end of the freeze.
+    pub late: u64,
+    /// The number of its times that never run.
+    pub skipped: u64,
 }
 
 /// One scheduled time, or all times of a schedule that has more than 24 in the range.

@@ -15,6 +15,7 @@ use campanile_core::describe::{describe, describe_definition, describe_moves};
 use campanile_core::earliest::Chains;
 use campanile_core::hold::{Kind, Times};
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
+use campanile_core::plan::{PlannerOptions, first_run_after};
 use campanile_core::spec::{Exclusion, Window};
 use campanile_core::time::{Span, Timestamp};
 use clap::Args;
@@ -119,19 +120,6 @@ pub(super) async fn run(args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliErro
     agenda.print(args.output.format, io)
 }
 
-/// Returns the number of selected schedules, and that of their scheduled times in a range.
-pub(super) async fn count(
-    client: &Client,
-    namespace: Option<&str>,
-    labels: &[(String, String)],
-    times: Range<Timestamp>,
-    io: &mut Io<'_>,
-) -> Result<(u64, u64), CliError> {
-    let mut agenda = Agenda::new(client, io.now, times);
-    let schedules = agenda.add_cluster(namespace, labels, io).await?;
-    Ok((schedules, agenda.entries.iter().map(|entry| entry.count).sum()))
-}
-
 /// Collects the runs of schedules in a time range.
 struct Agenda<'a> {
     client: &'a Client,
@@ -181,25 +169,24 @@ impl<'a> Agenda<'a> {
         }
     }
 
-    /// Adds the selected schedules of the cluster, and returns their number.
+    /// Adds the selected schedules of the cluster.
     async fn add_cluster(
         &mut self,
         namespace: Option<&str>,
         labels: &[(String, String)],
         io: &mut Io<'_>,
-    ) -> Result<u64, CliError> {
+    ) -> Result<(), CliError> {
         let mut call = ApiRequest::get("/v1/schedules").query_if("namespace", namespace);
         for (key, value) in labels {
             call = call.query("label", &format!("{key}={value}"));
         }
-        let (mut pages, mut count) = (self.client.pages(call, None), 0);
+        let mut pages = self.client.pages(call, None);
         while let Some(schedules) = pages.next().await? {
             for schedule in &schedules {
                 self.add(schedule, &name_of(schedule), io).await?;
-                count += 1;
             }
         }
-        Ok(count)
+        Ok(())
     }
 
     /// Adds the schedules of files.
@@ -240,10 +227,12 @@ impl<'a> Agenda<'a> {
         for calendar in exclude.iter().filter_map(Exclusion::calendar) {
             self.fetch_calendar(calendar).await?;
         }
-        // With the range as its window, no search goes beyond it.
+        // With the range as its window, no search goes beyond it. What runs after a freeze depends on all its times.
+        let ends = self.freezes.iter().map(|freeze| freeze.window.until.0 + Span::from_secs(1));
+        let until = ends.fold(self.until, Timestamp::max);
         let window = Window {
             start_at: Some(window.start_at.map_or(from, |start| start.max(from))),
-            end_at: Some(window.end_at.map_or(self.until, |end| end.min(self.until))),
+            end_at: Some(window.end_at.map_or(until, |end| end.min(until))),
             ..window
         };
         let series = Occurrences::of_specs(&specs, &exclude, window, &self.calendars, &mut self.texts)
@@ -254,6 +243,7 @@ impl<'a> Agenda<'a> {
         let before = from - Span::from_millis(1);
         let times: Vec<Timestamp> = std::iter::successors(series.next(before), |run| series.next(run.at))
             .map(|run| run.at)
+            .take_while(|at| *at <= self.until)
             .take(usize::try_from(left).unwrap_or(usize::MAX).min(LISTED + 1))
             .collect();
         let text: Rc<str> =
@@ -263,7 +253,7 @@ impl<'a> Agenda<'a> {
             true => None,
             false => Some(definition_of(schedule)?.1),
         };
-        let entry = |at, count| self.entry(&name, definition.as_ref(), (at, count), &text);
+        let entry = |at, count| self.entry(&name, definition.as_ref(), Some(&series), (at, count), &text);
         let entries = match times.len() > LISTED {
             true => vec![entry(times[0], series.count(before, self.until).min(left))],
             false => times.into_iter().map(|at| entry(at, 1)).collect(),
@@ -277,15 +267,30 @@ impl<'a> Agenda<'a> {
         &self,
         name: &str,
         definition: Option<&Definition>,
+        series: Option<&Occurrences>,
         (at, count): (Timestamp, u64),
         text: &Rc<str>,
     ) -> Entry {
         let last = if count > 1 { self.until } else { at };
         let namespace = name.split('/').next().unwrap_or_default();
-        let holds = self.freezes.iter().filter_map(|Maintenance { name, window, .. }| {
-            let definition = definition.filter(|it| window.selector().matches(namespace, it))?;
-            let covers = window.from.is_none_or(|from| from.0 <= last) && at < window.until.0;
-            covers.then(|| (name.clone(), Kind::of_freeze(window.catch_up).times_of(definition)))
+        let selects = |freeze: &&Maintenance| {
+            definition.is_some_and(|it| freeze.window.selector().matches(namespace, it))
+        };
+        let own = || self.freezes.iter().filter(selects);
+        let holds = own().filter_map(|Maintenance { name, window, .. }| {
+            let (definition, held) = (definition?, window.from.map_or(at, |from| from.0.max(at)));
+            if held > last || at >= window.until.0 {
+                return None;
+            }
+            let times = Kind::of_freeze(window.catch_up).times_of(definition);
+            let is_dropped = series.filter(|_| times == Times::CatchUp).is_some_and(|series| {
+                let freezes: Vec<_> = own().filter_map(|freeze| freeze.window.deferral()).collect();
+                let (rule, first) = (definition.policy.catch_up, series.next(held - Span::from_millis(1)));
+                first.is_some_and(|it| {
+                    it.at < first_run_after(&freezes, &PlannerOptions::default(), rule, series, held)
+                })
+            });
+            Some((name.clone(), if is_dropped { Times::Skipped } else { times }))
         });
         let freeze = holds.max_by_key(|(_, times)| *times == Times::Skipped);
         Entry { at, count, schedule: name.into(), text: text.clone(), freeze }
@@ -312,7 +317,7 @@ impl<'a> Agenda<'a> {
             let unlimited = SearchBudget::up_to(u64::MAX);
             let starts = Chains::new(&definition_of, &self.calendars, &mut self.texts, &unlimited)
                 .starts(&name, from, self.until);
-            let entry = |at, count| self.entry(name.as_str(), Some(&definition), (at, count), &text);
+            let entry = |at, count| self.entry(name.as_str(), Some(&definition), None, (at, count), &text);
             let entries = match starts.len() {
                 count if count > LISTED => vec![entry(starts[0].0, count as u64)],
                 _ => starts.into_iter().map(|(at, _)| entry(at, 1)).collect(),

@@ -34,7 +34,7 @@ pub(super) enum CertCommand {
         #[command(flatten)]
         files: CertFileArgs,
     },
-    /// Create or renew the certificate of a node: HOST.pem and HOST-key.pem
+    /// Create or renew the certificate of a node: HOST.pem and HOST-key.pem, or HOST/node.pem in a directory of `init`
     Node {
         /// All names and IP addresses under which other nodes and clients reach the node
         #[arg(required = true, value_name = "HOST", value_parser = host)]
@@ -94,7 +94,12 @@ pub(super) fn run(command: CertCommand, io: &mut Io<'_>) -> Result<(), CliError>
             Ok(())
         }
         CertCommand::Node { hosts, name, no_localhost, files } => {
-            let name = name.unwrap_or_else(|| hosts[0].trim_start_matches("*.").to_owned());
+            let name = name.unwrap_or_else(|| {
+                // A node that `init` has configured reads these files.
+                let of_init = format!("{}/node", hosts[0]);
+                let exists = files.dir.join(format!("{of_init}.pem")).exists();
+                if exists { of_init } else { hosts[0].trim_start_matches("*.").to_owned() }
+            });
             let hosts = if no_localhost { hosts } else { with_localhost(hosts) };
             files.issue(&name, hosts, Usage::Node, io)
         }

@@ -171,6 +171,7 @@ fn target(args: &TargetArgs) -> Target {
         timeout,
         max_memory: args.max_memory,
         max_cpu_time: args.max_cpu_time.map(DurationText),
+        success_codes: args.success_codes.clone(),
         queue,
         priority,
         worker_labels,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::Io;
 use super::args::{self, Format, RemoteArgs};
-use super::connection::{connect, given, print_list, print_one, read_as, typed};
+use super::connection::{confirm_or_fail, connect, given, print_list, print_one, read_as, typed};
 use super::error::{CliError, ExitStatus};
 use super::format::{self, optional, shown};
 use super::table::{Column, TableSpec};
@@ -22,7 +22,7 @@ use campanile_client::{ApiRequest, Client};
 /// States of a dead letter.
 const STATES: [&str; 3] = ["failed", "timed_out", "unknown"];
 /// Flags of [`LetterFilter`]. They are listed here because a clap group cannot contain another group.
-const FILTER: [&str; 6] = ["schedule", "namespace", "queue", "state", "after", "before"];
+const FILTER: [&str; 7] = ["schedule", "namespace", "queue", "state", "after", "before", "failing"];
 
 /// Subcommands of `campanile dead-letter`.
 #[derive(Debug, Subcommand)]
@@ -41,7 +41,7 @@ pub(super) enum DeadLetterCommand {
     /// `ls`
     #[command(override_usage = "campanile dead-letter rerun [OPTIONS] FIRING...\n       \
         campanile dead-letter rerun [OPTIONS] <--schedule|--namespace|--queue|--state|--after|--before>... [--max N]\n       \
-        campanile dead-letter rerun [OPTIONS] --all [--max N]")]
+        campanile dead-letter rerun [OPTIONS] <--failing|--all> [--max N]")]
     Rerun {
         /// Selects the dead letters.
         #[command(flatten)]
@@ -53,6 +53,9 @@ pub(super) enum DeadLetterCommand {
         /// Overlap mode, instead of that of the schedules
         #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
         overlap: Option<String>,
+        /// Do not ask before running failures of schedules that have succeeded since
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Remove dead letters from the list without running them; preview with `ls`. The ledger keeps their history
     #[command(override_usage = "campanile dead-letter discard [OPTIONS] FIRING...\n       \
@@ -102,6 +105,9 @@ pub(super) struct DeadLetterFilterArgs {
     /// Only dead letters that ended before this time. 08:07 is the last one
     #[arg(long, value_name = "TIME", value_parser = args::past_time, allow_hyphen_values = true)]
     pub(super) before: Option<Timestamp>,
+    /// Only the latest failure of each schedule that still fails
+    #[arg(long)]
+    pub(super) failing: bool,
 }
 
 /// Validates a firing id, because it becomes part of a URL path.
@@ -130,7 +136,10 @@ static LETTERS: TableSpec<DeadLetter> = TableSpec {
         Column::new("ATTEMPTS", |letter: &DeadLetter| shown(&letter.attempts)).minor(4),
         Column::new("STATUS", |letter: &DeadLetter| optional(letter.status.as_ref())),
         Column::new("FIRING", |letter: &DeadLetter| shown(&letter.firing)).minor(5),
-        Column::new("ERROR", |letter: &DeadLetter| optional(letter.error.as_ref())).prose(),
+        Column::new("ERROR", |letter: &DeadLetter| {
+            optional(letter.error_line.as_ref().or(letter.error.as_ref()))
+        })
+        .prose(),
         Column::new("TIMER {text}", |letter: &DeadLetter| optional(letter.timer.as_ref())).minor(7),
         Column::new("PAYLOAD {text}", |letter: &DeadLetter| format::payload(letter.payload.as_ref()))
             .minor(3)
@@ -144,11 +153,12 @@ pub(super) async fn run(args: RemoteArgs<DeadLetterCommand>, io: &mut Io<'_>) ->
     let format = args.output.format;
     match args.command {
         DeadLetterCommand::Ls { filter, limit } => {
-            let named = fields(&filter).into_iter();
-            let call = named.fold(ApiRequest::get(PATH), |call, (name, value)| call.query_if(name, value));
-            print_list(&client, call, Some(limit), &LETTERS, format, io).await
+            print_list(&client, list(&filter), Some(limit), &LETTERS, format, io).await
         }
-        DeadLetterCommand::Rerun { chosen, max, overlap } if chosen.firings.is_empty() => {
+        DeadLetterCommand::Rerun { chosen, max, overlap, yes } if chosen.firings.is_empty() => {
+            if !chosen.filter.failing {
+                warn_of_recovered(&client, &chosen.filter, yes, io).await?;
+            }
             let mut body = body_of(&chosen);
             (body["max"], body["overlap"]) = (max.into(), overlap.into());
             rerun_many(&client, given(body), format, io).await
@@ -175,10 +185,47 @@ fn fields(filter: &DeadLetterFilterArgs) -> [(&'static str, Option<String>); 6] 
     ]
 }
 
-/// Builds the request body. `all` is set only if the user gave `--all`.
+fn list(filter: &DeadLetterFilterArgs) -> ApiRequest {
+    let call = fields(filter)
+        .into_iter()
+        .fold(ApiRequest::get(PATH), |call, (name, value)| call.query_if(name, value));
+    call.query_if("failing", filter.failing.then_some(true))
+}
+
+/// Warns if a re-run includes schedules that have recovered, whose later runs may have done the work. A terminal asks.
+async fn warn_of_recovered(
+    client: &Client,
+    filter: &DeadLetterFilterArgs,
+    is_confirmed: bool,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let (mut pages, mut letters) = (client.pages(list(filter), None), Vec::<DeadLetter>::new());
+    // A token can be allowed to run what it cannot list.
+    while let Ok(Some(page)) = pages.next().await {
+        letters.extend(typed::<Vec<DeadLetter>>(page.into())?);
+    }
+    let recovered: Vec<&str> =
+        letters.iter().filter(|it| it.succeeded_since).map(|it| &*it.schedule).collect();
+    let Some(example) = recovered.first() else { return Ok(()) };
+    let warning = format!(
+        "{} of these {} firings are of schedules that have succeeded since, such as {}; with --failing, only those that \
+         still fail run, each once",
+        recovered.len(),
+        letters.len(),
+        shown(example)
+    );
+    if io.terminal && !is_confirmed {
+        return confirm_or_fail(io, warning, "");
+    }
+    io.warn(&warning);
+    Ok(())
+}
+
+/// Builds the request body. Older nodes do not know `failing`, and `all` is set only if the user gave `--all`.
 fn body_of(chosen: &DeadLetterSelection) -> Value {
     let mut body = Value::from_iter(fields(&chosen.filter));
     body["all"] = chosen.all.then_some(true).into();
+    body["failing"] = chosen.filter.failing.then_some(true).into();
     given(body)
 }
 

@@ -6,6 +6,7 @@
 
 mod crontab;
 mod dkron;
+mod earlier_names;
 mod k8s;
 mod machine;
 mod secrets;
@@ -173,7 +174,8 @@ async fn carry(
         print_paused(&import, io);
     } else if !strictly_lost && !import.schedules.is_empty() {
         let client = connect(connection)?;
-        let documents: Vec<_> = import.schedules.iter().map(|found| document(&file, found)).collect();
+        let mut documents: Vec<_> = import.schedules.iter().map(|found| document(&file, found)).collect();
+        earlier_names::keep(&client, &mut documents, &import.derived).await?;
         let stored = Stored::read(&client, &documents).await?;
         if !shared.replace {
             stored.check_queues(&documents)?;

@@ -23,7 +23,7 @@ pub(crate) mod hash;
 
 mod labels;
 
-mod names;
+pub(crate) mod names;
 
 pub(crate) mod rhythm;
 
@@ -31,7 +31,7 @@ mod spanned;
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::check_payload;
+use campanile_core::definition::{ScheduleName, check_payload};
 use campanile_core::time::{Span, Timestamp};
 
 use campanile_api::parse_definition;
@@ -82,6 +82,19 @@ pub struct Import {
     pub schedules: Vec<ImportedSchedule>,
     /// Problems and notes, in the order of the file. Notes about the whole file can be last.
     pub diagnostics: Vec<Diagnostic>,
+    /// The names that the input does not give. An earlier import can have chosen others.
+    pub derived: BTreeMap<ScheduleName, DerivedName>,
+}
+
+/// What a name was made from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DerivedName {
+    /// The name of the program alone.
+    pub program: String,
+    /// The command as the input has it.
+    pub command: String,
+    /// For a line of a machine, the digits that identify it.
+    pub fingerprint: Option<String>,
 }
 
 /// A converted schedule and its source.

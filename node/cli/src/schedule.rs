@@ -5,6 +5,7 @@ mod list;
 mod remove;
 mod view;
 
+use campanile_api::health::Dismissal;
 use campanile_api::ping::PingUrl;
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::ScheduleName;
@@ -67,6 +68,22 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
         ScheduleCommand::Resume { name, catch_up } => {
             let schedule = act(&client, &name, "resume", given(json!({ "catch_up": catch_up }))).await?;
             print_one(io, format, &schedule, name.as_str(), |io, _| Ok(writeln!(io.out, "resumed {name}")?))
+        }
+        ScheduleCommand::Dismiss { names } => {
+            for name in names {
+                let done = act(&client, &name, "dismiss", json!({})).await?;
+                print_typed(
+                    io,
+                    format,
+                    &done,
+                    name.as_str(),
+                    |io, Dismissal { dismissed }| match dismissed {
+                        true => Ok(writeln!(io.out, "dismissed the failure of {name}")?),
+                        false => Ok(writeln!(io.out, "{name} has no failure to dismiss")?),
+                    },
+                )?;
+            }
+            Ok(())
         }
         ScheduleCommand::Trigger(args) => trigger::run(&client, args, format, io).await,
         ScheduleCommand::Backfill(args) => backfill::create(&client, args, format, io).await,

@@ -19,13 +19,15 @@ use super::Io;
 use super::args::{self, Connect, Format, Output};
 use super::connection::{connect, has_code, print_one, typed};
 use super::error::{CliError, ExitStatus};
-use super::format::escape_control;
+use super::format::{escape_control, shown};
 use super::summary::Summary;
 
 /// The most unhealthy schedules that are read.
 const READ: u64 = 1_000;
 /// The most problems on the screen. The other formats have all that were read.
 const SHOWN: usize = 6;
+/// The most schedules that a line names.
+const NAMED: usize = 3;
 /// The reason of the item for a cluster that is held after a restore.
 const RESTORED: &str = "restored";
 
@@ -48,18 +50,21 @@ struct Status {
     /// `None` for a user who is limited to namespaces.
     jobs_run: Option<bool>,
     summary: String,
-    /// Of all namespaces that the user can read.
+    /// Of the selected namespace, or of all that the user can read.
     schedules: ScheduleCounts,
     attention: Vec<Item>,
 }
 
 /// One cause, with the schedules that it holds up.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Item {
-    /// A schedule, or `cluster`.
+    /// A schedule, `cluster`, or `worker NAME`.
     subject: String,
     reason: String,
     detail: String,
+    /// The error line of its last run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
     since: Option<Rfc3339>,
     holds_up: Vec<String>,
     next: String,
@@ -92,20 +97,32 @@ async fn read(client: &Client, namespace: Option<&str>) -> Result<Status, CliErr
     };
     // Without a majority, only a stale read has an answer. Good news needs a current one.
     let get = |path| if jobs_run == Some(false) { stale(path) } else { ApiRequest::get(path) };
-    let overview: Overview = typed(client.send(&get("/v1/overview")).await?.body)?;
-    let list = get("/v1/schedules").query("status", "unhealthy").query_if("namespace", namespace);
-    let (mut pages, mut unhealthy) = (client.pages(list, Some(READ)), BTreeMap::new());
-    while let Some(schedules) = pages.next().await? {
-        for schedule in typed::<Vec<Summary>>(schedules.into())? {
-            let name = schedule.full_name();
-            unhealthy.extend(schedule.status.health.map(|health| (name, *health)));
-        }
-    }
-    // The first line has the stop.
-    let problems = problems.into_iter().filter(|problem| problem.kind != ClusterProblem::JOBS_STOPPED);
+    let overview: Overview =
+        typed(client.send(&get("/v1/overview").query_if("namespace", namespace)).await?.body)?;
+    let list = |status: &str| get("/v1/schedules").query("status", status).query_if("namespace", namespace);
+    let health = |schedule: Summary| Some((schedule.full_name(), *schedule.status.health?));
+    let unhealthy = schedules(client, list("unhealthy")).await?.into_iter().filter_map(health).collect();
+    let waiting =
+        if overview.schedules.waiting > 0 { schedules(client, list("waiting")).await? } else { Vec::new() };
+    // The first line has the stop, and the restore has an item with its time.
+    let is_shown = |kind: &str| ![ClusterProblem::JOBS_STOPPED, ClusterProblem::RESTORE_HELD].contains(&kind);
+    let problems = problems.into_iter().filter(|problem| is_shown(&problem.kind)).map(of_cluster);
     let restore = if jobs_run == Some(true) { held_restore(client).await? } else { None };
-    let attention = restore.into_iter().chain(problems.map(of_cluster)).chain(by_cause(&unhealthy)).collect();
+    let attention = restore
+        .into_iter()
+        .chain(problems)
+        .chain(away_workers(&waiting))
+        .chain(by_cause(&unhealthy))
+        .collect();
     Ok(Status { jobs_run, summary, schedules: overview.schedules, attention })
+}
+
+async fn schedules(client: &Client, list: ApiRequest) -> Result<Vec<Summary>, CliError> {
+    let (mut pages, mut all) = (client.pages(list, Some(READ)), Vec::new());
+    while let Some(schedules) = pages.next().await? {
+        all.extend(typed::<Vec<Summary>>(schedules.into())?);
+    }
+    Ok(all)
 }
 
 /// Returns an item if the cluster is held after a restore. Its schedules then count as held, and not as unhealthy.
@@ -119,19 +136,46 @@ async fn held_restore(client: &Client) -> Result<Option<Item>, CliError> {
                 reason: RESTORED.into(),
                 detail: "it is held after a restore, and starts nothing until it is released".into(),
                 since: Some(gap.until),
-                holds_up: Vec::new(),
                 next: "campanile cluster release".into(),
+                ..Item::default()
             }))
         }
     }
 }
 
 fn of_cluster(ClusterProblem { kind, detail, .. }: ClusterProblem) -> Item {
-    let next = "campanile cluster status".into();
-    Item { subject: "cluster".into(), reason: kind, detail, since: None, holds_up: Vec::new(), next }
+    let next = if kind == ClusterProblem::NOTIFICATION_FAILED {
+        "campanile notify ls"
+    } else {
+        "campanile cluster status"
+    };
+    Item { subject: "cluster".into(), reason: kind, detail, next: next.into(), ..Item::default() }
 }
 
-/// Returns one item for each first cause. Those that hold up the most come first, then the oldest.
+/// Returns an item for each machine that is away and that a schedule needs, also if no run is due yet.
+fn away_workers(waiting: &[Summary]) -> Vec<Item> {
+    let mut needed_by = BTreeMap::<&String, Vec<String>>::new();
+    for schedule in waiting {
+        schedule
+            .status
+            .away_workers
+            .iter()
+            .for_each(|name| needed_by.entry(name).or_default().push(schedule.full_name()));
+    }
+    let item = |(name, schedules): (&String, Vec<String>)| Item {
+        subject: format!("worker {}", shown(name)),
+        reason: Reason::WorkerAway.as_str().into(),
+        detail: format!(
+            "it is away, and would run {}; start it, or use `campanile worker forget`",
+            names(&schedules)
+        ),
+        next: "campanile worker ls".into(),
+        ..Item::default()
+    };
+    needed_by.into_iter().map(item).collect()
+}
+
+/// Returns one item for each first cause, the newest first.
 fn by_cause(unhealthy: &BTreeMap<String, Health>) -> Vec<Item> {
     let mut held_up = BTreeMap::<&String, Vec<String>>::new();
     for name in unhealthy.keys() {
@@ -145,33 +189,45 @@ fn by_cause(unhealthy: &BTreeMap<String, Health>) -> Vec<Item> {
         held_up.entry(chain[chain.len() - 1]).or_default().extend((chain.len() > 1).then(|| name.clone()));
     }
     let item = |(name, holds_up): (&String, Vec<String>)| {
-        let Health { reason, detail, since, .. } = unhealthy[name].clone();
+        let Health { reason, detail, error, since, .. } = unhealthy[name].clone();
         let (reason, detail) = (reason.unwrap_or_default(), detail.unwrap_or_default());
-        let next = format!("campanile {}", next_command(name, &unhealthy[name]));
-        Item { subject: name.clone(), reason, detail, since, holds_up, next }
+        Item {
+            subject: name.clone(),
+            reason,
+            detail,
+            error,
+            since,
+            holds_up,
+            next: unhealthy[name].next_command(name),
+        }
     };
     let mut items: Vec<Item> = held_up.into_iter().map(item).collect();
-    items.sort_by_key(|item| (Reverse(item.holds_up.len()), item.since.map(|since| since.0)));
+    items.sort_by_key(|item| Reverse(item.since.map(|since| since.0)));
     items
 }
 
-fn next_command(name: &str, health: &Health) -> String {
-    let reason = Reason::ALL.iter().find(|reason| Some(reason.as_str()) == health.reason.as_deref());
-    match (reason, &health.firing, &health.cause) {
-        (Some(Reason::PausedByRule), ..) => format!("schedule resume {name}"),
-        (Some(Reason::Waiting | Reason::WorkerAway | Reason::NoWorker), ..) => "worker ls".into(),
-        (Some(Reason::Unsent), ..) => "cluster hosts".into(),
-        (Some(Reason::QueueLimit), ..) => "queue ls".into(),
-        (Some(Reason::NamespaceLimit), ..) => "namespace ls".into(),
-        (Some(Reason::TooLate | Reason::Dropped), ..) => format!("schedule trigger {name}"),
-        (Some(Reason::Undecided), ..) => "cluster status".into(),
-        (Some(Reason::Upstream), _, Some(cause)) => format!("schedule get {cause}"),
-        (Some(Reason::UpstreamMissing | Reason::FollowUpMissing | Reason::Replaced), ..) => {
-            format!("schedule edit {name}")
-        }
-        (_, Some(firing), _) => format!("firing get {firing}"),
-        (_, None, _) => format!("schedule get {name}"),
+/// Joins the schedules that have the same error, or wait for the same thing. Each group is at the place of its newest.
+fn grouped(items: &[Item]) -> Vec<Vec<&Item>> {
+    let cause = |item: &'_ Item| match (item.subject.contains('/'), &item.error) {
+        // An exit code alone says nothing about the cause.
+        (true, Some(error)) => Some(error.clone()).filter(|error| !error.starts_with("exit code ")),
+        (true, None) if item.next == "campanile worker ls" => Some(item.detail.clone()),
+        _ => None,
+    };
+    let (mut groups, mut positions) = (Vec::<Vec<&Item>>::new(), BTreeMap::new());
+    for item in items {
+        let position =
+            cause(item).map_or(groups.len(), |cause| *positions.entry(cause).or_insert(groups.len()));
+        groups.resize_with(groups.len().max(position + 1), Vec::new);
+        groups[position].push(item);
     }
+    groups
+}
+
+/// Returns `a, b, c and 4 more`.
+fn names(all: &[String]) -> String {
+    let more = all.len().checked_sub(NAMED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    format!("{}{}", all[..all.len().min(NAMED)].join(", "), more.unwrap_or_default())
 }
 
 fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
@@ -193,19 +249,39 @@ fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
     } else {
         writeln!(io.out, "  $ campanile cluster status\n")?;
     }
-    for item in status.attention.iter().take(SHOWN) {
-        let since = item.since.map(|since| format!(", since {}", io.short_time(since.0))).unwrap_or_default();
-        let holds_up = match item.holds_up.as_slice() {
-            [] => String::new(),
-            [one] => format!(", holds up {one}"),
-            all => format!(", holds up {} schedules", all.len()),
-        };
-        let detail = io.local_times(&escape_control(&item.detail));
-        let text = io.wrapped(&format!("{}{since}{holds_up}\n  {detail}", item.subject));
-        writeln!(io.out, "{text}\n  $ {}", item.next)?;
+    let groups = grouped(&status.attention);
+    groups.iter().take(SHOWN).try_for_each(|group| print_group(io, group))?;
+    if groups.len() > SHOWN {
+        let more: usize = groups[SHOWN..].iter().map(Vec::len).sum();
+        writeln!(io.out, "and {more} more\n  $ campanile schedule ls --status unhealthy")?;
     }
-    if status.attention.len() > SHOWN {
-        writeln!(io.out, "and more\n  $ campanile schedule ls --status unhealthy")?;
+    Ok(())
+}
+
+fn print_group(io: &mut Io<'_>, group: &[&Item]) -> std::io::Result<()> {
+    let (first, since) = (group[0], group.iter().filter_map(|item| item.since).map(|since| since.0).min());
+    let since = since.map(|since| format!(", since {}", io.short_time(since))).unwrap_or_default();
+    let holds_up = match group.iter().flat_map(|item| &item.holds_up).collect::<Vec<_>>().as_slice() {
+        [] => String::new(),
+        [one] => format!(", holds up {one}"),
+        all => format!(", holds up {} schedules", all.len()),
+    };
+    let (subject, lines) = match (group, &first.error) {
+        ([_], None) => (first.subject.clone(), vec![first.detail.clone()]),
+        ([_], Some(error)) => (first.subject.clone(), vec![format!("{}: {error}", first.detail)]),
+        (_, error) => {
+            let schedules: Vec<String> = group.iter().map(|item| item.subject.clone()).collect();
+            (
+                format!("{} schedules", group.len()),
+                vec![error.as_ref().unwrap_or(&first.detail).clone(), names(&schedules)],
+            )
+        }
+    };
+    let lines: Vec<String> = lines.iter().map(|line| io.local_times(&escape_control(line))).collect();
+    let text = io.wrapped(&format!("{subject}{since}{holds_up}\n  {}", lines.join("\n  ")));
+    writeln!(io.out, "{text}\n  $ {}", first.next)?;
+    if group.len() > 1 && first.reason == Reason::Failed.as_str() {
+        writeln!(io.out, "  $ campanile dead-letter rerun --failing")?;
     }
     Ok(())
 }
@@ -215,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_comes_first_and_stands_for_what_it_holds_up() {
+    fn a_cause_stands_for_what_it_holds_up() {
         let unhealthy = [
             ("a/alone", "of_a_later_release", None),
             ("a/load", "key_held", Some("z/dump")),
@@ -231,10 +307,26 @@ mod tests {
         assert_eq!(
             by_cause(&unhealthy.into()).iter().map(line).collect::<Vec<_>>(),
             [
-                "z/dump [a/load a/report] campanile schedule get z/dump",
                 "a/alone [] campanile schedule get a/alone",
                 "a/waits [] campanile schedule get a/paused",
+                "z/dump [a/load a/report] campanile schedule get z/dump",
             ]
+        );
+    }
+
+    #[test]
+    fn the_newest_problem_comes_first_with_those_that_have_the_same_error() {
+        let errors = ["disk full", "refused", "exit code 1", "exit code 1", "refused"];
+        let failed = |(second, error): (i64, &str)| {
+            let since = Some(Rfc3339(campanile_core::time::Timestamp::from_millis(second * 1_000)));
+            (format!("a/{second}"), Health { since, error: Some(error.into()), ..Health::of(None, None) })
+        };
+        let items = by_cause(&(0..).zip(errors).map(failed).collect());
+        let subjects =
+            |group: Vec<&Item>| group.iter().map(|item| &*item.subject).collect::<Vec<_>>().join(" ");
+        assert_eq!(
+            grouped(&items).into_iter().map(subjects).collect::<Vec<_>>(),
+            ["a/4 a/1", "a/3", "a/2", "a/0"]
         );
     }
 }

@@ -21,6 +21,7 @@ mod limits;
 mod list;
 mod messages;
 mod output;
+mod platform;
 mod pool;
 mod printer;
 mod process;
@@ -228,6 +229,10 @@ fn program(args: &WorkerArgs) -> Result<Program, CliError> {
         return Ok(Program::Fixed { name: name.clone(), arguments: arguments.to_vec() });
     }
     if !args.allowed_users.is_empty() {
+        if !platform::IS_LINUX {
+            let hint = "without it, the worker runs commands as its own user";
+            return Err(CliError::usage("--allow-user needs a worker on Linux", hint));
+        }
         if !geteuid().is_root() {
             let hint = "without it, the worker runs commands as its own user";
             return Err(CliError::usage("--allow-user needs a worker that runs as root", hint));

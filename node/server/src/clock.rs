@@ -13,8 +13,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use campanile_core::time::{Span, Timestamp};
 use leap::LeapFilter;
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
 use test_offset::FileOffset;
+
+use crate::platform::BOOT_CLOCK;
 
 /// Returns the current time: that of a [`Clock`], or in tests that of a log.
 pub type Now = Arc<dyn Fn() -> Timestamp + Send + Sync>;
@@ -171,12 +173,7 @@ fn system_micros() -> i128 {
 
 /// Returns microseconds since the machine has started, including sleep.
 fn boot_micros() -> i64 {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    let clock = ClockId::Boottime;
-    // On macOS this clock continues while the machine sleeps. On other systems, sleep looks like a jump.
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let clock = ClockId::Monotonic;
-    let now = clock_gettime(clock);
+    let now = clock_gettime(BOOT_CLOCK);
     now.tv_sec * 1_000_000 + now.tv_nsec / 1_000
 }
 

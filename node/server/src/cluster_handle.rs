@@ -233,6 +233,10 @@ pub struct ClusterStatus {
     pub jump: Option<ClockJump>,
     /// When the certificate of this node's API expires. `None` without TLS.
     pub api_certificate_expires_at: Option<Timestamp>,
+    /// From when on the renewal of that certificate is overdue.
+    pub renew_api_certificate_by: Option<Timestamp>,
+    /// The same for the certificate of its peer port.
+    pub renew_certificate_by: Option<Timestamp>,
 }
 
 impl ClusterStatus {

@@ -11,6 +11,7 @@
 //! and never printed. This module opens no port and no data directory.
 
 mod args;
+mod dev;
 mod notify;
 mod secret;
 mod security;
@@ -103,6 +104,9 @@ pub struct Api {
     /// The admin token. Without it the API is open, and may listen on loopback only.
     #[serde(skip)]
     pub token: Option<Secret>,
+    /// Whether a test node has created that token itself.
+    #[serde(skip)]
+    pub has_generated_token: bool,
     /// File with the certificate of the API, if it differs from that in [`Tls`].
     #[serde(deserialize_with = "optional")]
     pub cert_file: Option<PathBuf>,
@@ -280,6 +284,9 @@ pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result
         return Err(ConfigErrors(settings.errors));
     }
     let mut config = settings.config();
+    if args.dev && settings.errors.is_empty() {
+        dev::protect(&mut config, &mut settings);
+    }
     config.complete(&mut settings);
     let warnings = validate::validate(&config, &mut settings);
     if settings.errors.is_empty() {

@@ -7,6 +7,7 @@ mod attempt;
 mod audit;
 pub(crate) mod changes;
 mod cursor;
+mod error_line;
 pub mod event_filter;
 mod firing_builder;
 pub(crate) mod index_keys;

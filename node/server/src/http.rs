@@ -218,6 +218,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(schedules::get, schedules::put, schedules::patch, schedules::delete),
         routes!(schedules::pause),
         routes!(schedules::resume),
+        routes!(schedules::dismiss),
         routes!(schedules::trigger),
         routes!(schedules::next),
         routes!(timers::list, timers::change),

@@ -11,6 +11,7 @@
 mod backfills;
 mod callers;
 mod cluster_problems;
+mod flapping;
 mod format_upgrade;
 pub mod handle;
 mod ledger_maintenance;
@@ -20,6 +21,8 @@ mod refresh;
 mod secrets;
 mod task;
 mod ticker;
+#[cfg(test)]
+mod week;
 mod workers;
 
 use campanile_raft::runtime::{self, guarded, run_blocking_if};
@@ -41,10 +44,12 @@ pub use backfills::BackfillTask;
 use callers::CallerUpdater;
 use cluster_problems::ClusterProblemTask;
 pub use cluster_problems::ProblemFinder;
+use flapping::Flapping;
 use format_upgrade::FormatUpgrader;
 use handle::LeaderHandle;
 pub use ledger_maintenance::{LedgerMaintenance, Retention};
-use notifier::NotificationTask;
+pub use notifier::OutputReader;
+use notifier::{NotificationTask, Sender};
 use problems::ProblemTask;
 use refresh::NextRunRefresher;
 use secrets::SecretReencryption;
@@ -69,6 +74,8 @@ pub struct LeaderContext {
     pub metrics: Arc<Metrics>,
     /// Reports failures to people. `None` reports nothing, and the notices stay in the state.
     pub notifier: Option<Arc<Notifier>>,
+    /// Reads long outputs for messages. With `None`, they have only the last lines.
+    pub outputs: Option<OutputReader>,
     /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay undecided.
     pub workers: Option<WorkerFinder>,
     /// Finds the problems of the cluster itself. With `None`, none is reported.
@@ -147,11 +154,17 @@ impl LeaderTasks {
         let raiser = FormatUpgrader::new(leader_handle.clone(), duties.clock);
         let pace = duties.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
         if let Some(notifier) = &duties.notifier {
-            let task = ProblemTask::new(leader_handle.clone(), duties.clock, pace.patience);
+            let flapping = Flapping::new(pace, &leader_handle.state());
+            let task =
+                ProblemTask::new(leader_handle.clone(), duties.clock, Arc::clone(notifier), flapping.clone());
             runtime::spawn_on(&tasks, guarded("the reports of health", task.run(end.clone())));
-            let (notifier, records) = (Arc::clone(notifier), duties.records.clone());
+            let sender = Sender {
+                notifier: Arc::clone(notifier),
+                records: duties.records.clone(),
+                outputs: duties.outputs.clone(),
+            };
             let metrics = Arc::clone(&duties.metrics);
-            let task = NotificationTask::new(leader_handle.clone(), duties.clock, notifier, records, metrics);
+            let task = NotificationTask::new(leader_handle.clone(), duties.clock, sender, flapping, metrics);
             runtime::spawn_on(&tasks, guarded("the notifications", task.run(end.clone())));
         }
         if let Some(finder) = &duties.problems {

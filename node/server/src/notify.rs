@@ -1,7 +1,7 @@
-//! Sends messages to people: about failed, missing, late and skipped runs, and about recovered schedules.
+//! Sends messages to people: about failed, missing, late and skipped runs, recovered schedules, and the output of jobs.
 //!
 //! ```text
-//!   notices in the state ─> leader task: to whom and when ─> message: the text ─> one file for each channel
+//!   notices in the state ─> leader task: to whom and when ─> message: the events ─> layout: the text ─> a channel
 //! ```
 //! The nearest recipients apply, and the nearest events: of the schedule, its namespace or the cluster. HTTP requests pass
 //! the egress policy, because users choose the URLs. The mail server comes from the configuration.
@@ -9,9 +9,11 @@
 pub(crate) mod audience;
 mod email;
 mod error;
+mod layout;
 pub(crate) mod message;
 mod pace;
 mod pagerduty;
+pub(crate) mod refusals;
 pub(crate) mod silence;
 mod slack;
 
@@ -37,6 +39,7 @@ use email::Mailer;
 pub(crate) use error::SendError;
 pub use pace::Pace;
 use pagerduty::PagerDuty;
+use refusals::Refusals;
 
 /// Maximum time for a test message. A write of the API takes at most 10 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(7);
@@ -67,6 +70,7 @@ pub struct Notifier {
     pagerduty: PagerDuty,
     pagerduty_url: String,
     post_json: PostJson,
+    refusals: Refusals,
 }
 
 /// One recipient of messages.
@@ -107,6 +111,7 @@ impl Notifier {
             pagerduty: PagerDuty::default(),
             pagerduty_url: config.pagerduty.url.clone(),
             post_json,
+            refusals: Refusals::default(),
         })
     }
 
@@ -186,7 +191,8 @@ impl Notifier {
         message: &NotifyMessage,
         is_all_clear: bool,
     ) -> Result<(), SendError> {
-        self.send_to(recipient, message, is_all_clear).await.map_err(|error| match recipient {
+        let sent = self.send_to(recipient, message, is_all_clear).await;
+        sent.inspect(|()| self.refusals.remove(recipient)).map_err(|error| match recipient {
             Recipient::Slack(address) | Recipient::PagerDuty(address) | Recipient::Webhook(address) => {
                 let url = Url::parse(address).ok();
                 // A mask would also hide the host in our own errors.

@@ -21,7 +21,7 @@ pub(crate) const fn report_budget() -> SearchBudget {
 /// the permits of the service limit.
 #[derive(Debug)]
 pub(crate) struct Planners {
-    options: plan::PlannerOptions,
+    pub(crate) options: plan::PlannerOptions,
     idle: Mutex<Vec<Planner>>,
 }
 

@@ -13,6 +13,7 @@ use campanile_core::time::Timestamp;
 use crate::clock::Now;
 use crate::history::HistoryStore;
 use crate::planners::Planners;
+pub use upcoming::PlannedFreeze;
 
 /// The sources of the reports, besides the state that each of them gets.
 #[derive(Clone, Copy)]

@@ -14,7 +14,6 @@ mod clock_skew;
 mod error;
 mod fitness_view;
 mod greeting;
-mod memory;
 mod metrics_snapshot;
 mod node;
 mod oidc;

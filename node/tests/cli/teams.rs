@@ -58,10 +58,12 @@ fn a_freeze_says_what_it_changes_and_warns_if_it_holds_nothing() {
     let mended = said("freeze put a -n shop");
     assert!(mended.starts_with("it was planned: a from 2099") && mended.contains("for shpo/*"), "{mended}");
     assert!(
-        mended.contains("it is planned, and holds 1 schedule with 12 scheduled times, which it skips"),
+        mended.contains(
+            "it is planned, and holds 1 schedule with 12 scheduled times\nskipped:\n  shop/a  12 runs\n"
+        ),
         "{mended}"
     );
-    assert!(said("freeze put a --times catch-up").ends_with("only those of the last minute\n"));
+    assert!(said("freeze put a --times catch-up").ends_with("each of them would run once at its end\n"));
 }
 
 #[test]
@@ -69,7 +71,7 @@ fn the_next_times_and_the_agenda_name_a_planned_freeze() {
     let node = RealNode::start();
     let shown = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).out;
     shown("schedule create shop/a --at 2099-01-01T01:00:00Z --command true");
-    for (times, effect) in [("skip", "skipped by the freeze up"), ("catch-up", "held by the freeze up")] {
+    for (times, effect) in [("skip", "skipped by the freeze up"), ("once", "held by the freeze up")] {
         shown(&format!("freeze put up -n shop --from 2099-01-01T00:00:00Z --for 2h --times {times}"));
         for line in ["schedule next shop/a", "schedule get shop/a", "agenda --after 2099-01-01T00:00:00Z"] {
             assert!(shown(line).contains(effect), "{line}: {}", shown(line));

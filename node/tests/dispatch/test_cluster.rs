@@ -135,6 +135,7 @@ impl TestCluster {
             retention: Retention::default(),
             metrics,
             notifier: None,
+            outputs: None,
             workers: None,
             problems: None,
             disk: DiskGuard::default(),

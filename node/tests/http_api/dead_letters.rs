@@ -53,7 +53,7 @@ async fn dead_letters_are_listed_newest_first_and_can_be_filtered() {
     let failed = &all[1];
     assert_eq!(
         (&failed["schedule"], &failed["queue"], &failed["state"], &failed["status"], &failed["error"]),
-        (&json!("a/b"), &Value::Null, &json!("failed"), &json!(500), &json!("status 500"))
+        (&json!("a/b"), &Value::Null, &json!("failed"), &json!(500), &json!("no database"))
     );
     assert_eq!(
         (&failed["scheduled_at"], &failed["ended_at"]),
@@ -240,4 +240,37 @@ async fn a_dead_letter_that_cannot_be_rerun_has_a_reason_and_stays_listed() {
             response.text
         );
     }
+}
+
+#[tokio::test]
+async fn only_the_latest_failure_of_a_failing_schedule_is_selected_as_failing() {
+    let api = cluster(3).await;
+    let all = letters(&api, "").await;
+    assert_eq!(letters(&api, "failing=true").await, all[..1]);
+    assert_eq!(all[0]["error_line"], "HTTP status 500: no database");
+    assert!(all.iter().all(|letter| letter["succeeded_since"] != true));
+
+    let rerun = api.post("/v1/dead_letters/rerun", &json!({"failing": true})).await.body;
+    assert_eq!(field(rerun["rerun"].as_array().unwrap(), "firing"), field(&all[..1], "firing"));
+    api.log.pass(Span::from_secs(1));
+    api.log.work(AttemptResult::Succeeded);
+    assert!(letters(&api, "failing=true").await.is_empty());
+    assert_eq!(field(&letters(&api, "").await, "succeeded_since"), [true, true]);
+}
+
+#[tokio::test]
+async fn a_dismissed_failure_is_healthy_until_the_next_one() {
+    let api = cluster(2).await;
+    let health = async || api.get("/v1/schedules/a/b").await.body["status"]["health"].clone();
+    assert_eq!(health().await["error"], "HTTP status 500: no database");
+    for was_failing in [true, false] {
+        let response = api.send("POST", "/v1/schedules/a/b/dismiss", &[], "").await;
+        assert_eq!(response.body, json!({"dismissed": was_failing}));
+        assert_eq!(health().await["state"], "healthy");
+    }
+    assert_eq!(letters(&api, "").await.len(), 2);
+
+    fail(&api, 1);
+    assert_eq!(health().await["reason"], "failed");
+    assert_eq!(api.send("POST", "/v1/schedules/a/nobody/dismiss", &[], "").await.status, 404);
 }

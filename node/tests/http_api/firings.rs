@@ -55,7 +55,7 @@ async fn a_firing_contains_its_decision_its_attempts_and_its_outcome() {
         outcomes,
         [(&json!(1), &json!("failed"), &json!(500)), (&json!(2), &json!("succeeded"), &json!(200))]
     );
-    assert_eq!((&attempts[0]["error"], &attempts[0]["output"]), (&json!("status 500"), &json!("done")));
+    assert_eq!((&attempts[0]["error"], &attempts[0]["output"]), (&json!("no database"), &json!("done")));
     assert!(attempts[1]["fencing_token"].as_u64() > attempts[0]["fencing_token"].as_u64());
     let unknown = api.get("/v1/firings/frg_00000000000000000000000000000000").await;
     assert_eq!(unknown.problem(), (404, "not_found"));

@@ -21,15 +21,17 @@ async fn frozen_night(catch_up: bool) -> Api {
 #[tokio::test]
 async fn a_planned_freeze_is_in_every_answer_with_what_it_does() {
     for (catch_up, times, sentence) in
-        [(false, "skipped", "it is inside"), (true, "catch_up", "catch_up decides")]
+        [(false, "skipped", "it is inside"), (true, "catch_up", "skipped, by its catch_up rule")]
     {
         let api = frozen_night(catch_up).await;
-        let hold = json!({
+        let mut hold = json!({
             "kind": "freeze", "name": "upgrade", "from": "2026-12-01T01:00:00Z", "until": "2026-12-01T03:00:00Z", "times": times,
         });
         let status = api.get("/v1/schedules/a/night").await.body["status"].clone();
         assert_eq!((&status["holds"], &status["dependents"]), (&json!([hold]), &json!(["a/report"])));
 
+        // The default window of a minute will not reach this time.
+        hold["times"] = "skipped".into();
         let upcoming = api.get("/v1/upcoming").await.body;
         let first = &upcoming["items"][0];
         assert_eq!(
@@ -41,6 +43,36 @@ async fn a_planned_freeze_is_in_every_answer_with_what_it_does() {
         let explained = api.get("/v1/explain/a/night?at=2026-12-01T02:00:00Z").await.text;
         assert!(explained.contains("upgrade") && explained.contains(sentence), "{explained}");
     }
+}
+
+#[tokio::test]
+async fn a_preview_names_what_a_freeze_would_run_late_and_what_it_would_skip() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/hourly", &schedule(&json!([{"cron": "30 * * * *"}]))).await;
+    api.put("/v1/schedules/a/noon", &schedule(&json!([{"cron": "0 12 * * *"}]))).await;
+    let range = "from=2026-12-01T01:00:00Z&to=2026-12-01T04:00:00Z";
+    for (freeze, late, skipped) in [("skip", 0, 3), ("catch_up", 0, 3), ("run_once", 1, 2)] {
+        let frozen = api.get(&format!("/v1/upcoming?{range}&freeze={freeze}")).await.body["frozen"].clone();
+        assert_eq!(frozen, json!([{"schedule": "a/hourly", "late": late, "skipped": skipped}]), "{freeze}");
+    }
+    assert_eq!(api.get(&format!("/v1/upcoming?{range}&freeze=thaw")).await.status, 400);
+}
+
+#[tokio::test]
+async fn a_freeze_with_run_once_runs_the_newest_time_at_its_end() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/hourly", &schedule(&json!([{"cron": "30 * * * *"}]))).await;
+    let freeze = json!({"from": "2026-12-01T00:00:00Z", "until": "2026-12-01T02:00:00Z", "catch_up": true, "run_once": true});
+    assert_eq!(api.put("/v1/freezes/upgrade", &freeze).await.status, 201);
+    let next = api.get("/v1/schedules/a/hourly/next?count=3").await.body["items"].clone();
+    let outcomes: Vec<&Value> = next.as_array().unwrap().iter().map(|it| &it["hold"]["times"]).collect();
+    assert_eq!(outcomes, [&json!("skipped"), &json!("catch_up"), &Value::Null]);
+
+    api.log.pass(Span::from_secs(2 * 3600));
+    api.log.tick();
+    let queued = api.get("/v1/firings?schedule=a/hourly&state=queued").await.body["items"].clone();
+    let times: Vec<&Value> = queued.as_array().unwrap().iter().map(|it| &it["scheduled_at"]).collect();
+    assert_eq!(times, [&json!("2026-12-01T01:30:00Z")]);
 }
 
 #[tokio::test]

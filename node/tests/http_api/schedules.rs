@@ -342,6 +342,18 @@ async fn a_follower_that_is_behind_names_a_mistyped_field_at_every_format_versio
 }
 
 #[tokio::test]
+async fn a_step_from_one_value_is_refused_while_a_node_could_not_evaluate_it() {
+    let mut stepped = minutely();
+    stepped["specs"] = json!([{"cron": "5/10 * * * *", "time_zone": "UTC"}]);
+    assert_eq!(
+        Api::at_version(6).put("/v1/schedules/a/b", &stepped).await.problem(),
+        (409, "upgrade_required")
+    );
+    let created = Api::at_version(7).put("/v1/schedules/a/b", &stepped).await;
+    assert_eq!(created.body["status"]["next"][1], "2026-12-01T00:15:00Z", "{}", created.text);
+}
+
+#[tokio::test]
 async fn a_field_of_a_newer_format_version_is_refused_by_every_node() {
     let leader = Api::at_version(4);
     leader.put("/v1/schedules/a/b", &minutely()).await;

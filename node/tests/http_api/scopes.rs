@@ -82,6 +82,7 @@ const TABLE: [(&[&str], Bound, &str); 20] = [
         Bound::Own,
         "POST /v1/schedules/{namespace}/{name}/pause POST /v1/schedules/{namespace}/{name}/resume \
          POST /v1/schedules/{namespace}/{name}/trigger POST /v1/schedules/{namespace}/{name}/watermark \
+         POST /v1/schedules/{namespace}/{name}/dismiss \
          POST /v1/firings/{id}/rerun POST /v1/firings/{id}/cancel DELETE /v1/backfills/{id} \
          DELETE /v1/dead_letters/{firing} POST /v1/schedules/{namespace}/{name}/timers \
          PUT /v1/schedules/{namespace}/{name}/timers/{key} DELETE /v1/schedules/{namespace}/{name}/timers/{key} \

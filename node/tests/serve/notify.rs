@@ -5,6 +5,8 @@
 mod configuration;
 mod health;
 mod mail_server;
+mod output;
+mod refusals;
 mod services;
 mod workers;
 
@@ -104,7 +106,7 @@ fn five_hundred_failures_are_one_message_with_the_last_lines() {
 
     let (slack, mail) = (setting.slack(), setting.mail.received());
     assert_eq!((slack.len(), mail.len()), (1, 1), "{slack:#?} {mail:#?}");
-    assert_eq!(subject(&slack[0]), "default/job failed 500 times: `HTTP status 400`");
+    assert_eq!(subject(&slack[0]), "default/job failed 500 times: `HTTP status 400: \"no such table\"`");
     assert_eq!(mail[0].to, "<ops@example.com>");
     for expected in [
         "Subject: default/job failed 500 times: HTTP status 400",
@@ -112,7 +114,7 @@ fn five_hundred_failures_are_one_message_with_the_last_lines() {
         "Message-ID: <",
         "MIME-Version: 1.0",
         "Auto-Submitted: auto-generated",
-        "    | \"no such table\"",
+        "\nHTTP status 400: \"no such table\"",
         "campanile firing rerun frg_",
         "campanile logs frg_",
     ] {
@@ -132,7 +134,7 @@ fn a_message_is_sent_after_the_node_was_killed_and_started_again() {
 
     let _node = setting.start(1);
     setting.wait_for_messages();
-    assert_eq!(subject(&setting.slack()[0]), "default/job failed: `HTTP status 400`");
+    assert_eq!(subject(&setting.slack()[0]), "default/job failed: `HTTP status 400: \"no such table\"`");
 }
 
 #[test]
@@ -147,4 +149,20 @@ fn a_test_message_shows_the_result_of_each_channel() {
     let items = [result("email", "ops@example.com"), result("slack", "127.0.0.1")];
     assert_eq!(results, json!({ "source": "cluster", "items": items }));
     assert_eq!((setting.slack().len(), setting.mail.received().len()), (1, 1));
+}
+
+#[test]
+fn a_dismissal_is_audited_and_the_next_failure_alerts_again() {
+    let setting = Setting::new();
+    let _node = setting.start(100);
+    setting.create_failing_job();
+    let alerts = || setting.slack().iter().filter(|message| subject(message).contains("job failed")).count();
+    for count in [1, 2] {
+        setting.run(&["schedule", "trigger", "job", "--wait"]);
+        workers::until(|| alerts() == count);
+        // The cluster takes a moment to reach the newest format.
+        workers::until(|| setting.run(&["schedule", "dismiss", "job"]).status.success());
+    }
+    let entries = setting.json_lines(&["audit", "ls"]);
+    assert_eq!(entries.iter().filter(|it| it["operation"] == "dismiss_failure").count(), 2, "{entries:#?}");
 }

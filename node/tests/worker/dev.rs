@@ -1,5 +1,7 @@
 //! Tests `campanile serve --dev --worker`, which is a node and a worker in one process.
 
+use std::os::unix::fs::PermissionsExt;
+
 use super::process::{Process, campanile, is_running, lines, wait_for};
 use crate::ports::free_address;
 
@@ -25,4 +27,39 @@ fn a_test_node_with_a_worker_runs_commands_and_stops_them_when_it_ends() {
     let ended = node.stopped();
     assert_eq!(ended.code, Some(0), "{}", ended.err);
     assert!(!is_running(&pid), "the command still runs");
+}
+
+#[test]
+fn a_test_node_beyond_loopback_needs_the_token_that_it_prints_and_keeps() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, port) = (folder.path().join("data"), free_address().port());
+    let token_file = data.join("admin.token");
+    let run = |arguments: &[&str], has_token: bool| {
+        let mut line = campanile();
+        line.args(arguments).args(["--endpoint", &format!("127.0.0.1:{port}")]);
+        line.envs(has_token.then_some(("CAMPANILE_TOKEN_FILE", &token_file))).output().unwrap()
+    };
+    let tokens = ["first", "second"].map(|name| {
+        let (mut line, log) = (campanile(), folder.path().join(name));
+        line.args(["serve", "--dev", "--worker", "--listen", &format!("0.0.0.0:{port}"), "--data-dir"])
+            .arg(&data);
+        let mut node = Process::logging_to(line, &log);
+        let create = ["schedule", "create", name, "--manual", "--command", "true"];
+        assert!(wait_for(|| matches!(run(&create, true).status.code(), Some(0 | 4))));
+        assert!(run(&["schedule", "trigger", name, "--wait"], true).status.success());
+        let refused = run(&["schedule", "ls"], false);
+        assert!(
+            !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("token"),
+            "{refused:?}"
+        );
+
+        let token = std::fs::read_to_string(&token_file).unwrap();
+        assert_eq!(token_file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        let link = format!("http://localhost:{port}/#token={token}");
+        assert!(wait_for(|| std::fs::read_to_string(&log).unwrap().contains(&link)));
+        node.signal("TERM");
+        assert_eq!(node.exited(), Some(0));
+        token
+    });
+    assert_eq!(tokens[0], tokens[1]);
 }

@@ -19,6 +19,8 @@ mod limits;
 mod node;
 mod node_failures;
 mod output;
+#[cfg(feature = "portable")]
+mod portable;
 #[path = "../ports/mod.rs"]
 mod ports;
 mod presence;

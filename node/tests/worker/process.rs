@@ -1,5 +1,6 @@
 //! Runs `campanile worker` as a process. It is killed when it is dropped, with its supervisors and commands.
 
+use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -70,6 +71,13 @@ impl Process {
         let state = tempfile::tempdir().unwrap();
         line.env(STATE, state.path()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Self { child: line.spawn().unwrap(), state, out: None, err: None }
+    }
+
+    /// Starts a process whose standard error can be read in a file while it runs.
+    pub(crate) fn logging_to(mut line: Command, log: &Path) -> Self {
+        let state = tempfile::tempdir().unwrap();
+        line.env(STATE, state.path()).stdin(Stdio::null()).stdout(Stdio::null());
+        Self { child: line.stderr(File::create(log).unwrap()).spawn().unwrap(), state, out: None, err: None }
     }
 
     pub(crate) fn read_output(&mut self) {

@@ -40,6 +40,9 @@ export const ago = (at: number, now: number) => (now - at < 1_000 ? "now" : `${r
 export const count = (number: number) => number.toLocaleString("en-US");
 export const plural = (number: number, one: string, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
 
+/** `a, b, c and 5 more`. */
+export const firstOf = (texts: string[], most = 5) => `${texts.slice(0, most).join(", ")}${texts.length > most ? ` and ${count(texts.length - most)} more` : ""}`;
+
 export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** Returns labels by their values as the choices of a switch. */

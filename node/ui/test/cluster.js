@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, openSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, openSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -128,8 +128,9 @@ allow = ["127.0.0.0/8"]
       // A process that could not be started has no id. A signal to it would end this process and its parents.
       if (process?.pid) process.kill("SIGKILL");
     }
-    // Supervisors of commands outlive their worker. They have inherited its environment.
-    for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+    // Supervisors of commands outlive their worker. They have inherited its environment, which only Linux shows.
+    const processes = existsSync("/proc") ? readdirSync("/proc") : [];
+    for (const pid of processes.filter((name) => /^\d+$/.test(name))) {
       try {
         const variables = readFileSync(`/proc/${pid}/environ`, "utf8").split("\0");
         if (variables.includes(`STATE_DIRECTORY=${this.folder}`)) process.kill(Number(pid), "SIGKILL");

@@ -171,6 +171,50 @@ test("an edit keeps retry_on across kinds of targets, and warns about a queue wi
   });
 });
 
+test("a choice for missed times sets the window, and an edit keeps exit codes and events", LIMIT, async () => {
+  const path = "/v1/schedules/forms/report";
+  const notify = { webhook: `${receiver.url}/ok`, on: ["failed"] };
+  await cluster.api("PUT", path, { specs: [], target: { command: { run: "df -h" } }, notify });
+  await withPage({ path: "schedules/forms/report" }, async (page) => {
+    const edit = async (change) => {
+      await press(page, "Edit");
+      await field(page, "Description").waitFor();
+      await page.locator("dialog details").evaluateAll((all) => all.map((one) => one.toggleAttribute("open", true)));
+      await change();
+      await confirm(page, "Save");
+      return cluster.get(path);
+    };
+    const missed = field(page, "Missed times");
+    const first = await edit(async () => {
+      assert.equal(await missed.locator(":checked").textContent(), "Run those of the last minute");
+      await field(page, "Exit codes that count as success").fill("1, 24");
+      await field(page, "it prints output").check();
+    });
+    assert.deepEqual(first.catch_up, { mode: "all", window: "1m" });
+    await page.getByText("Exit code 0, 1, 24").waitFor();
+    await page.getByText("if it fails, or it prints output").waitFor();
+
+    const choices = {
+      "Run the newest": { mode: "latest", window: "unlimited" },
+      "Run those of the last minute": { mode: "all", window: "1m" },
+      "Run all": { mode: "all", window: "unlimited" },
+    };
+    for (const [choice, rule] of Object.entries(choices))
+      assert.deepEqual((await edit(() => missed.selectOption(choice))).catch_up, rule);
+    await cluster.api("PATCH", path, { catch_up: { mode: "latest", window: "1m" } });
+    const last = await edit(() => field(page, "Command line").fill("df"));
+    assert.deepEqual(
+      [last.catch_up, last.target.command.success_codes, last.notify.on],
+      [{ mode: "latest", window: "1m" }, [1, 24], ["failed", "output"]],
+    );
+
+    await page.goto("/#/settings/recipients");
+    await press(page, "New recipients");
+    await field(page, "it fails").waitFor();
+    assert.equal(await field(page, "it prints output").count(), 0);
+  });
+});
+
 test("the form has every field of the API, and is accessible with all of them", LIMIT, () =>
   withPage({ allowed: /422|400/ }, async (page) => {
     const { schemas } = JSON.parse(

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
 import { inspect } from "./inspect.js";
-import { find, PLAIN_HOST, press, receiver, rowsOf, withPage } from "./session.js";
+import { confirm, find, PLAIN_HOST, press, receiver, rowsOf, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 const allowed = /Failed to load resource|ERR_/;
@@ -175,6 +175,39 @@ describe("health", () => {
       await find(find(page, "row", "chain/load"), "link", "Succeeded").waitFor();
       await page.goto("/#/schedules/chain/load");
       await find(find(page, "region", "Status"), "link", "Succeeded").waitFor();
+    });
+  });
+
+  test("a failure is dismissed with an audit entry, and the next one needs attention again", LIMIT, async () => {
+    await create("manual/export");
+    const run = async (result) => {
+      await trigger("manual/export");
+      await settle(await lease("manual/export"), result);
+    };
+    const fail = (line) => run({ outcome: "failed", error: "exit code 2", output: `${line}\nbye\n` });
+    await run({ outcome: "succeeded", output: "error: retrying\nexported 12 rows\n" });
+    await fail("psql: error: <db1> refused");
+    await open("schedules?namespace=manual", async (page) => {
+      await attention(page).getByText("psql: error: <db1> refused (exit code 2)").waitFor();
+      await press(page, "Dismiss: manual/export");
+      await confirm(page, "Dismiss");
+      await allWell(page).waitFor();
+      assert.equal((await cluster.get("/v1/dead_letters?namespace=manual")).items.length, 1);
+
+      await fail("disk quota exceeded");
+      await attention(page).getByText("disk quota exceeded (exit code 2)").waitFor();
+      await find(page, "link", "manual/export").click();
+      for (const result of ["exported 12 rows", "disk quota exceeded (exit code 2)"])
+        await find(page, "table", "Firings").getByText(result).waitFor();
+      await press(page, "Dismiss");
+      await confirm(page, "Dismiss");
+      await find(page, "region", "Status").getByText("Healthy", { exact: true }).waitFor();
+
+      await page.goto("/#/audit?schedule=manual%2Fexport");
+      await page.getByLabel("Change", { exact: true }).selectOption("Dismiss a failure");
+      const rows = find(page, "table", "Changes").getByRole("row");
+      await waitFor("the heading and two changes", async () => (await rows.count()) === 3);
+      await rows.last().getByText("Dismissed the failure of manual/export").waitFor();
     });
   });
 

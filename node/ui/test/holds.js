@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
 import { inspect, violations } from "./inspect.js";
-import { confirm, dialog, find, message, press, withPage } from "./session.js";
+import { confirm, dialog, find, message, press, receiver, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 const HOUR = 3_600_000;
@@ -35,12 +35,12 @@ const firingsOf = async (name) => (await cluster.get(`/v1/firings?schedule=${nam
 const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 
 /** Ends the next firing of a schedule, as a worker does, and returns its id. */
-async function work(name, outcome) {
+async function work(name, outcome, result) {
   const { lease, firing } = await waitFor(`a firing of ${name}`, async () => {
     const leases = await cluster.api("POST", `/v1/queues/${queueOf(name)}/lease`, { worker: "test", max: 1 });
     return leases[0];
   });
-  await cluster.api("POST", `/v1/leases/${lease}/settle`, { outcome });
+  await cluster.api("POST", `/v1/leases/${lease}/settle`, { outcome, ...result });
   return firing;
 }
 
@@ -76,6 +76,50 @@ describe("holds", () => {
       await press(page, "Run again");
       await confirm(page, "Run again");
       await page.getByText("Running again: twice/backup").waitFor();
+    });
+  });
+
+  test("each failing schedule runs once, and a bulk re-run warns of those that have recovered", LIMIT, async () => {
+    await newDay();
+    const results = { "db/down": ["failed", "failed"], "db/well": ["failed", "succeeded"], "other/down": ["failed"] };
+    for (const [name, outcomes] of Object.entries(results)) {
+      await create(name, { retry: { max_attempts: 1 } });
+      for (const [place, outcome] of outcomes.entries()) {
+        await cluster.api("POST", `/v1/schedules/${name}/trigger`, {});
+        const output = `try ${place + 1}: connection refused\nbye\n`;
+        await work(name, outcome, { output, error: outcome === "failed" ? "exit code 2" : undefined });
+        await moveTo((clock - today) / HOUR + 0.25);
+      }
+    }
+    await open("dead-letters?namespace=db", async (page) => {
+      const group = page.getByRole("listitem").filter({ hasText: "db/down" });
+      await group.getByText("try 2: connection refused (exit code 2)").waitFor();
+      await press(group, "Show the list");
+      await group.getByText("try 1: connection refused (exit code 2)").waitFor();
+
+      await page.getByLabel("Select db/down").check();
+      await press(page, "Run again");
+      await dialog(page).getByText("Run 2 dead letters again?").waitFor();
+      assert.equal(await dialog(page).getByRole("alert").count(), 0);
+      await confirm(page, "Cancel");
+      await page.getByLabel("Select all").check();
+      await press(page, "Run again");
+      await dialog(page)
+        .getByText(/^1 dead letter .* recovered.*: db\/well\. .*Run each failing schedule once/)
+        .waitFor();
+      await confirm(page, "Cancel");
+
+      await press(page, "Run each failing schedule once");
+      await dialog(page).getByText("again: db/down.").waitFor();
+      await confirm(page, "Run once");
+      await page.getByText("Running again: db/down").waitFor();
+      const reruns = async (name) => (await firingsOf(name)).filter(({ kind }) => kind === "rerun").length;
+      assert.deepEqual(await Promise.all(Object.keys(results).map(reruns)), [1, 0, 0]);
+
+      await work("db/down", "succeeded");
+      await press(page, "Run each failing schedule once");
+      await message(page, "Nothing to run");
+      await inspect(page, "failing-once");
     });
   });
 
@@ -121,6 +165,10 @@ describe("holds", () => {
     await newDay();
     await create("etl/load", nightly);
     await create("etl/marts", { after: ["load"] });
+    await create("etl/poll", {
+      specs: [{ cron: "5-55/10 * * * *" }],
+      target: { webhook: { url: `${receiver.url}/ok` } },
+    });
     await create("web/noon", { specs: [{ cron: "0 12 * * *" }] });
     const input = (hours) => new Date(today + (hours + 1) * HOUR).toISOString().slice(0, 16);
     const freeze = async () => (await cluster.get("/v1/freezes")).items.find(({ name }) => name === "db");
@@ -135,26 +183,51 @@ describe("holds", () => {
       await field(page, "Namespace").fill("etl");
       await dialog(page).getByLabel("From").fill(input(25));
       await dialog(page).getByLabel("Until").fill(input(29));
-      await dialog(page)
-        .getByText(/^Holds 2 schedules, \d times? waits?\.$/)
-        .waitFor();
+      const outcome = (...lines) =>
+        waitFor(lines.join(" "), async () => {
+          assert.deepEqual((await dialog(page).getByRole("status").innerText()).split(/\n+/), lines);
+          return true;
+        });
+      await outcome(
+        "Holds 3 schedules, 2 runs start late, 23 runs are skipped.",
+        "Late, at the end: etl/load, etl/poll",
+        "Skipped: etl/poll (23 runs)",
+      );
+      await find(page, "radio", "Catch-up decides").check();
+      await outcome("Holds 3 schedules, 25 runs are skipped.", "Skipped: etl/load, etl/poll (24 runs)");
+      await find(page, "radio", "Run once at the end").check();
       assert.deepEqual(await violations(page), []);
       await confirm(page, "Save");
 
-      for (const ending of [undefined, "Skip them"]) {
-        assert.equal((await freeze()).catch_up, true);
+      const item = (name) => page.getByRole("listitem").filter({ has: page.locator("[data-row]", { hasText: name }) });
+      const choices = [
+        ["Run once at the end", { catch_up: true, run_once: true }, /^Runs late: freeze db until .* 06:00$/],
+        ["Catch-up decides", { catch_up: true }, /^Skipped: freeze db/],
+        ["Skip them", {}, /^Skipped: freeze db/],
+      ];
+      const edit = async (choice) => {
+        await page.goto("/#/settings/maintenance");
         await press(page, "Actions for db");
         await find(page, "menuitem", "Edit").click();
-        if (ending) await find(page, "radio", ending).check();
+        if (choice) await find(page, "radio", choice).check();
         await confirm(page, "Save");
+      };
+      for (const [choice, stored, note] of choices) {
+        await edit(choice);
+        await edit();
+        const { catch_up, run_once } = await freeze();
+        assert.deepEqual([catch_up, run_once], [stored.catch_up, stored.run_once]);
+        await page.goto("/#/upcoming?namespace=etl");
+        await item("etl/load").getByText(note).waitFor();
+        await item("etl/poll").getByText("Partly skipped: freeze db").waitFor();
+        await find(page, "link", "etl/load").click();
+        for (const name of ["Status", "Next times"]) await find(page, "region", name).getByText(note).waitFor();
       }
-      await message(page, /Holds 2 schedules, \d times? (is|are) skipped/);
 
       const skipped = /^Skipped: freeze db until .* 06:00$/;
       await page.keyboard.press("Control+k");
       await page.getByRole("combobox").fill("tonight");
       await page.keyboard.press("Enter");
-      const item = (name) => page.getByRole("listitem").filter({ has: page.locator("[data-row]", { hasText: name }) });
       await item("web/noon").waitFor();
       await find(page, "radio", "Tonight").check();
       await page.getByText(/from 18:00 until .* 08:00/).waitFor();
@@ -164,8 +237,6 @@ describe("holds", () => {
       await inspect(page, "upcoming-frozen");
 
       await page.setViewportSize({ width: 1440, height: 900 });
-      await find(page, "link", "etl/load").click();
-      for (const name of ["Status", "Next times"]) await find(page, "region", name).getByText(skipped).waitFor();
       await page.goto("/#/schedules?namespace=etl&range=7d");
       await find(page, "row", /load Skipped 03:00 .*Skipped: freeze db/).waitFor();
       await press(page, "Freeze etl");
@@ -193,4 +264,27 @@ describe("holds", () => {
       { allowed: /409/ },
     ),
   );
+
+  test("problems of the cluster need attention, and a held restore is shown once", LIMIT, async () => {
+    await create("quiet/job");
+    await open("schedules?namespace=quiet", async (page) => {
+      const allWell = page.getByText("Nothing needs attention");
+      await allWell.waitFor();
+      const restore = { name: "restore", state: "active", until: "2050-01-01T00:00:00Z", updated_by: "admin" };
+      const problems = [
+        { kind: "restore_held", node: null, detail: "no jobs start, because the cluster is held after a restore" },
+        { kind: "secrets_key", node: null, detail: "no running node has the key of 2 secrets" },
+        { kind: "notification_failed", node: null, id: "a", detail: "<b>Slack</b> fails: run `campanile notify test`" },
+      ];
+      const json = { ...(await cluster.get("/v1/cluster")), problems };
+      await page.route("**/v1/freezes?*", (route) => route.fulfill({ json: { items: [restore] } }));
+      await page.route("**/v1/cluster?*", (route) => route.fulfill({ json }));
+      await page.reload();
+      await message(page, "held after a restore");
+      await find(page, "link", "quiet/job").waitFor();
+      await page.getByText("No running node has the key of 2 secrets").waitFor();
+      await page.getByText("<b>Slack</b> fails: run campanile notify test").waitFor();
+      assert.deepEqual([await page.getByText(/restore/).count(), await allWell.count()], [1, 0]);
+    });
+  });
 });

@@ -67,7 +67,7 @@ test("a bar of the last results opens its firing", LIMIT, () =>
 
 test("a phone shows six schedules with their results, and the reason of a failure", LIMIT, () =>
   withPage({ path: "", viewport: { width: 400, height: 860 } }, async (page) => {
-    await onScreen(page.getByText(/^HTTP 500: .*connection refused$/));
+    await onScreen(page.getByText(/^HTTP status 500: .*connection refused$/));
     const strips = page.getByRole("table", { name: "Schedules" }).locator(".recent");
     for (let place = 0; place < 6; place++) await onScreen(strips.nth(place));
     for (const name of ["Schedules", "Upcoming", "Firings", "Workers", "Cluster", "Settings"])

@@ -142,6 +142,12 @@ pub struct LogStatus {
 }
 
 impl Consensus {
+    /// Returns from when on the renewal of this node's certificate is overdue. `None` without TLS.
+    #[must_use]
+    pub fn renew_certificate_by(&self) -> Option<Timestamp> {
+        self.0.options.tls.as_ref().map(|tls| tls.certificates.renew_by())
+    }
+
     /// Returns the state of the cluster as this node sees it.
     #[must_use]
     pub fn status(&self) -> ClusterStatus {

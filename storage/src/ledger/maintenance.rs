@@ -14,13 +14,11 @@ use std::{
     thread::JoinHandle,
 };
 
-use rustix::fs::{FallocateFlags, fallocate};
-
 use super::{
     segment::Segment,
     shared::{Shared, sync_dir},
 };
-use crate::{StorageError, files};
+use crate::{StorageError, files, platform};
 
 /// The name of the file that is reserved for the next segment.
 pub(crate) const RESERVED: &str = "reserved";
@@ -172,8 +170,7 @@ impl Worker {
             Ok(file) => {
                 // The file size stays 0, because the length of a segment is what was written. On a file
                 // system that cannot reserve space, writes are only slower.
-                if let Err(error) = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, self.segment_bytes.into())
-                {
+                if let Err(error) = platform::reserve(&file, self.segment_bytes.into()) {
                     tracing::debug!(%error, "cannot reserve space for the next ledger segment");
                     // On an almost full disk, a part may have been reserved. Frees it, because the newest
                     // segment needs it.

@@ -28,7 +28,7 @@ use super::{
     record::{self, RecordError},
     sparse::SparseIndex,
 };
-use crate::{StorageError, files};
+use crate::{StorageError, platform};
 
 /// `magic 8, version u16, head before 45 bytes, crc32c u32`.
 pub(crate) const HEADER: u32 = 8 + 2 + Head::ENCODED as u32 + 4;
@@ -214,7 +214,7 @@ impl Segment {
 
     /// Lets the system read the record at `offset` from the disk, without waiting for it.
     pub(crate) fn prefetch(&self, offset: u32) {
-        files::prefetch(&self.file, offset, GUESS);
+        platform::prefetch(&self.file, offset, GUESS);
     }
 
     /// Returns up to `len` bytes from `offset`, but none after the last record.

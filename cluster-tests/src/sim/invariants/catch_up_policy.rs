@@ -1,5 +1,5 @@
 //! Missed times follow the catch-up policy of their schedule: later ones than the failover grace always fire, earlier
-//! ones than the catch-up window never do, `latest` fires one, `none` fires none, and one decision fires a limited
+//! ones than the catch-up window never do unless a freeze lets them run once, `latest` fires one, `none` fires none, and one decision fires a limited
 //! number.
 //!
 //! A plan may be older than its log entry, but never newer. Minimum ages are therefore exact, and maximum ages have a
@@ -20,11 +20,13 @@ use crate::sim::history::CommittedEntry;
 #[derive(Debug)]
 pub(super) struct CatchUpPolicy {
     bounds: Bounds,
+    /// When freezes have begun after which each schedule runs once, whatever its window, and their planned ends.
+    run_once: Vec<(Timestamp, Timestamp)>,
 }
 
 impl CatchUpPolicy {
     pub(super) const fn new(bounds: Bounds) -> Self {
-        Self { bounds }
+        Self { bounds, run_once: Vec::new() }
     }
 }
 
@@ -36,6 +38,9 @@ impl Invariant for CatchUpPolicy {
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         let mut fired: BTreeMap<ScheduleUid, usize> = BTreeMap::new();
         for row in step.rows {
+            if let Event::MaintenancePut { window, .. } = &row.event {
+                self.run_once.extend(window.run_once.0.then_some((window.from, window.until)));
+            }
             if let Some((firing, _, FiringKind::CatchUp)) = by_plan(row) {
                 *fired.entry(firing.uid).or_default() += 1;
                 self.check_age(step, firing.uid, firing.scheduled_at, row.at, found);
@@ -75,7 +80,9 @@ impl CatchUpPolicy {
         let stall = self.bounds.stall.as_millis();
         let oldest =
             window.map(|window| Span::from_millis(window.max(grace).as_millis().saturating_add(stall)));
-        if age < grace || oldest.is_some_and(|oldest| age > oldest) {
+        let was_held =
+            self.run_once.iter().any(|(from, until)| *from <= scheduled_at && schedule.watermark < *until);
+        if age < grace || !was_held && oldest.is_some_and(|oldest| age > oldest) {
             let window = window.unwrap_or(Span::from_millis(u64::MAX));
             found.add(self.name(), || {
                 let (index, name) = (step.index, &schedule.name);

@@ -111,6 +111,7 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
             body["uid"].as_str() == Some(&written.uid.to_string())
                 && body["revision"].as_u64().is_some_and(|revision| revision >= u64::from(written.revision.0))
         }
+        Reply::Changed(was_failing) => body["dismissed"] == *was_failing,
         Reply::Deleted(_) => call.method == "DELETE",
         Reply::Setting(..) => !call.path.starts_with("/v1/schedules/"),
         Reply::Timers(changed) => match call.method {

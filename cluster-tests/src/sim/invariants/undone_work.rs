@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_core::definition::{Definition, Jitter, Overlap, ScheduleName};
-use campanile_core::event::{AfterAttempt, Event, EventRow, SkipReason};
+use campanile_core::event::{AfterAttempt, DISMISS_FAILURE, Event, EventRow, SkipReason};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::id::ScheduleUid;
 use campanile_core::maintenance::{Maintenance, MaintenanceKind};
@@ -48,6 +48,11 @@ impl UndoneWork {
             Event::MaintenancePut { window, .. } => self.windows.push(window.clone()),
             Event::QueuePut { name, .. } | Event::QueuePaused { name, .. } => {
                 _ = self.managed.insert(name.clone())
+            }
+            Event::ActionRecorded { action, target, .. } if &**action == DISMISS_FAILURE => {
+                for job in self.jobs.values_mut().filter(|job| job.name.as_str() == &**target) {
+                    (job.has_failed, job.lost) = Default::default();
+                }
             }
             Event::Deleted { uid, .. } => _ = self.jobs.remove(uid),
             Event::Defined { uid, name, definition, .. } => {

@@ -71,7 +71,7 @@ fn window(kind: &str, rng: &mut Rng, now: Timestamp) -> Request {
         body["labels"] = generators::labels(rng);
     }
     if kind == "freezes" && rng.percent(40) {
-        body["catch_up"] = true.into();
+        body[rng.pick(&["catch_up", "run_once"])] = true.into();
     }
     Request::with("PUT", path, body)
 }

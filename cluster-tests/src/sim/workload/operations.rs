@@ -194,7 +194,8 @@ fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
         }
         38..48 => post("trigger", trigger(rng, now)),
         48..52 => post("pause", pause(rng, now)),
-        52..58 => post("resume", resume(rng)),
+        52..57 => post("resume", resume(rng)),
+        57 => post("dismiss", json!({})),
         58..62 => post("watermark", mark(rng, now)),
         62..65 => vec![Request::with("POST", "/v1/backfills".into(), backfill(rng, now))],
         65..67 => vec![Request::bare("DELETE", format!("/v1/backfills/{}", known.backfill(rng)))],

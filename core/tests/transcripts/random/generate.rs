@@ -95,6 +95,7 @@ const LINES: &[(u64, &str)] = &[
     (2, "cancel (<live>|<fired>)<request>"),
     (2, "repair <dead-letter>"),
     (1, "discard <dead-letter><request>"),
+    (2, "dismiss <known><request>"),
     (6, "ping <schedule> (start|ok|fail)[ rid=(1|2|3)]<request>"),
     // Attempts
     (2, "begin (<next-attempt>|<old-attempt>)[ lease=1s]"),
@@ -135,7 +136,7 @@ const LINES: &[(u64, &str)] = &[
     (1, "(rotate-token (t|u) hash=2 id=(2|3)[ keep=5s]|delete-token (t|u)<request>)"),
     (
         2,
-        "(freeze (f|g|h)[ catch-up]|freeze (f|g|h)[ catch-up]|silence (f|g|h|<owned>))[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
+        "(freeze (f|g|h)[ catch-up]|freeze (f|g|h)[ (catch-up|run-once)]|silence (f|g|h|<owned>))[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
     ),
     (1, "delete-(freeze|freeze|silence) (f|g|h|<owned>)<condition><request>"),
     (1, "limit (a|b|c)[ schedules=2][ timers=(1|3)][ firings=(1|3)]<request>"),
@@ -158,7 +159,7 @@ const PARTS: &[(&str, &str)] = &[
         "take",
         "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a][ handlers=(h|a/x)][ max=(2|9)][ ttl=5s]<request>",
     ),
-    ("settle", "settle <attempt> <result>"),
+    ("settle", "settle <attempt> <result>[ output=text]"),
     (
         "result",
         "(ok|ok|ok|ok|retry[ not-before=<later>]|timeout|refused|refused|gone|not-sent|stopped|broken)",
@@ -186,7 +187,7 @@ const PARTS: &[(&str, &str)] = &[
         "policy",
         "[ overlap=<overlap>][ lane=(k|l)][ queue-limit=(1|2)][ catch-up=(all|latest|none)][ window=(unlimited|8s)]\
         [ in-queue][ at-most-once][ attempts=(1|2)][ until-next][ pause-after=(1|2)][ deadline=(2s|10s|unlimited)]\
-        [ expect=(3s|30s)][ takes=1s][ delete-when-done][ paused=yes][ label=app][ notify=(failed|late,skipped)[ notify-secret=s]]",
+        [ expect=(3s|30s)][ takes=1s][ delete-when-done][ paused=yes][ label=app][ notify=(failed|late,skipped|failed,output)[ notify-secret=s]]",
     ),
     (
         "actions",

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::command::{CancelFiring, Command, Operation, RequestMeta};
-use campanile_core::event::{AfterAttempt, BY_CATCH_UP, DropReason, Event, EventRow, SkipReason};
+use campanile_core::event::{
+    AfterAttempt, BY_CATCH_UP, DISMISS_FAILURE, DropReason, Event, EventRow, SkipReason,
+};
 use campanile_core::firing::{FiringId, FiringResult};
 use campanile_core::format::{FormatVersion, NeedsUpgrade};
 use campanile_core::health::{self, Judge, LONG_PATIENCE, PATIENCE, Reason};
@@ -17,6 +19,7 @@ use campanile_storage::{Kind, codec};
 use serde::Serialize;
 use strum::VariantNames;
 
+use super::alerts::Alerts;
 use super::attempt_input::AttemptInput;
 use super::recovery::Recovery;
 use super::rules::Rules;
@@ -39,6 +42,7 @@ pub type Case = (&'static str, &'static str);
 #[derive(Default, Clone)]
 pub struct Audit {
     rules: Rules,
+    alerts: Alerts,
     pub recovery: Recovery,
     followers: Followers,
     attempt_input: AttemptInput,
@@ -113,6 +117,7 @@ impl Audit {
         self.health_follows_the_results(entry);
         self.tables_have_their_sizes(entry);
         self.rules.check(entry);
+        self.alerts.check(entry);
         self.recovery.check(entry);
         self.followers.check(entry);
         self.attempt_input.check(entry);
@@ -254,6 +259,11 @@ impl Audit {
                     ..
                 }
                 | Event::ReportedLate { firing, .. } => _ = self.have_lost_work.remove(&firing.uid),
+                Event::ActionRecorded { action, target, .. } if &**action == DISMISS_FAILURE => {
+                    let is_named =
+                        |uid| entry.before.schedule(uid).is_some_and(|it| it.name.as_str() == &**target);
+                    self.have_lost_work.retain(|uid| !is_named(*uid));
+                }
                 _ => {}
             }
         }

@@ -1,5 +1,6 @@
 //! The environment of a transcript: a machine, a wall clock that the script sets, and the planner of a leader.
 
+mod alerts;
 mod attempt_input;
 pub mod audit;
 mod drain;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use campanile_core::command::{Operation, RemoveNotices};
 use campanile_core::definition::{Channel, NoticeKind, NotifySettings};
-use campanile_core::format::Since;
+use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
 use campanile_core::notice::Notice;
 
@@ -20,7 +20,8 @@ pub fn reported(machine: &Machine) -> Operation {
 /// `notify=failed,late [notify-secret=N]`: reports these kinds to a webhook.
 pub fn settings(words: &Words) -> Option<Arc<NotifySettings>> {
     let kinds = words.value("notify")?.split(',').map(|word| {
-        let known = NoticeKind::ALL.into_iter().find(|kind| kind.as_str() == word);
+        let known =
+            NoticeKind::ALL.into_iter().chain([NoticeKind::Output(Needs)]).find(|kind| kind.as_str() == word);
         known.unwrap_or_else(|| panic!("unknown kind {word}"))
     });
     let webhook = Some("http://people".into());
@@ -38,8 +39,9 @@ pub fn all(machine: &Machine) -> Vec<String> {
 fn line(notice: &Notice) -> String {
     let workers: String = notice.workers.0.iter().map(|name| format!(" worker={name}")).collect();
     let silenced = if notice.is_silenced.0 { " silenced" } else { "" };
+    let outputs: String = notice.about.0.outputs.0.iter().map(|it| format!(" output={}", id(*it))).collect();
     format!(
-        "{} {} count={} since={} {}..{} last={}{workers}{silenced}",
+        "{} {} count={} since={} {}..{} last={}{workers}{silenced}{outputs}",
         notice.kind.as_str(),
         notice.schedule,
         notice.count,

@@ -1,8 +1,8 @@
-//! Script commands for freezes, silences, the settings of namespaces, pings and `after`.
+//! Script commands for freezes, silences, the settings of namespaces, pings, `after` and dismissals.
 
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{
-    DeleteMaintenance, Operation, PutMaintenance, RecordPing, SetLimits, SetRecipients,
+    DeleteMaintenance, DismissFailure, Operation, PutMaintenance, RecordPing, SetLimits, SetRecipients,
 };
 use campanile_core::definition::{After, ScheduleName};
 use campanile_core::format::{Needs, Since};
@@ -22,7 +22,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
     let kind =
         if words.verb().ends_with("freeze") { MaintenanceKind::Freeze } else { MaintenanceKind::Silence };
     Some(match words.verb() {
-        // `freeze NAME [namespace=N] [label=L] [from=…] until=… [catch-up]`
+        // `freeze NAME [namespace=N] [label=L] [from=…] until=… [catch-up|run-once]`
         "freeze" | "silence" => Operation::PutMaintenance(PutMaintenance {
             kind,
             name: words.word(1).into(),
@@ -33,7 +33,8 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
             note: "".into(),
             from: words.value("from").map(instant),
             until: instant(words.value("until").expect("until=")),
-            catch_up: Since(words.flag("catch-up")),
+            catch_up: Since(words.flag("catch-up") || words.flag("run-once")),
+            run_once: Since(words.flag("run-once")),
             condition,
             request,
             needs,
@@ -45,6 +46,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
             request,
             needs,
         }),
+        "dismiss" => Operation::DismissFailure(DismissFailure { name: words.name(1), request, needs: Needs }),
         "limit" => {
             let [schedules, timers, firings] =
                 ["schedules", "timers", "firings"].map(|key| words.number(key));

@@ -177,6 +177,7 @@ fn target() -> impl Strategy<Value = Target> {
             queue,
             max_memory: Since::default(),
             max_cpu_time: Since::default(),
+            success_codes: Since::default(),
             secret_env: Since::default(),
             env_files: Since(env_files.into_iter().map(Into::into).collect()),
             is_service: Since(is_service),

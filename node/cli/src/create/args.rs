@@ -168,6 +168,9 @@ pub(crate) struct TargetArgs {
     /// Limit for the processor time of all processes of an attempt together [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = span, requires = "program")]
     pub(super) max_cpu_time: Option<Span>,
+    /// Exit codes that count as a success besides 0, such as 1,24
+    #[arg(long, value_name = "CODES", value_delimiter = ',', requires = "program")]
+    pub(super) success_codes: Vec<u8>,
     /// HTTP method of the webhook [default: POST]
     #[arg(long, value_name = "METHOD", conflicts_with_all = NO_WEBHOOK)]
     pub(super) method: Option<String>,

@@ -123,6 +123,7 @@ fn overview(firing: &Firing) -> Vec<(&'static str, String)> {
         ("Run", shown(&firing.run)),
         ("State", state(firing)),
         ("Reason", optional(firing.reason.as_ref())),
+        ("Error", optional(firing.error.as_ref().filter(|error| firing.reason.as_ref() != Some(error)))),
         ("Kind", shown(&firing.kind)),
         ("Worker", optional(firing.worker.as_ref())),
         ("Timer {text}", optional(firing.timer.as_ref())),
@@ -162,9 +163,12 @@ fn attempt_line(attempt: &Attempt) -> String {
     format!("{text}, {}", attempt_result(attempt))
 }
 
-/// Returns why a firing has not succeeded. The response of a webhook can have only a status.
+/// Returns why a firing has not succeeded. Older nodes pick no error line, and the response of a webhook can have only a status.
 fn reason(firing: &Firing) -> String {
     match firing.attempts.last().and_then(|last| last.status) {
+        _ if firing.error.is_some() && !matches!(&*firing.state, "queued" | "waiting" | "running") => {
+            optional(firing.error.as_ref())
+        }
         Some(status) if firing.reason.is_none() && firing.state != "succeeded" => {
             format!("HTTP status {status}")
         }

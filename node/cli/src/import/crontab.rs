@@ -21,6 +21,9 @@ As in cron, a command is never started again (`delivery: at_most_once`), and mis
 that runs hourly or less often catches up its latest missed time. `campanile import machine` imports all crontabs
 of a machine.
 
+MAILTO gets the output of each run, and an alert if one fails. Unlike cron, Campanile judges a run by its exit
+code, so the import adapts lines such as `test … && job` and `flock -n`, and says how.
+
 Comments with a meaning:
   # name: nightly-backup     name of the schedule on the next line
   # campanile: seconds       the next line has six time fields, with seconds first

@@ -108,7 +108,9 @@ pub(super) async fn run(
     let mut step = steps.before_apply();
     if args.shared.apply {
         let client = connect(connection)?;
-        let documents = schedules().map(|(file, found)| super::document(file, found)).collect();
+        let mut documents: Vec<_> = schedules().map(|(file, found)| super::document(file, found)).collect();
+        let derived = imports.iter().flat_map(|(_, import)| import.derived.clone()).collect();
+        super::earlier_names::keep(&client, &mut documents, &derived).await?;
         let update = Update::prepare(&client, &machine, documents).await?;
         if !args.shared.replace {
             update.check_owner()?;

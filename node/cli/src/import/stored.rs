@@ -13,6 +13,7 @@ use crate::io::Io;
 use crate::manifest::ScheduleManifest;
 use crate::summary::{Summary, Target};
 use campanile_api::apply::ApplyResponse;
+use campanile_api::cluster::Cluster;
 use campanile_api::diff::FieldChange;
 use campanile_client::{ApiRequest, Client, Error};
 
@@ -88,6 +89,7 @@ impl Stored {
                 false => drop(body.as_object_mut().map(|fields| fields.shift_remove("paused"))),
             }
         }
+        lines.extend(fit_to_version(client, &mut documents).await);
         if !self.0.is_empty() {
             lines.extend(changes(client, &documents).await?);
         }
@@ -95,6 +97,35 @@ impl Stored {
         lines.iter().for_each(|line| io.message(&escape_control(line)));
         Ok(())
     }
+}
+
+/// Leaves out the fields of format version 7 if the cluster would refuse them. Returns a line that says so.
+async fn fit_to_version(client: &Client, documents: &mut [ScheduleManifest]) -> Option<String> {
+    let without = |body: &Value| {
+        let mut body = body.clone();
+        if let Some(events) = body.pointer_mut("/notify/on").and_then(Value::as_array_mut) {
+            events.retain(|event| event != "output");
+        }
+        if let Some(command) = body.pointer_mut("/target/command").and_then(Value::as_object_mut) {
+            command.shift_remove("success_codes");
+        }
+        body
+    };
+    let count = documents.iter().filter(|document| without(&document.body) != document.body).count();
+    if count == 0 || format_version(client).await? >= 7 {
+        return None;
+    }
+    documents.iter_mut().for_each(|document| document.body = without(&document.body));
+    Some(format!(
+        "the cluster is too old to mail output and to accept success_codes, which {count} schedules need: upgrade all \
+         nodes, and import again"
+    ))
+}
+
+/// A token for some namespaces cannot ask. An old cluster then rejects the whole import.
+pub(super) async fn format_version(client: &Client) -> Option<u16> {
+    let cluster = client.send(&ApiRequest::get("/v1/cluster")).await.ok()?;
+    Some(typed::<Cluster>(cluster.body).ok()?.format_version)
 }
 
 /// Returns a line for each field that the documents change in a schedule that exists.

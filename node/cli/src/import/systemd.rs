@@ -4,22 +4,21 @@ mod load;
 
 use clap::Args;
 
+use super::stored::format_version;
 use super::worker_options::WorkerOptions;
 use super::{ImportFrom, Source};
 use crate::args::{self, Connect};
-use crate::connection::{connect, typed};
+use crate::connection::connect;
 use crate::create::quote;
 use crate::error::CliError;
 use crate::importers::{Import, systemd};
 use crate::io::Io;
-use campanile_api::cluster::Cluster;
 use campanile_api::command::DEFAULT_QUEUE;
-use campanile_client::ApiRequest;
 
 pub(super) const HELP: &str = "\
 FILE is a timer, a directory with timers, or the output of `systemctl cat backup.timer backup.service`. Services and
 drop-ins are read from the directory of their timer. If that is one of systemd, such as /etc/systemd/system, they are
-also read from its other directories. Disabled timers are read too.
+also read from its other directories. A disabled timer becomes a paused schedule.
 
 A worker (`campanile worker`) runs the commands by the rules of systemd, without the sandbox of their services. A timer
 is not carried over if a setting that decides whether it runs or succeeds would be lost.";
@@ -51,10 +50,8 @@ pub(super) async fn run(
     let mut units = load::units(io, &args.from.file, args.user.as_deref())?;
     units.instances.clone_from(&args.instance);
     if shared.apply {
-        // A token for some namespaces cannot ask. An old cluster then rejects the whole import.
-        let cluster = connect(connection)?.send(&ApiRequest::get("/v1/cluster")).await;
-        let cluster = cluster.ok().and_then(|cluster| typed::<Cluster>(cluster.body).ok());
-        units.is_for_old_cluster = cluster.is_some_and(|cluster| cluster.format_version < 6);
+        units.is_for_old_cluster =
+            format_version(&connect(connection)?).await.is_some_and(|version| version < 6);
     }
     let import = systemd::convert(&units, &super::options(shared, &args.queue, None, io));
     let next_step = if units.owner.is_some() { next_step_of_user } else { next_step };

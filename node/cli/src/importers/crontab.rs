@@ -8,11 +8,13 @@
 //! Workers run the commands, or a webhook receives them as `{"command": …, "stdin": …}`. Every line that is
 //! not blank or a plain comment results in a schedule, applies to the lines below it, or is reported.
 
+mod exit_code;
 mod job;
 mod line;
 mod name;
 mod random_range;
 mod setting;
+mod shell;
 mod stdin;
 mod times;
 mod zone;

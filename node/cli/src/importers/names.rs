@@ -9,7 +9,7 @@ const SUFFIX: usize = 12;
 
 /// Names that are already in use.
 #[derive(Debug, Default)]
-pub(super) struct UniqueNames {
+pub(crate) struct UniqueNames {
     taken: BTreeSet<String>,
     /// The last number that each stem has got. All lower ones are taken.
     numbers: BTreeMap<String, u32>,
@@ -21,7 +21,7 @@ impl UniqueNames {
     }
 
     /// Reserves `wanted`, or the first free name of `wanted-2`, `wanted-3` and so on. Both parts must be valid.
-    pub(super) fn reserve(&mut self, namespace: &str, wanted: &str) -> ScheduleName {
+    pub(crate) fn reserve(&mut self, namespace: &str, wanted: &str) -> ScheduleName {
         let mut name = wanted.to_owned();
         let stem = &wanted[..wanted.len().min(MAX_NAME - SUFFIX)];
         while !self.is_free(namespace, &name) {

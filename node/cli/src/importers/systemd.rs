@@ -77,6 +77,15 @@ pub(crate) fn convert(units: &Units, options: &ImportOptions) -> Import {
             found.draft.definition.concurrency_key = segment_from(&format!("{queue}.{service}"));
         }
     }
+    if import.schedules.iter().any(|found| units.is_enabled(&found.source).is_none()) {
+        let detail = "the input does not show which timers are enabled, so all become active schedules";
+        import.report(
+            NOWHERE,
+            Severity::Info,
+            detail,
+            "check with `systemctl is-enabled`, or import /etc/systemd/system",
+        );
+    }
     let unused = units.unused(&used);
     if !unused.is_empty() {
         import.report(NOWHERE, Severity::Info, format!("no timer uses {}", unused.join(", ")), "");
@@ -121,7 +130,18 @@ impl Job<'_> {
             let text = unit.last("Unit", "Description")?;
             Some(unit.resolve(&text).unwrap_or(text.value))
         });
+        let paused = self.units.is_enabled(name) == Some(false);
+        if paused {
+            let hint = "if it should run, use `campanile schedule resume`";
+            self.notes.report(
+                NOWHERE,
+                Severity::Info,
+                format!("{name} is not enabled, so its schedule is paused"),
+                hint,
+            );
+        }
         let definition = ScheduleDefinition {
+            paused,
             description: descriptions.into_iter().flatten().next().unwrap_or_default(),
             labels: self.options.labels.clone(),
             specs,

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
+use campanile_api::maintenance::Maintenance;
 use campanile_api::time::Rfc3339;
+use campanile_api::upcoming::Upcoming;
 use campanile_client::{ApiRequest, Client};
 use campanile_core::cron::parse_timestamp;
 use campanile_core::maintenance::MaintenanceKind;
@@ -12,12 +13,16 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
 use super::{describe, read_all, selected};
+use crate::Io;
 use crate::args::{self, Format};
 use crate::connection::{print_typed, typed};
 use crate::error::CliError;
+use crate::format::shown;
 use crate::manifest::read_object;
 use crate::time_args::TimeText;
-use crate::{Io, agenda};
+
+/// The most schedules that are named for one outcome.
+const NAMED: usize = 20;
 
 /// Arguments of `put`.
 #[derive(Debug, Args)]
@@ -47,9 +52,9 @@ pub(crate) struct MaintenancePutArgs {
     /// Let an active one stop now, and begin again at its new start
     #[arg(long)]
     postpone: bool,
-    /// What a freeze does with its scheduled times: skip them, or let the catch-up rule of each schedule decide at the end
-    /// [default: skip]
-    #[arg(long, value_name = "CHOICE", value_parser = ["skip", "catch-up"])]
+    /// What a freeze does with its scheduled times: skip them, run each schedule once at the end, or let the catch-up rule
+    /// of each schedule decide then [default: skip]
+    #[arg(long, value_name = "CHOICE", value_parser = ["skip", "once", "catch-up"])]
     times: Option<String>,
     /// The reason
     #[arg(long, value_name = "TEXT")]
@@ -103,7 +108,10 @@ fn of_flags(args: &MaintenancePutArgs, old: Option<&Maintenance>, now: Timestamp
     let until = end(from.unwrap_or(planned));
     let mut body = json!({ "note": args.note, "from": from.map(Rfc3339), "until": until.map(Rfc3339) });
     if let Some(times) = &args.times {
-        body["catch_up"] = (times == "catch-up").into();
+        body["catch_up"] = (times != "skip").into();
+        if times == "once" {
+            body["run_once"] = true.into();
+        }
     }
     if args.namespace.is_some() || !args.label.is_empty() {
         (body["namespace"], body["labels"]) = (json!(args.namespace), args.label.iter().cloned().collect());
@@ -134,7 +142,9 @@ fn complete(
     }
     if let Some(old) = old.map(|old| json!(old.window)) {
         let selection = ["namespace", "labels"].into_iter().filter(|_| !names_selection);
-        let rule = old.get("catch_up").map(|_| "catch_up");
+        let names_rule = body.get("catch_up").or(body.get("run_once")).is_some();
+        let rule =
+            ["catch_up", "run_once"].into_iter().filter(|field| !names_rule && old.get(field).is_some());
         for field in selection.chain(["note", "from", "until"]).chain(rule) {
             if body[field].is_null() {
                 body[field] = old[field].clone();
@@ -153,37 +163,51 @@ fn is_active(window: Option<&Maintenance>) -> bool {
 
 /// The change is made, so an error is only a warning.
 async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, io: &mut Io<'_>) {
-    let Maintenance {
-        state,
-        window: MaintenanceRequest { namespace, labels, from, until, catch_up, .. },
-        ..
-    } = new;
-    let times = from.map_or(io.now, |from| from.0.max(io.now))..until.0;
-    let labels: Vec<(String, String)> = labels.into_iter().collect();
-    let plural = |count: u64, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-    match agenda::count(client, namespace.as_deref(), &labels, times, io).await {
-        Ok((0, _)) => {
+    let (Maintenance { state, window, .. }, is_freeze) = (new, kind == MaintenanceKind::Freeze);
+    let rule = match (window.catch_up, window.run_once) {
+        (false, _) => "skip",
+        (true, false) => "catch_up",
+        (true, true) => "run_once",
+    };
+    let call = ApiRequest::get("/v1/upcoming").query_if("from", window.from).query("to", &window.until);
+    let call = call.query_if("namespace", window.namespace).query_if("freeze", is_freeze.then_some(rule));
+    let call =
+        window.labels.iter().fold(call, |call, (key, value)| call.query("label", &format!("{key}={value}")));
+    let upcoming = client.send(&call).await.ok().and_then(|response| typed::<Upcoming>(response.body).ok());
+    let Some(Upcoming { schedules, times, frozen, .. }) = upcoming else {
+        return io
+            .warn(&format!("it is {state}, but its schedules cannot be counted; see `campanile agenda`"));
+    };
+    let (held, times) = (plural(schedules, "schedule"), plural(times, "scheduled time"));
+    match (schedules, is_freeze) {
+        (0, _) => {
             io.warn(&format!("it is {state}, but selects no schedule; check the namespace and the labels"))
         }
-        Ok((schedules, times)) => {
-            let (schedules, times) = (plural(schedules, "schedule"), plural(times, "scheduled time"));
-            io.message(&match kind {
-                MaintenanceKind::Freeze if catch_up => {
-                    format!(
-                        "it is {state}, and holds {schedules} with {times}; at its end, catch_up decides about them, \
-                         which by default runs only those of the last minute"
-                    )
-                }
-                MaintenanceKind::Freeze => format!(
-                    "it is {state}, and holds {schedules} with {times}, which it skips; --times catch-up would keep them"
-                ),
-                MaintenanceKind::Silence => format!("it is {state}, and mutes {schedules}"),
-            });
-        }
-        Err(_) => {
-            io.warn(&format!("it is {state}, but its schedules cannot be counted; see `campanile agenda`"))
-        }
+        (_, false) => io.message(&format!("it is {state}, and mutes {held}")),
+        (_, true) => io.message(&format!("it is {state}, and holds {held} with {times}")),
     }
+    print_outcome(io, "run late, at its end", frozen.iter().map(|it| (&it.schedule, it.late)));
+    print_outcome(io, "skipped", frozen.iter().map(|it| (&it.schedule, it.skipped)));
+    if !window.run_once && frozen.iter().any(|it| it.late == 0) {
+        io.message("with --times once, each of them would run once at its end");
+    }
+}
+
+/// Names the schedules that have some times with an outcome.
+fn print_outcome<'a>(io: &mut Io<'_>, outcome: &str, all: impl Iterator<Item = (&'a String, u64)>) {
+    let line = |(name, count)| format!("  {}  {}", shown(name), plural(count, "run"));
+    let mut lines: Vec<String> = all.filter(|(_, count)| *count > 0).map(line).collect();
+    if lines.len() > NAMED {
+        let more = lines.split_off(NAMED).len();
+        lines.push(format!("  and {more} more; see `campanile agenda`"));
+    }
+    if !lines.is_empty() {
+        io.message(&format!("{outcome}:\n{}", lines.join("\n")));
+    }
+}
+
+fn plural(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

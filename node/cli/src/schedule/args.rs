@@ -132,6 +132,12 @@ pub(crate) enum ScheduleCommand {
         #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
         catch_up: Option<bool>,
     },
+    /// Dismiss the failure of schedules whose work was done in another way; their next failure alerts again
+    Dismiss {
+        /// Names of the schedules
+        #[arg(required = true, value_name = "NAME", value_parser = name)]
+        names: Vec<ScheduleName>,
+    },
     /// Run a schedule once, now or for a past scheduled time
     #[command(visible_alias = "run")]
     Trigger(TriggerArgs),

@@ -70,7 +70,7 @@ fn print_undo(io: &mut Io<'_>, names: &[ScheduleName], index: u64) {
     let names = names.iter().map(ScheduleName::as_str).collect::<Vec<_>>().join(" ");
     let undo =
         format!("  campanile schedule get {names} --as-of {index} -o yaml | campanile schedule apply -f -");
-    io.message("to get the definitions back, without their timers:");
+    io.message("to get the definitions back, without their timers and with new ping URLs:");
     let _ = writeln!(io.err, "{}", wrap_command(&undo, io.columns.unwrap_or(usize::MAX)));
 }
 

@@ -20,13 +20,12 @@ use std::process::{Command, ExitCode};
 
 use serde::{Deserialize, Serialize};
 
+use super::platform;
 use super::program::{self, PREFIX};
 use super::users::{Account, AllowedUsers, Identity};
 use campanile_api::command::Command as ScheduledCommand;
 use campanile_api::command::service::Service;
 
-/// The program of this process, also after an upgrade has replaced its file.
-pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
 /// The only argument of a launcher.
 const LAUNCH: &str = "launch-command";
 /// The variable with the [`Launch`]. Unlike arguments, other users cannot read it.
@@ -73,7 +72,7 @@ impl Launch {
         env: &BTreeMap<String, String>,
         prepare: impl FnOnce(&mut Command),
     ) -> Command {
-        let mut command = Command::new(OWN_PROGRAM);
+        let mut command = Command::new(platform::own_program());
         command.arg0("campanile").arg(LAUNCH);
         prepare(&mut command);
         command.envs(env.iter().map(|(name, value)| (format!("{PREFIX}{name}"), value)));

@@ -11,14 +11,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::thread::transparent_huge_pages_are_disabled;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::launcher::OWN_PROGRAM;
 use super::messages::{ALLOW_HUGE_PAGES, Assignment, Channel, Event, SUPERVISE, Settings, Setup};
 use super::tree::Traces;
-use super::{cgroup, procfs};
+use super::{cgroup, platform};
 use campanile_api::ledger::hex;
 use campanile_client::Client;
 use campanile_client::worker::parts::{ClientSettings, Grant};
@@ -65,8 +63,8 @@ impl Pool {
             settings,
             prefix: format!("{}-", hex(&random)),
             places,
-            cgroup: cgroup::delegated(),
-            boot_id: procfs::boot_id(),
+            cgroup: platform::IS_LINUX.then(cgroup::delegated).flatten(),
+            boot_id: platform::boot_id(),
             started: AtomicU64::new(0),
             busy: AtomicUsize::new(0),
             idle: Mutex::default(),
@@ -141,7 +139,7 @@ impl Pool {
         let id = format!("{}{}", self.prefix, self.started.fetch_add(1, Ordering::Relaxed));
         let (own_end, other_end) = UnixStream::pair()?;
         let mut channel = Channel::new(own_end)?;
-        let restores_huge_pages = transparent_huge_pages_are_disabled() == Ok(false);
+        let restores_huge_pages = platform::has_huge_pages();
         let session = spawn(other_end, restores_huge_pages)?;
         let cgroup = self.cgroup.as_deref().map(|parent| cgroup::path(parent, &id));
         let traces = Traces {
@@ -170,7 +168,7 @@ impl Drop for Place<'_> {
 
 /// Starts the process of a supervisor, and returns its id. The worker collects all its children in one place.
 fn spawn(socket: UnixStream, without_huge_pages: bool) -> io::Result<i32> {
-    let mut command = Command::new(OWN_PROGRAM);
+    let mut command = Command::new(platform::own_program());
     command.arg0("campanile").arg(SUPERVISE).stdin(OwnedFd::from(socket));
     if without_huge_pages {
         command.env(ALLOW_HUGE_PAGES, "0");

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use campanile_core::definition::RetryOn;
 use campanile_core::time::Span;
-use rustix::thread::disable_transparent_huge_pages;
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
@@ -21,8 +20,9 @@ use super::cgroup::Cgroup;
 use super::limits::{Limit, Limits};
 use super::messages::{ALLOW_HUGE_PAGES, Ending, Settings};
 use super::output::forward_output;
+use super::platform;
 use super::printer::Printer;
-use super::procfs::{Process, ProcessId};
+use super::procfs::ProcessId;
 use super::program::Program;
 use super::shutdown::StopOrders;
 use super::tree::{MARK, Reaper, Tree, still_running};
@@ -116,14 +116,14 @@ impl Runner {
             (Reaper::new()?, self.cgroup.as_ref().and_then(Cgroup::cpu_time).unwrap_or_default());
         if self.restores_huge_pages {
             command.env_remove(ALLOW_HUGE_PAGES);
-            let _ = disable_transparent_huge_pages(false);
+            platform::allow_huge_pages(true);
         }
         let child = command.spawn();
         if self.restores_huge_pages {
-            let _ = disable_transparent_huge_pages(true);
+            platform::allow_huge_pages(false);
         }
         let pid = child?.id().cast_signed();
-        let first = Process::read(pid).map(|first| first.id);
+        let first = platform::process(pid).map(|first| first.id);
         Ok(Running { first, tree: Tree::new(pid, reaper), input, output, cpu_before })
     }
 
@@ -155,7 +155,10 @@ impl Runner {
             cause = self.has_to_end(holder, &limits) => Err(cause),
         };
         let cause = match ended {
-            Ok(status) => return (outcome(status, leased.retry_on.as_ref()).into(), None),
+            Ok(status) => {
+                let success_codes = leased.command.as_ref().map_or(&[][..], |command| &command.success_codes);
+                return (outcome(status, success_codes, leased.retry_on.as_ref()).into(), None);
+            }
             Err(cause) => cause,
         };
         let left = self.stop(&mut tree, cgroup, holder, cause).await;
@@ -243,7 +246,7 @@ async fn ended(tree: &mut Tree, reader: &mut AbortOnDropHandle<()>) -> ExitStatu
     let status = tree.status().await;
     // Meanwhile, collect the background processes that end.
     let collect = async {
-        tree.ended().await;
+        tree.collect().await;
         std::future::pending().await
     };
     tokio::select! {
@@ -253,9 +256,11 @@ async fn ended(tree: &mut Tree, reader: &mut AbortOnDropHandle<()>) -> ExitStatu
     }
 }
 
-fn outcome(status: ExitStatus, retry_on: Option<&RetryOnCodes>) -> Outcome {
+fn outcome(status: ExitStatus, success_codes: &[u8], retry_on: Option<&RetryOnCodes>) -> Outcome {
     match (status.code(), status.signal()) {
-        (Some(0), _) => Outcome::succeeded(),
+        (Some(code), _) if code == 0 || success_codes.iter().any(|listed| i32::from(*listed) == code) => {
+            Outcome::succeeded()
+        }
         (Some(code), _) => failure(code, format!("exit code {code}"), retry_on),
         (None, Some(signal)) => failure(SIGNALS + signal, format!("killed by signal {signal}"), retry_on),
         (None, None) => Outcome::failed(status.to_string()),
@@ -295,8 +300,9 @@ mod tests {
 
     #[test]
     fn exit_codes_and_signals_determine_the_outcome() {
-        let ended =
-            |status: i32, retry_on: Option<&RetryOnCodes>| outcome(ExitStatus::from_raw(status), retry_on);
+        let ended = |status: i32, retry_on: Option<&RetryOnCodes>| {
+            outcome(ExitStatus::from_raw(status), &[9, 24], retry_on)
+        };
         let failed = |why: &str, is_retried: bool| match is_retried {
             true => Outcome::retry(why),
             false => Outcome::failed(why),
@@ -313,6 +319,7 @@ mod tests {
             assert_eq!(ended(status, Some(&any)), failed(why, true));
         }
         assert_eq!(ended(0, Some(&any)), Outcome::succeeded());
+        assert_eq!(ended(24 << 8, Some(&any)), Outcome::succeeded());
     }
 
     #[test]

@@ -15,7 +15,7 @@ const TICK: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ProcessId {
     pub(super) pid: i32,
-    /// Ticks from the start of the machine to that of the process.
+    /// When it started. On Linux, in ticks since the start of the machine.
     pub(super) started: u64,
 }
 
@@ -65,12 +65,6 @@ impl Process {
         }
     }
 
-    /// Returns true if the process was started with this `NAME=value`.
-    pub(super) fn has_variable(&self, variable: &str) -> bool {
-        let all = fs::read(format!("/proc/{}/environ", self.id.pid)).unwrap_or_default();
-        all.split(|byte| *byte == 0).any(|one| one == variable.as_bytes())
-    }
-
     /// Returns the bytes of its resident memory, including what it shares with others.
     pub(super) fn resident(&self) -> u64 {
         self.bytes("status", "VmRSS:").unwrap_or(0)
@@ -99,19 +93,6 @@ pub(super) fn field(text: &str, name: &str) -> Option<u64> {
 /// Returns false if `/proc` is missing, or has the process ids of another namespace.
 pub(super) fn is_usable() -> bool {
     fs::read_link("/proc/self").is_ok_and(|own| own == Path::new(&getpid().as_raw_pid().to_string()))
-}
-
-/// Returns true if this process ignores a signal.
-pub(super) fn is_ignored(signal: Signal) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask =
-        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    mask.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
-}
-
-/// Returns a text that changes when the machine is restarted.
-pub(super) fn boot_id() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
 /// Returns all processes.

@@ -12,9 +12,9 @@ use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
-use super::env;
 use super::launcher::Launch;
 use super::users::{Account, AllowedUsers};
+use super::{env, platform};
 use campanile_api::command::{Command as ScheduledCommand, split_words};
 use campanile_api::lease::LeasedFiring;
 
@@ -41,8 +41,11 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// Returns why this worker must not run the command of a firing, if a token for some namespaces wrote it.
+    /// Returns why this worker does not run the command of a firing: it needs Linux, or a token for some namespaces wrote it.
     pub(super) fn refusal(&self, leased: &LeasedFiring) -> Option<String> {
+        if let Some(why) = leased.command.as_ref().and_then(platform::refusal) {
+            return Some(why);
+        }
         let is_privileged = matches!(self, Self::OfSchedule(users) if users.is_privileged());
         let namespace = leased.schedule.split('/').next().unwrap_or_default();
         (leased.untrusted && is_privileged).then(|| {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
@@ -17,7 +16,7 @@ use super::messages::Settings;
 use super::pool::Pool;
 use super::shutdown::ShutdownSignals;
 use super::tree::Reaper;
-use super::{procfs, spool};
+use super::{platform, spool};
 use crate::error::{CliError, ExitStatus};
 use campanile_client::worker::{Options, Worker, WorkerStats};
 use campanile_client::{Client, Error};
@@ -48,10 +47,7 @@ pub(super) struct Plan {
 /// message if a command was stopped before its end.
 pub(super) async fn work(plan: Plan, ends: &ShutdownSignals) -> Result<(), CliError> {
     let workers = workers(&plan)?;
-    if !procfs::is_usable() {
-        let hint = "mount /proc for the process namespace of the worker";
-        return Err(CliError::failed("the worker cannot find its processes in /proc", hint));
-    }
+    platform::check_process_list()?;
     if let Some(directory) = &plan.settings.spool
         && let Err(error) = spool::prepare(directory)
     {
@@ -127,7 +123,7 @@ async fn run(
 /// Listens for signals. The future follows them, and returns after the third.
 fn obey_signals(plan: &Plan, ends: &ShutdownSignals) -> std::io::Result<impl Future<Output = ()>> {
     // SIGHUP keeps its effect under `nohup`, and on a node in the same process.
-    let drains_on_hangup = !procfs::is_ignored(Signal::HUP) && !plan.settings.ends_with_worker;
+    let drains_on_hangup = !platform::ignores_hangup() && !plan.settings.ends_with_worker;
     let mut hangup = drains_on_hangup.then(|| signal(SignalKind::hangup())).transpose()?;
     let mut signals = Signals::listen()?;
     Ok(async move {

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{getpid, set_child_subreaper, setsid};
+use rustix::process::{getpid, setsid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -20,9 +20,10 @@ use tokio_util::sync::CancellationToken;
 use super::archive::OutputArchive;
 use super::cgroup::Cgroup;
 use super::messages::{Assignment, Channel, Ending, Event, Order, SUPERVISE, Setup, line};
+use super::platform;
 use super::printer::Printer;
 use super::process::Runner;
-use super::procfs::{self, ProcessId};
+use super::procfs::ProcessId;
 use super::shutdown::StopOrders;
 use super::spool::{FORMAT, OwnFile, Progress, Record};
 use super::tree::Traces;
@@ -59,9 +60,8 @@ fn supervise() -> io::Result<()> {
     socket.local_addr()?;
     // Signals of the terminal and of the process group of the worker do not reach another session.
     setsid()?;
-    set_child_subreaper(Some(getpid()))?;
-    // Otherwise its name is `exe`.
-    let _ = rustix::thread::set_name(c"supervisor");
+    platform::adopt_orphans()?;
+    platform::name_supervisor();
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().thread_keep_alive(IDLE_THREAD).build()?;
     let done = runtime.block_on(Box::pin(serve(socket)));
@@ -210,7 +210,7 @@ impl<'a> Supervisor<'a> {
             queue: leased.queue.clone(),
             worker: settings.worker.clone(),
             attempt: Attempt::from(leased),
-            traces: Traces { id: id.clone(), boot_id: procfs::boot_id(), session, first, cgroup },
+            traces: Traces { id: id.clone(), boot_id: platform::boot_id(), session, first, cgroup },
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! The supervisor is a subreaper: a process whose parent ends becomes its child. So its descendants are exactly the
 //! processes of the command, whatever their group or session is. Without the supervisor, [`Traces`] finds them.
+//! Only Linux has subreapers; elsewhere, an orphan is recognized by its session.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -16,6 +17,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cgroup::Cgroup;
+use super::platform;
 use super::procfs::{self, Process, ProcessId};
 use campanile_client::worker::Outcome;
 
@@ -80,10 +82,18 @@ impl Tree {
         }
     }
 
-    /// Waits until all processes have ended.
-    pub(super) async fn ended(&mut self) {
+    /// Collects the children of this process, until none is left.
+    pub(super) async fn collect(&mut self) {
         while self.reap() {
             self.reaper.changed().await;
+        }
+    }
+
+    /// Waits until all processes have ended.
+    pub(super) async fn ended(&mut self) {
+        self.collect().await;
+        while !platform::IS_LINUX && descendants().iter().any(|one| !one.has_ended) {
+            sleep(KILL_INTERVAL).await;
         }
     }
 
@@ -130,7 +140,7 @@ impl Tree {
 /// Returns the descendants of this process.
 fn descendants() -> Vec<Process> {
     let own = getpid().as_raw_pid();
-    procfs::trees(&procfs::all(), |one| one.parent == own)
+    procfs::trees(&platform::processes(), |one| one.parent == own || one.session == own && one.id.pid != own)
 }
 
 /// What identifies the processes of a command after its supervisor is gone.
@@ -149,7 +159,7 @@ pub(super) struct Traces {
 impl Traces {
     /// Stops the processes, and returns the outcome of their attempt.
     pub(super) async fn stop(&self) -> Outcome {
-        if self.boot_id != procfs::boot_id() {
+        if self.boot_id != platform::boot_id() {
             return Outcome::unknown("the machine was restarted while the command ran");
         }
         let (cgroup, until) = (self.cgroup.clone().map(Cgroup), Instant::now() + KILL_LIMIT);
@@ -178,11 +188,11 @@ impl Traces {
     /// Returns the running processes: those in `known` or in the cgroup, the first one, those with the mark, and
     /// the descendants of all these.
     fn find(&self, known: &[Process], cgroup: Option<&Cgroup>) -> Vec<Process> {
-        let (all, mark) = (procfs::all(), format!("{MARK}={}", self.id));
+        let (all, mark) = (platform::processes(), format!("{MARK}={}", self.id));
         let members = cgroup.map(Cgroup::members).unwrap_or_default();
         let sure = procfs::trees(&all, |one| {
             let is_known = Some(one.id) == self.first || known.iter().any(|known| known.id == one.id);
-            is_known || members.contains(&one.id.pid) || one.has_variable(&mark)
+            is_known || members.contains(&one.id.pid) || platform::has_variable(one, &mark)
         });
         // If one of them is in the session, its id was not used again.
         let has_session = sure.iter().any(|one| one.session == self.session);

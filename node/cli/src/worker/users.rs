@@ -6,11 +6,12 @@ use std::os::unix::fs::fchown;
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Gid, Uid, getegid, geteuid};
-use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
+use rustix::process::{getegid, geteuid};
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use tokio::time::timeout;
+
+use super::platform;
 
 /// Maximum time for looking up a user, which can be stored on another machine.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -109,13 +110,7 @@ impl Identity {
     /// Runs a function in a thread that has only these rights, and cannot get others back. Processes that it starts
     /// inherit them.
     pub(super) fn act<T: Send>(&self, act: impl FnOnce() -> T + Send) -> Result<T, String> {
-        let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
-        let limited = || -> rustix::io::Result<T> {
-            set_thread_groups(&self.groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;
-            set_thread_res_gid(gid, gid, gid)?;
-            set_thread_res_uid(uid, uid, uid)?;
-            Ok(act())
-        };
+        let limited = || platform::set_thread_user(self.uid, self.gid, &self.groups).map(|()| act());
         let done = std::thread::scope(|scope| scope.spawn(limited).join());
         let done = done.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         done.map_err(|error| format!("the user or the group cannot be changed, which needs root: {error}"))

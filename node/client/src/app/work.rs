@@ -197,6 +197,6 @@ impl Dispatcher {
 
 /// Returns `host/pid`.
 pub(super) fn worker_name() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::env::var("HOSTNAME"));
-    format!("{}/{}", host.as_deref().map_or("localhost", str::trim), std::process::id())
+    let host = hostname::get().unwrap_or_else(|_| "localhost".into());
+    format!("{}/{}", host.display(), std::process::id())
 }

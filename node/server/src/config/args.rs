@@ -12,7 +12,8 @@ pub struct ServeArgs {
     /// Configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "CAMPANILE_CONFIG")]
     pub config: Option<PathBuf>,
-    /// Run a single test node in ./campanile-data, on loopback and without tokens
+    /// Run a single test node in ./campanile-data, on loopback and without tokens. With another --listen, it creates a
+    /// token and prints a link that signs you in
     #[arg(long)]
     pub dev: bool,
     /// With --dev: also run the commands of schedules on this machine, for the queue "default". Other nodes run no

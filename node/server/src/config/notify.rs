@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use campanile_api::notify::{Notify, is_address};
+use campanile_api::notify::{Notify, RecipientsRequest, is_address};
 use campanile_api::object_reader::read;
 use campanile_api::payload::JsonBody;
 use campanile_core::definition::{NotifySettings, check_segment};
@@ -114,7 +114,7 @@ impl NotifyRule {
         };
         // A struct of strings and lists always serializes.
         let body = JsonBody::from_value(serde_json::to_value(&notify).unwrap_or_default());
-        read(&body).map_err(|problem| {
+        read(&body).map(|RecipientsRequest(settings)| settings).map_err(|problem| {
             let line = |error: campanile_api::problem::FieldError| {
                 format!("{} {}; {}", error.pointer.trim_start_matches('/'), error.detail, error.hint)
             };

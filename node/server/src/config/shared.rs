@@ -10,9 +10,10 @@ impl Config {
     /// Returns the hashes of these settings. A file counts by its content, and the order of a list does not count.
     #[must_use]
     pub fn shared_settings(&self) -> SharedSettings {
-        let Self { cluster, egress, ledger, smtp, timers, .. } = self;
+        let Self { api, cluster, egress, ledger, smtp, timers, .. } = self;
         let rules = |rules: &[EgressRule]| sorted(rules.iter().map(ToString::to_string));
         SharedSettings::of([
+            ("api.token_file", json!(api.token.as_ref().map(Secret::expose))),
             ("cluster.failover_grace", json!(cluster.failover_grace.as_millis())),
             ("cluster.max_clock_ahead", json!(cluster.max_clock_ahead.as_millis())),
             ("cluster.max_clock_jump", json!(cluster.max_clock_jump.as_millis())),

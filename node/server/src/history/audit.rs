@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use campanile_core::definition::ScheduleName;
-use campanile_core::event::Event;
+use campanile_core::event::{DISMISS_FAILURE, Event};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use campanile_storage::history::{Entry, Order, Window};
@@ -131,7 +131,8 @@ impl HistoryReader<'_> {
             LedgerEvent::ActionRecorded { action, .. } => Some(action.clone()),
             _ => None,
         });
-        let operation = action.unwrap_or_else(|| operation.to_string());
+        let operation =
+            action.filter(|_| *operation == *RECORD_ACTION).unwrap_or_else(|| operation.to_string());
         Ok(is_wanted(&operation).then(|| AuditEntry {
             position: position.to_string(),
             at: Rfc3339(row.at),
@@ -170,7 +171,12 @@ impl HistoryReader<'_> {
                 let is_shown = changes.len() < SHOWN_ROWS;
                 if needs_all || is_shown {
                     let uid = self.schedule_of(&change.event)?;
-                    let name = uid.map(|uid| self.name_of(uid)).transpose()?.flatten();
+                    let name = match &change.event {
+                        Event::ActionRecorded { action, target, .. } if &**action == DISMISS_FAILURE => {
+                            ScheduleName::parse(target).ok()
+                        }
+                        _ => uid.map(|uid| self.name_of(uid)).transpose()?.flatten(),
+                    };
                     let is_in = |namespaces: &NamespaceFilter| match &name {
                         Some(name) => namespaces.includes(name),
                         None => namespaces.is_all() || namespaces.owns_setting(self.machine, &change.event),

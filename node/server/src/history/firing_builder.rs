@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, Lease, lost_contact};
 use campanile_core::definition::Target;
-use campanile_core::event::{AfterAttempt, BY_CATCH_UP, Event, EventRow, SkipReason};
+use campanile_core::event::{AfterAttempt, BY_CATCH_UP, BY_EARLY_PING, Event, EventRow, SkipReason};
 use campanile_core::firing::{Firing as Live, FiringId, FiringKind, FiringResult, Phase};
 use campanile_core::format::Since;
 use campanile_core::gap::MAY_HAVE_RUN;
@@ -16,7 +16,7 @@ use campanile_core::reply::DecidedFiring;
 use campanile_core::time::Timestamp;
 use campanile_storage::ledger::Position;
 
-use super::pending;
+use super::{error_line, pending};
 use campanile_api::backfill::backfill_id;
 use campanile_api::firing::{
     Attempt, DecisionInfo, Discarded, Firing, FollowUpSkipped, LeaseHolder, SkippedRange,
@@ -170,6 +170,11 @@ impl FiringBuilder {
             self.extend_to(lease);
         }
         let reason = self.reason(state, cancel_requested_at, live, machine, now);
+        let error = match (state, self.attempts.iter().rfind(|attempt| attempt.settled_at.is_some())) {
+            ("failed" | "timed_out" | "unknown", last) => error_line::pick(reason.as_deref(), last),
+            ("queued" | "waiting" | "running", last) => error_line::pick(None, last),
+            _ => None,
+        };
         let due_at = if decided.kind.has_own_time() { id.scheduled_at } else { decided.at };
         let first = self.attempts.first().filter(|first| first.number == 1).map(|first| first.started_at.0);
         let started_at = first.or(live.filter(|live| live.attempt.0 == 0 && self.end.is_none()).map(|_| now));
@@ -196,6 +201,7 @@ impl FiringBuilder {
             payload: self.payload.or_else(|| live?.payload.clone()).map(Payload),
             state: state.into(),
             reason,
+            error,
             skipped: self.skipped.map(|(_, run)| run),
             decided: DecisionInfo { at: Rfc3339(decided.at), index: decided.index, term: None, node: None },
             lateness_ms: decided.at.since(id.scheduled_at).as_millis(),
@@ -267,6 +273,9 @@ impl FiringBuilder {
             ("cancelled", Some(by)) if &**by == BY_CATCH_UP => {
                 Some("no worker took it in time (catch_up)".to_owned())
             }
+            ("cancelled", Some(by)) if &**by == BY_EARLY_PING => Some(
+                "its ping came just before the scheduled time, and is recorded as a manual run".to_owned(),
+            ),
             ("cancelled", Some(by)) => Some(format!("cancelled by {by}")),
             ("cancelled", None) if cancel_requested_at.is_some() => {
                 Some("cancelled, so that a newer firing could start".to_owned())

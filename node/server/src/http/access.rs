@@ -69,6 +69,7 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("DELETE /v1/schedules/{namespace}/{name}", Needs::Write, Area::Namespace),
     ("POST /v1/schedules/{namespace}/{name}/pause", Needs::Operate, Area::Namespace),
     ("POST /v1/schedules/{namespace}/{name}/resume", Needs::Operate, Area::Namespace),
+    ("POST /v1/schedules/{namespace}/{name}/dismiss", Needs::Operate, Area::Namespace),
     ("POST /v1/schedules/{namespace}/{name}/trigger", Needs::Operate, Area::Namespace),
     ("POST /v1/schedules/{namespace}/{name}/watermark", Needs::Operate, Area::Namespace),
     ("GET /v1/schedules/{namespace}/{name}/next", Needs::Read, Area::Namespace),

@@ -26,6 +26,7 @@ use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::diff::ScheduleDryRun;
 use campanile_api::firing::Firing;
+use campanile_api::health::Dismissal;
 use campanile_api::merge_patch::replacing_payload;
 use campanile_api::object_reader::read;
 use campanile_api::parse_definition;
@@ -210,6 +211,26 @@ pub(crate) async fn pause(
     let pause: PauseRequest = read_json(&app, body, read).await?;
     let written = app.service.pause(&caller, name.clone(), pause.into()).await?;
     written_response(&app, &name, written).await
+}
+
+/// Dismiss the failure of a schedule.
+///
+/// For work that was done in another way. The schedule forgets its failures and its lost work, and is healthy until the next
+/// of them. Its dead letters stay.
+#[utoipa::path(
+    post, path = "/v1/schedules/{namespace}/{name}/dismiss", operation_id = "dismiss_failure", tag = "schedules",
+    params(
+        ("namespace" = String, Path), ("name" = String, Path),
+    ),
+    responses((status = 200, description = "Whether there was a failure.", body = Dismissal)),
+)]
+pub(crate) async fn dismiss(
+    State(app): State<App>,
+    Extension(caller): Extension<Caller>,
+    SchedulePath(name): SchedulePath,
+    _: NoParams,
+) -> ApiResult {
+    ok(&Dismissal { dismissed: app.service.dismiss(&caller, name).await? })
 }
 
 /// Resume a paused schedule.

@@ -8,6 +8,7 @@ use campanile_core::time::Span;
 use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
+use crate::reports::PlannedFreeze;
 use crate::schedule_lookup::has_labels;
 use campanile_api::problem::Problem;
 use campanile_api::upcoming::Upcoming;
@@ -24,6 +25,8 @@ const DAY: Span = Span::from_secs(86_400);
         ("to" = Option<String>, Query, description = "Its end, exclusive, at most 366 days later. The default is one day later."),
         ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
         ("label" = Option<Vec<String>>, Query, description = "Only with this label, `key=value`. Can be repeated."),
+        ("freeze" = Option<String>, Query, description = "Adds `frozen`: what a freeze over the range would do, if it is of \
+            the kind `skip`, `catch_up` or `run_once`."),
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
     responses((status = 200, description = "The work.", body = Upcoming)),
@@ -39,12 +42,17 @@ pub(crate) async fn upcoming(State(app): State<App>, mut params: QueryParams) ->
         .into());
     }
     let (namespaces, labels) = (params.namespaces()?, params.labels());
+    let freeze = params.enum_value("freeze", &["skip", "catch_up", "run_once"])?.map(|kind| match kind {
+        "skip" => PlannedFreeze::Skip,
+        "catch_up" => PlannedFreeze::CatchUp,
+        _ => PlannedFreeze::RunOnce,
+    });
     let consistency = params.finish_read()?;
     let selects = move |schedule: &Schedule| {
         namespaces.includes(&schedule.name) && has_labels(&schedule.definition, &labels)
     };
     search_ledger(&app, consistency, move |service, machine| {
-        service.reports().upcoming(machine, from..to, &selects)
+        service.reports().upcoming(machine, from..to, &selects, freeze)
     })
     .await
 }

@@ -105,9 +105,9 @@ impl Watch {
         for (key, watched) in &mut self.0 {
             watched.misses += u64::from(!unknown.iter().any(|node| key.ends_with(node)));
         }
-        for Found { kind, node, detail } in found {
-            let problem =
-                ClusterProblem { key: key(kind, *node).into(), since: now, text: detail.as_str().into() };
+        for Found { kind, node, id, detail } in found {
+            let key = key(kind, node.map(|node| node.to_string()).or_else(|| id.clone()));
+            let problem = ClusterProblem { key: key.into(), since: now, text: detail.as_str().into() };
             let watched =
                 self.0.entry(problem.key.clone()).or_insert(Watched { problem, hits: 0, misses: 0 });
             if watched.hits < CHECKS {
@@ -131,8 +131,8 @@ impl Watch {
     }
 }
 
-fn key(kind: &str, node: Option<u64>) -> String {
-    node.map_or_else(|| kind.to_owned(), |node| format!("{kind}/{node}"))
+fn key(kind: &str, subject: Option<impl fmt::Display>) -> String {
+    subject.map_or_else(|| kind.to_owned(), |subject| format!("{kind}/{subject}"))
 }
 
 #[cfg(test)]
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_stop_that_is_too_short_for_a_message_is_still_an_outage() {
-        let stop = [Found { kind: Found::JOBS_STOPPED.into(), node: None, detail: String::new() }];
+        let stop = [Found::of_cluster(Found::JOBS_STOPPED, String::new())];
         let (mut watch, later) = (Watch::default(), AT + Span::from_secs(5));
         assert_eq!([watch.check(&stop, AT), watch.check(&stop, later)], [None, None]);
         assert_eq!([watch.check(&[], later), watch.check(&[], later)], [Some(AT), None]);

@@ -1,12 +1,17 @@
 //! Reports notices to people while this node leads, in few messages.
 //!
 //! ```text
-//!   notices in the state ──> group by recipient ──> send when due ──> remove when all have accepted
+//!   notices in the state ──> group by route ──> send when due ──> remove when all have accepted
 //! ```
+//! A new problem is due after the group wait, whatever was sent before. Repetitions and recoveries wait for the gap after
+//! the last message, or go along with the next new problem.
+//!
 //! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
 //! in memory. So a new leader can repeat a message, but none is lost.
 //!
 //! Each message is sent on its own, in [`Places`] that the namespaces share. So no recipient waits for another.
+
+mod sender;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +19,7 @@ use std::time::Duration;
 
 use campanile_core::command::{Operation, RemoveNotices};
 use campanile_core::definition::NoticeKind;
+use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
@@ -24,23 +30,24 @@ use campanile_raft::runtime;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::flapping::Flapping;
 use super::handle::LeaderHandle;
 use super::run_blocking_if;
 use super::task::LeaderTask;
 use crate::clock::Clock;
 use crate::dispatch::response_verdict::not_before;
-use crate::history::HistoryStore;
 use crate::metrics::{Metrics, NotificationResult};
 use crate::notify::audience::{self, Interest};
-use crate::notify::message::{UnsentNotice, compose};
+use crate::notify::message::{UnsentNotice, is_end};
+use crate::notify::refusals::Origin;
 use crate::notify::{Notifier, Recipient, SendError, silence};
+pub use sender::OutputReader;
+pub(super) use sender::Sender;
 
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 32;
-/// Maximum time for one message.
-const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait that a recipient can ask for.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 /// How often a message is repeated at least.
@@ -55,38 +62,51 @@ pub(super) struct NotificationTask<O> {
     leader_handle: O,
     clock: Clock,
     notifier: Arc<Notifier>,
-    records: HistoryStore,
+    sender: Sender,
+    flapping: Flapping,
     metrics: Arc<Metrics>,
-    recipients: BTreeMap<Recipient, RecipientState>,
+    routes: BTreeMap<Route, RouteState>,
     places: Places,
     sending: FuturesUnordered<BoxFuture<'static, (Message, Result<(), SendError>)>>,
     /// Number of events that the state had to drop when it was last checked.
     dropped: u64,
 }
 
-/// What a recipient has accepted, and when it can get the next message.
+/// The notices that share messages: all alerts for a recipient, or the output of one schedule for it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Route {
+    recipient: Recipient,
+    output_of: Option<ScheduleUid>,
+}
+
+/// What a route has accepted, and when it can get the next message.
 #[derive(Default)]
-struct RecipientState {
+struct RouteState {
     accepted: BTreeMap<(ScheduleUid, NoticeKind), ReportedNotice>,
-    next_at: Option<Instant>,
+    /// The end of the gap after the last message with such a notice. Until then, another one is a repetition.
+    recent: BTreeMap<(ScheduleUid, NoticeKind), Instant>,
+    /// The end of the gap after the last message.
+    repeat_at: Option<Instant>,
+    /// The end of the wait after a failed message.
+    retry_at: Option<Instant>,
     /// Number of failed messages in a row.
     failures: u32,
     /// Whether a message is on its way.
     is_sending: bool,
 }
 
-/// The notices for one recipient.
+/// The notices for one route.
 struct Message {
     /// The namespace whose place it takes: that of its first notice.
     namespace: Arc<str>,
-    recipient: Recipient,
+    route: Route,
     unsent: Vec<UnsentNotice>,
 }
 
 /// Notices by what happens to them next.
 #[derive(Default)]
 struct Outbox {
-    unsent: BTreeMap<Recipient, Vec<UnsentNotice>>,
+    unsent: BTreeMap<Route, Vec<UnsentNotice>>,
     /// Accepted by all recipients.
     done: Vec<ReportedNotice>,
 }
@@ -96,14 +116,16 @@ impl<O: LeaderHandle> NotificationTask<O> {
     pub(super) fn new(
         leader_handle: O,
         clock: Clock,
-        notifier: Arc<Notifier>,
-        records: HistoryStore,
+        sender: Sender,
+        flapping: Flapping,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let dropped = leader_handle.state().notices().dropped();
-        let (recipients, places, sending) =
+        let (state, notifier) = (leader_handle.state(), Arc::clone(&sender.notifier));
+        notifier.resume_refusals(&state);
+        let dropped = state.notices().dropped();
+        let (routes, places, sending) =
             (BTreeMap::new(), Places::new(MAX_CONCURRENT), FuturesUnordered::new());
-        Self { leader_handle, clock, notifier, records, metrics, recipients, places, sending, dropped }
+        Self { leader_handle, clock, notifier, sender, flapping, metrics, routes, places, sending, dropped }
     }
 }
 
@@ -144,27 +166,37 @@ impl<O: LeaderHandle> NotificationTask<O> {
         }
     }
 
-    /// Groups the notices by recipient. Those that a silence mutes stay in the state.
+    /// Groups the notices by route. Those that must wait stay in the state.
     fn group(&mut self, view: &Machine, now: Timestamp) -> Outbox {
-        let notices = view.notices();
-        self.recipients.retain(|_, state| state.is_needed());
-        for recipient in self.recipients.values_mut() {
-            recipient.accepted.retain(|(uid, kind), reported| {
+        let (notices, moment) = (view.notices(), Instant::now());
+        self.routes.retain(|_, state| {
+            state.recent.retain(|_, until| moment < *until);
+            state.accepted.retain(|(uid, kind), reported| {
                 notices.get(*uid, *kind).is_some_and(|notice| notice.since == reported.since)
             });
-        }
+            state.is_needed()
+        });
         let mut outbox = Outbox::default();
-        for notice in notices
-            .iter()
-            .filter(|notice| !silence::is_muted(view, notice, now) && !is_overtaken(view, notice))
-        {
+        for notice in notices.iter().filter(|notice| !self.must_wait(view, notice, now)) {
             let mut is_done = true;
             for (recipient, interest) in self.recipients_of(view, notice) {
-                let accepted = self.recipients.get(&recipient).map_or(0, |state| state.accepted_of(notice));
-                if notice.count > accepted && (interest == Interest::Each || accepted == 0) {
-                    is_done = false;
-                    let unsent = UnsentNotice { notice: Arc::clone(notice), count: notice.count - accepted };
-                    outbox.unsent.entry(recipient).or_default().push(unsent);
+                let output_of = Some(notice.uid).filter(|_| notice.kind == NoticeKind::Output(Needs));
+                let route = Route { recipient, output_of };
+                let accepted = self.accepted_of(&route, notice);
+                if notice.count <= accepted || interest == Interest::Once && accepted > 0 {
+                    continue;
+                }
+                match self.absence_after_unsent_return(view, &route, notice) {
+                    Some(false) => {}
+                    Some(true) if now.since(notice.last_at) < self.flapping.lasting_absence() => {
+                        is_done = false
+                    }
+                    Some(true) | None => {
+                        is_done = false;
+                        let (count, is_flapping) = (notice.count - accepted, self.is_relapse(notice));
+                        let unsent = UnsentNotice { notice: Arc::clone(notice), count, is_flapping };
+                        outbox.unsent.entry(route).or_default().push(unsent);
+                    }
                 }
             }
             if is_done {
@@ -174,12 +206,49 @@ impl<O: LeaderHandle> NotificationTask<O> {
         outbox
     }
 
+    /// Returns true for a notice in a silence, and for the end of a problem that has returned or is likely to. That is sent
+    /// with the last end.
+    fn must_wait(&self, view: &Machine, notice: &Notice, now: Timestamp) -> bool {
+        let is_overtaken = !notice.about.0.ended.is_empty() && view.problems().of(notice.uid).is_some();
+        let is_unstable = notice.kind == NoticeKind::Served(Needs)
+            && notice
+                .workers
+                .0
+                .iter()
+                .any(|name| self.flapping.is_worker_flapping(name) || is_away(view, notice, name));
+        is_overtaken || is_unstable || silence::is_muted(view, notice, now)
+    }
+
+    /// For the absence of machines whose earlier return a route has not heard of, returns whether it still lasts.
+    fn absence_after_unsent_return(&self, view: &Machine, route: &Route, notice: &Notice) -> Option<bool> {
+        let served = view.notices().get(notice.uid, NoticeKind::Served(Needs))?;
+        let is_known = notice.kind == NoticeKind::WorkerAway(Needs)
+            && served.since < notice.since
+            && !served.is_silenced.0
+            && self.accepted_of(route, served) == 0
+            && notice.workers.0.iter().all(|name| served.workers.0.contains(name));
+        is_known.then(|| notice.workers.0.iter().any(|name| is_away(view, notice, name)))
+    }
+
+    fn is_relapse(&self, notice: &Notice) -> bool {
+        notice.about.0.reason.is_some() && self.flapping.has_relapsed(notice.uid)
+    }
+
+    /// Returns how many events of a notice a route has accepted.
+    fn accepted_of(&self, route: &Route, notice: &Notice) -> u64 {
+        let accepted =
+            self.routes.get(route).and_then(|state| state.accepted.get(&(notice.uid, notice.kind)));
+        accepted.map_or(0, |reported| reported.count)
+    }
+
     fn recipients_of(&self, view: &Machine, notice: &Notice) -> BTreeMap<Recipient, Interest> {
         let namespace = Some(notice.schedule.namespace()).filter(|_| notice.uid != Notice::CLUSTER);
         let settings = self.notifier.settings(view, namespace, notice.notify.as_deref());
         let mut all = BTreeMap::new();
-        for settings in
-            settings.filter(|_| !silence::is_obsolete(view, notice)).into_iter().flat_map(|(_, all)| all)
+        for settings in settings
+            .filter(|_| !silence::is_obsolete(view, notice) && !is_of_forgotten_workers(view, notice))
+            .into_iter()
+            .flat_map(|(_, all)| all)
         {
             for recipient in self.notifier.recipients(view, [&settings]) {
                 if let Some(interest) = audience::interest(&settings, &recipient, notice) {
@@ -199,31 +268,25 @@ impl<O: LeaderHandle> NotificationTask<O> {
         })
     }
 
-    /// Returns the messages to send now: namespaces in turn, and first tries before retries. The others wait for more
-    /// events, or until the recipient's gap ends.
-    fn due(&self, unsent: BTreeMap<Recipient, Vec<UnsentNotice>>, now: Timestamp) -> Vec<Message> {
-        let pace = self.notifier.pace;
+    /// Returns the messages to send now: namespaces in turn, and first tries before retries.
+    fn due(&self, unsent: BTreeMap<Route, Vec<UnsentNotice>>, now: Timestamp) -> Vec<Message> {
+        let (pace, fresh) = (self.notifier.pace, RouteState::default());
+        let state_of = |route: &Route| self.routes.get(route).unwrap_or(&fresh);
         // While the clock is behind the log, `now` stands still, and so do the jobs.
-        let stands_still = now.since(self.clock.now()) >= pace.longest;
-        let is_due = |recipient: &Recipient, unsent: &[UnsentNotice]| {
-            let last = unsent.iter().map(|unsent| unsent.notice.last_at).max();
-            let is_quiet = last.is_some_and(|last| now.since(last) >= pace.quiet);
-            let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.longest);
-            (is_quiet || is_old || stands_still)
-                && self.recipients.get(recipient).is_none_or(RecipientState::is_ready)
+        let stands_still = now.since(self.clock.now()) >= pace.group_wait;
+        let has_waited = |it: &UnsentNotice| stands_still || now.since(it.notice.first_at) >= pace.group_wait;
+        let is_due = |state: &RouteState, unsent: &[UnsentNotice]| {
+            let can_send = |it: &UnsentNotice| has_passed(state.repeat_at) || state.is_news(&it.notice);
+            state.is_ready() && unsent.iter().any(|it| has_waited(it) && can_send(it))
         };
         let mut due: Vec<_> =
-            unsent.into_iter().filter(|(recipient, unsent)| is_due(recipient, unsent)).collect();
-        due.sort_by_key(|(recipient, unsent)| {
-            (self.recipients.get(recipient).map_or(0, |state| state.failures), oldest(unsent))
-        });
-        let by_namespace = due.into_iter().map(|(recipient, unsent)| {
-            let first =
-                unsent.first().map(|unsent| &unsent.notice).filter(|notice| notice.uid != Notice::CLUSTER);
-            (Arc::<str>::from(first.map_or(ADMIN, |notice| notice.schedule.namespace())), (recipient, unsent))
+            unsent.into_iter().filter(|(route, unsent)| is_due(state_of(route), unsent)).collect();
+        due.sort_by_key(|(route, unsent)| (state_of(route).failures, oldest(unsent)));
+        let by_namespace = due.into_iter().map(|(route, unsent)| {
+            (Arc::<str>::from(origin(&unsent).namespace.as_deref().unwrap_or(ADMIN)), (route, unsent))
         });
         let in_turn = self.places.in_turn(by_namespace).into_iter();
-        in_turn.map(|(namespace, (recipient, unsent))| Message { namespace, recipient, unsent }).collect()
+        in_turn.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
     }
 
     /// Starts to send a message, if its namespace has a place.
@@ -232,12 +295,12 @@ impl<O: LeaderHandle> NotificationTask<O> {
             return;
         }
         self.places.take(&message.namespace);
-        self.recipients.entry(message.recipient.clone()).or_default().is_sending = true;
-        let is_all_clear = matches!(message.recipient, Recipient::PagerDuty(_))
-            && self.is_all_clear(view, &message.recipient);
-        let (notifier, records, view) = (Arc::clone(&self.notifier), self.records.clone(), Arc::clone(view));
+        self.routes.entry(message.route.clone()).or_default().is_sending = true;
+        let recipient = &message.route.recipient;
+        let is_all_clear = matches!(recipient, Recipient::PagerDuty(_)) && self.is_all_clear(view, recipient);
+        let (sender, view) = (self.sender.clone(), Arc::clone(view));
         let sent = async move {
-            let result = deliver(notifier, records, view, &message, is_all_clear).await;
+            let result = sender.send(view, &message.route.recipient, &message.unsent, is_all_clear).await;
             (message, result)
         };
         self.sending.push(sent.boxed());
@@ -245,15 +308,12 @@ impl<O: LeaderHandle> NotificationTask<O> {
 
     /// Records the result of a message. After a failure, the next attempt waits longer.
     fn record(&mut self, message: &Message, result: Result<(), SendError>, now: Timestamp) {
-        let (Message { namespace, recipient, unsent }, pace) = (message, self.notifier.pace);
+        let (Message { namespace, route, unsent }, pace) = (message, self.notifier.pace);
         self.places.give_back(namespace);
-        let state = self.recipients.entry(recipient.clone()).or_default();
+        let (state, recipient) = (self.routes.entry(route.clone()).or_default(), &route.recipient);
         state.is_sending = false;
-        let (wait, outcome) = match result {
-            Ok(()) => {
-                state.failures = 0;
-                (pace.gap, NotificationResult::Sent)
-            }
+        let outcome = match result {
+            Ok(()) => NotificationResult::Sent,
             Err(SendError { why: error, is_permanent, retry_after }) => {
                 // After a long silence, a notice is old at its first try.
                 let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
@@ -263,23 +323,33 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 } else if state.failures == 0 {
                     tracing::warn!(%recipient, error, "cannot send a notification; retrying");
                 }
+                // A single failure can be a restart of the receiver.
+                if is_over || state.failures > 0 {
+                    self.notifier.record_refusal(
+                        &self.leader_handle.state(),
+                        recipient,
+                        origin(unsent),
+                        &error,
+                    );
+                }
                 let wait = pace.retry.saturating_mul(2_u32.saturating_pow(state.failures)).min(pace.gap);
                 let asked = retry_after
                     .and_then(|text| not_before(&text, now))
                     .map_or(0, |at| at.since(now).as_millis());
-                let wait = if is_permanent {
-                    pace.gap
-                } else {
-                    wait.max(Duration::from_millis(asked).min(LONGEST_WAIT))
-                };
-                state.failures = if is_over { 0 } else { state.failures.saturating_add(1) };
-                (wait, if is_over { NotificationResult::GivenUp } else { NotificationResult::Failed })
+                state.retry_at =
+                    Some(Instant::now() + wait.max(Duration::from_millis(asked).min(LONGEST_WAIT)));
+                if is_over { NotificationResult::GivenUp } else { NotificationResult::Failed }
             }
         };
-        state.next_at = Some(Instant::now() + wait);
-        if outcome != NotificationResult::Failed {
-            let reported = unsent.iter().map(|unsent| unsent.notice.reported());
-            state.accepted.extend(reported.map(|reported| ((reported.uid, reported.kind), reported)));
+        if outcome == NotificationResult::Failed {
+            state.failures = state.failures.saturating_add(1);
+        } else {
+            let repeat_at = Instant::now() + pace.gap;
+            (state.failures, state.repeat_at) = (0, Some(repeat_at));
+            for reported in unsent.iter().map(|unsent| unsent.notice.reported()) {
+                state.accepted.insert((reported.uid, reported.kind), reported);
+                state.recent.insert((reported.uid, reported.kind), repeat_at);
+            }
         }
         self.metrics.record_notification(outcome);
     }
@@ -298,41 +368,56 @@ impl<O: LeaderHandle> NotificationTask<O> {
     }
 }
 
-impl RecipientState {
+impl RouteState {
     /// Returns false if a new state would have the same effect.
     fn is_needed(&self) -> bool {
-        !self.is_ready() || self.failures > 0 || !self.accepted.is_empty()
+        !self.is_ready() || !has_passed(self.repeat_at) || self.failures > 0 || !self.accepted.is_empty()
     }
 
-    /// Returns true if the recipient can get a message now.
+    /// Returns true if the route can get a message now.
     fn is_ready(&self) -> bool {
-        !self.is_sending && self.next_at.is_none_or(|at| at <= Instant::now())
+        !self.is_sending && has_passed(self.retry_at)
     }
 
-    /// Returns how many events of a notice the recipient has accepted.
-    fn accepted_of(&self, notice: &Notice) -> u64 {
-        self.accepted.get(&(notice.uid, notice.kind)).map_or(0, |reported| reported.count)
+    /// Returns true if a notice is neither a recovery nor a repetition.
+    fn is_news(&self, notice: &Notice) -> bool {
+        let key = (notice.uid, notice.kind);
+        match notice.kind {
+            NoticeKind::ClusterProblem(_) | NoticeKind::WorkerAway(_) | NoticeKind::Output(_) => true,
+            kind if is_end(kind) => false,
+            _ => {
+                !self.recent.contains_key(&key)
+                    || notice.about.0.reason.is_some() && !self.accepted.contains_key(&key)
+            }
+        }
     }
 }
 
-async fn deliver(
-    notifier: Arc<Notifier>,
-    records: HistoryStore,
-    view: Arc<Machine>,
-    message: &Message,
-    is_all_clear: bool,
-) -> Result<(), SendError> {
-    let (composer, unsent, max_events) =
-        (Arc::clone(&notifier), message.unsent.clone(), message.recipient.max_events());
-    let composed = runtime::blocking(move || compose(&composer.cluster, unsent, max_events, &records, &view));
-    let composed = composed.await.map_err(|error| error.to_string())?;
-    let sent = timeout(SEND_TIMEOUT, notifier.send(&message.recipient, &composed, is_all_clear)).await;
-    sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
+fn has_passed(at: Option<Instant>) -> bool {
+    at.is_none_or(|at| at <= Instant::now())
 }
 
-/// Returns true for the end of a problem if the schedule has a new one. It waits, and is sent with the end of that.
-fn is_overtaken(view: &Machine, notice: &Notice) -> bool {
-    !notice.about.0.ended.is_empty() && view.problems().of(notice.uid).is_some()
+fn is_away(view: &Machine, notice: &Notice, worker: &Arc<str>) -> bool {
+    view.schedule(notice.uid)
+        .is_some_and(|schedule| view.roster().away_for(schedule).any(|away| away == worker))
+}
+
+/// Returns true for the return of machines that left again, and were forgotten while it waited.
+fn is_of_forgotten_workers(view: &Machine, notice: &Notice) -> bool {
+    let is_only_return = notice.kind == NoticeKind::Served(Needs)
+        && notice.about.0.ended.is_empty()
+        && !notice.workers.0.is_empty();
+    let queue = view.schedule(notice.uid).and_then(|schedule| schedule.definition.target.queue());
+    is_only_return
+        && queue.is_some_and(|queue| {
+            !view.roster().workers_in(queue).any(|(name, _)| notice.workers.0.contains(name))
+        })
+}
+
+/// Returns where the recipient of a message is set, by its first notice.
+fn origin(unsent: &[UnsentNotice]) -> Origin {
+    let first = unsent.first().map(|unsent| &unsent.notice).filter(|notice| notice.uid != Notice::CLUSTER);
+    Origin { namespace: first.map(|it| it.schedule.namespace().into()), schedule: first.map(|it| it.uid) }
 }
 
 fn oldest(unsent: &[UnsentNotice]) -> Option<Timestamp> {

@@ -3,6 +3,7 @@
 //! The state machine turns each difference into one notice. So a problem is reported once, also across a failover.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{OpenProblem, Operation, UpdateProblems, UpdateRoster};
@@ -12,15 +13,19 @@ use campanile_core::health::{self, Judge, Reason, Trouble};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::problem::Problem;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::run_blocking_if;
 use tokio::time::sleep;
 
+use super::flapping::{Flapping, Verdict};
 use super::handle::LeaderHandle;
 use super::task::LeaderTask;
+use super::workers::LIVE_FOR;
 use crate::clock::Clock;
 use crate::health::detail;
+use crate::notify::{Notifier, audience};
 
 /// The number of checks within the patience.
 pub(super) const CHECKS: u64 = 12;
@@ -36,7 +41,8 @@ const INLINE: usize = 5_000;
 pub(super) struct ProblemTask<O> {
     leader_handle: O,
     clock: Clock,
-    patience: Span,
+    notifier: Arc<Notifier>,
+    flapping: Flapping,
     /// The schedules that the last check found unhealthy without a report. A single check can fall between two steps of
     /// normal work, such as a report and the next lease.
     suspects: BTreeSet<ScheduleUid>,
@@ -44,7 +50,7 @@ pub(super) struct ProblemTask<O> {
 
 impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
     async fn step(&mut self) {
-        sleep(Duration::from_millis(self.patience.as_millis() / CHECKS)).await;
+        sleep(Duration::from_millis(self.notifier.pace.patience.as_millis() / CHECKS)).await;
         let (state, now) = (self.leader_handle.state(), self.clock.now());
         // With a clock that is ahead, all work would look overdue. The cluster reports that clock instead.
         if !self.leader_handle.clock_is_trusted(now) {
@@ -61,29 +67,42 @@ impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
 
 impl<O: LeaderHandle> ProblemTask<O> {
     /// Creates the task for one term as leader.
-    pub(super) const fn new(leader_handle: O, clock: Clock, patience: Span) -> Self {
-        Self { leader_handle, clock, patience, suspects: BTreeSet::new() }
+    pub(super) const fn new(
+        leader_handle: O,
+        clock: Clock,
+        notifier: Arc<Notifier>,
+        flapping: Flapping,
+    ) -> Self {
+        Self { leader_handle, clock, notifier, flapping, suspects: BTreeSet::new() }
     }
 
     fn plan(&mut self, state: &Machine, now: Timestamp) -> UpdateProblems {
-        let judge = Judge { state, now: now.max(state.clock()), patience: self.patience };
+        let judge = Judge { state, now: now.max(state.clock()), patience: self.notifier.pace.patience };
         // After an outage, workers and catch-up need time.
-        let has_settled = judge.now.since(state.current_leader().since) >= self.patience;
+        let has_settled = judge.now.since(state.current_leader().since) >= judge.patience;
         let (mut update, earlier) = (UpdateProblems::default(), std::mem::take(&mut self.suspects));
+        self.flapping.advance(state, judge.now);
         for schedule in state.schedules_after(None) {
             let (uid, trouble) = (schedule.uid, health::of(judge, schedule));
             let problem = state.problems().of(uid);
+            let verdict = problem.map(|problem| {
+                let has_ended = health::ends(problem, schedule, trouble.as_ref());
+                self.flapping.judge((schedule, problem), trouble.as_ref(), has_ended, judge.now)
+            });
             let is_silenced = || state.windows().of(MaintenanceKind::Silence, schedule, judge.now).is_some();
-            if let Some(ended) = problem.filter(|problem| health::ends(problem, schedule, trouble.as_ref())) {
-                update.closed.push((uid, ended.confirmed));
-                continue;
-            }
             match trouble {
+                _ if verdict == Some(Verdict::Close) => {
+                    update.closed.extend(problem.map(|it| (uid, it.confirmed)))
+                }
                 None => {}
                 Some(_) if is_silenced() => {
                     update.muted.extend(problem.filter(|it| !it.is_muted).map(|_| uid))
                 }
-                Some(trouble) if trouble.reason.is_intended() || is_reported(state, schedule, &trouble) => {}
+                Some(trouble) if trouble.reason.is_intended() => {}
+                // A muted problem is reported again.
+                Some(trouble) if self.is_reported(state, schedule, &trouble) => {
+                    update.muted.extend((verdict == Some(Verdict::ReportAgain)).then_some(uid));
+                }
                 Some(trouble) => {
                     self.suspects.insert(uid);
                     if earlier.contains(&uid) && is_due(judge, &trouble, has_settled) {
@@ -102,6 +121,33 @@ impl<O: LeaderHandle> ProblemTask<O> {
         }
         update
     }
+
+    fn is_reported(&self, state: &Machine, schedule: &Schedule, trouble: &Trouble) -> bool {
+        // The absence of a machine was reported to the schedules that needed it then.
+        let knows_of_absence =
+            || state.roster().away_since(schedule).is_some_and(|since| since >= schedule.updated_at);
+        // The failed firing of an `after` schedule says that it waits, and failed attempts continue a failure. That is only
+        // known to those whose filters have let the failure pass.
+        let knows_of_failure = |problem: &Problem| {
+            let own = schedule.definition.policy.notify.as_deref();
+            let settings = self.notifier.settings(state, Some(schedule.name.namespace()), own);
+            problem.events.contains(&NoticeKind::Failed)
+                && settings
+                    .iter()
+                    .flat_map(|(_, all)| all)
+                    .all(|it| audience::reports_failures(it, problem.in_a_row))
+        };
+        match state.problems().of(schedule.uid) {
+            _ if trouble.reason == Reason::WorkerAway && knows_of_absence() => true,
+            Some(problem) if problem.is_muted => false,
+            Some(problem) => {
+                problem.events.contains(&trouble.reason.event())
+                    || matches!(trouble.reason, Reason::Upstream | Reason::Retrying)
+                        && knows_of_failure(problem)
+            }
+            None => state.roster().is_reported(schedule.uid),
+        }
+    }
 }
 
 /// Returns true if trouble is old enough for a message. What is certain at once was in a silence or a full table.
@@ -115,20 +161,14 @@ fn is_due(judge: Judge<'_>, trouble: &Trouble, has_settled: bool) -> bool {
             | Reason::TooLate
             | Reason::Dropped
     );
-    is_certain || has_settled && judge.now.since(trouble.since) >= judge.patience
-}
-
-fn is_reported(state: &Machine, schedule: &Schedule, trouble: &Trouble) -> bool {
-    // The absence of a machine was reported to the schedules that needed it then.
-    let knows_of_absence =
-        || state.roster().away_since(schedule).is_some_and(|since| since >= schedule.updated_at);
-    match state.problems().of(schedule.uid) {
-        _ if trouble.reason == Reason::WorkerAway && knows_of_absence() => true,
-        // The failed firing of an `after` schedule says that it waits.
-        Some(problem) if trouble.reason == Reason::Upstream => !problem.is_muted,
-        Some(problem) => !problem.is_muted && problem.events.contains(&trouble.reason.event()),
-        None => state.roster().is_reported(schedule.uid),
-    }
+    // The firings of an ephemeral worker end when it is known to have left.
+    let is_for_ephemeral_worker =
+        trouble.firing.and_then(|id| judge.state.firing(id)).is_some_and(|firing| {
+            let key = firing.definition.target.queue().cloned().zip(firing.worker.as_deref().cloned());
+            key.is_some_and(|key| !judge.state.roster().workers().contains_key(&key))
+        });
+    let extra = if is_for_ephemeral_worker { Span::from_secs(LIVE_FOR.as_secs()) } else { Span::ZERO };
+    is_certain || has_settled && judge.now.since(trouble.since + extra) >= judge.patience
 }
 
 /// Splits an update into log entries. Format version 5 can report only the wait for a worker, and version 4 nothing.

@@ -25,6 +25,7 @@ use super::handle::LeaderHandle;
 use super::task::LeaderTask;
 use crate::clock::Clock;
 use crate::worker_registry::{SeenWorker, WorkerQuery};
+pub(super) use view::LIVE_FOR;
 use view::View;
 
 /// Longest time between two updates of the lists. A new worker waits this long for its first firing.

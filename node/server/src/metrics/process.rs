@@ -8,8 +8,10 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use rustix::process::{Resource, getrlimit};
+use rustix::time::clock_gettime;
 
 use crate::clock::Clock;
+use crate::platform::BOOT_CLOCK;
 
 /// Units per second in which Linux reports processor and start times. It is the same on all architectures that matter.
 const USER_HZ: f64 = 100.0;
@@ -50,16 +52,9 @@ fn times() -> Option<(f64, f64)> {
     let fields: Vec<&str> = own.rsplit_once(") ")?.1.split(' ').collect();
     let seconds = |field: usize| Some(fields.get(field - 3)?.parse::<f64>().ok()? / USER_HZ);
     // The systemd unit hides `/proc/stat`, which has the time of the boot.
-    let start = (Clock::system().now().as_millis() / 1000 - uptime()?) as f64 + seconds(22)?;
+    let start =
+        (Clock::system().now().as_millis() / 1000 - clock_gettime(BOOT_CLOCK).tv_sec) as f64 + seconds(22)?;
     Some((seconds(14)? + seconds(15)?, *START.get_or_init(|| start)))
-}
-
-/// Returns the seconds since the boot.
-fn uptime() -> Option<i64> {
-    #[cfg(target_os = "linux")]
-    return Some(rustix::time::clock_gettime(rustix::time::ClockId::Boottime).tv_sec);
-    #[cfg(not(target_os = "linux"))]
-    None
 }
 
 #[cfg(all(test, target_os = "linux"))]

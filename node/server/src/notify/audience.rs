@@ -25,6 +25,11 @@ pub(super) fn inherit(own: &[&NotifySettings], outer: Vec<NotifySettings>) -> Ve
     own.iter().filter(|own| !own.is_off()).flat_map(of_one).collect()
 }
 
+/// Returns true if these settings report a number of failures in a row.
+pub(crate) fn reports_failures(settings: &NotifySettings, in_a_row: u32) -> bool {
+    settings.selects(NoticeKind::Failed) && in_a_row >= settings.after_failures.0.unwrap_or(1)
+}
+
 /// How much of a notice a recipient gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Interest {
@@ -64,6 +69,7 @@ pub(crate) fn interest(
             let is_about_absence = !notice.workers.0.is_empty() && ends(&[NoticeKind::WorkerAway(Needs)]);
             has_incidents && (settings.selects(notice.kind) || is_about_absence)
         }
+        NoticeKind::Output(_) => !has_incidents && settings.selects(notice.kind),
         NoticeKind::Failed => has_enough_failures && settings.selects(notice.kind),
         NoticeKind::Late
         | NoticeKind::Skipped

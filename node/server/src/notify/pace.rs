@@ -12,11 +12,9 @@ const VARIABLE: &str = "CAMPANILE_TEST_NOTIFY_SPEEDUP";
 /// The durations between an event and its message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
-    /// A message is sent when no event came for this long,
-    pub quiet: Span,
-    /// or this long after the first event.
-    pub longest: Span,
-    /// The minimum time between two messages to the same recipient.
+    /// A message collects events for this long after its first one.
+    pub group_wait: Span,
+    /// The minimum time between a message and the next one to the same recipient, unless that has a new problem.
     pub gap: Duration,
     /// The wait after a failed message. It doubles with each failure in a row, up to `gap`.
     pub retry: Duration,
@@ -26,18 +24,21 @@ pub struct Pace {
     pub give_up: Span,
     /// A permanent worker without a request is away after this time. It is also the patience of health.
     pub patience: Span,
+    /// A problem that returns within this time after its end is flapping, and then ends only when it has been gone for as
+    /// long. Schedules with an interval of minutes or hours get up to twelve times as much.
+    pub stable_after: Span,
 }
 
 impl Default for Pace {
     fn default() -> Self {
         Self {
-            quiet: Span::from_secs(10),
-            longest: Span::from_secs(120),
+            group_wait: Span::from_secs(15),
             gap: Duration::from_secs(300),
             retry: Duration::from_secs(10),
             poll: Duration::from_secs(1),
             give_up: Span::from_secs(24 * 60 * 60),
             patience: health::PATIENCE,
+            stable_after: Span::from_secs(3_600),
         }
     }
 }
@@ -60,14 +61,14 @@ impl Pace {
     fn divided_by(self, factor: u32) -> Self {
         let span = |span: Span| Span::from_millis(span.as_millis() / u64::from(factor));
         Self {
-            quiet: span(self.quiet),
-            longest: span(self.longest),
+            group_wait: span(self.group_wait),
             gap: self.gap / factor,
             retry: self.retry / factor,
             poll: self.poll / factor,
             give_up: self.give_up,
             // An idle worker asks at most once a second.
             patience: span(self.patience).max(Span::from_secs(6)),
+            stable_after: span(self.stable_after),
         }
     }
 }

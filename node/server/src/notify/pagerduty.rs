@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::error::SendError;
-use super::message::{commands, headline, last_lines, scheduled_at};
+use super::layout::{headline, last_lines, scheduled_at, section};
 
-/// Maximum number of incidents that one message opens. Further schedules share one.
+/// Maximum number of incidents that one message opens. Further schedules share one. Problems of the cluster never do.
 const MAX_INCIDENTS: usize = 10;
 /// Maximum length of a `dedup_key`.
 const MAX_KEY: usize = 255;
@@ -95,7 +95,8 @@ fn requests(
 ) -> Vec<Request> {
     let cluster = &message.cluster;
     let of_message = |event: Value| (format!("{} {}", message.id, event["event_action"]), event);
-    let of_event = |event: &NotifyEvent| format!("{} {} {}", event.schedule, event.kind, event.last_at);
+    let of_event =
+        |event: &NotifyEvent| format!("{} {}", dedup_key(cluster, event, &event.kind), event.last_at);
     if message.events.is_empty() {
         let dedup_key = format!("{cluster}/{}", message.id);
         let payload = payload(message, &message.subject, "info", &json!({}));
@@ -107,9 +108,12 @@ fn requests(
         matches!(event.kind.as_str(), "recovered" | "served" | "caught_up" | "cluster_recovered")
     });
     let key_of = |event: &&NotifyEvent| dedup_key(cluster, event, &event.kind);
-    let (own, others) = open.split_at(open.len().min(MAX_INCIDENTS));
-    let mut requests: Vec<Request> =
-        own.iter().map(|event| (of_event(event), incident(key, message, event))).collect();
+    let of_cluster = open.iter().filter(|event| event.problem.is_some()).count();
+    let (own, others) = open.split_at(open.len().min(of_cluster + MAX_INCIDENTS));
+    let mut requests: Vec<Request> = own
+        .iter()
+        .map(|event| (format!("{} {}", event.kind, of_event(event)), incident(key, message, event)))
+        .collect();
     incidents.own.extend(own.iter().map(key_of));
     let shared_key = format!("{cluster}/more");
     if !others.is_empty() {
@@ -125,7 +129,16 @@ fn requests(
     }
     let was_shared = !incidents.shared.is_empty();
     for event in ended {
-        let keys: BTreeSet<String> = event.ends.iter().map(|kind| dedup_key(cluster, event, kind)).collect();
+        let mut keys: BTreeSet<String> =
+            event.ends.iter().map(|kind| dedup_key(cluster, event, kind)).collect();
+        if event.problem.is_some() {
+            // Releases before format version 7 have one incident for all problems of the cluster.
+            let former = format!("{cluster}/{}/cluster_problem", event.schedule);
+            requests.extend(
+                (!keys.is_empty()).then(|| (format!("{former} {}", event.last_at), resolve(key, &former))),
+            );
+            keys.insert(dedup_key(cluster, event, "cluster_problem"));
+        }
         for dedup_key in
             keys.iter().filter(|key| last_problems.get(*key).is_none_or(|last| *last <= event.last_at.0))
         {
@@ -151,10 +164,11 @@ fn is_failure(event: &NotifyEvent) -> bool {
 /// Returns the key of the incident for a kind of event. A renamed task keeps the key of its open incident.
 fn dedup_key(cluster: &str, event: &NotifyEvent, kind: &str) -> String {
     let schedule = event.reported_as.as_ref().unwrap_or(&event.schedule);
-    let key = match kind {
-        "failed" | "missing" => format!("{cluster}/{schedule}"),
-        "waiting" | "worker_away" => format!("{cluster}/{schedule}/workers"),
-        kind => format!("{cluster}/{schedule}/{kind}"),
+    let key = match (kind, &event.problem) {
+        ("failed" | "missing", _) => format!("{cluster}/{schedule}"),
+        ("waiting" | "worker_away", _) => format!("{cluster}/{schedule}/workers"),
+        (kind, Some(problem)) => format!("{cluster}/{schedule}/{kind}/{problem}"),
+        (kind, None) => format!("{cluster}/{schedule}/{kind}"),
     };
     // Names are ASCII, and the hash has 64 digits.
     if key.len() > MAX_KEY { format!("{}{:x}", &key[..MAX_KEY - 64], Sha256::digest(&key)) } else { key }
@@ -162,13 +176,18 @@ fn dedup_key(cluster: &str, event: &NotifyEvent, kind: &str) -> String {
 
 fn incident(key: &str, message: &NotifyMessage, event: &NotifyEvent) -> Value {
     let severity = if is_failure(event) { "error" } else { "warning" };
+    let section = section(&[event]);
     let details = json!({
         "scheduled_at": scheduled_at(event),
         "count": event.count,
+        "error": event.error,
+        "command": event.command,
+        "url": event.url,
+        "machine": event.machine,
         "output": last_lines(event),
-        "commands": commands(event),
+        "commands": Some(&event.next).filter(|next| !next.is_empty()),
     });
-    let payload = payload(message, &headline(event), severity, &details);
+    let payload = payload(message, &headline(&section, |cause| cause), severity, &details);
     trigger(key, message, &dedup_key(&message.cluster, event, &event.kind), &payload)
 }
 
@@ -268,6 +287,29 @@ mod tests {
     fn a_new_leader_resolves_the_shared_incident_when_nothing_is_open() {
         let recovered = actions(&PagerDuty::default(), &sample([("a/x", "recovered", 1)]), 9);
         assert_eq!(recovered, ["resolve c/a/x", "resolve c/more"]);
+    }
+
+    #[test]
+    fn each_problem_of_the_cluster_is_an_incident_of_its_own() {
+        let message = |events: &[(&'static str, &str)]| {
+            let mut message = sample(events.iter().map(|(kind, _)| ("x/y", *kind, 1)));
+            message
+                .events
+                .iter_mut()
+                .zip(events)
+                .for_each(|(event, (_, id))| event.problem = Some((*id).into()));
+            message
+        };
+        let (service, start, end) = (PagerDuty::default(), "cluster_problem", "cluster_recovered");
+        let begun = actions(&service, &message(&[(start, "disk"), (start, "node")]), 9);
+        assert_eq!(begun, ["trigger c/x/y/cluster_problem/disk", "trigger c/x/y/cluster_problem/node"]);
+        assert_eq!(actions(&service, &message(&[(end, "node")]), 9), ["resolve c/x/y/cluster_problem/node"]);
+        let mut last = message(&[(end, "disk")]);
+        last.events[0].ends = vec![start.into()];
+        assert_eq!(
+            actions(&service, &last, 9),
+            ["resolve c/x/y/cluster_problem", "resolve c/x/y/cluster_problem/disk"]
+        );
     }
 
     #[test]

@@ -41,6 +41,10 @@ pub(crate) fn is_obsolete(machine: &Machine, notice: &Notice) -> bool {
                 && (notice.in_a_row.0 == u32::MAX || u64::from(notice.in_a_row.0) <= failed_inside)
         }
         NoticeKind::Served(_) => began_inside([NoticeKind::Waiting(Needs), NoticeKind::WorkerAway(Needs)]),
-        NoticeKind::Late | NoticeKind::Skipped | NoticeKind::TooLate(_) | NoticeKind::Slow(_) => true,
+        NoticeKind::Late
+        | NoticeKind::Skipped
+        | NoticeKind::TooLate(_)
+        | NoticeKind::Slow(_)
+        | NoticeKind::Output(_) => true,
     }
 }

@@ -1,28 +1,31 @@
 //! Messages in the format of Slack incoming webhooks. Mattermost and Rocket.Chat show only their `text`.
 
-use campanile_api::notify::{NotifyEvent, NotifyMessage};
+use campanile_api::notify::NotifyMessage;
 use serde_json::{Value, json};
 
-use super::message::{DETAILED, commands, headline_with, last_lines, scheduled_at};
+use super::layout::{self, DETAILED, Section};
 
 /// Maximum length of a text block. Slack rejects messages with longer ones.
 const MAX_BLOCK: usize = 3_000;
 /// Maximum length of the output in a block, in bytes before escaping.
 const MAX_OUTPUT: usize = 1_500;
-/// Maximum number of blocks with lists of events. A message can have 50 blocks.
-const MAX_LISTS: usize = 35;
+/// Maximum number of blocks before the footer. A message can have 50.
+const MAX_BLOCKS: usize = 48;
 
 /// Returns the body of a request to `url`. Slack shows `text` only in notifications.
 pub(super) fn body(url: &str, message: &NotifyMessage) -> Value {
-    let mut sections = Vec::new();
-    if message.events.len() != 1 {
+    let (parts, mut sections) = (layout::sections(message), Vec::new());
+    if parts.len() != 1 {
         sections.push(format!("*{}*", escape(&message.subject)));
     }
     if message.events.is_empty() {
         sections.push(escape(&message.text));
     }
-    sections.extend(message.events.iter().take(DETAILED).map(details));
-    sections.extend(lists(message.events.iter().skip(DETAILED)).into_iter().take(MAX_LISTS));
+    for part in parts.iter().take(DETAILED) {
+        sections.extend(blocks(details(part)));
+    }
+    sections.extend(blocks(parts.iter().skip(DETAILED).map(headline)));
+    sections.truncate(MAX_BLOCKS);
     let mut footer = format!("Campanile cluster {}", escape(&message.cluster));
     if message.more > 0 {
         footer = format!("and {} more · {footer}", message.more);
@@ -47,33 +50,38 @@ fn markup(text: &str) -> Value {
     json!({ "type": "mrkdwn", "text": text, "verbatim": true })
 }
 
-/// Returns a line for each event, in texts that fit into a block.
-fn lists<'a>(events: impl Iterator<Item = &'a NotifyEvent>) -> Vec<String> {
-    let mut lists: Vec<String> = Vec::new();
-    for line in events.map(headline) {
-        match lists.last_mut().filter(|list| list.len() + line.len() < MAX_BLOCK) {
-            Some(list) => *list += &format!("\n{line}"),
-            None => lists.push(line),
+/// Joins lines to texts that fit into a block.
+fn blocks(lines: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut blocks: Vec<String> = Vec::new();
+    for line in lines {
+        match blocks.last_mut().filter(|block| block.len() + line.len() < MAX_BLOCK) {
+            Some(block) => *block += &format!("\n{line}"),
+            None => blocks.push(line),
         }
     }
-    lists
+    blocks
 }
 
-/// Returns an event in one line. Its reason is in a code span, in which Markdown has no effect.
-fn headline(event: &NotifyEvent) -> String {
-    escape(&headline_with(event, |reason| format!("`{}`", reason.replace('`', "'"))))
+fn headline(section: &Section) -> String {
+    escape(&layout::headline(section, |cause| code(&cause)))
 }
 
-fn details(event: &NotifyEvent) -> String {
-    let mut lines = vec![headline(event)];
-    lines.extend(scheduled_at(event).map(|at| format!("scheduled for {at}")));
-    lines.extend(commands(event).into_iter().flatten().map(|command| format!("`{command}`")));
-    if let Some(output) = last_lines(event) {
-        let output = campanile_core::attempt::tail(&output, MAX_OUTPUT);
+fn details(section: &Section) -> Vec<String> {
+    let mut lines = vec![headline(section)];
+    lines.extend(section.facts.iter().map(|(label, value)| escape(&format!("{label}: {}", code(value)))));
+    lines.extend(section.members.iter().map(|member| escape(&format!("• {}", code(member)))));
+    if let Some(output) = &section.output {
+        let output = campanile_core::attempt::tail(output, MAX_OUTPUT);
         // Three backticks would end the block.
         lines.push(format!("```\n{}\n```", escape(&output.replace("```", "'''"))));
     }
-    lines.join("\n")
+    lines.extend(section.next.iter().map(|command| code(command)));
+    lines
+}
+
+/// Returns a code span, in which Markdown has no effect.
+fn code(text: &str) -> String {
+    format!("`{}`", text.replace('`', "'"))
 }
 
 /// Escapes the characters that start links and mentions. Mattermost finds `@channel` and `[text](url)` in any text,

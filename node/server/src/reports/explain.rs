@@ -21,6 +21,7 @@ use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 
 use super::Reports;
+use crate::forecast::Forecast;
 use crate::history::occurrence::{ActiveDefinition, OccurrenceRecord, SkipRecord};
 use crate::history::pending::{of_hold, waiting_reason};
 use crate::history::schedule_state::ScheduleAt;
@@ -49,6 +50,8 @@ struct ExplainContext<'a> {
     pending: Option<String>,
     /// What holds the time, as far as that is still known, with its effect and its description.
     hold: Option<(Hold<'a>, Times, String)>,
+    /// Whether the time will run at the end of a freeze that leaves it to the catch-up rule.
+    runs_after_freeze: Option<bool>,
     /// With `after`: the period that contains the time, if another schedule has ended in it.
     period: Option<PeriodStatus>,
     /// True if there is a leader.
@@ -94,7 +97,15 @@ impl Reports<'_> {
         let watermark_now = schedule.map(|live| live.watermark);
         let first = account.main_firing().and_then(|first| first.id.parse().ok());
         let live = first.and_then(|id| machine.firing(id));
+        let runs_after_freeze =
+            schedule.filter(|live| live.definition.upstream().is_empty()).and_then(|live| {
+                let hold =
+                    hold::of_schedule(machine, live, at).filter(|hold| matches!(hold, Hold::Freeze(_)))?;
+                let series = self.planners.with(|planner| planner.series(machine, &live.definition)).ok()?;
+                Some(Forecast::new(machine, live, &series, self.planners).outcome(hold, at) != Times::Skipped)
+            });
         let mut case = ExplainContext {
+            runs_after_freeze,
             name,
             at,
             now,

@@ -9,6 +9,7 @@ use campanile_core::firing::FiringResult;
 use campanile_core::hold::{self, Hold};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
+use campanile_core::maintenance::Deferral;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::period::Period;
 use campanile_core::schedule::{Schedule, ScheduleState};
@@ -16,6 +17,7 @@ use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
 use super::Reports;
+use crate::forecast::Forecast;
 use crate::planners::report_budget;
 use campanile_api::hold::Hold as ShownHold;
 use campanile_api::problem::Problem;
@@ -33,7 +35,18 @@ const SAMPLES: usize = 3;
 const MILLISECOND: Span = Span::from_millis(1);
 
 /// The first times of one schedule, each with its hold, and the number of all its times.
-type Times<'a> = (Vec<(Timestamp, Option<Hold<'a>>)>, u64);
+type Times = (Vec<(Timestamp, Option<ShownHold>)>, u64);
+
+/// A freeze over the whole range that does not exist yet: what it does with scheduled times.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PlannedFreeze {
+    /// It skips them.
+    Skip,
+    /// The catch-up rule decides at its end.
+    CatchUp,
+    /// Likewise, but each schedule runs at least once.
+    RunOnce,
+}
 
 impl Reports<'_> {
     /// Lists the work of the selected schedules in a range that is not in the past. Slow.
@@ -45,9 +58,23 @@ impl Reports<'_> {
         machine: &Machine,
         range: Range<Timestamp>,
         selects: &dyn Fn(&Schedule) -> bool,
+        freeze: Option<PlannedFreeze>,
     ) -> Result<Upcoming, Problem> {
         let (from, to) = (Rfc3339(range.start), Rfc3339(range.end));
-        let mut found = Upcoming { from, to, schedules: 0, times: 0, complete: true, items: Vec::new() };
+        let mut found = Upcoming {
+            from,
+            to,
+            schedules: 0,
+            times: 0,
+            complete: true,
+            items: Vec::new(),
+            frozen: Vec::new(),
+        };
+        let deferral = freeze.filter(|freeze| *freeze != PlannedFreeze::Skip).map(|freeze| Deferral {
+            from: range.start,
+            until: range.end,
+            run_once: freeze == PlannedFreeze::RunOnce,
+        });
         let (work, mut items) = (report_budget(), Vec::new());
         // One search for all schedules, because many run after the same ones.
         let definition_of = |name: &ScheduleName| Some(&*machine.named(name)?.definition);
@@ -58,8 +85,19 @@ impl Reports<'_> {
             found.complete &= found.schedules <= MAX_SCHEDULES && !work.is_over();
             let Some(range) = open_part(schedule, &range).filter(|_| found.complete) else { continue };
             let (mut times, count) = if schedule.definition.upstream().is_empty() {
-                self.planners
-                    .with(|planner| own_times(machine, schedule, &range, planner.parse_cache(), &work))
+                let Ok(series) = self.planners.with(|planner| planner.series(machine, &schedule.definition))
+                else {
+                    continue;
+                };
+                let mut forecast = Forecast::new(machine, schedule, &series, self.planners);
+                let (times, count) = own_times(machine, schedule, &range, &series, &mut forecast, &work);
+                // A job that runs elsewhere is not held.
+                if freeze.is_some() && count > 0 && schedule.definition.target.ping().is_none() {
+                    found.frozen.extend(
+                        (found.frozen.len() < MAX_ITEMS).then(|| forecast.of_freeze(deferral, count)),
+                    );
+                }
+                (times, count)
             } else {
                 let times = period_times(machine, schedule, &range, &mut chains);
                 found.complete &= !work.is_over();
@@ -68,11 +106,7 @@ impl Reports<'_> {
             found.times += count;
             let is_frequent = times.len() > LISTED;
             if is_frequent {
-                let is_planned =
-                    |hold: &Hold<'_>| matches!(hold, Hold::Freeze(it) if range.contains(&it.from));
-                let hold = times.iter().find_map(|(_, hold)| *hold);
-                times =
-                    vec![(times[0].0, hold.or_else(|| hold::planned(machine, schedule).find(is_planned)))];
+                times = vec![(times[0].0, times.iter().find_map(|(_, hold)| hold.clone()))];
             }
             items.extend(
                 times.into_iter().map(|(at, hold)| (at, schedule, hold, if is_frequent { count } else { 1 })),
@@ -91,7 +125,7 @@ impl Reports<'_> {
                 at: Rfc3339(at),
                 count,
                 after: schedule.definition.upstream().iter().map(ToString::to_string).collect(),
-                hold: hold.map(|hold| ShownHold::of(hold, &schedule.definition)),
+                hold,
                 usual_ms,
             });
         }
@@ -123,41 +157,55 @@ fn open_part(schedule: &Schedule, range: &Range<Timestamp>) -> Option<Range<Time
     Some(from.max(schedule.watermark.next_millis())..range.end).filter(|part| !part.is_empty())
 }
 
-fn own_times<'a>(
-    state: &'a MachineState,
-    schedule: &'a Schedule,
+fn own_times(
+    state: &MachineState,
+    schedule: &Schedule,
     range: &Range<Timestamp>,
-    texts: &mut ParseCache,
+    series: &Occurrences,
+    forecast: &mut Forecast<'_>,
     work: &SearchBudget,
-) -> Times<'a> {
-    let Ok(series) = Occurrences::of(&schedule.definition, state, texts) else { return Times::default() };
+) -> Times {
     let (after, until) = (range.start - MILLISECOND, range.end - MILLISECOND);
     let left = schedule.definition.max_firings.map_or(u64::MAX, |most| most.saturating_sub(schedule.fired));
     let count = series.count_with(after, until, work).min(left);
     let next = |after: Timestamp| Some(series.next_of(after, work)?.1.at);
-    let times =
+    let listed =
         std::iter::successors(next(after), |at| next(*at)).take(count.min(LISTED as u64 + 1) as usize);
-    (times.map(|at| (at, hold::of_schedule(state, schedule, at))).collect(), count)
+    let first_held = freeze_starts(state, schedule, range).filter_map(|from| next(from - MILLISECOND));
+    let later = first_held.filter(|at| count > LISTED as u64 && range.contains(at));
+    (listed.chain(later).map(|at| (at, forecast.hold_at(at))).collect(), count)
 }
 
-fn period_times<'a>(
-    state: &'a MachineState,
-    schedule: &'a Schedule,
+fn period_times(
+    state: &MachineState,
+    schedule: &Schedule,
     range: &Range<Timestamp>,
     chains: &mut Chains<'_, MachineState>,
-) -> Times<'a> {
+) -> Times {
     let mut starts = chains.starts(&schedule.name, range.start, range.end - MILLISECOND);
     starts.retain(|(_, period)| {
         !state.joins().at(schedule.uid, period.from).is_some_and(|join| join.has_started())
     });
     let with_hold = |(at, period): &(Timestamp, Period)| {
-        (
-            *at,
-            hold::of_schedule(state, schedule, *at)
-                .or_else(|| held_upstream(state, schedule, *period, chains)),
-        )
+        let hold = hold::of_schedule(state, schedule, *at)
+            .or_else(|| held_upstream(state, schedule, *period, chains));
+        (*at, hold.map(|hold| ShownHold::of(hold, &schedule.definition)))
     };
-    (starts.iter().take(LISTED + 1).map(with_hold).collect(), starts.len() as u64)
+    let first_held =
+        freeze_starts(state, schedule, range).filter_map(|from| starts.iter().find(|(at, _)| *at >= from));
+    let later = first_held.filter(|_| starts.len() > LISTED);
+    (starts.iter().take(LISTED + 1).chain(later).map(with_hold).collect(), starts.len() as u64)
+}
+
+/// Returns when freezes of a schedule begin in a range. They can hold a frequent one after its listed times.
+fn freeze_starts<'a>(
+    state: &'a MachineState,
+    schedule: &'a Schedule,
+    range: &'a Range<Timestamp>,
+) -> impl Iterator<Item = Timestamp> + 'a {
+    let starts = hold::planned(state, schedule)
+        .filter_map(|hold| if let Hold::Freeze(freeze) = hold { Some(freeze.from) } else { None });
+    starts.filter(|from| range.contains(from))
 }
 
 /// Returns the nearest upstream schedule whose time in a period is held.

@@ -18,10 +18,19 @@ pub(super) fn of(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Op
         return None;
     }
     let scheme = if config.api.advertise.starts_with("https:") { "https" } else { "http" };
-    let url = format!("{scheme}://{listening}");
-    let mut text = format!("\nDashboard: {url}\n\nNext, in another terminal:\n");
+    let api = &config.api;
+    let url =
+        if api.listen.is_wildcard() { api.advertise.clone() } else { format!("{scheme}://{listening}") };
+    let generated = api.token.as_ref().zip(api.token_file.as_ref()).filter(|_| api.has_generated_token);
+    // A browser does not send the fragment, so the token reaches no log of a proxy.
+    let sign_in = generated.map(|(token, _)| format!("/#token={}", token.expose())).unwrap_or_default();
+    let place = if generated.is_some() { " (for a container: docker exec -it NAME sh)" } else { "" };
+    let mut text = format!("\nDashboard: {url}{sign_in}\n\nNext, in another terminal{place}:\n");
     if url != DEFAULT_ENDPOINT {
         text += &format!("  export CAMPANILE_ENDPOINT={url}\n");
+    }
+    if let Some((_, file)) = generated {
+        text += &format!("  export CAMPANILE_TOKEN_FILE={}\n", file.display());
     }
     text += "  campanile schedule create hello --every 10s --command 'echo hello'\n";
     text += if args.worker { "  campanile logs hello --follow\n" } else { "  campanile worker\n" };

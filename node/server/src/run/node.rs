@@ -11,7 +11,6 @@ use tokio::time::timeout;
 
 use super::certificates::Certificates;
 use super::error::ServeError;
-use super::memory;
 use super::open_files::OpenFiles;
 use super::ports::PeerPort;
 use super::services::{self, NodeDependencies, NodeServices};
@@ -30,6 +29,7 @@ use crate::http::{self, ApiServer, BackupServices};
 use crate::leader::Retention;
 use crate::notify::{Notifier, PostJson};
 use crate::output_store::{OutputLimits, OutputStore};
+use crate::platform;
 use crate::secret_cipher::SecretCipher;
 use crate::service::restore::RestoreService;
 use crate::signals::Signals;
@@ -44,7 +44,7 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
         ServeError::Usage(format!("cannot listen for signals ({error}): check the limits of this user"))
     })?;
     let files = OpenFiles::raise_limit();
-    memory::disable_huge_pages();
+    platform::disable_huge_pages();
     config.dispatch.max_in_flight = files.webhooks(config.dispatch.max_in_flight);
     let certificates = Certificates::load(&config)?;
     let api = ports::bind(&config.api.listen, "api.listen", "--listen").await?;

@@ -223,6 +223,8 @@ impl ClusterHandle for RaftCluster {
             // A node that lags behind has an old log time.
             jump: self.clocks.jump().filter(|_| status.is_current()),
             api_certificate_expires_at: self.api_certificate.as_ref().map(|store| store.expires_at()),
+            renew_api_certificate_by: self.api_certificate.as_ref().map(|store| store.renew_by()),
+            renew_certificate_by: self.consensus.renew_certificate_by(),
         }
     }
 

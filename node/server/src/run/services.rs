@@ -37,11 +37,12 @@ use crate::egress::EgressPolicy;
 use crate::fitness::{FitnessSource, SharedSettings, Statement};
 use crate::history::HistoryStore;
 use crate::http::{self, App, AppState, BackupServices};
-use crate::leader::{self, LeaderContext, ProblemFinder, Retention, Shutdown, WorkerFinder};
+use crate::leader::{self, LeaderContext, OutputReader, ProblemFinder, Retention, Shutdown, WorkerFinder};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::output_store::OutputStore;
 use crate::secret_cipher::SecretCipher;
+use crate::service::output::OutputQuery;
 use crate::service::{Service, ServiceOptions, ServiceParts};
 
 /// How long requests in flight may take before the leadership is transferred. Most take milliseconds. The next leader
@@ -194,6 +195,12 @@ impl NodeServices {
             let service = Arc::clone(&service);
             async move { service.cluster_problems().await }.boxed()
         })));
+        let stored = Arc::clone(&app.service.outputs);
+        let outputs = Some(OutputReader(Arc::new(move |firing| {
+            let (stored, query) =
+                (Arc::clone(&stored), OutputQuery { firing, attempt: None, from: 0, wait: Duration::ZERO });
+            async move { stored.read(query).await.ok().map(|found| found.output.text()) }.boxed()
+        })));
         let secrets = Some(setting.secrets).filter(|cipher| cipher.key_id().is_some());
         let fitness = FitnessSource::new({
             let cluster = Arc::clone(&cluster);
@@ -207,6 +214,7 @@ impl NodeServices {
             retention,
             metrics,
             notifier,
+            outputs,
             workers,
             problems,
             disk,

@@ -54,6 +54,9 @@ impl Service {
         let followers = status.nodes.iter().filter(|node| node.is_up()).map(|node| node.id).collect();
         let has_space =
             || self.disk.own_free().zip(self.disk.limit()).is_none_or(|(free, limit)| free >= limit);
+        // Only the leader sends notifications.
+        let notifier = self.notifier.as_ref().filter(|_| status.leader == Some(status.node));
+        let refusals = notifier.map(|notifier| notifier.refusals(&cluster.state()));
         NodeReport {
             free_disk: self.disk.own_free(),
             secret_keys,
@@ -66,7 +69,8 @@ impl Service {
                 && unfit.is_none()
                 && obstacle().is_none(),
             fitness: Some(FitnessReport { unfit: unfit.cloned(), settings }),
-            problems: problems::of_this_node(&status, &self.disk, self.now()),
+            problems: [problems::of_this_node(&status, &self.disk, self.now()), refusals.unwrap_or_default()]
+                .concat(),
         }
     }
 
@@ -84,17 +88,21 @@ impl Service {
 
     /// Returns what is wrong with the cluster itself.
     pub(crate) async fn cluster_problems(&self) -> Vec<ClusterProblem> {
-        problems::of_cluster(&self.survey().await)
+        let (survey, cluster) = (self.survey().await, self.cluster_handle());
+        problems::of_cluster(&survey, &cluster.state(), &cluster.fitness(), self.now())
     }
 
     /// Returns the members, the leader, and the progress of each node.
     pub async fn cluster(&self, machine: &Machine) -> Cluster {
         let survey = self.survey().await;
-        let problems = problems::of_cluster(&survey);
-        let Survey { status, progress, mut warnings, .. } = survey;
         let (fitness, now) = (self.cluster_handle().fitness(), self.now());
+        let problems = problems::of_cluster(&survey, machine, &fitness, now);
+        let Survey { status, progress, mut warnings, .. } = survey;
         let (tolerates_failures, summary) = summary::of(&status.nodes, &progress);
         warnings.extend(cluster_warnings::of(&status, now));
+        let is_warning =
+            |kind: &str| kind.ends_with("certificate") || kind == ClusterProblem::NOTIFICATION_FAILED;
+        warnings.extend(problems.iter().filter(|it| is_warning(&it.kind)).map(|it| it.detail.clone()));
         warnings.extend(cluster_warnings::full_tables(machine.shared_fills()));
         warnings.extend(self.secret_warnings(machine, &fitness));
         warnings.extend(super::namespace_check::open_queues(machine, now));

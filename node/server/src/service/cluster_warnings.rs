@@ -5,17 +5,15 @@ use campanile_core::capacity::SharedFill;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::cluster_handle::ClusterStatus;
-use crate::fitness::Cause;
+use crate::fitness::{Cause, Fitness};
 use campanile_api::cluster::{ClusterProblem, Node};
 use campanile_api::time::Rfc3339;
 
 /// The fill of a shared table that causes a warning, in percent.
 const NEARLY_FULL: usize = 90;
 const DAY: Span = Span::from_secs(24 * 60 * 60);
-/// How long before its end a certificate causes a warning.
-const EXPIRES_SOON: Span = Span::from_secs(30 * 24 * 60 * 60);
 
-/// Returns the warnings from the view of this node, apart from those about its fitness. `now` is its clock.
+/// Returns the warnings from the view of this node, apart from those about fitness and certificates. `now` is its clock.
 pub(super) fn of(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
     let mut warnings = different_clocks(status);
     warnings.extend(status.nodes.iter().filter_map(wrong_data));
@@ -23,7 +21,6 @@ pub(super) fn of(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
     warnings.extend(too_far(status));
     warnings.extend(mixed_tz(status));
     warnings.extend(old_tz(status, now));
-    warnings.extend(certificates(status, now).into_iter().map(|problem| problem.detail));
     warnings
 }
 
@@ -46,6 +43,14 @@ pub(super) fn full_tables(fills: Vec<SharedFill>) -> impl Iterator<Item = String
             fill.percent
         ))
     })
+}
+
+pub(super) fn secrets_without_key(fitness: &Fitness) -> Option<String> {
+    let count = Some(fitness.secrets_without_key()).filter(|count| *count > 0)?;
+    Some(format!(
+        "no running node has the key of {count} secrets, so their jobs fail: add it to secrets.key_file on all nodes and \
+         restart them, or set these secrets again"
+    ))
 }
 
 pub(super) fn unsound_snapshot(status: &ClusterStatus, why: &str) -> String {
@@ -118,40 +123,38 @@ fn old_tz(status: &ClusterStatus, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Warns about certificates that have expired, or expire soon.
+/// Warns about the certificates of this node whose renewal is overdue.
 pub(super) fn certificates(status: &ClusterStatus, now: Timestamp) -> Vec<ClusterProblem> {
-    let expiry = |at: Timestamp| {
+    let expiry = |at: Option<Timestamp>, renew_by: Option<Timestamp>| {
+        let at = at.filter(|_| renew_by.is_some_and(|by| by <= now))?;
         let days = at.since(now).as_millis() / DAY.as_millis();
         let date = Rfc3339(at).to_string().chars().take("2027-01-04".len()).collect::<String>();
-        match days {
-            _ if at <= now => Some(format!("expired on {date}")),
-            0 => Some("expires within a day".to_owned()),
-            1 => Some(format!("expires in 1 day ({date})")),
-            _ => Some(format!("expires in {days} days ({date})")).filter(|_| at.since(now) <= EXPIRES_SOON),
-        }
+        Some(match days {
+            _ if at <= now => format!("expired on {date}"),
+            0 => "expires within a day".to_owned(),
+            1 => format!("expires in 1 day ({date})"),
+            _ => format!("expires in {days} days ({date})"),
+        })
     };
-    let of_node = |node: &Node| {
-        let when = expiry(node.certificate_expires_at?.0)?;
-        let host = node.peer_address.rsplit_once(':').map_or("HOST", |(host, _)| host);
+    let (id, node) = (status.node.0, status.nodes.iter().find(|node| node.id == status.node.0));
+    let own = node.and_then(|node| node.certificate_expires_at).map(|at| at.0);
+    let peer = expiry(own, status.renew_certificate_by).map(|when| {
+        let host = node.and_then(|node| node.peer_address.rsplit_once(':')).map_or("HOST", |(host, _)| host);
         let detail = format!(
-            "the certificate of node {} {when}: make a new one with `campanile cert node {host} --force`, and copy it to \
-             the node; no restart is needed",
-            node.id
+            "the certificate of node {id} {when}: make a new one with `campanile cert node {host} --force`, and copy it to \
+             the node; no restart is needed"
         );
-        Some(ClusterProblem::of_node("certificate", node.id, detail))
-    };
-    // The API often has the same certificate as the peer port.
-    let own = status.nodes.iter().find(|node| node.id == status.node.0);
-    let own = own.and_then(|node| node.certificate_expires_at).map(|at| at.0);
-    let api = status.api_certificate_expires_at.filter(|at| own != Some(*at)).and_then(expiry);
-    let api = api.map(|when| {
-        let detail = format!(
-            "the certificate of the API of node {} {when}: replace its files; no restart is needed",
-            status.node
-        );
-        ClusterProblem::of_node("api_certificate", status.node.0, detail)
+        ClusterProblem::of_node("certificate", id, detail)
     });
-    status.nodes.iter().filter_map(of_node).chain(api).collect()
+    // The API often has the same certificate as the peer port.
+    let api = status.api_certificate_expires_at.filter(|at| own != Some(*at));
+    let api = expiry(api, status.renew_api_certificate_by).map(|when| {
+        let detail = format!(
+            "the certificate of the API of node {id} {when}: replace its files; no restart is needed"
+        );
+        ClusterProblem::of_node("api_certificate", id, detail)
+    });
+    peer.into_iter().chain(api).collect()
 }
 
 fn millis(offset: i64) -> Span {
@@ -215,31 +218,29 @@ mod tests {
     }
 
     #[test]
-    fn certificates_that_expire_within_30_days_cause_warnings() {
-        let mut status = status(&[(0, "2026a"), (0, "2026a"), (0, "2026a"), (0, "2026a")]);
-        for (node, days) in status.nodes.iter_mut().zip([31, 12, 1, -3]) {
-            let millis = NOW.as_millis() + days * 86_400_000 + 5_000;
-            node.certificate_expires_at = Some(Rfc3339(Timestamp::from_millis(millis)));
-            node.peer_address = format!("node{}.example:7701", node.id);
-        }
-        let renew = |node: u64| {
-            format!(
-                "make a new one with `campanile cert node node{node}.example --force`, and copy it to the node; no restart \
-                 is needed"
-            )
+    fn certificates_whose_renewal_is_overdue_cause_warnings() {
+        let in_days = |days: i64| Timestamp::from_millis(NOW.as_millis() + days * 86_400_000 + 5_000);
+        let details = |status: &ClusterStatus| -> Vec<String> {
+            certificates(status, NOW).into_iter().map(|problem| problem.detail).collect()
         };
+        let mut status = status(&[(0, "2026a")]);
+        (status.nodes[0].peer_address, status.renew_certificate_by) =
+            ("node1.example:7701".into(), Some(NOW));
+        for (days, when) in [
+            (12, "expires in 12 days (1970-01-13)"),
+            (1, "expires in 1 day (1970-01-02)"),
+            (-3, "expired on 1969-12-29"),
+        ] {
+            status.nodes[0].certificate_expires_at = Some(Rfc3339(in_days(days)));
+            let remedy = "make a new one with `campanile cert node node1.example --force`, and copy it to the node; no \
+                          restart is needed";
+            assert_eq!(details(&status), [format!("the certificate of node 1 {when}: {remedy}")]);
+        }
+        (status.nodes[0].certificate_expires_at, status.renew_certificate_by) =
+            (Some(Rfc3339(in_days(12))), Some(in_days(1)));
+        (status.api_certificate_expires_at, status.renew_api_certificate_by) = (Some(in_days(0)), Some(NOW));
         assert_eq!(
-            of(&status, NOW),
-            [
-                format!("the certificate of node 2 expires in 12 days (1970-01-13): {}", renew(2)),
-                format!("the certificate of node 3 expires in 1 day (1970-01-02): {}", renew(3)),
-                format!("the certificate of node 4 expired on 1969-12-29: {}", renew(4)),
-            ]
-        );
-        status.nodes.truncate(1);
-        status.api_certificate_expires_at = Some(NOW + Span::from_secs(3_600));
-        assert_eq!(
-            of(&status, NOW),
+            details(&status),
             [
                 "the certificate of the API of node 1 expires within a day: replace its files; no restart is needed"
             ]

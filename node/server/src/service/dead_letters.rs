@@ -14,6 +14,7 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::FiringOverrides;
 use campanile_core::repair;
 use campanile_core::reply::Reply;
+use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -54,7 +55,10 @@ impl DeadLetterSelection {
         before: Option<(Timestamp, FiringId)>,
     ) -> impl Iterator<Item = &'a Arc<DeadLetterRecord>> + 'a {
         let selected = self.filter.select(machine.dead_letters().newest(before));
-        selected.filter(|letter| self.namespaces.includes(&letter.schedule))
+        selected.filter(move |letter| {
+            self.namespaces.includes(&letter.schedule)
+                && (!self.filter.failing || is_latest_failure(machine, letter))
+        })
     }
 }
 
@@ -79,9 +83,15 @@ impl Service {
             encode_page_token(&[&last.ended_at.as_millis().to_string(), &last.firing.to_string()])
         });
         let shown = |letter: &Arc<DeadLetterRecord>| {
-            let of_timer = letter.timer.0.as_ref().map(|_| self.history.firing(machine, letter.firing));
-            let payload = of_timer.transpose()?.flatten().and_then(|firing| firing.payload);
-            Ok(DeadLetter { payload, ..DeadLetter::of(letter) })
+            let firing = self.history.firing(machine, letter.firing);
+            // Only a timer's payload is worth an error: the list is needed most when something is broken.
+            let firing = if letter.timer.0.is_some() { firing? } else { firing.ok().flatten() };
+            let (error_line, payload) = firing.map(|it| (it.error, it.payload)).unwrap_or_default();
+            let (payload, succeeded_since) = match letter.timer.0 {
+                Some(_) => (payload, false),
+                None => (None, has_recovered_from(machine, letter)),
+            };
+            Ok(DeadLetter { error_line, succeeded_since, payload, ..DeadLetter::of(letter) })
         };
         Ok(Page { items: page.into_iter().map(shown).collect::<Result<_, Problem>>()?, next_page_token })
     }
@@ -230,6 +240,28 @@ impl Service {
             Err(failure) => Err(failure),
         }
     }
+}
+
+/// Returns true if a dead letter is why its schedule fails now, and a re-run can help. On many machines, each has its own.
+fn is_latest_failure(machine: &Machine, letter: &DeadLetterRecord) -> bool {
+    let can_help = |schedule: &&Arc<Schedule>| {
+        schedule.consecutive_failures > 0
+            && !schedule.is_paused()
+            && schedule.definition.target.ping().is_none()
+    };
+    let schedule = machine.schedule(letter.firing.uid).filter(can_help);
+    let latest =
+        schedule.and_then(|schedule| schedule.newest_outcomes().find(|past| past.state.is_failure()));
+    latest.is_some_and(|past| {
+        past.scheduled_at == letter.firing.scheduled_at
+            && (past.run == letter.firing.run || letter.worker.is_some())
+    })
+}
+
+fn has_recovered_from(machine: &Machine, letter: &DeadLetterRecord) -> bool {
+    machine.schedule(letter.firing.uid).is_some_and(|schedule| {
+        schedule.consecutive_failures == 0 && schedule.last_success_at() > Some(letter.ended_at)
+    })
 }
 
 /// Returns the dead letters that can be re-run, oldest first. Returns one per timer, or scheduled time and worker, because a re-run

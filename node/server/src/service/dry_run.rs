@@ -136,6 +136,7 @@ impl Service {
         });
         found.extend(lint::of_parts(definition, current, series, bare.as_ref(), now));
         found.extend(lint::of_ping(definition));
+        found.extend(lint::of_backup(current, definition));
         found.extend(self.notify_warning(current, definition));
         found
     }

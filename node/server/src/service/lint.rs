@@ -4,7 +4,7 @@ pub(super) mod after;
 pub(super) mod exclusions;
 
 use campanile_core::cron::{CronWarning, timestamp_text};
-use campanile_core::definition::{Definition, Jitter};
+use campanile_core::definition::{Definition, Jitter, Target};
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::spec::{Exclusion, Spec};
@@ -12,6 +12,7 @@ use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::planners::MAX_SEARCH_UNITS;
+use campanile_api::backup::Destination;
 use campanile_api::schedule::Warning;
 
 /// How far ahead exclusions are checked: 365 days.
@@ -69,6 +70,17 @@ pub(super) fn of_ping(definition: &Definition) -> Option<Warning> {
          expect_success_within"
     );
     Some(warning("ping_phase", &format!("/specs/{place}/every"), message))
+}
+
+/// Warns if this node lacks the folder of a backup, which would otherwise show only at its first run. Only a new target
+/// is checked, so that reading a schedule never waits for a disk.
+pub(super) fn of_backup(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
+    let is_new = current.is_none_or(|current| current.definition.target != definition.target);
+    let (Target::Backup(backup, _), true) = (&definition.target, is_new) else { return None };
+    let Ok(Destination::Directory(directory)) = Destination::parse(&backup.to) else { return None };
+    let message =
+        || format!("this node has no folder {}: create it on all nodes, or the backups fail", backup.to);
+    (!directory.is_dir()).then(|| warning("no_such_folder", "/target/backup/to", message()))
 }
 
 /// Warns if the schedule stays paused after the change.

@@ -65,6 +65,7 @@ impl Service {
             from: request.from.map(|from| from.0),
             until: request.until.0,
             catch_up: Since(request.catch_up),
+            run_once: Since(request.run_once),
             condition,
             request: caller.request(),
             needs: Needs,

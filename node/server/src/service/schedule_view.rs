@@ -13,7 +13,7 @@ use campanile_api::maintenance::Maintenance;
 use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
-use campanile_core::health::{self, Judge};
+use campanile_core::health::{self, Judge, Reason, Trouble};
 use campanile_core::hold;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
@@ -27,6 +27,7 @@ use campanile_core::time::Timestamp;
 use super::diff::local;
 use super::validate::cannot_evaluate;
 use super::{Service, lint};
+use crate::forecast::Forecast;
 use crate::health::detail;
 use crate::history::pending;
 use crate::planners::MAX_SEARCH_UNITS;
@@ -96,8 +97,9 @@ impl Service {
         let judge = self.judge(machine);
         let trouble = health::of(judge, schedule);
         let detail = trouble.as_ref().map(|trouble| detail(machine, judge, schedule, trouble));
+        let error = trouble.as_ref().and_then(|trouble| self.error_of(machine, trouble));
         let status = ScheduleStatus {
-            health: Some(Box::new(Health::of(trouble.as_ref(), detail))),
+            health: Some(Box::new(Health { error, ..Health::of(trouble.as_ref(), detail) })),
             state: state_name(&schedule.state).into(),
             note: note.filter(|note| !note.is_empty()).map(|note| note.to_string()),
             until: until.map(ShownInstant),
@@ -140,6 +142,13 @@ impl Service {
             queue_warnings: Vec::new(),
         };
         Shown::of(schedule, status)
+    }
+
+    /// Returns the error line of the schedule's own firing, if its failure is the trouble. The rest of the view is useful
+    /// also if the ledger cannot be read.
+    fn error_of(&self, machine: &Machine, trouble: &Trouble) -> Option<String> {
+        let is_failure = matches!(trouble.reason, Reason::Failed | Reason::PausedByRule | Reason::Retrying);
+        self.history.firing(machine, trouble.firing.filter(|_| is_failure)?).ok()??.error
     }
 
     /// Returns the state and the time for which this node judges health now.
@@ -186,10 +195,9 @@ impl Service {
         let specs = &definition.specs;
         let series = self.series(machine, definition)?;
         let (mut items, cut) = upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
-        let now = self.now();
+        let (now, mut forecast) = (self.now(), Forecast::new(machine, schedule, &series, &self.planners));
         for run in items.iter_mut().filter(|run| run.scheduled_at.0 >= now) {
-            run.hold = hold::of_schedule(machine, schedule, run.scheduled_at.0)
-                .map(|hold| Hold::of(hold, definition));
+            run.hold = forecast.hold_at(run.scheduled_at.0);
         }
         let warnings = cut.then(|| lint::cut_short(items.len())).into_iter().collect();
         let text = self.planners.english(definition);

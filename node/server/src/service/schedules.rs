@@ -5,8 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{Operation, Precondition};
+use campanile_core::command::{DismissFailure, Operation, Precondition};
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
+use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
@@ -184,6 +185,20 @@ impl Service {
         });
         let reply = self.write(caller, plan).await?;
         self.written_schedule(&reply)
+    }
+
+    /// Dismisses the failure of a schedule. Returns false if it had none.
+    pub(crate) async fn dismiss(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: ScheduleName,
+    ) -> Result<bool, WriteError> {
+        let command = DismissFailure { name, request: caller.request(), needs: Needs };
+        let plan: PlanWrite = Arc::new(move |_, _, _| propose(Operation::DismissFailure(command.clone())));
+        match self.write(caller, plan).await? {
+            Reply::Changed(was_failing) => Ok(was_failing),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// Starts a run now, or for a given scheduled time.

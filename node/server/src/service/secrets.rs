@@ -61,15 +61,9 @@ impl Service {
 
     /// Returns warnings about secrets that no node can read, or that are not encrypted with the first key.
     pub(super) fn secret_warnings(&self, machine: &Machine, fitness: &Fitness) -> Vec<String> {
-        let unreadable = fitness.secrets_without_key();
+        let unreadable = super::cluster_warnings::secrets_without_key(fitness);
         let outdated =
             machine.secrets_after(None).filter(|(_, secret)| !self.secret_cipher.is_current(secret)).count();
-        let unreadable = (unreadable > 0).then(|| {
-            format!(
-                "no running node has the key of {unreadable} secrets, so their jobs fail: add it to secrets.key_file on \
-                 all nodes and restart them, or set these secrets again"
-            )
-        });
         let outdated = (outdated > 0).then(|| {
             format!(
                 "{outdated} secrets are not encrypted with the first key of secrets.key_file yet: keep the older keys \

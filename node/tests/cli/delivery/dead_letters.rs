@@ -68,13 +68,17 @@ fn dead_letters_are_rerun_by_filter_and_rejections_are_reported() {
     assert!(ran.err.contains("frg_gone was not run: its schedule is gone"), "{}", ran.err);
     assert!(ran.err.contains("400 more remain"), "{}", ran.err);
     let expected = json!({"schedule": "shop/x", "before": AT, "max": 3, "overlap": "allow"});
-    assert_eq!(node.requests()[0].body, expected);
+    let reruns =
+        || node.requests().into_iter().filter(|request| request.method == "POST").collect::<Vec<_>>();
+    assert_eq!(reruns()[0].body, expected);
     output(&node, &["dead-letter", "rerun", "-q", "calm"]);
-    assert_eq!(node.requests()[1].body, json!({"queue": "calm", "max": 100}));
+    assert_eq!(reruns()[1].body, json!({"queue": "calm", "max": 100}));
     let all = run(&node, &["dead-letter", "rerun", "--all", "-o", "name"]);
     assert_eq!(all.out, "frg_2\nfrg_4\n");
-    assert_eq!(node.requests()[2].body, json!({"all": true, "max": 100}));
-    assert!(node.requests().iter().all(|request| request.header("idempotency-key").is_some()));
+    assert_eq!(reruns()[2].body, json!({"all": true, "max": 100}));
+    output(&node, &["dead-letter", "rerun", "--failing", "-q", "calm"]);
+    assert_eq!(reruns()[3].body, json!({"queue": "calm", "failing": true, "max": 100}));
+    assert!(reruns().iter().all(|request| request.header("idempotency-key").is_some()));
 }
 
 #[test]

@@ -89,9 +89,9 @@ fn every_supported_command_line_becomes_a_schedule() {
             "7 sync-inventory: */5 * * * * UTC",
             "8 rotate-sessions: 0 * * * * UTC",
             "9 logrotate: 17 3 * * * UTC",
-            "10 backup: 30 4 * * sun UTC",
-            "11 backup-2: 30 4 * * 1-6 UTC",
-            "12 certbot: @daily UTC",
+            "10 backup-full: 30 4 * * sun UTC",
+            "11 backup-incremental: 30 4 * * 1-6 UTC",
+            "12 certbot-renew: @daily UTC",
             "13 thumbs: @hourly UTC",
             "16 month-end-invoices: 0 6 1 * * UTC",
             "17 close-month: 15 2 28-31 * * UTC",
@@ -99,6 +99,7 @@ fn every_supported_command_line_becomes_a_schedule() {
             "23 export-orders: 30 2 * * * Europe/Berlin",
             "24 fetch-prices: 0 8,12,16 * * mon-fri Europe/Berlin",
             "25 leap-day: 0 0 29 2 * Europe/Berlin",
+            "27 poll-printers: 5/10 * * * * Europe/Berlin",
             "29 either-day: 0 12 1 * mon Europe/Berlin",
             "30 quiet: */15 * * * * Europe/Berlin",
             "39 open: 0 9 * * * America/New_York",
@@ -115,7 +116,7 @@ fn unsupported_lines_are_reported_with_their_number_and_a_reason() {
     let import = read(CRONTAB.as_bytes(), &options());
     let lost = notes(&import, Severity::Error);
     let lines: Vec<&str> = lost.iter().map(|text| text.split_once(' ').unwrap().0).collect();
-    assert_eq!(lines, ["19", "26:3", "27:1", "28:5", "31:1", "32", "33", "37", "45"], "{lost:#?}");
+    assert_eq!(lines, ["19", "26:3", "28:5", "31:1", "32", "33", "37", "45"], "{lost:#?}");
     for (line, word) in [("19 ", "@reboot"), ("32 ", "no command"), ("33 ", "no command"), ("37 ", "line 36")]
     {
         assert!(
@@ -289,8 +290,8 @@ fn a_system_crontab_has_a_user_before_each_command() {
     assert_eq!(
         schedules(&import),
         [
-            "4 run-parts: 17 * * * * UTC",
-            "5 run-parts-2: 25 6 * * * UTC",
+            "4 cron.hourly: 17 * * * * UTC",
+            "5 cron.daily: 25 6 * * * UTC",
             "6 cron: */10 * * * * UTC",
             "8 snapshot: 1h",
         ]
@@ -338,10 +339,7 @@ fn extensions_of_some_crons_are_imported_or_reported() {
     assert_eq!(berlin[1..], ["4 one: @daily Europe/Berlin", "10 cat: 0 1 * * * Europe/Berlin"]);
     assert_eq!(import.schedules[1].draft.definition.overlap.as_deref(), Some("skip"));
     assert_eq!(payload(&import, "cat"), json!({"command": "cat"}));
-    assert_eq!(
-        notes(&import, Severity::Warning),
-        ["4 the flag -n is not carried over", "9 A B is not carried over"]
-    );
+    assert_eq!(notes(&import, Severity::Warning), ["9 A B is not carried over"]);
     assert!(import.schedules.iter().all(|found| found.draft.definition.jitter.as_deref() == Some("45m")));
     let lines: Vec<String> = notes(&import, Severity::Error);
     let lines: Vec<&str> = lines.iter().map(|text| text.split(' ').next().unwrap()).collect();

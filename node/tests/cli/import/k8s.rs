@@ -198,3 +198,13 @@ fn a_duplicate_name_is_changed_and_reported() {
     assert_eq!(names, ["a", "a-2"]);
     assert!(value_and_notes(&import, "").1.iter().any(|note| note.contains("this schedule is named a-2")));
 }
+
+#[test]
+fn a_missing_namespace_is_reported_unless_the_user_names_one() {
+    let text = "kind: CronJob\nmetadata: {name: a}\nspec: {schedule: '@daily', timeZone: UTC}\n";
+    for (namespace, name, notes) in [(None, "default/a", 1), (Some("shop".to_owned()), "shop/a", 0)] {
+        let import = k8s::read(text.as_bytes(), &ImportOptions { namespace, ..settings() }).unwrap();
+        assert_eq!(import.schedules[0].draft.name.as_str(), name);
+        assert_eq!(import.diagnostics.iter().filter(|it| it.detail.contains("no namespace")).count(), notes);
+    }
+}

@@ -100,3 +100,15 @@ fn an_even_number_of_nodes_causes_a_warning() {
     let configuration = read(&dir.path().join("single/127.0.0.1/campanile.toml"));
     assert!(configuration.contains("listen = \"127.0.0.1:7700\""), "{configuration}");
 }
+
+#[test]
+fn a_renewal_replaces_the_certificate_that_the_node_reads() {
+    let dir = tempfile::tempdir().unwrap();
+    create(dir.path());
+    let (cluster, node) = (dir.path().join("prod"), NODES[0]);
+    let before = read(&cluster.join(node).join("node.pem"));
+    output(&cluster, &["cert", "node", node, "--force"]);
+    assert_ne!(read(&cluster.join(node).join("node.pem")), before);
+    assert!(!cluster.join(format!("{node}.pem")).exists());
+    assert_eq!(run(&cluster.join(node), &["config", "check", "campanile.toml"]).code, Some(0));
+}

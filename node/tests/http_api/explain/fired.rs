@@ -53,7 +53,7 @@ async fn retries_and_their_delays_are_reported() {
         "a/b",
         &minute(2),
         "fired",
-        &["a/b ran for 2026-12-01T00:02:00Z and failed after 1 attempt: status 500."],
+        &["a/b ran for 2026-12-01T00:02:00Z and failed after 1 attempt: HTTP status 500: no database."],
     )
     .await;
 }
@@ -70,7 +70,7 @@ async fn a_firing_in_progress_is_reported_with_its_current_state() {
     explain(&api, "a/b", &minute(1), "fired", &[running]).await;
     api.log.settle(&items, AttemptResult::Retry { not_before: Some(api.log.now() + Span::from_secs(90)) });
     let waits = [
-        "a/b has not succeeded for 2026-12-01T00:01:00Z yet: attempt 1 ended with status 500, and attempt 2 starts at",
+        "a/b has not succeeded for 2026-12-01T00:01:00Z yet: attempt 1 ended with HTTP status 500: no database, and attempt 2 starts at",
     ];
     explain(&api, "a/b", &minute(1), "fired", &waits).await;
 }

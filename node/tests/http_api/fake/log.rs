@@ -148,7 +148,7 @@ impl Log {
                 result,
                 sent_at: self.now(),
                 status: Some(if result == AttemptResult::Succeeded { 200 } else { 500 }),
-                error: if result == AttemptResult::Succeeded { "".into() } else { "status 500".into() },
+                error: if result == AttemptResult::Succeeded { "".into() } else { "no database".into() },
                 output: "done".into(),
             },
         };

@@ -199,7 +199,8 @@ fn state_of(reason: Option<&str>) -> &'static str {
 
 #[track_caller]
 fn until_empty(wrong: impl Fn() -> Vec<String>) {
-    let deadline = Instant::now() + Duration::from_secs(90);
+    // A job that relapses on a busy machine is flapping, and its recovery is sent only after 40 runs.
+    let deadline = Instant::now() + Duration::from_secs(240);
     while let found @ [_, ..] = wrong().as_slice() {
         assert!(Instant::now() < deadline, "{found:#?}");
         std::thread::sleep(Duration::from_secs(1));

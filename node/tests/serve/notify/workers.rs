@@ -60,7 +60,7 @@ impl Setting {
 }
 
 #[track_caller]
-fn until(condition: impl Fn() -> bool) {
+pub(super) fn until(condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !condition() {
         assert!(Instant::now() < deadline, "not in time");
@@ -128,7 +128,7 @@ fn each_scheduled_time_records_a_machine_that_is_away_until_it_is_forgotten() {
     let newest = || setting.json_lines(&["firing", "ls", "-s", "certs", "--limit", "4"]);
     until(|| newest().iter().any(|firing| firing["reason"] == "worker leaves was away"));
     setting.wait_for_messages();
-    assert_eq!(setting.subjects(), ["default/certs: worker leaves is away"]);
+    assert_eq!(setting.subjects(), ["worker leaves is away (default/certs)"]);
 
     assert_eq!(setting.text(&["worker", "forget", "leaves"]), "forgot leaves in queue default\n");
     assert_eq!(setting.json_lines(&["schedule", "get", "certs"])[0]["status"]["away_workers"], Value::Null);

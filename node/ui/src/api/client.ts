@@ -59,7 +59,7 @@ export interface PageOf<T> {
 export async function getPages<T>(
   path: string,
   query: Query,
-  signal: AbortSignal,
+  signal: AbortSignal | undefined,
   max: number,
   isEnough = (_: T[]) => false,
 ): Promise<PageOf<T>> {

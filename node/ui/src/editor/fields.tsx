@@ -12,7 +12,7 @@ import { RecipientFields, TestMessage } from "../form/recipients";
 import { choicesOf } from "../format";
 import { can } from "../state";
 import { Choices } from "../ui/controls";
-import { recipientsOf } from "../ui/recipients";
+import { recipientsOf, SCHEDULE_EVENTS } from "../ui/recipients";
 import { kindOf, TARGETS, type TargetKind } from "../ui/targets";
 import { keyPointer, Policies } from "./policies";
 import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
@@ -112,7 +112,7 @@ function Messages() {
   return (
     <>
       <Choices label="Recipients" value={audience} choices={choicesOf(AUDIENCES)} onChange={change} />
-      {audience === "own" && <RecipientFields at="/notify" />}
+      {audience === "own" && <RecipientFields at="/notify" events={SCHEDULE_EVENTS} />}
       {audience !== "none" && <TestMessage request={{ namespace, notify }} />}
       <Row>
         <Text at="/expect_success_within" label="Report if nothing succeeds for" placeholder="such as 26h" />

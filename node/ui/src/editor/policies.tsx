@@ -2,7 +2,7 @@
 
 import type { Api } from "../api/client";
 import { Check, Choice, Integer, Items, More, Row, Select, Text, toInteger } from "../form/fields";
-import { useForm } from "../form/form";
+import { useError, useForm } from "../form/form";
 import { SchedulePicker } from "../form/pickers";
 import { words } from "../format";
 import { Field } from "../ui/controls";
@@ -17,7 +17,13 @@ const OVERLAPS = {
   replace: "Ask the old one to stop, then start",
   terminate: "Cancel the old one",
 };
-const CATCH_UP = { all: "Run all", latest: "Run the newest", none: "Skip them" };
+const CATCH_UP = {
+  default: "Run those of the last minute",
+  all: "Run all",
+  latest: "Run the newest",
+  none: "Skip them",
+};
+const DEFAULT_WINDOW = "1m";
 const DELIVERIES = { at_least_once: "At least once", at_most_once: "At most once" };
 const ACTIONS = {
   schedule: "Run a schedule",
@@ -64,8 +70,13 @@ export function Policies() {
       </More>
       <More title="Missed times and concurrency">
         <Row>
-          <Choice at="/catch_up/mode" label="Missed times" options={CATCH_UP} />
-          <Text at="/catch_up/window" label="Catch-up window" placeholder="1m" hint="Such as 6h, or unlimited" />
+          <MissedTimes />
+          <Text
+            at="/catch_up/window"
+            label="Catch-up window"
+            placeholder={DEFAULT_WINDOW}
+            hint="Such as 6h, or unlimited"
+          />
         </Row>
         <Check at="/catch_up/in_queue" label="Also for firings that wait for a worker" />
         <Row>
@@ -78,6 +89,23 @@ export function Policies() {
         <FollowUps at="/on_failure" unit="follow-up of a failure" />
       </More>
     </>
+  );
+}
+
+/** A choice sets the window too, as `--catch-up` does on the command line. */
+function MissedTimes() {
+  const { get, set } = useForm();
+  const at = "/catch_up/mode";
+  const [mode, window] = [get<string>(at) ?? "all", get<string>("/catch_up/window") ?? DEFAULT_WINDOW];
+  const value = mode === "all" && window === DEFAULT_WINDOW ? "default" : mode;
+  const change = (to: string) => {
+    set(at, to === "default" ? "all" : to);
+    set("/catch_up/window", to === "all" || to === "latest" ? "unlimited" : DEFAULT_WINDOW);
+  };
+  return (
+    <Field label="Missed times" error={useError(at)}>
+      {(ids) => <Select {...ids} data-pointer={at} value={value} options={CATCH_UP} onChange={change} />}
+    </Field>
   );
 }
 

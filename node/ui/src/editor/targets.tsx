@@ -1,10 +1,11 @@
 /** The fields of each kind of target. `at` is its place: in the target of the schedule, or in a follow-up. */
 
 import type { ComponentChildren } from "preact";
-import { Check, Choice, Integer, More, Row, Text } from "../form/fields";
+import { Check, Choice, Integer, More, Row, Text, toInteger } from "../form/fields";
 import { Pairs } from "../form/pairs";
 import { QueuePicker } from "../form/pickers";
 import { SecretPicker } from "../form/secret";
+import { words } from "../format";
 
 interface TargetProps {
   at: string;
@@ -51,7 +52,7 @@ function Command({ at, children }: TargetProps) {
         <Text at={`${at}/timeout`} label="Time limit of an attempt" placeholder="none, or such as 30m" />
       </Row>
       <Pairs at={`${at}/env`} secretsAt={`${at}/secret_env`} label="Environment" unit="variable" />
-      <More title="User, directory, input, limits and workers">
+      <More title="User, directory, input, exit codes, limits and workers">
         <Row>
           <Text at={`${at}/user`} label="User" placeholder="that of the worker" />
           <Text at={`${at}/working_dir`} label="Directory" />
@@ -64,6 +65,13 @@ function Command({ at, children }: TargetProps) {
           placeholder="/etc/default/backup, -/etc/app/*.env"
           hint="The worker reads them as systemd does. A file after - can be missing."
           parse={paths}
+        />
+        <Text
+          at={`${at}/success_codes`}
+          label="Exit codes that count as success"
+          placeholder="only 0"
+          hint="Besides 0, such as 1 for grep or 24 for rsync"
+          parse={(text) => words(text).map(toInteger)}
         />
         {children}
         <Text at={`${at}/stdin`} label="Standard input" rows={2} mono placeholder="the payload" />

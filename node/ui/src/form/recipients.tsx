@@ -11,7 +11,7 @@ import { TextOrSecret } from "./secret";
 const LABELS = { slack: "Slack webhook URL", pagerduty: "PagerDuty routing key", webhook: "URL for messages as JSON" };
 
 /** `at` is the place of an object `notify`. */
-export function RecipientFields({ at }: { at: string }) {
+export function RecipientFields({ at, events = EVENTS }: { at: string; events?: Record<string, string> }) {
   return (
     <>
       <Words at={`${at}/email`} label="E-mail addresses" placeholder="ops@example.com, …" />
@@ -23,7 +23,7 @@ export function RecipientFields({ at }: { at: string }) {
           label={LABELS[channel]}
         />
       ))}
-      <Checks at={`${at}/on`} label="Send a message if" options={EVENTS} initial={DEFAULT_EVENTS} />
+      <Checks at={`${at}/on`} label="Send a message if" options={events} initial={DEFAULT_EVENTS} />
       <Integer at={`${at}/after_failures`} label="Failures in a row before a message" placeholder="1" />
     </>
   );

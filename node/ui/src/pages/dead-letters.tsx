@@ -2,12 +2,12 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { type Api, ApiError, get, getPages, send } from "../api/client";
-import { count, dateTime, plural, zoneLabel } from "../format";
+import { count, dateTime, firstOf, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, params, setParams } from "../router";
 import { Button, Choices } from "../ui/controls";
 import { Export } from "../ui/csv";
-import { errorText, type Firing, isActive, KINDS, resultOf } from "../ui/firing-table";
+import { type Firing, isActive, KINDS, outputLine } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
 import { Card, Empty, Notice, Page, Show } from "../ui/layout";
 import { Confirm } from "../ui/overlays";
@@ -24,8 +24,10 @@ const STATES = { "": "All", failed: "Failed", timed_out: "Timed out", unknown: "
 /** The cluster keeps 10,000 dead letters. */
 const MAX_PAGES = 10;
 
-/** The groups that show the last line of their newest output. Each needs a request. */
+/** The groups that show the firing that they wait for. Each needs a request. */
 const EXPLAINED = 30;
+
+const RUN_FAILING = "Run each failing schedule once";
 
 /** The most re-runs that the page follows after it has started them. Each needs a request. */
 const FOLLOWED = 5;
@@ -41,15 +43,20 @@ const EXPORTED: Record<string, (letter: DeadLetter) => string | number | null | 
   attempts: ({ attempts }) => attempts,
   status: ({ status }) => status,
   error: ({ error }) => error,
+  error_line: ({ error_line: line }) => line,
 };
 
 const keyOf = ({ firing }: DeadLetter) => firing;
-const errorOf = ({ error, status, state }: DeadLetter) => errorText(status, error) || (state === "unknown" ? "The result is unknown" : "No error was reported");
+const errorOf = ({ error_line: line, error, status, state }: DeadLetter) => line || outputLine(status, error) || (state === "unknown" ? "The result is unknown" : "No error was reported");
+/** What the dead letters of a group share. It leaves out the line of a command's output, which often has a time in it. */
+const causeOf = (letter: DeadLetter) => (!letter.status && letter.error && errorOf(letter).includes(letter.error) ? letter.error : errorOf(letter));
+const schedulesOf = (letters: DeadLetter[]) => [...new Set(letters.map(({ schedule }) => schedule))];
+/** Returns the value of `before` that leaves out what has failed since this list was loaded. */
+const endOf = (letters: DeadLetter[]) => new Date(Date.parse(letters[0]!.ended_at) + 1).toISOString();
 
 /** Returns filters that select exactly the chosen dead letters. Those that ended in the same millisecond as others need their own request. */
 function requestsFor(all: DeadLetter[], chosen: Set<DeadLetter>, state: string) {
-  const newest = new Date(Date.parse(all[0]!.ended_at) + 1).toISOString();
-  if (chosen.size === all.length) return { filters: [{ ...scheduleQuery(), state: state || null, before: newest }], single: [] };
+  if (chosen.size === all.length) return { filters: [{ ...scheduleQuery(), state: state || null, before: endOf(all) }], single: [] };
   const filters: Api["DeadLetterFilter"][] = [];
   const single: DeadLetter[] = [];
   for (const own of groupBy(all, ({ schedule }) => schedule)) {
@@ -100,14 +107,15 @@ export function DeadLettersPage() {
   const list = useLoad(params.value.toString(), (signal) => getPages<DeadLetter>("/v1/dead_letters", { ...scheduleQuery(), state }, signal, MAX_PAGES), 15_000);
   const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
   const [action, setAction] = useState<Action>();
+  const [failing, setFailing] = useState<DeadLetter[]>();
   const [started, setStarted] = useState<string[]>([]);
 
   const all = list.data?.items ?? [];
   const chosen = new Set(all.filter(({ firing }) => selected.has(firing)));
-  const groups = groupBy(all, (letter) => `${letter.schedule} ${errorOf(letter)}`).map((items, place) => ({
+  const groups = groupBy(all, (letter) => `${letter.schedule} ${causeOf(letter)}`).map((items, place) => ({
     schedule: items[0]!.schedule,
-    title: errorOf(items[0]!),
-    label: place < EXPLAINED ? <Result of={items[0]!} /> : undefined,
+    title: causeOf(items[0]!),
+    label: <WithTimes text={errorOf(items[0]!)} />,
     hint: place < EXPLAINED ? <Progress of={items[0]!} version={started[0]} /> : undefined,
     status: "failed" as const,
     items,
@@ -123,8 +131,7 @@ export function DeadLettersPage() {
     const left = Math.max(0, all.length - done);
     toast(`Discarded ${plural(done, "dead letter")}. ${left ? `${count(left)} left.` : "None is left."}`);
   };
-  const runAgain = async () => {
-    const { filters, single } = requestsFor(all, chosen, state);
+  const runAgain = async ({ filters, single }: { filters: Api["DeadLetterFilter"][]; single: DeadLetter[] }) => {
     const outcome: Outcome = { started: [], waiting: 0, problems: [] };
     for (const filter of filters) await rerun(filter, outcome);
     for (const letter of single) await rerunOne(letter, outcome);
@@ -136,15 +143,31 @@ export function DeadLettersPage() {
     if (problems.length > 0) toast(`${plural(problems.length, "dead letter")} cannot run again: ${problems[0]}`, "error");
   };
   const run = async () => {
-    await (action === "rerun" ? runAgain() : discard());
+    await (action === "rerun" ? runAgain(requestsFor(all, chosen, state)) : discard());
     setSelected(new Set());
     await list.reload();
   };
+  const findFailing = async () => {
+    const { items } = await getPages<DeadLetter>("/v1/dead_letters", { ...scheduleQuery(), failing: true }, undefined, MAX_PAGES);
+    if (items.length > 0) setFailing(items);
+    else toast("Nothing to run: these schedules have recovered, are paused, or only expect pings");
+  };
+  const runFailing = async (letters: DeadLetter[]) => {
+    // Without `before`, a schedule that fails again immediately would be in the next batch too.
+    await runAgain({ filters: [{ ...scheduleQuery(), failing: true, before: endOf(letters) }], single: [] });
+    await list.reload();
+  };
+  const recovered = [...chosen].filter((letter) => letter.succeeded_since);
   return (
     <Page title="Dead letters" actions={<Export name="dead-letters" load={async () => list.data ?? { items: [] }} columns={EXPORTED} />}>
       <div class="toolbar">
         <ScheduleFilter />
         <Choices label="State" value={state} choices={Object.entries(STATES).map(([value, label]) => ({ value, label }))} onChange={(state) => setParams({ state })} />
+        <div class="end">
+          <Button icon="play" needs="operate" disabled={all.length === 0} action={findFailing}>
+            {RUN_FAILING}
+          </Button>
+        </div>
       </div>
       {started.map((id) => (
         <Started key={id} id={id} onEnd={list.reload} />
@@ -191,16 +214,21 @@ export function DeadLettersPage() {
           <p>
             {action === "rerun" ? "They run with the current definitions of their schedules. A failed upstream runs first." : "They do not run again. The ledger keeps their history."} {count(all.length - chosen.size)} of {count(all.length)} stay in the list.
           </p>
+          {action === "rerun" && recovered.length > 0 && (
+            <p class="notice failed" role="alert">
+              {plural(recovered.length, "dead letter belongs", "dead letters belong")} to schedules that have since recovered, so a later run may have done the work: {firstOf(schedulesOf(recovered))}. To leave them out, cancel and select “{RUN_FAILING}”.
+            </p>
+          )}
+        </Confirm>
+      )}
+      {failing && (
+        <Confirm title={`Run ${plural(schedulesOf(failing).length, "failing schedule")} once?`} confirm="Run once" action={() => runFailing(failing)} onClose={() => setFailing(undefined)}>
+          <p>This runs the latest failure of each schedule again: {firstOf(schedulesOf(failing))}.</p>
+          <p class="muted">Older failures, and those of schedules that have recovered or are paused, stay in the list.</p>
         </Confirm>
       )}
     </Page>
   );
-}
-
-/** The error of a dead letter with the last line of its output, which only its firing has. */
-function Result({ of: letter }: { of: DeadLetter }) {
-  const { data } = useLoad(letter.firing, (signal) => get<Firing>(`/v1/firings/${letter.firing}`, {}, signal));
-  return <WithTimes text={(data && resultOf(data)) || errorOf(letter)} />;
 }
 
 /** A dead letter leaves the list when it runs again, so a notice follows the new firing until it ends. */
@@ -225,7 +253,8 @@ function Progress({ of: { firing, kind }, version }: { of: DeadLetter; version: 
   return <RunningAgain plan={usePlan(kind === "notification" ? undefined : firing, version).data} />;
 }
 
-function Letter({ letter: { firing, scheduled_at, attempts, state, kind, timer } }: { letter: DeadLetter }) {
+function Letter({ letter }: { letter: DeadLetter }) {
+  const { firing, scheduled_at, attempts, state, kind, timer } = letter;
   return (
     <span>
       <a href={firingHref(firing)}>
@@ -235,6 +264,7 @@ function Letter({ letter: { firing, scheduled_at, attempts, state, kind, timer }
         {STATES[state as keyof typeof STATES]} after {plural(attempts, "attempt")}
         {kind === "scheduled" || kind === "timer" ? "" : ` · ${KINDS[kind]}`}
         {timer && <span class="timer-key">{` · Timer ${timer}`}</span>}
+        {errorOf(letter) !== causeOf(letter) && <span class="timer-key">{` · ${errorOf(letter)}`}</span>}
       </span>
     </span>
   );

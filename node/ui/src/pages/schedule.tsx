@@ -3,12 +3,12 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, type PageOf } from "../api/client";
 import { capitalize, count, dateTime, day, moment, ownZone, plural, relative, zoneLabel } from "../format";
-import { useLast, useLive, useLoad } from "../load";
+import { type Loaded, useLast, useLive, useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
 import { now } from "../state";
 import { Button } from "../ui/controls";
 import { type Firing, FiringTable, SKIP_REASONS } from "../ui/firing-table";
-import { failureOf, healthOf, isAboutWorkers, isUnhealthy, Reason, scheduleStatus } from "../ui/health";
+import { canDismiss, failureOf, healthOf, isAboutWorkers, isUnhealthy, Reason, scheduleStatus } from "../ui/health";
 import { HoldNote, nextHold } from "../ui/holds";
 import { Icon } from "../ui/icons";
 import { Ago, Card, Empty, Facts, Notice, Page, Show } from "../ui/layout";
@@ -16,7 +16,7 @@ import { MaintenanceNotice } from "../ui/maintenance";
 import { NextTimes } from "../ui/next-times";
 import { Menu } from "../ui/overlays";
 import { Recent } from "../ui/recent";
-import { isStopped, useScheduleActions } from "../ui/schedule-actions";
+import { isStopped, type ScheduleActions, useScheduleActions } from "../ui/schedule-actions";
 import { LABELS, StatusText, statusOf } from "../ui/status";
 import { nextRunAt } from "../ui/timers";
 import { workerProblems } from "../ui/waiting";
@@ -38,6 +38,7 @@ export function SchedulePage({ name }: { name: string }) {
   const schedule = stored.data;
   useLive(schedule?.uid, stored.reload);
   const actions = useScheduleActions(stored.reload);
+  const next = useNextTimes(name, schedule);
   const isPaused = schedule !== undefined && isStopped(schedule);
   return (
     <Page
@@ -74,10 +75,10 @@ export function SchedulePage({ name }: { name: string }) {
                 This page shows the last data: {stored.error.message}
               </Notice>
             )}
-            <Notices schedule={schedule} />
+            <Notices schedule={schedule} actions={actions} />
             <div class="schedule-columns top">
               <Job schedule={schedule} />
-              <Summary schedule={schedule} />
+              <Summary schedule={schedule} runs={next.data?.items} />
             </div>
             <Runs schedule={schedule} />
             <div class="schedule-columns">
@@ -88,7 +89,7 @@ export function SchedulePage({ name }: { name: string }) {
               </div>
               <div>
                 <Timers schedule={schedule} onChange={stored.reload} />
-                {schedule.specs.length > 0 && <Next schedule={schedule} />}
+                {schedule.specs.length > 0 && <Next schedule={schedule} next={next} />}
                 <Rules schedule={schedule} />
                 <Calendar name={name} />
               </div>
@@ -101,8 +102,23 @@ export function SchedulePage({ name }: { name: string }) {
   );
 }
 
+type NextRuns = Loaded<Api["UpcomingRuns"]>;
+
+/** Loads the next times, each with what a hold will do to it. */
+function useNextTimes(name: string, schedule: Schedule | undefined): NextRuns {
+  const { revision, specs, status } = schedule ?? {};
+  const next = useLoad(
+    JSON.stringify([revision, status?.next[0], status?.holds]),
+    async (signal) =>
+      specs?.length ? get<Api["UpcomingRuns"]>(`/v1/schedules/${name}/next`, { count: 5 }, signal) : undefined,
+    // `holds` is the same for a freeze that runs each schedule once and for one that only catches up.
+    status?.holds?.length ? 15_000 : 0,
+  );
+  return { ...next, data: useLast(next.data) };
+}
+
 /** The last results, and what comes next. */
-function Summary({ schedule }: { schedule: Schedule }) {
+function Summary({ schedule, runs }: { schedule: Schedule; runs: Api["UpcomingRun"][] | undefined }) {
   const { status } = schedule;
   const { last, consecutive_failures: failures } = status;
   const health = healthOf(schedule);
@@ -127,13 +143,14 @@ function Summary({ schedule }: { schedule: Schedule }) {
       </span>
     </>
   );
+  const outcome = runs?.find(({ scheduled_at: at }) => at === next)?.hold;
   const upcoming = next && (
     <>
       <Ago at={next} own={own} />{" "}
       <span class="muted">
         {moment(next, now.peek(), own)} {zoneLabel(next, own)}
       </span>
-      <HoldNote hold={nextHold(schedule)} />
+      {outcome ? <HoldNote hold={outcome} subject="time" /> : <HoldNote hold={nextHold(schedule)} />}
     </>
   );
   return (
@@ -185,13 +202,13 @@ function Warnings({ warnings }: { warnings: Api["Warning"][] }) {
 }
 
 /** Everything that keeps the schedule from running as usual, and who else changes it. */
-function Notices({ schedule }: { schedule: Schedule }) {
+function Notices({ schedule, actions }: { schedule: Schedule; actions: ScheduleActions }) {
   const { freeze, silence, period } = schedule.status;
 
   const application = schedule.labels?.application;
   return (
     <>
-      <HealthNotice schedule={schedule} />
+      <HealthNotice schedule={schedule} onDismiss={() => actions.dismiss(schedule)} />
       {isStopped(schedule) && <Stopped schedule={schedule} />}
       {freeze && <MaintenanceNotice kind="freeze" window={freeze} />}
       {silence && <MaintenanceNotice kind="silence" window={silence} />}
@@ -217,7 +234,7 @@ function Notices({ schedule }: { schedule: Schedule }) {
   );
 }
 
-function HealthNotice({ schedule }: { schedule: Schedule }) {
+function HealthNotice({ schedule, onDismiss }: { schedule: Schedule; onDismiss: () => void }) {
   const { reason, firing, cause } = healthOf(schedule);
   // These have a notice with more details.
   if (!reason || ["paused", "errored", "frozen"].includes(reason)) return null;
@@ -227,6 +244,13 @@ function HealthNotice({ schedule }: { schedule: Schedule }) {
       icon={isUnhealthy(schedule) ? "warning" : "pause"}
       status={isUnhealthy(schedule) ? "failed" : ""}
       link={firing ? [firingHref(firing), failureOf(schedule) ? "Show the output" : "Show the firing"] : workers}
+      action={
+        canDismiss(schedule) && (
+          <Button needs="operate" onClick={onDismiss}>
+            Dismiss
+          </Button>
+        )
+      }
     >
       <strong>
         <Reason schedule={schedule} />
@@ -272,22 +296,18 @@ function Stopped({ schedule }: { schedule: Schedule }) {
   );
 }
 
-function Next({ schedule }: { schedule: Schedule }) {
-  const { namespace, name, status, revision } = schedule;
-  const next = useLoad(`${namespace}/${name} ${revision} ${status.next[0]}`, (signal) =>
-    get<Api["UpcomingRuns"]>(`/v1/schedules/${namespace}/${name}/next`, { count: 5 }, signal),
-  );
-  const last = useLast(next.data);
+function Next({ schedule, next }: { schedule: Schedule; next: NextRuns }) {
+  const { status } = schedule;
   return (
     <Card title="Next times">
-      <Show of={{ ...next, data: last }}>
+      <Show of={next}>
         {({ items }) => (
           <div class="body">
             {status.state === "paused" && items.length > 0 && (
               <p class="muted">They do not run while the schedule is paused.</p>
             )}
             {items.length > 0 ? (
-              <NextTimes runs={items} zone={ownZone(schedule)} holds={status.state === "paused" ? [] : status.holds} />
+              <NextTimes runs={items} zone={ownZone(schedule)} showHolds={status.state !== "paused"} />
             ) : (
               <p class="muted">It has no more scheduled times.</p>
             )}

@@ -11,13 +11,13 @@ import { Button, Choices, CopyButton, Search } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { ScheduleEditor } from "../ui/editor";
 import { Empty, Failure, Page } from "../ui/layout";
-import { loadFreezes, MaintenanceDialog, MaintenanceNotice } from "../ui/maintenance";
+import { isRestoreHold, loadFreezes, MaintenanceDialog, MaintenanceNotice } from "../ui/maintenance";
 import { RunCard } from "../ui/run-card";
 import { useScheduleActions } from "../ui/schedule-actions";
 import { ParamSelect } from "../ui/schedule-filter";
 import { kindOf, targetText } from "../ui/targets";
 import { loadOverview } from "../vitals";
-import { Attention, loadProblems, type Problems } from "./schedules/attention";
+import { Attention, ClusterProblems, loadProblems, type Problems } from "./schedules/attention";
 import { Figures } from "./schedules/figures";
 import { RANGES, type RangeName } from "./schedules/lanes";
 import { type Query, type Schedule, ScheduleList } from "./schedules/list";
@@ -227,9 +227,11 @@ export function SchedulesPage() {
           </div>
         </div>
       )}
+      <ClusterProblems />
       {freezes.data?.map(
         (window) =>
           window.state === "active" &&
+          !isRestoreHold(window) &&
           (!namespace || (window.namespace ?? namespace) === namespace) && (
             <MaintenanceNotice key={window.name} kind="freeze" window={window} />
           ),

@@ -1,5 +1,6 @@
 /** Signs in at the identity provider, or asks for a token. The node keeps the result in cookies that scripts cannot read. */
 
+import { effect, signal } from "@preact/signals";
 import { useEffect, useState } from "preact/hooks";
 import { type Api, get, renewalFailure, send } from "../api/client";
 import { Logo } from "../app";
@@ -32,6 +33,24 @@ function takeCallback(): Api["CallbackRequest"] | undefined {
   };
 }
 
+/** The token in the link that a test node prints. It leaves the address and the history at once. */
+const linkedToken = signal<string | undefined>(undefined);
+
+function takeLinkedToken() {
+  const token = /^#token=(.+)/.exec(location.hash)?.[1];
+  if (!token) return;
+  location.replace("#/schedules");
+  linkedToken.value = token;
+}
+
+takeLinkedToken();
+// Pasting the link into a tab that shows the dashboard does not load the page again.
+addEventListener("hashchange", takeLinkedToken);
+// If it were kept during a session, the token would undo the next sign-out.
+effect(() => {
+  if (user.value && linkedToken.value) linkedToken.value = undefined;
+});
+
 async function goToProvider() {
   const body = { redirect_uri: location.origin + location.pathname };
   const { url } = await send<Api["Authorization"]>("POST", "/v1/session/authorize", { body });
@@ -52,6 +71,7 @@ export function SignInPage() {
   const [refusal, setRefusal] = useState<string>();
   const refused = (error: Error) => setRefusal(`The sign-in failed: ${error.message}`);
 
+  const linked = linkedToken.value;
   useEffect(() => {
     pageTitle.value = "Sign in";
     const back = callback;
@@ -61,13 +81,13 @@ export function SignInPage() {
         ({ issuer }) => setIssuer(issuer ?? null),
         () => setIssuer(null),
       );
-    if (back)
-      createSession("/v1/session/callback", back).catch((error) => {
+    if (back || linked)
+      createSession(back ? "/v1/session/callback" : "/v1/session", back ?? { token: linked }).catch((error) => {
         refused(error);
         return findIssuer();
       });
     else void findIssuer();
-  }, []);
+  }, [linked]);
 
   const failure = renewalFailure.value;
   const isTemporary = failure !== undefined && failure.status !== 401;
@@ -131,7 +151,7 @@ export function SignInPage() {
         </p>
         <p class="muted">
           In a new cluster, use the admin token. It is in the file <code>admin.token</code> that{" "}
-          <code>campanile init</code> has written.
+          <code>campanile init</code> has written. The trial image prints a link that signs you in.
         </p>
       </form>
     </main>

@@ -11,7 +11,7 @@ import { ScheduleName } from "../ui/firing-table";
 import { groupBy } from "../ui/groups";
 import { HoldNote } from "../ui/holds";
 import { Card, Empty, Page, Show } from "../ui/layout";
-import { loadFreezes, MaintenanceNotice } from "../ui/maintenance";
+import { isRestoreHold, loadFreezes, MaintenanceNotice } from "../ui/maintenance";
 import { ParamSelect } from "../ui/schedule-filter";
 import { ScheduleLinks } from "./schedule/definition";
 import "../styles/upcoming.css";
@@ -47,6 +47,7 @@ export function UpcomingPage() {
   const { data: freezes = [] } = useLoad("freezes", loadFreezes, 15_000);
   const isRelevant = (freeze: Api["Maintenance"], { from, to }: Upcoming) =>
     freeze.state !== "ended" &&
+    !isRestoreHold(freeze) &&
     (!namespace || (freeze.namespace ?? namespace) === namespace) &&
     Date.parse(freeze.from ?? from) < Date.parse(to) &&
     Date.parse(freeze.until) > Date.parse(from);
@@ -98,6 +99,8 @@ export function UpcomingPage() {
 }
 
 function Work({ schedule, at, count: times, after, hold, usual_ms: usual }: Api["UpcomingWork"]) {
+  // Whether a schedule runs after others depends on their results, so the node predicts no outcome for it.
+  const subject = times > 1 ? "several" : after.length > 0 ? "rule" : "time";
   return (
     <li>
       <time dateTime={at}>{clock(at)}</time>
@@ -111,7 +114,7 @@ function Work({ schedule, at, count: times, after, hold, usual_ms: usual }: Api[
           </div>
         )}
         {times > 1 && <div>First of {count(times)} times</div>}
-        <HoldNote hold={hold} />
+        <HoldNote hold={hold} subject={subject} />
       </div>
       <span class="usual">{usual != null && `usually ${duration(usual)}`}</span>
     </li>

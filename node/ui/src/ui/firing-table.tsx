@@ -73,36 +73,23 @@ const RESULT_CHARS = 150;
 const lastLine = (text: string | null | undefined) => plain(text ?? "").trimEnd().split("\n").at(-1)!.trim();
 const shorten = (text: string) => (text.length > RESULT_CHARS ? `${text.slice(0, RESULT_CHARS)} …` : text);
 
-/** Words of error messages, including those of the C library. */
-const ERROR_WORDS =
-  /error\b|exception\b|\b(fatal|panic|fail(ed|ure)|cannot|can't|could not|unable|denied|refused|invalid|exceeded|killed|timed out|no (space|such|route)|not (found|permitted)|out of memory|read-only|unreachable|broken pipe)\b/i;
-const NO_ERRORS = /\b(0|no) (error|fail\w+)|(error|fail\w+)[:=] ?0\b/i;
-
-/** A command has one pipe for both streams, which keeps their order. So only its words show what was standard error. */
-function errorLine(output: string | null | undefined): string {
-  const lines = plain(output ?? "").split("\n");
-  return lines.findLast((line) => ERROR_WORDS.test(line) && !NO_ERRORS.test(line))?.trim() ?? lastLine(output);
+/** `HTTP status 200: queued`, or the last line of an output. A body is on one line, because its last line is often only a bracket. */
+export function outputLine(status: number | null | undefined, output: string | null | undefined): string {
+  if (!status) return shorten(lastLine(output));
+  const body = shorten(plain(output ?? "").replace(/\s+/g, " ").trim());
+  return `HTTP status ${status}${body && `: ${body}`}`;
 }
 
-/** `HTTP 404: no such account`. A body is on one line, because its last line is often only a bracket. */
-export function errorText(status: number | null | undefined, error: string | null | undefined): string {
-  if (!status) return shorten(lastLine(error));
-  const body = shorten(plain(error ?? "").replace(/\s+/g, " ").trim());
-  return body.includes(`HTTP ${status}`) ? body : `HTTP ${status}${body && `: ${body}`}`;
-}
-
-/** The reason or the error, with the line of the output that says the most. */
+/** The error that the node has picked, another reason, or the output of a success. */
 export function resultOf(firing: Firing): string {
   if (firing.skipped) {
     const reason = SKIP_REASONS[firing.reason ?? ""] ?? firing.reason ?? "";
     return firing.skipped.count > 1 ? `${plural(firing.skipped.count, "time")} · ${reason}` : reason;
   }
   const last = firing.attempts.at(-1);
-  const isOfAttempt = !firing.reason || firing.reason === last?.error;
-  if (!last || !isOfAttempt) return shorten(lastLine(firing.reason));
-  if (last.status) return errorText(last.status, last.error ?? last.output);
-  const [error, line] = [errorText(null, last.error), shorten((last.error ? errorLine : lastLine)(last.output))];
-  return error && line && !line.includes(error) && !error.includes(line) ? `${line} (${error})` : error || line;
+  const isWaitingForOther = isActive(firing) && firing.reason && firing.reason !== last?.error;
+  if (firing.error && !isWaitingForOther) return firing.error;
+  return firing.reason ? shorten(lastLine(firing.reason)) : outputLine(last?.status, last?.output);
 }
 
 /** The time from the first lease to the end of the last attempt. Counts up while the firing runs. */

@@ -1,10 +1,8 @@
 /** Shows the health that the node gives a schedule. The dashboard has no rule of its own for it. */
 
-import { type Api, get } from "../api/client";
+import type { Api } from "../api/client";
 import { capitalize } from "../format";
-import { useLast, useLoad } from "../load";
 import { WithTimes } from "../pages/schedule/explain";
-import { type Firing, resultOf } from "./firing-table";
 import type { Status } from "./status";
 import { workerProblems } from "./waiting";
 
@@ -43,14 +41,15 @@ export function failureOf(schedule: Schedule): string | undefined {
   return (["failed", "paused_by_rule"].includes(reason ?? "") && firing) || undefined;
 }
 
-/** Why a schedule is not healthy. For a failure, it loads the error of the firing. */
+/** Returns true if the reason is a past event, which a person can have handled in another way. */
+export const canDismiss = (schedule: Schedule) =>
+  ["failed", "too_late", "dropped", "no_success"].includes(healthOf(schedule).reason ?? "");
+
+/** Why a schedule is not healthy. The error of a failure says more than its detail. */
 export function Reason({ schedule }: { schedule: Schedule }) {
-  const id = failureOf(schedule);
-  const firing = useLoad(id ?? "", async (signal) => (id ? get<Firing>(`/v1/firings/${id}`, {}, signal) : undefined));
-  const failure = useLast(firing.data);
-  const error = id && failure && !firing.error && resultOf(failure);
-  if (error) return <WithTimes text={[...workerProblems(schedule, 3), error].join(" · ")} />;
-  const detail = healthOf(schedule).detail || reasonLabel(schedule);
+  const { error, detail } = healthOf(schedule);
+  if (error && failureOf(schedule)) return <WithTimes text={[...workerProblems(schedule, 3), error].join(" · ")} />;
+  const text = [detail || reasonLabel(schedule), error].filter(Boolean).join(" · ");
   // The name of a schedule keeps its case.
-  return <WithTimes text={/^\S+\//.test(detail) ? detail : capitalize(detail)} />;
+  return <WithTimes text={/^\S+\//.test(text) ? text : capitalize(text)} />;
 }

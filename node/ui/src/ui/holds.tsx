@@ -28,12 +28,20 @@ export function nextHold(schedule: Api["Schedule"]): Hold | undefined {
 /** What becomes of a time in the hold, in one word. */
 export const holdLabel = ({ times }: Hold) => EFFECTS[times] ?? "Held";
 
+/**
+ * What the `times` of a hold are about: the `rule` for any time in it, the outcome for one `time`, or that for the first
+ * held one of `several`.
+ */
+type Subject = "rule" | "time" | "several";
+
 /** `Skipped: freeze db until 08:30`. */
-export function holdText(hold: Hold): string {
+export function holdText(hold: Hold, subject: Subject = "rule"): string {
   const { kind, name, until, times } = hold;
   const cause = [CAUSES[kind] ?? kind, name, until && `until ${moment(until, now.peek())}`].filter(Boolean).join(" ");
-  return `${holdLabel(hold)}: ${cause}${times === "catch_up" ? ", then catch-up decides" : ""}`;
+  if (subject === "several") return `Partly ${times === "skipped" ? "skipped" : "held"}: ${cause}`;
+  if (times !== "catch_up") return `${holdLabel(hold)}: ${cause}`;
+  return subject === "time" && kind === "freeze" ? `Runs late: ${cause}` : `Held: ${cause}, then catch-up decides`;
 }
 
-export const HoldNote = ({ hold }: { hold: Hold | null | undefined }) =>
-  hold ? <div class={`hold ${hold.times === "skipped" ? "missed" : "late"}`}>{holdText(hold)}</div> : null;
+export const HoldNote = ({ hold, subject }: { hold: Hold | null | undefined; subject?: Subject }) =>
+  hold ? <div class={`hold ${hold.times === "skipped" ? "missed" : "late"}`}>{holdText(hold, subject)}</div> : null;

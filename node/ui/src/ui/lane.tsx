@@ -173,7 +173,7 @@ export function Lane({ lane, holds, after, bucketMs, range, width, height = 32, 
       height={height}
       inputs={[lane, JSON.stringify(shown), after, bucketMs, range.from, range.to]}
       draw={draw}
-      label={[label, ...shown.map(holdText)].join(". ")}
+      label={[label, ...shown.map((hold) => holdText(hold))].join(". ")}
       onMouseMove={onPoint && point}
       onMouseLeave={onPoint && (() => onPoint(undefined, undefined))}
       onClick={onSelect && select}

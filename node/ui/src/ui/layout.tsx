@@ -54,12 +54,13 @@ export function Page({ title, heading = title, back, aside, actions, children }:
 }
 
 /** A line about the state of what the page shows, with a link to where it can be changed. */
-export function Notice({ icon, status = "", link, children }: { icon: IconName; status?: string; link?: [href: string, text: string]; children: ComponentChildren }) {
+export function Notice({ icon, status = "", link, action, children }: { icon: IconName; status?: string; link?: [href: string, text: string]; action?: ComponentChildren; children: ComponentChildren }) {
   return (
     <div class={`page-notice ${status}`}>
       <Icon name={icon} />
       <div>{children}</div>
       {link && <a href={link[0]}>{link[1]}</a>}
+      {action}
     </div>
   );
 }

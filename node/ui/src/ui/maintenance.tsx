@@ -5,7 +5,7 @@ import { Group, Row, Text, Time } from "../form/fields";
 import { FormDialog, invalid, ONLY_NEW, segment, useForm } from "../form/form";
 import { Pairs } from "../form/pairs";
 import { NamespacePicker } from "../form/pickers";
-import { choicesOf, moment, plural, toInput, zoneLabel } from "../format";
+import { choicesOf, firstOf, moment, plural, toInput, zoneLabel } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { href } from "../router";
 import { now, ownPrefix, user } from "../state";
@@ -21,7 +21,7 @@ export const MAINTENANCE = {
     title: "Freezes",
     path: "/v1/freezes",
     about:
-      "A freeze holds schedules. Their firings wait for its end, and their scheduled times catch up or are skipped.",
+      "A freeze holds schedules. Their firings wait for its end, and their scheduled times run late or are skipped.",
     ending: "Firings that have waited can start.",
   },
   silence: {
@@ -58,10 +58,12 @@ export function MaintenanceNotice({ kind, window }: { kind: MaintenanceKind; win
   );
 }
 
-/** A restore with `--hold` starts the cluster with the freeze `restore`. */
+/** A restore with `--hold` starts the cluster with the freeze `restore`. It has a banner instead of a notice. */
+export const isRestoreHold = ({ name, state }: Window) => name === "restore" && state === "active";
+
 export function RestoreBanner() {
   const { data: freezes } = useLoad("freezes", loadFreezes, 15_000);
-  if (!freezes?.some(({ name, state }) => name === "restore" && state === "active")) return null;
+  if (!freezes?.some(isRestoreHold)) return null;
   return (
     <div class="banner late" role="status">
       <Icon name="freeze" />
@@ -75,11 +77,23 @@ export function RestoreBanner() {
 
 const SCOPES = { namespace: "A namespace", labels: "Labels", all: "All schedules" };
 type Scope = keyof typeof SCOPES;
+
+/** What a freeze does with its scheduled times, by the values of the parameter `freeze` of the preview. */
+const RULES = { run_once: "Run once at the end", catch_up: "Catch-up decides", skip: "Skip them" };
+type Rule = keyof typeof RULES;
+const RULE_HINTS: Record<Rule, string> = {
+  run_once: "Each held schedule runs at least once, whatever its catch-up window, unless it skips missed times.",
+  catch_up:
+    "Each schedule's catch-up rule decides at the end. The default rule runs only the times of the last minute.",
+  skip: "They do not run, unless a schedule catches up all times without a limit.",
+};
+
 /** The API selects all schedules if it gets no selection, so the form has its own field for that choice. */
-type Draft = Partial<Window> & { scope?: Scope };
+type Draft = Partial<Window> & { scope?: Scope; rule?: Rule };
 
 const hasLabels = ({ labels }: Draft) => Object.keys(labels ?? {}).length > 0;
 const scopeOf = (item: Window): Scope => (item.namespace ? "namespace" : hasLabels(item) ? "labels" : "all");
+const ruleOf = (item: Window): Rule => (item.run_once ? "run_once" : item.catch_up ? "catch_up" : "skip");
 
 /** Returns the selection and the time of a draft, or the error that says what is missing. */
 function windowOf(draft: Draft): Api["MaintenanceRequest"] | ApiError {
@@ -92,20 +106,22 @@ function windowOf(draft: Draft): Api["MaintenanceRequest"] | ApiError {
   return { namespace, labels: scope === "all" ? undefined : draft.labels, from, until };
 }
 
-/** Counts the selected schedules, and their times in the part of the window that is still to come. */
-function loadEffect({ namespace, labels, from, until }: Api["MaintenanceRequest"], signal?: AbortSignal) {
+/** Loads the selected schedules, and what becomes of their times in the part of the window that is still to come. */
+function loadEffect({ namespace, labels, from, until }: Api["MaintenanceRequest"], rule?: Rule, signal?: AbortSignal) {
   const label = Object.entries(labels ?? {}).map((pair) => pair.join("="));
   const start = from && Date.parse(from) > Date.now() ? from : undefined;
-  return get<Api["Upcoming"]>("/v1/upcoming", { namespace, label, from: start, to: until }, signal);
+  return get<Api["Upcoming"]>("/v1/upcoming", { namespace, label, from: start, to: until, freeze: rule }, signal);
 }
 
-function effectText(kind: MaintenanceKind, { catch_up: catchUp }: Draft, { schedules, times }: Api["Upcoming"]) {
+function effectText(kind: MaintenanceKind, { schedules, frozen }: Api["Upcoming"]) {
   if (schedules === 0) return "It selects no schedule. Check the namespace and the labels.";
   if (kind === "silence") return `Mutes ${plural(schedules, "schedule")}.`;
-  const fate = catchUp
-    ? plural(times, "time waits", "times wait")
-    : plural(times, "time is skipped", "times are skipped");
-  return `Holds ${plural(schedules, "schedule")}, ${fate}.`;
+  const sum = (outcome: "late" | "skipped") => (frozen ?? []).reduce((all, times) => all + times[outcome], 0);
+  const outcomes = [
+    sum("late") > 0 && plural(sum("late"), "run starts late", "runs start late"),
+    sum("skipped") > 0 && plural(sum("skipped"), "run is skipped", "runs are skipped"),
+  ];
+  return `${[`Holds ${plural(schedules, "schedule")}`, ...outcomes.filter(Boolean)].join(", ")}.`;
 }
 
 interface MaintenanceDialogProps {
@@ -125,7 +141,7 @@ function firstDraft(kind: MaintenanceKind, given: string | undefined): Draft {
     scope: namespace ? "namespace" : undefined,
     namespace,
     until: new Date(Math.ceil((now.peek() + FIRST_LENGTH) / 60_000) * 60_000).toISOString(),
-    catch_up: kind === "freeze",
+    rule: kind === "freeze" ? "run_once" : undefined,
   };
 }
 
@@ -134,20 +150,26 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
   const save = async (draft: Draft) => {
     const [name, window] = [segment(draft.name), windowOf(draft)];
     if (window instanceof ApiError) throw window;
-    const body = { ...window, note: draft.note, catch_up: draft.catch_up || undefined };
+    const { note, rule } = draft;
+    const catchesUp = rule === "run_once" || rule === "catch_up";
+    const body = { ...window, note, ...(catchesUp && { [rule]: true }) };
     await send("PUT", `${path}/${name}`, { body, headers: item ? {} : ONLY_NEW }).catch((error) => {
-      if (!body.catch_up || error.code !== "upgrade_required") throw error;
-      throw invalid("/catch_up", "not all nodes can catch up after a freeze", "upgrade them, or skip the times");
+      if (!catchesUp || error.code !== "upgrade_required") throw error;
+      throw invalid("/rule", "not all nodes support this choice", "upgrade them, or skip the times");
     });
-    const effect = await loadEffect(window).catch(() => undefined);
-    const text = `Saved ${kind} ${draft.name}. ${effect ? effectText(kind, draft, effect) : ""}`;
+    const effect = await loadEffect(window, rule).catch(() => undefined);
+    const text = `Saved ${kind} ${draft.name}. ${effect ? effectText(kind, effect) : ""}`;
     toast(text, effect?.schedules === 0 ? "error" : "info");
     await onSaved?.();
   };
   return (
     <FormDialog
       title={item ? `Edit ${item.name}` : `New ${kind}`}
-      initial={item ? { ...item, scope: scopeOf(item) } : firstDraft(kind, namespace)}
+      initial={
+        item
+          ? { ...item, scope: scopeOf(item), rule: kind === "freeze" ? ruleOf(item) : undefined }
+          : firstDraft(kind, namespace)
+      }
       confirm="Save"
       action={save}
       onClose={onClose}
@@ -161,7 +183,7 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
         <Time at="/until" label="Until" />
       </Row>
       {kind === "freeze" && <Ending />}
-      <Effect kind={kind} />
+      <Effect kind={kind} isActive={item?.state === "active"} />
     </FormDialog>
   );
 }
@@ -187,34 +209,57 @@ function Selection() {
 
 function Ending() {
   const { get, set } = useForm();
-  const catchUp = get<boolean>("/catch_up");
-  const hint = catchUp
-    ? "At the end, the catch-up rule of each schedule decides, as after an outage."
-    : "They do not run, unless a schedule catches up all times without a limit.";
+  const rule = get<Rule>("/rule") ?? "skip";
   return (
-    <Group at="/catch_up" label="Scheduled times in it" hint={hint}>
+    <Group at="/rule" label="Runs that are due in it" hint={RULE_HINTS[rule]}>
       <Choices
-        label="Scheduled times in it"
-        value={catchUp ? "catch_up" : "skip"}
-        choices={choicesOf({ catch_up: "Catch up at the end", skip: "Skip them" })}
-        onChange={(to) => set("/catch_up", to === "catch_up")}
+        label="Runs that are due in it"
+        value={rule}
+        choices={choicesOf(RULES)}
+        onChange={(to) => set("/rule", to)}
       />
     </Group>
   );
 }
 
 /** What the draft would do. */
-function Effect({ kind }: { kind: MaintenanceKind }) {
+function Effect({ kind, isActive }: { kind: MaintenanceKind; isActive: boolean }) {
   const draft = useForm().value as Draft;
   const window = windowOf(draft);
-  const wanted = window instanceof ApiError ? "" : JSON.stringify(window);
+  const wanted = window instanceof ApiError ? "" : JSON.stringify({ window, rule: draft.rule });
   const key = useDebounced(wanted);
-  const { data, error } = useLoad(key, async (signal) => (key ? loadEffect(JSON.parse(key), signal) : undefined));
+  const { data, error } = useLoad(key, async (signal) => {
+    if (!key) return undefined;
+    const { window, rule } = JSON.parse(key);
+    return loadEffect(window, rule, signal);
+  });
   if (!wanted) return null;
-  const text = error ? `The effect is not known: ${error.message}` : data && effectText(kind, draft, data);
+  const isCurrent = key === wanted;
+  const text = error ? `The effect is not known: ${error.message}` : data && effectText(kind, data);
   return (
-    <p class={`notice effect ${key === wanted && (error || data?.schedules === 0) ? "failed" : ""}`} role="status">
-      {(key === wanted && text) || "Counting …"}
-    </p>
+    <div class={`notice effect ${isCurrent && (error || data?.schedules === 0) ? "failed" : ""}`} role="status">
+      <strong>{(isCurrent && text) || "Counting …"}</strong>
+      {isCurrent && data && kind === "freeze" && <Outcomes of={data} isActive={isActive} />}
+    </div>
+  );
+}
+
+/** Names the schedules that run late, and those that lose runs. */
+function Outcomes({ of: { frozen, complete }, isActive }: { of: Api["Upcoming"]; isActive: boolean }) {
+  // A schedule that does not run at all matters more than one that loses some of many runs.
+  const sorted = (frozen ?? []).toSorted((one, other) => one.late - other.late || one.skipped - other.skipped);
+  const line = (title: string, outcome: "late" | "skipped") => {
+    const names = sorted
+      .filter((times) => times[outcome] > 0)
+      .map((times) => (times[outcome] > 1 ? `${times.schedule} (${plural(times[outcome], "run")})` : times.schedule));
+    return names.length > 0 && <p>{`${title}: ${firstOf(names)}`}</p>;
+  };
+  return (
+    <>
+      {line("Late, at the end", "late")}
+      {line("Skipped", "skipped")}
+      {isActive && <p>This leaves out the runs that were due before now.</p>}
+      {!complete && <p>With so many runs, this preview may be incomplete.</p>}
+    </>
   );
 }

@@ -2,7 +2,7 @@
 
 import type { Api } from "../api/client";
 import { inZone, localZone } from "../format";
-import { type Hold, holdAt, HoldNote } from "./holds";
+import { HoldNote } from "./holds";
 
 const NOTES: Record<string, string> = {
   moved_from_gap: "Moved: the clock skips this time",
@@ -11,7 +11,7 @@ const NOTES: Record<string, string> = {
 };
 
 /** `zone` is the zone of the schedule. Columns that would show the same times are left out. */
-export function NextTimes({ runs, zone, holds }: { runs: Api["UpcomingRun"][]; zone: string; holds?: Hold[] | null }) {
+export function NextTimes({ runs, zone, showHolds }: { runs: Api["UpcomingRun"][]; zone: string; showHolds?: boolean }) {
   const local = localZone();
   const zones = [...new Set([zone, local, "UTC"])];
   const hasSeconds = runs.some(({ scheduled_at: at }) => Date.parse(at) % 60_000 > 0);
@@ -28,14 +28,14 @@ export function NextTimes({ runs, zone, holds }: { runs: Api["UpcomingRun"][]; z
         </tr>
       </thead>
       <tbody>
-        {runs.map(({ scheduled_at: at, note }) => (
+        {runs.map(({ scheduled_at: at, note, hold }) => (
           <tr key={at}>
             {zones.map((name, place) => (
               <td key={name}>
                 {place === 0 || inZone(at, name).day !== inZone(at, zone).day ? `${inZone(at, name).day} ` : ""}
                 <strong>{inZone(at, name, hasSeconds).time}</strong>
                 {place === 0 && NOTES[note] && <div class="late">{NOTES[note]}</div>}
-                {place === 0 && <HoldNote hold={holdAt(holds, Date.parse(at))} />}
+                {place === 0 && showHolds && <HoldNote hold={hold} subject="time" />}
               </td>
             ))}
           </tr>

@@ -13,6 +13,8 @@ export const EVENTS: Record<string, string> = {
   late: "it is late",
   skipped: "a time is skipped",
 };
+/** Only a schedule can ask for its output; a namespace and the cluster cannot. */
+export const SCHEDULE_EVENTS: Record<string, string> = { ...EVENTS, output: "it prints output" };
 export const DEFAULT_EVENTS = ["failed", "recovered", "missing"];
 
 /** Returns the addresses and the channels, without their URLs and keys. */
@@ -28,6 +30,8 @@ export function recipientsOf(notify: Api["Notify"]): string[] {
 /** `if it fails 3 times in a row, or it recovers`. */
 export function occasionsOf({ on, after_failures: failures }: Api["Notify"]): string {
   const text = (event: string) =>
-    event === "failed" && failures && failures > 1 ? `it fails ${failures} times in a row` : (EVENTS[event] ?? event);
+    event === "failed" && failures && failures > 1
+      ? `it fails ${failures} times in a row`
+      : (SCHEDULE_EVENTS[event] ?? event);
   return `if ${(on ?? DEFAULT_EVENTS).map(text).join(", or ")}`;
 }

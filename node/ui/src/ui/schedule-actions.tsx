@@ -14,6 +14,7 @@ import { now } from "../state";
 import { BackfillDialog } from "./backfill-dialog";
 import { Choices, copyText, Field } from "./controls";
 import { ScheduleEditor } from "./editor";
+import { canDismiss } from "./health";
 import { Confirm, type MenuItem } from "./overlays";
 import { toast } from "./toasts";
 import { waitingFirings } from "./waiting";
@@ -33,6 +34,7 @@ export interface ScheduleActions {
   /** Pauses the schedule, or resumes it if it is paused. */
   pause: (schedule: Schedule) => void;
   edit: (schedule: Schedule) => void;
+  dismiss: (schedule: Schedule) => void;
   /** Must be a part of the page. */
   dialogs: JSX.Element | null;
 }
@@ -48,6 +50,7 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
   };
 
   const run = show(Run);
+  const dismiss = show(Dismiss);
   const pause = (schedule: Schedule) => show(isStopped(schedule) ? Resume : Pause)(schedule);
   const edit = show(({ schedule, onClose }) => <ScheduleEditor name={nameOf(schedule)} onClose={onClose} />);
 
@@ -59,6 +62,9 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
       needs: "operate",
       onSelect: () => pause(schedule),
     },
+    ...(canDismiss(schedule)
+      ? [{ label: "Dismiss", icon: "close", needs: "operate", onSelect: () => dismiss(schedule) } as const]
+      : []),
     { label: "Edit", icon: "edit", needs: "write", onSelect: () => edit(schedule) },
     { label: "Duplicate", icon: "plus", needs: "write", onSelect: () => show(Duplicate)(schedule) },
     {
@@ -87,6 +93,7 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
     run,
     pause,
     edit,
+    dismiss,
     dialogs: Dialog && schedule ? <Dialog schedule={schedule} onClose={close} /> : null,
   };
 }
@@ -262,6 +269,22 @@ function Resume({ schedule, onClose }: ActionProps) {
         <input type="checkbox" checked={catchUp} onChange={(event) => setCatchUp(event.currentTarget.checked)} />
         Also run the times that it missed, as its catch-up rule allows
       </label>
+    </Confirm>
+  );
+}
+
+function Dismiss({ schedule, onClose }: ActionProps) {
+  const name = nameOf(schedule);
+  const dismiss = async () => {
+    const { dismissed } = await send<Api["Dismissal"]>("POST", `${pathOf(schedule)}/dismiss`);
+    toast(dismissed ? `Dismissed the failure of ${name}` : `${name} has no failure to dismiss`);
+  };
+  return (
+    <Confirm title={`Dismiss the failure of ${name}?`} confirm="Dismiss" action={dismiss} onClose={onClose}>
+      <p>
+        Do this if the work was done by hand, or is not needed. Nothing runs, and the dead letters stay. The next
+        failure makes the schedule unhealthy and sends an alert again.
+      </p>
     </Confirm>
   );
 }

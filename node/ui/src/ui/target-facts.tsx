@@ -43,6 +43,7 @@ export function TargetFacts({ target, payload, first = [] }: TargetFactsProps) {
           ["Files with variables", command?.env_file?.length ? <pre>{command.env_file.join("\n")}</pre> : null],
           ["Runs as", command?.systemd && "A systemd service, without a shell"],
           ["Input", command?.stdin && <pre>{command.stdin}</pre>],
+          ["Succeeds with", command?.success_codes?.length ? `Exit code 0, ${command.success_codes.join(", ")}` : null],
           ["Memory limit", command?.max_memory],
           ["Processor limit", command?.max_cpu_time && spoken(command.max_cpu_time)],
           ["Headers", pairs(webhook?.headers, webhook?.secret_headers)],

@@ -53,6 +53,7 @@ pub(super) fn operations() -> Vec<Operation> {
             from: Some(from),
             until,
             catch_up: Since(false),
+            run_once: Since(false),
             condition,
             request: plain(),
             needs,
@@ -128,6 +129,7 @@ fn window(kind: MaintenanceKind) -> Maintenance {
         from: at(2),
         until: at(3),
         catch_up: Since(false),
+        run_once: Since(false),
         updated_index: LogIndex(4),
         updated_by: "ann".into(),
     }

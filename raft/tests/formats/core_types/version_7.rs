@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use campanile_core::command::{
-    ChangeTimers, Command, ExtendLease, LeaseOps, Operation, RecordRestore, Rerun, SetTimer, TimerChange,
-    Trigger, When,
+    ChangeTimers, Command, DismissFailure, ExtendLease, LeaseOps, Operation, PutMaintenance, PutSchedule,
+    RecordRestore, Rerun, SetTimer, TimerChange, Trigger, When,
 };
+use campanile_core::definition::{self, Definition, NoticeKind, NotifySettings, Policy, Target};
 use campanile_core::format::{Needs, Since};
 use campanile_core::gap::BackupAnalysis;
 use campanile_core::id::{BackfillId, Epoch, ScheduleUid};
@@ -24,8 +25,11 @@ pub(super) fn commands() -> Vec<Command> {
     analysis.periods.insert(ScheduleUid(10), Period { from: at(2), until: at(4) });
     let restore =
         RecordRestore { from: at(1), hold: true, analysis: Since(Some(Arc::new(analysis))), needs: Needs };
-    let later = super::commands::commands().into_iter().filter_map(|command| with_new_fields(command.body));
-    let bodies = [Operation::RecordRestore(restore)].into_iter().chain(later);
+    let dismiss = DismissFailure { name: name(), request: plain(), needs: Needs };
+    let older =
+        super::commands::commands().into_iter().map(|command| command.body).chain(super::teams::operations());
+    let new = [Operation::RecordRestore(restore), Operation::DismissFailure(dismiss)];
+    let bodies = new.into_iter().chain(older.filter_map(with_new_fields));
     bodies.map(|body| Command { at: at(4), epoch: Epoch(1), body }).collect()
 }
 
@@ -34,6 +38,21 @@ fn with_new_fields(old: Operation) -> Option<Operation> {
     Some(match old {
         Operation::Trigger(trigger) => Operation::Trigger(Trigger { trace, ..trigger }),
         Operation::Rerun(rerun) => Operation::Rerun(Rerun { trace, ..rerun }),
+        Operation::PutMaintenance(put) => {
+            Operation::PutMaintenance(PutMaintenance { catch_up: Since(true), run_once: Since(true), ..put })
+        }
+        Operation::PutSchedule(put) if put.definition.policy.after.0.is_some() => {
+            let command = definition::Command {
+                success_codes: Since([1].into()),
+                ..definition::Command::new("true", "q")
+            };
+            let notify =
+                NotifySettings { on: [NoticeKind::Output(Needs)].into(), ..NotifySettings::default() };
+            let policy = Arc::new(Policy { notify: Some(Arc::new(notify)), ..Policy::default() });
+            let definition =
+                Definition { policy, ..Definition::new(Vec::new(), Target::Command(Box::new(command))) };
+            Operation::PutSchedule(PutSchedule { definition: Arc::new(definition), ..put })
+        }
         Operation::LeaseOps(work) => {
             let extend = ExtendLease { checkpoint: Since(Some("7".into())), ..work.extends.first()?.clone() };
             let set = SetTimer { when: When::At(at(5)), payload: "1".into(), if_absent: false, trace };

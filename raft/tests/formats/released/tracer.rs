@@ -208,7 +208,11 @@ impl<'de> Deserializer<'de> for &mut Tracer {
         visitor: V,
     ) -> Result<V::Value, Error> {
         self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let index = (self.dice >> 33) as usize % variants.len();
+        // A large type has so many enums that nearly every run would meet an absent variant.
+        let known = self.types.get(type_name::<V::Value>());
+        let is_absent = |index: &usize| known.is_some_and(|shapes| matches!(shapes[*index].1, Shape::Absent));
+        let present: Vec<usize> = (0..variants.len()).filter(|index| !is_absent(index)).collect();
+        let index = present.get((self.dice >> 33) as usize % present.len().max(1)).copied().unwrap_or(0);
         self.shape(variants, index, |tracer| visitor.visit_enum(Variant(tracer, index as u32)))
     }
 }

@@ -18,8 +18,8 @@ use super::{
     query::{Item, Order, Query},
 };
 use crate::{
-    files,
     ledger::key::{Bounds, SPACES, space},
+    platform,
 };
 
 /// A block ends with the row that reaches this size: about 400 rows.
@@ -106,7 +106,7 @@ impl Table {
     pub(crate) fn prefetch(&self, query: &Query) {
         let Blocks::File(file) = &self.blocks else { return };
         let blocks = self.directory.candidates(query).map(|block| self.directory.range_of(block));
-        let prefetch = |block: Range<u32>| files::prefetch(file, block.start, block.len());
+        let prefetch = |block: Range<u32>| platform::prefetch(file, block.start, block.len());
         match query.order {
             Order::Ascending => blocks.take(PREFETCHED).for_each(prefetch),
             Order::Descending => blocks.rev().take(PREFETCHED).for_each(prefetch),

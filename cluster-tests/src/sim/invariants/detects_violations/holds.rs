@@ -20,6 +20,7 @@ fn frozen() -> HistoryBuilder {
         from: Some(instant(15_000)),
         until: instant(25_000),
         catch_up: Since(false),
+        run_once: Since(false),
         condition: Precondition::None,
         request: request(None),
         needs: Needs,

@@ -4,13 +4,15 @@ use campanile_core::definition::ScheduleName;
 use serde_json::{Value, json};
 
 use super::line::{self, Entry};
-use super::{CommandTarget, Origin, Reader, name, stdin};
-use crate::importers::{ImportedSchedule, Severity, hash, lasting_retry, rhythm};
+use super::{CommandTarget, Origin, Reader, exit_code, name, shell, stdin};
+use crate::importers::{DerivedName, ImportedSchedule, Severity, hash, lasting_retry, rhythm};
 use campanile_api::command::Command;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::spec::Spec;
 use campanile_api::webhook::Webhook;
 use campanile_client::draft::NewSchedule;
+
+const POSIX_SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
 
 impl Reader<'_> {
     /// Adds the schedule of an entry, or reports why nodes would reject it.
@@ -29,6 +31,11 @@ impl Reader<'_> {
             let detail =
                 r"the command keeps `\\`, as in cronie; Debian's cron replaces it with `\`".to_owned();
             self.report(Severity::Info, None, detail, r"to run what Debian's cron runs, write `\` instead");
+        }
+        if stdin.is_some() && (command.ends_with('+') || shell::commands(&command).is_none()) {
+            let detail =
+                "the command ends at the first `%`, as in cron, and the rest is its input".to_owned();
+            self.report(Severity::Info, None, detail, r"write `\%` if it belongs to the command");
         }
         let name = self.name_of(name, entry, &command);
         let mut definition = ScheduleDefinition {
@@ -51,6 +58,12 @@ impl Reader<'_> {
                 definition.catch_up = Some(rhythm::catch_up_of_command(&spec));
                 // Cron never starts a command again.
                 definition.delivery = Some("at_most_once".to_owned());
+                // With the flag, cron mails only the output of failures.
+                let events = definition.notify.as_mut().and_then(|notify| notify.on.as_mut());
+                events
+                    .filter(|_| !flags.contains('n'))
+                    .into_iter()
+                    .for_each(|events| events.push("output".into()));
             }
         }
         definition.specs = vec![spec];
@@ -67,13 +80,23 @@ impl Reader<'_> {
         if !self.env.contains_key("PATH") {
             self.first_without_path.get_or_insert(self.line);
         }
+        let is_posix = |shell: &String| POSIX_SHELLS.contains(&shell.rsplit('/').next().unwrap_or_default());
+        let mut command = Command::new(run);
+        if self.env.get("SHELL").is_none_or(is_posix) {
+            let adapted = exit_code::adapt(run);
+            adapted
+                .notes
+                .into_iter()
+                .for_each(|(detail, hint)| self.report(Severity::Info, None, detail, hint));
+            (command.run, command.success_codes) = (adapted.run, adapted.success_codes);
+        }
         Command {
             stdin: stdin.unwrap_or_default(),
             env: self.env.clone(),
             user: user.map(str::to_owned),
             working_dir: self.env.get("HOME").filter(|home| home.starts_with('/')).cloned(),
             queue: queue.to_owned(),
-            ..Command::new(run)
+            ..command
         }
     }
 
@@ -81,12 +104,7 @@ impl Reader<'_> {
     fn apply_flag(&mut self, flag: char, definition: &mut ScheduleDefinition) {
         match flag {
             's' => definition.overlap = Some("skip".to_owned()),
-            'n' => self.report(
-                Severity::Warning,
-                None,
-                "the flag -n is not carried over".into(),
-                "it limits mail to failures",
-            ),
+            'n' => {}
             _ => self.report(
                 Severity::Warning,
                 None,
@@ -119,14 +137,18 @@ impl Reader<'_> {
                 }
             }
         }
-        let program = name::from_command(command);
-        let derived = match self.origin {
-            Some(origin) => {
-                format!("{prefix}{}-{}", program.as_deref().unwrap_or("line"), fingerprint(origin, entry))
-            }
-            None => program.unwrap_or_else(|| format!("line-{}", self.line)),
+        let (program, words) = name::from_command(command).unzip();
+        let fingerprint = self.origin.map(|origin| fingerprint(origin, entry));
+        let wanted = match &fingerprint {
+            Some(fingerprint) => format!("{prefix}{}-{fingerprint}", words.as_deref().unwrap_or("line")),
+            None => words.unwrap_or_else(|| format!("line-{}", self.line)),
         };
-        self.names.reserve(&self.options.namespace, &derived)
+        let name = self.names.reserve(&self.options.namespace, &wanted);
+        let program = program.unwrap_or_else(|| "line".to_owned());
+        self.import
+            .derived
+            .insert(name.clone(), DerivedName { program, command: command.to_owned(), fingerprint });
+        name
     }
 }
 

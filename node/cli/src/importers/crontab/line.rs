@@ -101,6 +101,12 @@ pub(super) struct ParseError {
 impl<'a> Entry<'a> {
     pub(super) fn read(text: &'a str, shape: FieldCount, system: bool) -> Result<Self, ParseError> {
         let mut words = Words { text, rest: text };
+        if shape == FieldCount::Five && is_of_anacron(text, system) {
+            return Err(ParseError {
+                detail: "is a line of an anacrontab: a period, a delay, a name and a command".to_owned(),
+                hint: "leave it to anacron, or write it as a crontab line such as `@daily COMMAND`",
+            });
+        }
         let quiet = words.skip_dash();
         let expected = match shape {
             FieldCount::None => 0,
@@ -141,6 +147,19 @@ impl<'a> Entry<'a> {
         }
         Ok(Self { quiet, when, user, command })
     }
+}
+
+/// Returns true for `7 10 cron.weekly COMMAND` or `@monthly 15 backup COMMAND`. The user in a system crontab can be a number.
+fn is_of_anacron(text: &str, system: bool) -> bool {
+    let words: Vec<&str> = text.split_whitespace().take(4).collect();
+    let [period, delay, name, _] = words[..] else { return false };
+    let is_number = |word: &str| word.parse::<u32>().is_ok();
+    let is_name = name.len() > 2
+        && name.starts_with(|letter: char| letter.is_ascii_alphabetic())
+        && !name.starts_with("L-");
+    is_number(delay)
+        && is_name
+        && (is_number(period) || period.starts_with('@') && (!system || name.starts_with("cron.")))
 }
 
 /// Returns true for a word such as `*`, `?`, `1-5` or `MON-FRI`.
@@ -285,6 +304,8 @@ mod tests {
             ("@daily", FieldCount::Five, false, "no command"),
             ("@daily root", FieldCount::Five, true, "no command"),
             ("* * * * * * run", FieldCount::Five, false, "five time fields"),
+            ("1 5 cron.daily run-parts --report /etc/cron.daily", FieldCount::Five, false, "anacrontab"),
+            ("@monthly 15 cron.monthly run-parts /etc/cron.monthly", FieldCount::Five, true, "anacrontab"),
             ("0 0 * * *", FieldCount::Five, true, "no user and command"),
         ] {
             let error = Entry::read(text, shape, system).expect_err(text);

@@ -5,9 +5,31 @@ use campanile_api::command::split_words;
 /// Maximum length of a derived name.
 const LONGEST: usize = 60;
 
-/// Commands that only prepare for the next one after `&&` or `;`.
-const PREPARATIONS: [&str; 11] =
-    ["cd", "test", "[", "[[", "export", "source", ".", "set", "umask", "ulimit", "sleep"];
+/// Maximum number of arguments in a name, and their maximum length.
+const ARGUMENTS: usize = 3;
+const LONGEST_ARGUMENT: usize = 30;
+
+/// Commands that only prepare for the next one, or decide whether it runs.
+const PREPARATIONS: [&str; 16] = [
+    "cd",
+    "test",
+    "[",
+    "[[",
+    "export",
+    "source",
+    ".",
+    "set",
+    "umask",
+    "ulimit",
+    "sleep",
+    "which",
+    "pgrep",
+    "pidof",
+    "mountpoint",
+    "on_ac_power",
+];
+/// Options without a value. After any other one, a word can be a password.
+const SWITCHES: [&str; 5] = ["-q", "--quiet", "--silent", "-v", "--verbose"];
 /// File extensions that are removed from the name.
 const ENDINGS: [&str; 8] = [".sh", ".bash", ".py", ".pl", ".php", ".rb", ".js", ".jar"];
 
@@ -39,6 +61,7 @@ const WRAPPERS: &[Wrapper] = &[
     wrapper(&["ionice"], &["-c", "--class", "-n", "--classdata"], 0),
     wrapper(&["stdbuf"], &["-i", "-o", "-e"], 0),
     wrapper(&["systemd-cat"], &["-t", "-p"], 0),
+    wrapper(&["run-parts"], &["-a", "-u"], 0),
     wrapper(&["chrt", "taskset"], &[], 1),
     wrapper(&["timeout"], &["-s", "--signal", "-k", "--kill-after"], 1),
     Wrapper {
@@ -53,21 +76,45 @@ const WRAPPERS: &[Wrapper] = &[
     wrapper(&["python", "python2", "python3", "perl", "ruby", "node"], &[], 0),
 ];
 
-/// Returns the name of the program without path and extension: `backup` for `nice -n 19 /opt/bin/backup.sh
-/// --all`. Returns `None` if no valid character is left.
-pub(super) fn from_command(command: &str) -> Option<String> {
+/// Returns the name of the program without path and extension, and that name with its subcommands: `artisan` and
+/// `artisan-queue-prune` for `nice php /srv/artisan queue:prune --all`. Returns `None` if no valid character is left.
+pub(super) fn from_command(command: &str) -> Option<(String, String)> {
     let plain =
         |letter: char| if letter.is_ascii_alphanumeric() || ".-_".contains(letter) { letter } else { '-' };
-    let name: String = main_program(command)?.to_lowercase().chars().map(plain).take(LONGEST).collect();
-    let name = name.trim_matches(['-', '.']);
-    (!name.is_empty()).then(|| name.to_owned())
+    let name = |text: &str| {
+        let name: String = text.to_lowercase().chars().map(plain).take(LONGEST).collect();
+        Some(name.trim_matches(['-', '.']).to_owned()).filter(|name| !name.is_empty())
+    };
+    let words = main_program(command)?;
+    name(&words[0]).zip(name(&words.join("-")))
 }
 
-/// Returns the first program of a command line that does not only prepare for another one.
-fn main_program(line: &str) -> Option<String> {
-    let programs: Vec<String> = simple_commands(line).iter().filter_map(|command| program(command)).collect();
-    let main = programs.iter().find(|program| !PREPARATIONS.contains(&program.as_str()));
+/// Returns the first program of a command line that does not only prepare for another one, with its subcommands.
+fn main_program(line: &str) -> Option<Vec<String>> {
+    let programs: Vec<Vec<String>> =
+        simple_commands(line).iter().filter_map(|command| program(command)).collect();
+    // The script of `perl -e 'sleep 9'` has spaces.
+    let main =
+        programs.iter().find(|words| !PREPARATIONS.contains(&words[0].split(' ').next().unwrap_or_default()));
     main.or(programs.first()).cloned()
+}
+
+/// Returns the arguments that say what a program does: its first plain words, or the host of its URL.
+fn subcommands<'a>(program: &str, arguments: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut arguments = arguments.filter(|word| !SWITCHES.contains(word));
+    if matches!(program, "curl" | "wget") {
+        let url =
+            arguments.find_map(|word| word.strip_prefix("https://").or_else(|| word.strip_prefix("http://")));
+        let host = url.and_then(|url| url.split(['/', '?']).next()?.rsplit('@').next()?.split(':').next());
+        return host.map(str::to_owned).into_iter().collect();
+    }
+    // A token or a password has digits or capitals.
+    let is_plain = |word: &&str| {
+        word.len() <= LONGEST_ARGUMENT
+            && word.starts_with(|letter: char| letter.is_ascii_lowercase())
+            && word.bytes().all(|byte| byte.is_ascii_lowercase() || b":._-".contains(&byte))
+    };
+    arguments.take_while(is_plain).take(ARGUMENTS).map(|word| base_name(word).to_owned()).collect()
 }
 
 /// Splits a command line at `&`, `|`, `;` and line breaks outside of quotes.
@@ -94,8 +141,8 @@ fn simple_commands(line: &str) -> Vec<String> {
     commands
 }
 
-/// Returns the program of a command, without the programs that only run it.
-fn program(command: &str) -> Option<String> {
+/// Returns the program of a command, without the programs that only run it, and its subcommands.
+fn program(command: &str) -> Option<Vec<String>> {
     let words =
         split_words(command).unwrap_or_else(|_| command.split_whitespace().map(str::to_owned).collect());
     let mut words = words.iter().map(String::as_str).peekable();
@@ -105,8 +152,10 @@ fn program(command: &str) -> Option<String> {
         if name.is_empty() || is_assignment(word) {
             continue;
         }
-        last = Some(name.to_owned());
-        let Some(wrapper) = WRAPPERS.iter().find(|wrapper| wrapper.names.contains(&name)) else { break };
+        let Some(wrapper) = WRAPPERS.iter().find(|wrapper| wrapper.names.contains(&name)) else {
+            return Some([vec![name.to_owned()], subcommands(name, words)].concat());
+        };
+        last = Some(vec![name.to_owned()]);
         let mut arguments = wrapper.arguments;
         while let Some(word) = words.next_if(|word| word.starts_with('-') || arguments > 0) {
             if wrapper.runs_lines && is_line_option(word) {
@@ -143,18 +192,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_is_named_after_the_program_of_its_command() {
+    fn a_schedule_is_named_after_the_meaningful_words_of_its_command() {
         for (command, name) in [
             ("/usr/local/bin/backup.sh --full", Some("backup")),
             ("cd /srv/app && ./bin/rotate >> log 2>&1", Some("rotate")),
             ("cd /srv/app 2>&1; rotate", Some("rotate")),
             (
                 "test -x /usr/sbin/anacron || ( cd / && run-parts --report /etc/cron.daily )",
-                Some("run-parts"),
+                Some("cron.daily"),
             ),
             ("if [ -x /opt/y ]; then /opt/y; fi", Some("y")),
             ("[ \"$(date +%d)\" = 01 ] && (close-month)", Some("close-month")),
-            ("/usr/bin/php -d memory_limit=1G /var/www/artisan schedule:run", Some("artisan")),
+            ("/usr/bin/php -d memory_limit=1G /var/www/artisan queue:prune -n", Some("artisan-queue-prune")),
+            ("test -x a && perl -e 'sleep int(rand(9))' && certbot -q renew", Some("certbot-renew")),
+            ("python3 manage.py clearsessions > /dev/null", Some("manage-clearsessions")),
+            ("curl -fsS https://ann:pw@shop.example:8443/hook/abc?key=x", Some("curl-shop.example")),
+            ("redis-cli -a hunter save", Some("redis-cli")),
+            ("notify s3cr3t now", Some("notify")),
             ("LANG=C TZ=UTC report", Some("report")),
             ("cd /srv", Some("cd")),
             ("python3", Some("python3")),
@@ -162,7 +216,7 @@ mod tests {
             ("echo \"not closed", Some("echo")),
             ("'' ;", None),
         ] {
-            assert_eq!(from_command(command).as_deref(), name, "{command}");
+            assert_eq!(from_command(command).map(|it| it.1).as_deref(), name, "{command}");
         }
     }
 
@@ -187,7 +241,7 @@ mod tests {
             "bash -x -o pipefail /opt/y.sh",
             "python3 -m y",
         ] {
-            assert_eq!(from_command(command).as_deref(), Some("y"), "{command}");
+            assert_eq!(from_command(command).map(|it| it.0).as_deref(), Some("y"), "{command}");
         }
     }
 }

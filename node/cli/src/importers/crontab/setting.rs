@@ -8,9 +8,9 @@ use super::{CommandTarget, Reader};
 use crate::importers::{Severity, SourceLocation};
 
 /// The difference between the mails of cron and Campanile.
-const ONLY_FAILURES: &str = "MAILTO gets a mail if a job fails, recovers or does not start, and not for all output; \
+const MAIL: &str = "MAILTO gets the output of commands, and a mail if a job fails, recovers or does not start; \
     the recipients of the cluster get nothing about these jobs";
-/// The events that `MAILTO` gets.
+/// The events that `MAILTO` gets, besides the output of commands.
 const EVENTS: [&str; 3] = ["failed", "recovered", "missing"];
 /// The effect of an empty `MAILTO`.
 const NO_MAIL: &str =
@@ -47,7 +47,7 @@ impl Reader<'_> {
         if !addresses.is_empty() {
             let hint =
                 "the nodes need a mail server in [smtp]; remove MAILTO to use the recipients of the cluster";
-            self.note_once(ONLY_FAILURES, hint);
+            self.note_once(MAIL, hint);
         } else if users.is_empty() {
             self.note_once(NO_MAIL, "for no messages at all, set `notify: {}` in the schedules");
         }

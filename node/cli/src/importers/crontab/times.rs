@@ -1,6 +1,6 @@
 //! Converts the time fields of a command line to a spec.
 
-use campanile_core::cron::{Cron, CronError, CronErrorKind};
+use campanile_core::cron::{Cron, CronError, CronErrorKind, open_ended_step};
 use campanile_core::time::Span;
 
 use super::line::{Entry, TimeFields};
@@ -56,6 +56,12 @@ impl Reader<'_> {
             let detail =
                 format!("the schedule runs on {days:?}, as in cronie since March 2025; older crons do not");
             self.report(Severity::Info, None, detail, "check whether the job has run on these days");
+        }
+        if let Some(step) = open_ended_step(given) {
+            let detail = format!(
+                "`{step}` runs to the end of its field; Debian's cron rejects a crontab with such a step"
+            );
+            self.report(Severity::Info, None, detail, "check whether these jobs have run before");
         }
         for warning in cron.warnings(self.options.now) {
             self.report(Severity::Info, None, warning.message, "");

@@ -87,11 +87,15 @@ fn identity(
 ) -> Option<ScheduleName> {
     let place = metadata.place();
     let namespace = metadata.text("namespace", import).map(|(namespace, _)| namespace);
-    let namespace = namespace.or(settings.namespace.as_deref()).unwrap_or("default");
     let Some((name, at)) = metadata.text("name", import) else {
         import.report(place, Severity::Error, "the CronJob has no name", "set metadata.name");
         return None;
     };
+    let namespace = namespace.or(settings.namespace.as_deref()).unwrap_or_else(|| {
+        let hint = "`helm template` often leaves it out; if the CronJob is in another one, name that with --namespace";
+        import.report(place, Severity::Info, "the CronJob has no namespace: using default", hint);
+        "default"
+    });
     match ScheduleName::new(namespace, name) {
         Ok(name) => Some(name),
         Err(bad) => {

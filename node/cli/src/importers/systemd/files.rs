@@ -140,6 +140,17 @@ impl Units {
         timers
     }
 
+    /// Returns whether a timer is enabled or named as an instance. `None` if the input does not show that.
+    pub(super) fn is_enabled(&self, timer: &str) -> Option<bool> {
+        let mut links =
+            self.files.iter().filter(|file| file.path.contains('/') && !file.path.contains(".d/"));
+        let is_of_machine =
+            |file: &UnitFile| file.target.is_some() && Location::of(&file.directory).is_some();
+        let is_known = links.clone().next().is_some() || self.files.iter().any(is_of_machine);
+        let is_named = Name::of(timer).instance.is_some_and(|own| self.instances.iter().any(|it| it == own));
+        (is_known || is_named).then(|| is_named || links.any(|link| link.unit() == timer))
+    }
+
     /// Returns the place of the file with this name that wins.
     fn file_of(&self, name: &str) -> Option<usize> {
         let named = self.files.iter().enumerate().filter(|(_, file)| file.path == name);

@@ -20,8 +20,9 @@ const LEFT_OUT: &str = "OnActiveSec OnBootSec OnStartupSec OnClockChange OnTimez
 /// The starts of more such keys.
 const LEFT_OUT_STARTS: &str = "Protect Private Restrict SystemCall Memory CPU IO BlockIO IP OOM ManagedOOM Limit Syslog Log SocketBind Startup";
 /// Keys that are refused, with what to do about them.
-const REMEDIES: [(&str, &str); 5] = [
-    ("Requires Requisite BindsTo", "a worker starts no other units; use ExecStartPre=+systemctl start UNIT"),
+const REMEDIES: [(&str, &str); 6] = [
+    ("Requires BindsTo", "a worker starts no other units; use ExecStartPre=+systemctl start UNIT"),
+    ("Requisite", "a worker checks no other units; use ExecStartPre=systemctl is-active --quiet UNIT"),
     (
         "StateDirectory RuntimeDirectory CacheDirectory LogsDirectory ConfigurationDirectory",
         "a worker creates no directories; use ExecStartPre=+install -d, and Environment= for their variables",

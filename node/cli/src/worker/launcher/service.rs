@@ -6,13 +6,14 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 
 use campanile_core::time::Span;
-use rustix::fs::Mode;
-use rustix::process::{getpid, set_child_subreaper, umask};
+use rustix::fs::{Mode, RawMode};
+use rustix::process::umask;
 
 use super::{Launch, NOT_STARTED, conditions, is_for_launcher, own_variables, say};
 use crate::connection::duration;
 use crate::worker::check_command::is_program;
 use crate::worker::env::SERVICE_PATH;
+use crate::worker::platform;
 use crate::worker::tree::{Reaper, Tree};
 use campanile_api::command::service::{End, Line, Service, Step};
 use campanile_server::signals::Signals;
@@ -66,9 +67,9 @@ pub(super) fn run(launch: &Launch) -> Result<u8, String> {
             conditions::check_mounts(&service.mounts).map_err(|why| format!("RequiresMountsFor: {why}"))
         })?;
     }
-    umask(Mode::from_raw_mode(service.umask.unwrap_or(0o022)));
+    umask(Mode::from_raw_mode(service.umask.unwrap_or(0o022) as RawMode));
     let ended = || -> std::io::Result<u8> {
-        set_child_subreaper(Some(getpid()))?;
+        platform::adopt_orphans()?;
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let run =
                 Run { launch, service, signals: Signals::listen()?, tree: None, halt: None, main: None };

@@ -35,6 +35,7 @@ use super::tls::{self, ClientBuildError};
 use super::{OutgoingRequest, TransportError, WebhookResponse, WebhookTransport};
 use crate::dispatch::response_verdict::RequestFailure;
 use crate::egress::{ClientKind, EgressDenied, EgressPolicy, FilteringResolver, ResolveError};
+use crate::platform;
 
 /// Maximum time for a connection, with its TLS handshake. A running receiver accepts at once, and a longer wait would
 /// block a permit.
@@ -45,7 +46,6 @@ const IDLE_LIMIT: Duration = Duration::from_secs(4);
 /// Time between two TCP probes of a silent connection. They keep it open in firewalls during a long request.
 const PROBE_EVERY: Duration = Duration::from_secs(15);
 /// A connection fails if the receiver does not acknowledge data or probes for this long.
-#[cfg(target_os = "linux")]
 const ACKNOWLEDGE_LIMIT: Duration = Duration::from_secs(30);
 
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("campanile/", env!("CARGO_PKG_VERSION")));
@@ -148,8 +148,7 @@ fn client(egress: &Arc<EgressPolicy>, way: ClientKind, tls: ClientConfig) -> Cli
     tcp.set_connect_timeout(Some(CONNECT_LIMIT));
     tcp.set_keepalive(Some(PROBE_EVERY));
     tcp.set_keepalive_interval(Some(PROBE_EVERY));
-    #[cfg(target_os = "linux")]
-    tcp.set_tcp_user_timeout(Some(ACKNOWLEDGE_LIMIT));
+    platform::limit_unacknowledged_time(&mut tcp, ACKNOWLEDGE_LIMIT);
     let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_all_versions();
     let limited = https.wrap_connector(tcp).map_future(|connecting| async {
         let late = |_| format!("no connection within {} seconds", CONNECT_LIMIT.as_secs());

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::worker_registry::{Announcement, SeenWorker};
 
 /// A worker is live if it has sent any request within this time.
-const LIVE_FOR: Duration = Duration::from_secs(120);
+pub(in crate::leader) const LIVE_FOR: Duration = Duration::from_secs(120);
 
 /// The workers that the nodes have reported in this term.
 ///

@@ -2,14 +2,21 @@
 #![allow(clippy::unwrap_used)]
 use campanile_core::definition::ScheduleName;
 use campanile_core::format::Since;
-use campanile_core::id::{LogIndex, ScheduleUid};
+use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
+use campanile_core::notice::About;
 use serde_json::json;
 
 use super::*;
 
+const RUN: FiringId = FiringId { uid: ScheduleUid(1), scheduled_at: Timestamp::EPOCH, run: RerunNumber(0) };
+
 fn unsent(schedule: &str, kind: NoticeKind, count: u64) -> UnsentNotice {
+    with(schedule, kind, count, |_| ())
+}
+
+fn with(schedule: &str, kind: NoticeKind, count: u64, change: impl FnOnce(&mut Notice)) -> UnsentNotice {
     let at = Timestamp::from_millis(0);
-    let notice = Notice {
+    let mut notice = Notice {
         uid: ScheduleUid(1),
         kind,
         schedule: ScheduleName::parse(schedule).unwrap(),
@@ -24,96 +31,150 @@ fn unsent(schedule: &str, kind: NoticeKind, count: u64) -> UnsentNotice {
         is_silenced: Since::default(),
         about: Since::default(),
     };
-    UnsentNotice { notice: Arc::new(notice), count }
+    change(&mut notice);
+    UnsentNotice { notice: Arc::new(notice), count, is_flapping: false }
 }
 
-fn compose_without_runs(unsent: &[UnsentNotice]) -> NotifyMessage {
-    let machine = Machine::default();
-    let events: Vec<NotifyEvent> = unsent.iter().map(|unsent| event(unsent, None, &machine)).collect();
-    let mut message = NotifyMessage {
-        id: id("c", unsent),
-        cluster: "c".into(),
-        url: Some("https://jobs.example".into()),
-        subject: subject(unsent, &events),
-        text: String::new(),
-        events,
-        more: 0,
-    };
-    message.text = text(&message);
-    message
+fn of(unsent: &UnsentNotice) -> Vec<NotifyEvent> {
+    events_of(unsent, &Machine::default()).into_iter().map(|(event, _)| event).collect()
+}
+
+fn message(events: impl IntoIterator<Item = Vec<NotifyEvent>>) -> NotifyMessage {
+    let cluster = ClusterInfo { name: "c".into(), url: Some("https://jobs.example".into()) };
+    compose(&cluster, &[], layout::by_cause(events.into_iter().flatten().collect()), 100)
 }
 
 /// Returns a message with events: the schedule, the kind and the time of each.
 pub(in crate::notify) fn sample(
     events: impl IntoIterator<Item = (impl Into<String>, &'static str, i64)>,
 ) -> NotifyMessage {
-    let template = event(&unsent("a/x", NoticeKind::Failed, 1), None, &Machine::default());
+    let template = event(&unsent("a/x", NoticeKind::Failed, 1), &Machine::default());
     let events = events.into_iter().map(|(schedule, kind, at)| {
         let last_at = Rfc3339(Timestamp::from_millis(at));
         let ends = if kind == "recovered" { vec!["failed".into()] } else { Vec::new() };
         NotifyEvent { schedule: schedule.into(), kind: kind.into(), last_at, ends, ..template.clone() }
     });
-    NotifyMessage { events: events.collect(), ..compose_without_runs(&[]) }
+    NotifyMessage { events: events.collect(), ..message([]) }
 }
 
-fn failed_run() -> Firing {
+fn failure(schedule: &str, count: u64, error: &str) -> Vec<NotifyEvent> {
     let attempt = |number: u32, output: &str| {
         json!({
-            "number": number, "holder": { "worker": "w" }, "fencing_token": 1,
+            "number": number, "holder": { "worker": "db-1" }, "fencing_token": 1,
             "started_at": "2026-12-01T01:30:00Z", "sent_at": null, "settled_at": "2026-12-01T01:31:00Z",
             "outcome": "failed", "status": null, "error": "exit code 1", "output": output,
         })
     };
-    serde_json::from_value(json!({
-        "id": "frg_1", "schedule": "billing/invoice-run", "uid": "1", "revision": 1,
+    let firing = json!({
+        "id": "frg_1", "schedule": schedule, "uid": "1", "revision": 1,
         "scheduled_at": "2026-12-01T01:30:00Z", "run": 0, "kind": "scheduled", "state": "failed",
-        "reason": "exit code 1\nmore",
+        "reason": "exit code 1", "error": error,
         "decided": { "at": "2026-12-01T01:30:00Z", "index": 5, "term": 1, "node": 1 },
         "lateness_ms": 0,
         "attempts": [attempt(1, "old"), attempt(2, "\u{1b}[31mno such table\u{1b}[0m\nrolled back\n")],
-    }))
-    .unwrap()
+    });
+    let event =
+        event(&with(schedule, NoticeKind::Failed, count, |it| it.firing = Some(RUN)), &Machine::default());
+    let event =
+        NotifyEvent { time_zone: "Europe/Berlin".into(), command: Some("/srv/run --all".into()), ..event };
+    vec![with_firing(event, serde_json::from_value(firing).unwrap())]
+}
+
+fn of_cluster(kind: NoticeKind, texts: &[&str]) -> Vec<NotifyEvent> {
+    let about =
+        Since(About { texts: texts.iter().map(|text| Box::from(*text)).collect(), ..About::default() });
+    of(&with("campanile/cluster", kind, texts.len() as u64, |it| it.about = about))
 }
 
 #[test]
-fn a_failed_run_is_described_with_its_output_and_commands() {
-    let machine = Machine::default();
-    let unsent = unsent("billing/invoice-run", NoticeKind::Failed, 3);
-    let event =
-        NotifyEvent { time_zone: "Europe/Berlin".into(), ..event(&unsent, Some(failed_run()), &machine) };
-    assert_eq!(headline(&event), "billing/invoice-run failed 3 times: exit code 1");
-    let message = NotifyMessage { events: vec![event], ..compose_without_runs(&[]) };
+fn a_failed_run_has_its_error_command_machine_and_next_steps() {
+    let message = message([failure("billing/invoice-run", 3, "no such table (exit code 1)")]);
+    assert_eq!(message.subject, "billing/invoice-run failed 3 times: no such table (exit code 1)");
+    assert_eq!(message.events[0].reason.as_deref(), Some("exit code 1"));
     assert_eq!(
-        text(&message),
-        "billing/invoice-run failed 3 times: exit code 1
-  scheduled time  2026-12-01 02:30:00 (Europe/Berlin)
-  attempts        2
-  last lines of the output:
-    | no such table
-    | rolled back
-  whole output    campanile logs frg_1
-  run it again    campanile firing rerun frg_1
+        message.text.replace(&RUN.to_string(), "ID"),
+        "billing/invoice-run failed 3 times
+no such table (exit code 1)
+Command: /srv/run --all
+Machine: db-1
+Scheduled: 2026-12-01 02:30:00 (Europe/Berlin)
+Attempts: 2
+Output:
+> no such table
+> rolled back
+Next:
+campanile logs ID
+campanile firing rerun ID
 
-Campanile cluster c, https://jobs.example
+Campanile cluster c
+https://jobs.example
 "
     );
 }
 
 #[test]
-fn several_schedules_are_counted_in_the_subject() {
-    let message = compose_without_runs(&[
-        unsent("a/x", NoticeKind::Failed, 499),
-        unsent("a/y", NoticeKind::Failed, 1),
-        unsent("a/z", NoticeKind::Recovered, 1),
-    ]);
-    assert_eq!(message.subject, "2 schedules failed (500 runs), 1 recovered");
-    assert!(message.text.starts_with("a/x failed 499 times\n\na/y failed\n"), "{}", message.text);
-    let other = compose_without_runs(&[
-        unsent("a/x", NoticeKind::Failed, 500),
-        unsent("a/x", NoticeKind::Recovered, 1),
-    ]);
-    assert_eq!(other.subject, "a/x failed 500 times; recovered");
-    assert_ne!(message.id, other.id);
+fn a_shared_cause_is_stated_once_and_comes_first() {
+    let refused = |name| failure(name, 1, "db-1: Connection refused");
+    let shared = message([refused("a/x"), refused("a/y"), of(&unsent("a/z", NoticeKind::Recovered, 1))]);
+    assert_eq!(shared.subject, "2 schedules failed: db-1: Connection refused; 1 recovered");
+    let mixed = message([failure("a/other", 9, "disk full"), refused("a/x"), refused("a/y")]);
+    assert_eq!(mixed.subject, "3 schedules failed: a/x, a/y, a/other");
+    assert_eq!(mixed.text.matches("Connection refused").count(), 1);
+    let start = "2 schedules failed\ndb-1: Connection refused\nMachine: db-1\n- a/x: /srv/run --all\n- a/y: ";
+    assert!(mixed.text.starts_with(start) && mixed.text.contains("rerun --failing"), "{}", mixed.text);
+}
+
+#[test]
+fn the_subject_starts_with_the_worst_news() {
+    let away = |name| {
+        of(&with(name, NoticeKind::WorkerAway(Needs), 1, |it| it.workers = Since(vec!["db-2".into()])))
+    };
+    let mut flaky = failure("a/flaky", 1, "timeout");
+    flaky[0].flapping = true;
+    let machine = message([flaky.clone(), away("a/x"), away("a/y")]);
+    assert_eq!(machine.subject, "worker db-2 is away; 1 flapping");
+    assert_eq!(machine.text.matches("db-2").count(), 1);
+    assert_eq!(
+        message([flaky, failure("a/payroll", 1, "no funds")]).subject,
+        "a/payroll failed: no funds; 1 flapping"
+    );
+    let stop = of_cluster(NoticeKind::ClusterProblem(Needs), &["the disk of node 1 is full", "no jobs run"]);
+    assert_eq!(
+        message([away("a/x"), away("a/y"), stop]).subject,
+        "Cluster: no jobs run (and 1 more); worker db-2 is away"
+    );
+    let both =
+        message([of(&unsent("a/x", NoticeKind::Failed, 500)), of(&unsent("a/x", NoticeKind::Recovered, 1))]);
+    assert_eq!(both.subject, "a/x failed 500 times; recovered");
+}
+
+#[test]
+fn an_outage_that_has_ended_is_one_entry() {
+    let kinds = [NoticeKind::ClusterProblem(Needs), NoticeKind::ClusterRecovered(Needs)];
+    let message = message(kinds.map(|kind| of_cluster(kind, &["no jobs ran for 2m"])));
+    assert_eq!((message.subject.as_str(), message.events.len()), ("Cluster: no jobs ran for 2m", 2));
+    assert!(
+        message.text.starts_with("Cluster\nno jobs ran for 2m\nState: resolved\n\nCampanile"),
+        "{}",
+        message.text
+    );
+}
+
+#[test]
+fn each_output_is_an_event_and_those_that_had_no_room_are_counted() {
+    let about = Since(About { outputs: Since(vec![RUN; 3]), ..About::default() });
+    let counts = |count| -> Vec<u64> {
+        let events = of(&with("a/x", NoticeKind::Output(Needs), count, |it| it.about = about.clone()));
+        events.iter().map(|event| event.count).collect()
+    };
+    assert_eq!((counts(2), counts(7)), (vec![1, 1], vec![5, 1, 1]));
+}
+
+#[test]
+fn the_url_in_a_message_has_no_credentials() {
+    let webhook =
+        campanile_core::definition::Webhook::new("https://ann:secret@app.example:8443/run?token=secret");
+    assert_eq!(public_url(&Target::Webhook(Box::new(webhook))).unwrap(), "https://app.example:8443/run");
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn planned(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
         Some((Hold::Freeze(freeze), Times::Skipped, _)) => {
             format!("{}: it is inside {}.", did_not_run(case), pending::window(freeze))
         }
-        Some((_, Times::CatchUp, why)) => format!("{}: {why}. Then catch_up decides.", did_not_run(case)),
+        Some((_, Times::CatchUp, why)) => format!("{}: {why}. {}", did_not_run(case), after_hold(case)),
         Some((.., why)) => format!("{}: {why}.", did_not_run(case)),
         None => format!("{} will run at {}, if nothing changes.", case.name, format_time(case.at)),
     });
@@ -179,6 +179,14 @@ fn planned(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
     sentences.extend(case.in_force());
 }
 
+const fn after_hold(case: &ExplainContext<'_>) -> &'static str {
+    match case.runs_after_freeze {
+        Some(true) => "Then it runs late.",
+        Some(false) => "Then it is skipped, by its catch_up rule.",
+        None => "Then catch_up decides.",
+    }
+}
+
 fn pending(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
     sentences.push(format!("{} was due at {}, but is not decided yet.", case.name, format_time(case.at)));
     sentences.push(match case.watermark_now {
@@ -187,7 +195,7 @@ fn pending(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
                 .to_owned()
         }
         _ if let Some((Hold::Freeze(freeze), Times::CatchUp, _)) = &case.hold => {
-            format!("It waits for the end of {}. Then catch_up decides.", pending::window(freeze))
+            format!("It waits for the end of {}. {}", pending::window(freeze), after_hold(case))
         }
         Some(mark) => {
             format!(

@@ -178,3 +178,21 @@ fn the_units_of_a_user_start_at_home_and_never_get_other_rights() {
     let copied = import(&[("a.timer", DAILY), ("a.service", JOB)], "", &["--user", "no-such-user"]);
     assert_eq!(values(&copied, RUN)["a.timer"], "WorkingDirectory=-~\nExecStart=job \"\"");
 }
+
+#[test]
+fn a_timer_that_is_not_enabled_is_paused() {
+    let files = [
+        ("units/on.timer", DAILY),
+        ("units/on.service", JOB),
+        ("units/off.timer", DAILY),
+        ("units/off.service", JOB),
+        ("units/timers.target.wants/on.timer", "->../on.timer"),
+    ];
+    let ran = import(&files, "units", &[]);
+    assert_eq!(values(&ran, "/paused"), json!({"off.timer": true, "on.timer": null}));
+    assert!(ran.err.contains("off.timer is not enabled"), "{}", ran.err);
+
+    let ran = import(&files[..4], "units", &[]);
+    assert_eq!(values(&ran, "/paused"), json!({"off.timer": null, "on.timer": null}));
+    assert!(ran.err.contains("does not show which timers are enabled"), "{}", ran.err);
+}

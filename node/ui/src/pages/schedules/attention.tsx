@@ -5,15 +5,17 @@ import { type Api, get } from "../../api/client";
 import { nameOf } from "../../api/names";
 import { count, roughly } from "../../format";
 import { firingHref, href, scheduleHref } from "../../router";
-import { now } from "../../state";
+import { cluster, now } from "../../state";
 import { Button } from "../../ui/controls";
 import { ScheduleName } from "../../ui/firing-table";
-import { failureOf, healthOf, isAboutWorkers, Reason, reasonLabel } from "../../ui/health";
+import { canDismiss, failureOf, healthOf, isAboutWorkers, Reason, reasonLabel } from "../../ui/health";
+import { Notice } from "../../ui/layout";
 import { Recent } from "../../ui/recent";
 import { isBlocked, RerunButton, usePlan } from "../../ui/rerun";
 import type { ScheduleActions } from "../../ui/schedule-actions";
 import { StatusIcon, StatusText } from "../../ui/status";
 import { alarm, FRESH_MS } from "../../vitals";
+import { sentence } from "../cluster";
 import type { Query, Schedule } from "./list";
 
 import "../../styles/attention.css";
@@ -116,8 +118,26 @@ export function Attention({ schedules, hasMore, loadedAt, most, namespace, actio
   );
 }
 
+/** Returns the problems of the cluster as a whole. Those of one node are on the page Cluster. */
+const clusterProblems = () => cluster.value?.problems?.filter(({ node }) => node == null) ?? [];
+/** The kinds that have a banner on every page. */
+const IN_BANNER = ["jobs_stopped", "restore_held"];
+
+export function ClusterProblems() {
+  const problems = clusterProblems().filter(({ kind }) => !IN_BANNER.includes(kind));
+  return (
+    <>
+      {problems.map(({ kind, id, detail }) => (
+        <Notice key={`${kind} ${id}`} icon="warning" status="failed">
+          {sentence(detail)}
+        </Notice>
+      ))}
+    </>
+  );
+}
+
 function AllWell({ loadedAt }: { loadedAt: number }) {
-  if (alarm.value) return null;
+  if (alarm.value || clusterProblems().length > 0) return null;
   const age = now.value - loadedAt;
   return (
     <p class="all-well">
@@ -179,6 +199,11 @@ function Item({ schedule, others, isCause, actions }: Group & { actions: Schedul
           <a class="button quiet" href={link} aria-label={`Output: ${name}`}>
             Output
           </a>
+        )}
+        {canDismiss(schedule) && (
+          <Button kind="quiet" needs="operate" label={`Dismiss: ${name}`} onClick={() => actions.dismiss(schedule)}>
+            Dismiss
+          </Button>
         )}
         <Remedy schedule={schedule} actions={actions} />
       </div>

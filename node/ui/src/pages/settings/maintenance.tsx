@@ -32,10 +32,10 @@ const COLUMNS: Column<Window>[] = [
   { title: "From", cell: ({ from }) => time(from) },
   {
     title: "Until",
-    cell: ({ until, catch_up: catchUp }) => (
+    cell: ({ until, catch_up: catchUp, run_once: runOnce }) => (
       <>
         {time(until)}
-        {catchUp && <small>then catch-up</small>}
+        {catchUp && <small>{runOnce ? "then each runs once" : "then catch-up"}</small>}
       </>
     ),
   },

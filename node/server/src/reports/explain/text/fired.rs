@@ -77,7 +77,8 @@ fn why(firing: &Firing) -> String {
             ("lease_ended", _) => "the end of its lease, without a report".to_owned(),
             (outcome, _) => format!("outcome {outcome}"),
         };
-    let reason = firing.reason.as_deref().map(|reason| reason.trim_end().trim_end_matches('.').to_owned());
+    let reason = firing.error.as_deref().or(firing.reason.as_deref());
+    let reason = reason.map(|reason| reason.trim_end().trim_end_matches('.').to_owned());
     reason.or_else(|| firing.attempts.last().map(of_attempt)).unwrap_or_else(|| firing.state.clone())
 }
 

@@ -1,0 +1,60 @@
+# Tests each pull request and each push to main, on Linux (x86-64 and arm64) and on macOS. The release workflow calls it too.
+name: test
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        machine: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 120
+    # .ci/setup installs packages of Debian; Ubuntu has Chromium only as a snap. Some tests need loop devices and cgroups.
+    container:
+      image: rust:1.95-bookworm
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - run: git config --system --add safe.directory '*'
+      - uses: actions/setup-node@v4
+        with: {node-version: 20}
+      - uses: actions/setup-go@v5
+        with: {go-version: stable, cache: false}
+      - uses: actions/cache@v4
+        with:
+          path: target/tools
+          key: tools-${{ matrix.machine }}-${{ hashFiles('.ci/setup') }}
+      - run: .ci/run
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with: {name: "logs-${{ matrix.machine }}", path: target/*.log, overwrite: true}
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 120
+    env: {CARGO_INCREMENTAL: 0, CARGO_PROFILE_DEV_DEBUG: none}
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: actions/setup-node@v4
+        with: {node-version: 20}
+      - uses: actions/cache@v4
+        with:
+          path: target/tools
+          key: tools-macos-${{ hashFiles('.ci/setup') }}
+      # With CI=true, each tool that only Linux has would be an error.
+      - run: CI=false make test

@@ -1,0 +1,75 @@
+//! Predicts what becomes of the scheduled times in a hold, with the planner's own rule.
+
+use campanile_api::hold::{Hold as ShownHold, times_name};
+use campanile_api::upcoming::FrozenTimes;
+use campanile_core::hold::{self, Hold, Kind, Times};
+use campanile_core::maintenance::Deferral;
+use campanile_core::occurrences::Occurrences;
+use campanile_core::plan::{PlannerOptions, first_run_after};
+use campanile_core::schedule::Schedule;
+use campanile_core::state::MachineState;
+use campanile_core::time::{Span, Timestamp};
+
+use crate::planners::Planners;
+
+const MILLISECOND: Span = Span::from_millis(1);
+
+/// The holds of the times of one schedule.
+pub(crate) struct Forecast<'a> {
+    state: &'a MachineState,
+    schedule: &'a Schedule,
+    series: &'a Occurrences,
+    options: PlannerOptions,
+    /// The end of the last freeze that was asked for, and the first time that runs after it.
+    known: Option<(Timestamp, Timestamp)>,
+}
+
+impl<'a> Forecast<'a> {
+    pub(crate) const fn new(
+        state: &'a MachineState,
+        schedule: &'a Schedule,
+        series: &'a Occurrences,
+        planners: &Planners,
+    ) -> Self {
+        Self { state, schedule, series, options: planners.options, known: None }
+    }
+
+    /// Returns what holds a scheduled time, with the outcome for that time.
+    pub(crate) fn hold_at(&mut self, at: Timestamp) -> Option<ShownHold> {
+        let hold = hold::of_schedule(self.state, self.schedule, at)?;
+        let times = times_name(self.outcome(hold, at)).into();
+        Some(ShownHold { times, ..ShownHold::of(hold, &self.schedule.definition) })
+    }
+
+    /// Returns what becomes of a time in a hold. For a freeze, [`Times::CatchUp`] means that it runs at the end.
+    pub(crate) fn outcome(&mut self, hold: Hold<'_>, at: Timestamp) -> Times {
+        let times = hold.kind().times_of(&self.schedule.definition);
+        let (Hold::Freeze(freeze), Times::CatchUp) = (hold, times) else { return times };
+        let known = self.known.filter(|(until, _)| *until == freeze.until);
+        let first = known.map_or_else(|| self.first_run(&self.deferrals(), at), |(_, first)| first);
+        self.known = Some((freeze.until, first));
+        if at < first { Times::Skipped } else { times }
+    }
+
+    /// Returns what a freeze would do with the `count` times inside it. `None` is one that skips them.
+    pub(crate) fn of_freeze(&self, freeze: Option<Deferral>, count: u64) -> FrozenTimes {
+        let late = match (Kind::of_freeze(freeze.is_some()).times_of(&self.schedule.definition), freeze) {
+            (Times::CatchUp, Some(freeze)) => {
+                let first = self.first_run(&[freeze], freeze.from).min(freeze.until);
+                self.series.count(first - MILLISECOND, freeze.until - MILLISECOND).min(count)
+            }
+            (Times::Skipped, _) => 0,
+            (Times::CatchUp | Times::Wait | Times::Overlap, _) => count,
+        };
+        FrozenTimes { schedule: self.schedule.name.to_string(), late, skipped: count - late }
+    }
+
+    fn deferrals(&self) -> Vec<Deferral> {
+        let own = self.state.windows().iter().filter(|window| window.selector.selects(self.schedule));
+        own.filter_map(|freeze| freeze.deferral()).collect()
+    }
+
+    fn first_run(&self, freezes: &[Deferral], at: Timestamp) -> Timestamp {
+        first_run_after(freezes, &self.options, self.schedule.definition.policy.catch_up, self.series, at)
+    }
+}

@@ -1,0 +1,119 @@
+//! Picks the one line that says why a firing has failed. The command line, the alerts and the dashboard all show it.
+
+use std::sync::LazyLock;
+
+use campanile_api::firing::Attempt;
+use regex::Regex;
+
+use crate::text::{printable, shortened};
+
+/// The most characters of an error, and of a line of the output.
+const MAX_CHARS: usize = 150;
+
+/// Words of error messages, including those of the C library.
+static ERROR_WORDS: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(
+        r"error\b|exception\b|\b(fatal|panic|fail(ed|ure)|cannot|can't|could not|unable|denied|refused|invalid|exceeded|killed|timed out|no (space|such|route)|not (found|permitted)|out of memory|read-only|unreachable|broken pipe)\b",
+    )
+});
+/// A summary that counts no errors.
+static NO_ERRORS: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"\b(0|no) (error|fail\w+)|(error|fail\w+)[:=] ?0\b"));
+
+/// Returns the line for a firing with this reason and this last attempt.
+pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<String> {
+    let of_attempt = last.filter(|last| reason.is_none() || reason == last.error.as_deref());
+    let Some(Attempt { status, error, output, .. }) = of_attempt else {
+        return reason.and_then(telling_line);
+    };
+    if let Some(status) = status {
+        // The last line of a body is often only a bracket.
+        let body = error.as_ref().or(output.as_ref()).map_or("", |body| page_title(body).unwrap_or(body));
+        let words = body.split_whitespace();
+        let body = shortened(&printable(&words.collect::<Vec<_>>().join(" ")), MAX_CHARS);
+        return Some(match body.as_str() {
+            "" => format!("HTTP status {status}"),
+            _ => format!("HTTP status {status}: {body}"),
+        });
+    }
+    match (error.as_deref().and_then(telling_line), output.as_deref().and_then(telling_line)) {
+        (Some(error), Some(line)) if !line.contains(&error) && !error.contains(&line) => {
+            Some(format!("{line} ({error})"))
+        }
+        (error, line) => error.or(line),
+    }
+}
+
+/// Proxies answer with a page, whose title has the error.
+fn page_title(body: &str) -> Option<&str> {
+    Some(body.split_once("<title>")?.1.split_once("</title>")?.0)
+}
+
+/// A command has one pipe for both streams, which keeps their order. So only its words show what was standard error.
+fn telling_line(text: &str) -> Option<String> {
+    let lines = || text.rsplit(['\n', '\r']).map(printable).filter(|line| !line.trim().is_empty());
+    let is_error = |line: &String| ERROR_WORDS.is_match(line) && !NO_ERRORS.is_match(line);
+    lines().find(is_error).or_else(|| lines().next()).map(|line| shortened(line.trim(), MAX_CHARS))
+}
+
+fn pattern(text: &str) -> Regex {
+    Regex::new(&format!("(?i-u){text}")).expect("a valid pattern")
+}
+
+#[cfg(test)]
+mod tests {
+    use campanile_api::firing::LeaseHolder;
+    use campanile_api::time::Rfc3339;
+    use campanile_core::time::Timestamp;
+
+    use super::*;
+
+    fn line(status: Option<u16>, error: Option<&str>, output: &str) -> String {
+        let attempt = Attempt {
+            number: 1,
+            holder: LeaseHolder::Node(1),
+            fencing_token: 1,
+            started_at: Rfc3339(Timestamp::EPOCH),
+            until: None,
+            sent_at: None,
+            settled_at: None,
+            outcome: None,
+            status,
+            error: error.map(str::to_owned),
+            output: Some(output.to_owned()),
+        };
+        pick(error, Some(&attempt)).unwrap_or_default()
+    }
+
+    #[test]
+    fn the_last_line_with_an_error_wins_over_later_ones() {
+        for (output, expected) in [
+            (
+                "loading\npsql: error: db1 refused\n\tIs the server running?\n",
+                "psql: error: db1 refused (exit code 2)",
+            ),
+            ("cp: No space left on device\ndone, 0 errors\n", "cp: No space left on device (exit code 2)"),
+            ("\u{1b}[31mValueError\u{1b}[0m: né\ncleaning up", "ValueError: né (exit code 2)"),
+            ("10%\r20%\r\n\n", "20% (exit code 2)"),
+            ("", "exit code 2"),
+        ] {
+            assert_eq!(line(None, Some("exit code 2"), output), expected);
+        }
+        assert_eq!(line(None, Some("KeyError: 'id'"), "Traceback\nKeyError: 'id'"), "KeyError: 'id'");
+    }
+
+    #[test]
+    fn a_response_is_one_line_with_its_status() {
+        assert_eq!(
+            line(Some(404), None, "{\n  \"error\": \"gone\"\n}"),
+            "HTTP status 404: { \"error\": \"gone\" }"
+        );
+        assert_eq!(line(Some(500), None, ""), "HTTP status 500");
+        let page = "<html>\n<head><title>Bad Gateway</title></head>";
+        assert_eq!(line(Some(502), None, page), "HTTP status 502: Bad Gateway");
+        assert_eq!(
+            line(Some(500), None, &"é".repeat(999)).chars().count(),
+            "HTTP status 500: …".chars().count() + 150
+        );
+    }
+}

@@ -1,0 +1,377 @@
+//! Writes the subject and the text of a message, for a narrow screen. Events with the same cause share a section.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use campanile_api::notify::{NotifyEvent, NotifyMessage};
+use campanile_core::cron::local_text;
+use campanile_core::time::Timestamp;
+
+use crate::text::{printable, shortened};
+
+/// Maximum number of sections with details, and of events with their runs.
+pub(super) const DETAILED: usize = 10;
+/// Maximum length of a cause in a subject, and of a command, in characters.
+const MAX_LINE: usize = 200;
+/// Maximum number of lines of output in an alert.
+const OUTPUT_LINES: usize = 20;
+/// Maximum number of schedules or machines that one line names.
+const NAMED: usize = 3;
+
+/// The kinds of events, the worst first. The cluster and its machines can be the cause of everything else.
+const RANKS: [&str; 14] = [
+    "cluster_problem",
+    "worker_away",
+    "failed",
+    "waiting",
+    "missing",
+    "skipped",
+    "slow",
+    FLAPPING,
+    "late",
+    "output",
+    "cluster_recovered",
+    "recovered",
+    "served",
+    "caught_up",
+];
+const FLAPPING: &str = "flapping";
+
+/// One event, or several with the same cause. Each channel has its own markup for the parts.
+#[derive(Debug, Default)]
+pub(super) struct Section {
+    /// What has happened: `billing/invoice-run failed 3 times`.
+    pub(super) title: String,
+    /// Why. It can be any text that a job has printed.
+    pub(super) cause: Option<String>,
+    /// Labels and values, such as the command.
+    pub(super) facts: Vec<(&'static str, String)>,
+    /// The schedules of a shared cause, the first ones with their commands.
+    pub(super) members: Vec<String>,
+    /// What the job has printed.
+    pub(super) output: Option<String>,
+    /// Command lines.
+    pub(super) next: Vec<String>,
+}
+
+/// Returns the position of an event in a message. A stop of all jobs precedes the problems that cause it.
+pub(super) fn rank(event: &NotifyEvent) -> (usize, bool) {
+    let stops_all =
+        event.problem.is_some() && event.reason.as_ref().is_some_and(|it| it.starts_with("no jobs"));
+    (RANKS.iter().position(|kind| *kind == class(event)).unwrap_or(RANKS.len()), !stops_all)
+}
+
+/// Puts events with the same cause side by side. Within a rank, the cause with the most events comes first.
+pub(super) fn by_cause(events: Vec<NotifyEvent>) -> Vec<NotifyEvent> {
+    let mut groups: BTreeMap<_, (usize, Vec<NotifyEvent>)> = BTreeMap::new();
+    for (position, event) in events.into_iter().enumerate() {
+        let cause = shared_cause(&event).ok_or(position);
+        groups.entry((rank(&event), cause)).or_insert((position, Vec::new())).1.push(event);
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|(position, events)| (rank(&events[0]), Reverse(events.len()), *position));
+    groups.into_iter().flat_map(|(_, events)| events).collect()
+}
+
+/// Returns the worst news, and then counts the rest: `worker db-1 is away; 2 failed, 3 recovered`.
+pub(super) fn subject(events: &[NotifyEvent]) -> String {
+    let events = shown(events);
+    let mut classes = events.chunk_by(|one, other| class(one) == class(other));
+    let Some(worst @ [first, ..]) = classes.next() else { return String::new() };
+    let same_cause = worst.chunk_by(|one, other| has_same_cause(one, other)).next().unwrap_or(worst);
+    let brief =
+        |cause: String| if first.problem.is_some() { without_remedy(&cause).to_owned() } else { cause };
+    let lead = match (first.kind.as_str(), worst.len() - same_cause.len()) {
+        ("output", _) => {
+            let command = first.command.as_ref().or(first.url.as_ref());
+            return format!("Output of {}{}", first.schedule, after_colon(command.map(|it| one_line(it))));
+        }
+        (_, 0) => headline(&section(worst), brief),
+        ("cluster_problem" | "cluster_recovered" | "worker_away", more) => {
+            format!("{} (and {more} more)", headline(&section(same_cause), brief))
+        }
+        _ => format!(
+            "{} schedules {}: {}",
+            worst.len(),
+            verb(first),
+            names(worst.iter().map(|it| &it.schedule))
+        ),
+    };
+    let is_of_one = events.iter().all(|event| event.schedule == first.schedule && event.problem.is_none());
+    let count = |same: &[&NotifyEvent]| match is_of_one {
+        true => verb(same[0]).to_owned(),
+        false if is_about_workers(same[0]) => section(same).title,
+        false => format!("{} {}", same.len(), verb(same[0])),
+    };
+    let others: Vec<String> = classes.map(count).collect();
+    if others.is_empty() { lead } else { format!("{lead}; {}", others.join(", ")) }
+}
+
+/// Returns the sections of a message.
+pub(super) fn sections(message: &NotifyMessage) -> Vec<Section> {
+    let is_resolved = |event: &NotifyEvent| message.events.iter().any(|end| resolves(end, event));
+    let of_group = |same: &[&NotifyEvent]| match is_resolved(same[0]) {
+        true => Section { facts: vec![("State", "resolved".into())], next: Vec::new(), ..section(same) },
+        false => section(same),
+    };
+    shown(&message.events).chunk_by(|one, other| has_same_cause(one, other)).map(of_group).collect()
+}
+
+/// Returns the section of events with the same cause, at least one.
+pub(super) fn section(same: &[&NotifyEvent]) -> Section {
+    let first = same[0];
+    let machines: BTreeSet<&String> = same.iter().filter_map(|event| event.machine.as_ref()).collect();
+    let machine = (!machines.is_empty()).then(|| ("Machine", one_line(&names(machines.into_iter()))));
+    let note =
+        first.flapping.then(|| ("Flapping", "it stays one open problem until it is stable".to_owned()));
+    let mut section =
+        Section { title: title(same), cause: cause(first), next: first.next.clone(), ..Section::default() };
+    if same.len() > 1 {
+        let member = |(position, event): (usize, &&NotifyEvent)| {
+            let target = target(event).filter(|_| position < DETAILED && first.kind == "failed");
+            format!("{}{}", event.schedule, after_colon(target.map(|(_, target)| target)))
+        };
+        section.members = same.iter().enumerate().map(member).collect();
+        section.facts = machine.filter(|_| !first.next.is_empty()).into_iter().chain(note).collect();
+        if let [_, rerun] = &mut section.next[..]
+            && first.kind == "failed"
+        {
+            *rerun = "campanile dead-letter rerun --failing".into();
+        }
+    } else if !first.next.is_empty() || first.output.is_some() {
+        let attempts = first.firing.as_ref().map(|firing| firing.attempts.len()).filter(|count| *count > 1);
+        let facts = [
+            first.error.as_ref().filter(|_| first.kind != "failed").map(|error| ("Error", error.clone())),
+            target(first),
+            machine,
+            scheduled_at(first).map(|at| ("Scheduled", at)),
+            attempts.map(|count| ("Attempts", count.to_string())),
+            first.in_a_row.map(|count| ("Failures in a row", count.to_string())),
+            note,
+        ];
+        section.facts = facts.into_iter().flatten().collect();
+        section.output = output(first);
+    }
+    section
+}
+
+/// Returns a section in one line, such as `billing/invoice-run failed 3 times: exit code 1`. `quote` gets the cause.
+pub(super) fn headline(section: &Section, quote: impl Fn(String) -> String) -> String {
+    format!("{}{}", section.title, after_colon(section.cause.as_deref().map(one_line).map(quote)))
+}
+
+/// Returns the message as plain text.
+pub(super) fn text(message: &NotifyMessage) -> String {
+    let (mut lines, mut sections) = (Vec::new(), sections(message));
+    let is_output = message.events.first().is_some_and(|event| event.output.is_some());
+    let listed = if is_output { Vec::new() } else { sections.split_off(sections.len().min(DETAILED)) };
+    for Section { title, cause, facts, members, output, next } in sections {
+        let facts = facts.into_iter().map(|(label, value)| format!("{label}: {value}"));
+        if is_output {
+            // As in cron's mail, the output is the message.
+            lines.extend(output.into_iter().chain([String::new(), title]).chain(facts));
+        } else {
+            lines.extend([title].into_iter().chain(cause).chain(facts));
+            lines.extend(members.into_iter().map(|member| format!("- {member}")));
+            lines.extend(output.map(|output| format!("Output:\n> {}", output.replace('\n', "\n> "))));
+            lines.extend((!next.is_empty()).then(|| format!("Next:\n{}", next.join("\n"))));
+        }
+        lines.push(String::new());
+    }
+    lines.extend(listed.iter().map(|section| headline(section, |cause| cause)));
+    lines.extend((message.more > 0).then(|| format!("and {} more", message.more)));
+    lines.extend((!listed.is_empty() || message.more > 0).then(String::new));
+    lines.push(footer(message));
+    lines.join("\n")
+}
+
+pub(super) fn footer(message: &NotifyMessage) -> String {
+    let url = message.url.as_deref().map(|url| format!("{url}\n")).unwrap_or_default();
+    format!("Campanile cluster {}\n{url}", message.cluster)
+}
+
+/// Returns the scheduled time as a text, such as `2026-12-01 02:30:00 (Europe/Berlin)`.
+pub(super) fn scheduled_at(event: &NotifyEvent) -> Option<String> {
+    local(event.firing.as_ref()?.scheduled_at.0, &event.time_zone)
+}
+
+pub(super) fn local(at: Timestamp, time_zone: &str) -> Option<String> {
+    let local = local_text(at, time_zone)?;
+    let (date, time) = local.split_once('T')?;
+    Some(format!("{date} {} ({time_zone})", time.get(..8)?))
+}
+
+/// Returns `worker a`, or `workers a, b`.
+pub(super) fn workers(names: &[String]) -> String {
+    format!("worker{} {}", if names.len() == 1 { "" } else { "s" }, one_line(&names.join(", ")))
+}
+
+/// Leaves out the end of a problem of the cluster whose start is in the same message.
+fn shown(events: &[NotifyEvent]) -> Vec<&NotifyEvent> {
+    let starts: Vec<&NotifyEvent> = events.iter().filter(|event| event.kind == "cluster_problem").collect();
+    events.iter().filter(|event| !starts.iter().any(|start| resolves(event, start))).collect()
+}
+
+fn resolves(end: &NotifyEvent, start: &NotifyEvent) -> bool {
+    start.kind == "cluster_problem" && end.kind == "cluster_recovered" && end.problem == start.problem
+}
+
+fn class(event: &NotifyEvent) -> &str {
+    if event.flapping { FLAPPING } else { &event.kind }
+}
+
+fn is_about_workers(event: &NotifyEvent) -> bool {
+    matches!(event.kind.as_str(), "worker_away" | "served") && !event.workers.is_empty()
+}
+
+/// Returns what an event can have in common with others.
+fn shared_cause(event: &NotifyEvent) -> Option<(String, String)> {
+    let cause = match event.kind.as_str() {
+        "cluster_problem" | "cluster_recovered" | "output" => None,
+        _ if is_about_workers(event) => Some(event.workers.join(" ")),
+        "recovered" | "served" | "caught_up" | "late" => Some(cause(event).unwrap_or_default()),
+        // An exit code alone says nothing about the cause.
+        _ => cause(event).filter(|cause| !cause.starts_with("exit code ")),
+    };
+    Some((event.kind.clone(), cause?))
+}
+
+fn has_same_cause(one: &NotifyEvent, other: &NotifyEvent) -> bool {
+    class(one) == class(other) && shared_cause(one).is_some_and(|cause| shared_cause(other) == Some(cause))
+}
+
+fn cause(event: &NotifyEvent) -> Option<String> {
+    let cause = event.error.as_ref().filter(|_| event.kind == "failed").or(event.reason.as_ref())?;
+    let line = cause.trim().lines().next()?;
+    Some(printable(if event.kind == "cluster_recovered" { without_remedy(line) } else { line }))
+}
+
+/// Cuts a problem of the cluster before its remedy, which follows the first colon outside of parentheses.
+fn without_remedy(problem: &str) -> &str {
+    let mut starts = problem.match_indices(": ").map(|(at, _)| &problem[..at]);
+    starts.find(|start| start.matches('(').count() <= start.matches(')').count()).unwrap_or(problem)
+}
+
+/// Returns what has happened to several schedules.
+fn verb(event: &NotifyEvent) -> &'static str {
+    match class(event) {
+        "cluster_problem" => "with the cluster",
+        "cluster_recovered" => "resolved in the cluster",
+        "failed" => "failed",
+        "waiting" | "worker_away" => "waiting for a worker",
+        "missing" => "unhealthy",
+        "skipped" => "skipped runs",
+        "slow" => "slow",
+        FLAPPING => "flapping",
+        "late" => "started late",
+        "served" => "no longer waiting",
+        "caught_up" => "caught up",
+        _ => "recovered",
+    }
+}
+
+fn title(same: &[&NotifyEvent]) -> String {
+    let first @ NotifyEvent { schedule, count, workers: names, .. } = same[0];
+    if is_about_workers(first) {
+        let names: BTreeSet<&String> = same.iter().flat_map(|event| &event.workers).collect();
+        let names: Vec<String> = names.into_iter().cloned().collect();
+        let (verb, state) = (
+            if names.len() == 1 { "is" } else { "are" },
+            if first.kind == "served" { "back" } else { "away" },
+        );
+        let of_one = if same.len() == 1 { format!(" ({schedule})") } else { String::new() };
+        return format!("{} {verb} {state}{of_one}", workers(&names));
+    }
+    if same.len() > 1 {
+        return format!("{} schedules {}", same.len(), verb(first));
+    }
+    let state = first.firing.as_ref().map_or("failed", |firing| firing.state.as_str());
+    let times = if *count == 1 { String::new() } else { format!(" {count} times") };
+    let on = if names.is_empty() { String::new() } else { format!(" on {}", workers(names)) };
+    let what = match (first.kind.as_str(), first.health.as_deref()) {
+        ("cluster_problem", _) => return "Cluster".into(),
+        ("cluster_recovered", _) => return "Resolved".into(),
+        ("output", _) if *count > 1 => {
+            return format!("Output of {schedule}; that of {} earlier runs is left out", count - 1);
+        }
+        ("output", _) => return format!("Output of {schedule}"),
+        ("recovered" | "served", _) if first.firing.is_none() && first.reason.is_some() => {
+            "is no longer a problem".to_owned()
+        }
+        ("recovered", _) if first.firing.is_none() && !first.ends.is_empty() => "is healthy again".to_owned(),
+        ("served", _) => "no longer waits for a worker".to_owned(),
+        ("waiting", _) => "is waiting".to_owned(),
+        ("failed", _) if state == "timed_out" => format!("timed out{times}{on}"),
+        ("failed", _) if state == "unknown" && *count == 1 => format!("has an unknown result{on}"),
+        ("failed", _) => format!("failed{times}{on}"),
+        ("slow", _) => format!("is slow{on}"),
+        ("missing", Some("stuck" | "key_held")) => "is stuck".to_owned(),
+        ("missing", Some("no_success") | None) => "is missing".to_owned(),
+        ("missing", Some(_)) => "is unhealthy".to_owned(),
+        ("skipped", _) if *count == 1 => "skipped a run".to_owned(),
+        ("skipped", _) => format!("skipped {count} runs"),
+        ("late", _) => format!("started late{times}"),
+        _ => format!("succeeded again{on}"),
+    };
+    format!("{schedule} {what}{}", if first.flapping { " again" } else { "" })
+}
+
+fn target(event: &NotifyEvent) -> Option<(&'static str, String)> {
+    let command = event.command.as_ref().map(|command| ("Command", command));
+    command.or(event.url.as_ref().map(|url| ("URL", url))).map(|(label, text)| (label, one_line(text)))
+}
+
+/// Returns all output if that is the event, or else the last lines of a failure, unless its error has them.
+fn output(event: &NotifyEvent) -> Option<String> {
+    let is_news = |lines: &String| !event.error.as_deref().unwrap_or_default().contains(lines.trim());
+    event
+        .output
+        .as_deref()
+        .map(|all| printable_lines(all).join("\n"))
+        .or_else(|| last_lines(event).filter(is_news))
+}
+
+/// Returns the last lines of the output of a failed run.
+pub(super) fn last_lines(event: &NotifyEvent) -> Option<String> {
+    let firing = event.firing.as_ref().filter(|_| event.kind == "failed")?;
+    let lines = printable_lines(firing.attempts.iter().rev().find_map(|attempt| attempt.output.as_deref())?);
+    Some(lines[lines.len().saturating_sub(OUTPUT_LINES)..].join("\n")).filter(|lines| !lines.is_empty())
+}
+
+/// Keeps tabs, which align the columns of a report.
+fn printable_lines(text: &str) -> Vec<String> {
+    text.trim_end()
+        .lines()
+        .map(|line| line.split('\t').map(printable).collect::<Vec<_>>().join("\t"))
+        .collect()
+}
+
+/// Returns `a, b, c and 4 more`.
+fn names<'a>(mut all: impl ExactSizeIterator<Item = &'a String>) -> String {
+    let first: Vec<&str> = all.by_ref().take(NAMED).map(String::as_str).collect();
+    let more = if all.len() > 0 { format!(" and {} more", all.len()) } else { String::new() };
+    format!("{}{more}", first.join(", "))
+}
+
+fn after_colon(text: Option<String>) -> String {
+    text.map(|text| format!(": {text}")).unwrap_or_default()
+}
+
+/// Returns a text in one line, shortened.
+fn one_line(text: &str) -> String {
+    shortened(&text.trim().lines().map(printable).collect::<Vec<_>>().join(" "), MAX_LINE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_colon_in_parentheses_does_not_start_the_remedy() {
+        assert_eq!(
+            without_remedy("mails fail (error (550): no user): correct that"),
+            "mails fail (error (550): no user)"
+        );
+        assert_eq!(without_remedy("no jobs ran for 2m"), "no jobs ran for 2m");
+    }
+}
