@@ -72,9 +72,14 @@ fn a_command_that_reaches_its_timeout_is_stopped() {
 
 #[test]
 fn a_command_that_cannot_be_started_fails_and_the_worker_continues() {
+    let unknown_user = if cfg!(feature = "portable") {
+        "`user` needs a worker on Linux"
+    } else {
+        "the user no.such.user does not exist"
+    };
     let cases = [
         (json!({"command": {"run": "/nowhere/job", "shell": false}}), "/nowhere/job cannot be started: "),
-        (json!({"command": {"run": "true", "user": "no.such.user"}}), "the user no.such.user does not exist"),
+        (json!({"command": {"run": "true", "user": "no.such.user"}}), unknown_user),
         (json!({"payload": 1}), "`campanile worker --queue batch -- CMD`"),
         (json!({"command": {"run": "true", "working_dir": "/nowhere"}}), "exit code "),
     ];

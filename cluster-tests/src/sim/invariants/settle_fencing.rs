@@ -2,6 +2,7 @@
 //! before its delay has passed. A job that runs elsewhere ends by a ping, or when its grace is over.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::Operation;
@@ -58,6 +59,7 @@ impl SettleFencing {
                     (None, AfterAttempt::Retry { .. }) => ended(step, *firing, row.at, true),
                     // A user, a newer firing or the deletion of the schedule cancelled it.
                     (None, AfterAttempt::End { state: FiringResult::Cancelled, .. }) => None,
+                    (None, AfterAttempt::End { .. }) if lost_its_only_worker(step, *firing) => None,
                     (None, AfterAttempt::End { state, .. }) => {
                         ended(step, *firing, row.at, *state != FiringResult::TimedOut)
                     }
@@ -139,6 +141,21 @@ pub(super) fn reports_missing_upstream(step: &CommittedEntry<'_>, id: FiringId) 
     step.before.firing(id).is_none() && step.rows.iter().any(|row| {
         matches!(&row.event, Event::Joined { firing, missing, .. } if *firing == Some(id) && !missing.is_empty())
     })
+}
+
+/// Returns true if a firing still waits for one ephemeral worker, and this entry says that the worker has left.
+fn lost_its_only_worker(step: &CommittedEntry<'_>, id: FiringId) -> bool {
+    let (Operation::UpdateWorkers(update), Some(firing)) = (&step.command.body, step.before.firing(id))
+    else {
+        return false;
+    };
+    let has_left = |worker: &Arc<str>| {
+        update.removed.contains(worker)
+            && !step.before.roster().workers().contains_key(&(update.queue.clone(), worker.clone()))
+    };
+    step.before.format_level().0 >= 7
+        && firing.lease().is_none()
+        && firing.worker.as_deref().is_some_and(has_left)
 }
 
 /// Returns what is wrong with an expired lease or deadline.

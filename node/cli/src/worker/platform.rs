@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | list of processes | `/proc` | `ps` |
 //! | processes of a command | all its descendants | its session, and the descendants that still have their parent |
+//! | after its file was replaced | starts supervisors from the old program | from the new one |
 //! | `user`, limits, `systemd` | yes | refused |
 
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "platform/linux.rs")]

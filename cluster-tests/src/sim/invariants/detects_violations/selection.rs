@@ -55,3 +55,19 @@ fn a_lease_that_its_worker_has_not_asked_for_is_found() {
     asked(|take| take.handlers.0 = vec!["deliver".into()]).assert_found(PROPERTY, "lacks its handler");
     asked(|take| take.namespaces.0.0 = vec!["other".into()]).assert_found(PROPERTY, "lacks its namespace");
 }
+
+#[test]
+fn a_firing_that_ends_early_because_another_worker_has_left_is_found() {
+    let mut builder = on_every_worker();
+    let mut update = builder.entries.iter().find_map(|entry| match &entry.command.body {
+        Operation::UpdateWorkers(update) => Some(update.clone()),
+        _ => None,
+    });
+    let update = update.as_mut().unwrap();
+    (update.added, update.removed) = (Vec::new(), vec!["v".into()]);
+    builder.commit(Operation::UpdateWorkers(update.clone()));
+    builder.assert_clean();
+    update.removed = vec!["u".into()];
+    builder.entries.last_mut().unwrap().command.body = Operation::UpdateWorkers(update.clone());
+    builder.assert_found("only the current attempt can settle", "and had until");
+}

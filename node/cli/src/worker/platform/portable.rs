@@ -85,9 +85,16 @@ fn parse(line: &str) -> Option<Process> {
     let has_ended = words.next()?.starts_with('Z');
     // The start only has to differ between processes with one id.
     let started = words.flat_map(str::chars).filter(char::is_ascii_digit).collect::<String>().parse().ok()?;
-    // A thread of the kernel has no group, and no session that a `Pid` could hold.
-    let session = Pid::from_raw(pid).filter(|_| group != 0).and_then(|pid| getsid(Some(pid)).ok());
-    let session = session.map_or(0, Pid::as_raw_pid);
+    let session = session(pid).map_or(0, Pid::as_raw_pid);
     let (id, cpu, children_cpu) = (ProcessId { pid, started }, Duration::ZERO, Duration::ZERO);
     Some(Process { id, parent, group, session, has_ended, cpu, children_cpu })
+}
+
+/// Asks the system, because `ps` of macOS shows no session ids.
+fn session(pid: i32) -> Option<Pid> {
+    // `getsid` of rustix must not return 0. Linux gives that session to threads of the kernel, and to processes
+    // that entered a container from outside.
+    #[cfg(target_os = "linux")]
+    Process::read(pid).filter(|one| one.session != 0)?;
+    getsid(Some(Pid::from_raw(pid)?)).ok()
 }
