@@ -11,4 +11,5 @@ mod frozen;
 mod metrics;
 mod openapi;
 mod programs;
+mod public_paths;
 mod stored_data;
