@@ -5,6 +5,8 @@
 //! `campanile_core` happens only here. This module does not depend on axum, the cluster or the clock: the current time
 //! is a parameter.
 
+#![warn(missing_docs)]
+
 pub mod action;
 pub mod after;
 pub mod apply;

@@ -9,6 +9,8 @@
 //! workers is typed: [`Client::lease`], [`Client::heartbeat`], [`Client::settle`], and [`worker`], which
 //! runs the whole loop. Applications start with [`app`]: it has tasks, timers and schedules.
 
+#![warn(missing_docs)]
+
 pub mod app;
 mod download;
 pub mod draft;
