@@ -1,6 +1,6 @@
 //! Tracks how old the state of this node is, compared with that of its leader, and the snapshot that it waits for.
 //!
-//! A distance in entries does not show that: an empty node of a small cluster is only a few entries behind. So this module
+//! The lag in entries does not show that: an empty node of a small cluster is only a few entries behind. So this module
 //! records when the leader reported each commit index. The state is as new as the last report whose index is applied.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,14 +9,13 @@ use std::time::Duration;
 use campanile_core::id::LogIndex;
 use tokio::time::Instant;
 
-/// The progress of this node.
+/// How far this node has caught up with its leader.
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp(Mutex<Progress>);
 
 /// A snapshot from the leader that is not installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AwaitedSnapshot {
-    /// It is arriving.
     Arriving,
     /// The last one was refused for this reason. The leader sends it again.
     Refused(String),
@@ -40,7 +39,8 @@ impl CatchUp {
         progress.newest = Some((index, at));
     }
 
-    /// Returns how long ago the leader had no more than this node has now. `None` if that has not happened since the start.
+    /// Returns how stale the state is: the age of the newest commit index that this node has applied. `None` if it has
+    /// reached none since its start.
     pub(crate) fn age(&self, applied: LogIndex) -> Option<Duration> {
         self.at(applied).reached.map(|at| at.elapsed())
     }
@@ -58,7 +58,7 @@ impl CatchUp {
         });
     }
 
-    /// Records that the connection broke during a snapshot. That is no refusal: the leader resumes the transfer.
+    /// Records that the connection broke during a snapshot. That is not a refusal: the leader resumes the transfer.
     pub(crate) fn interrupt_snapshot(&self, why: &str) {
         self.lock().snapshot = None;
         tracing::warn!(why, "the transfer of a snapshot was interrupted");

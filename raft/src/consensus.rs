@@ -44,7 +44,6 @@ pub enum ReadError {
     /// No leader is known, or the leader changed during the read. Try again.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader could not confirm that it still leads.
     #[error("no quorum confirmed the leader: {0}")]
     NoQuorum(String),
     /// This node did not apply the confirmed entry in time.
@@ -52,27 +51,25 @@ pub enum ReadError {
     Behind(LogIndex),
 }
 
-/// Why a forwarded request has no answer.
+/// Why a forwarded request got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ForwardError {
     /// The leader did not act on the request. It may be sent again.
     #[error("the request was not sent: {0}")]
     NotSent(String),
-    /// The leader may have acted on the request.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }
 
-/// Why the membership was not changed.
+/// Why a membership change or a leadership transfer failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// This node is not the leader. Ask the leader.
     #[error("this node does not lead")]
     NotLeader,
-    /// There is no such node.
     #[error("there is no node {0}")]
     NoSuchNode(NodeId),
-    /// The change was rejected: another change does not end, or no voter would be left.
+    /// The change was rejected: another change is still in progress, or no voter would be left.
     #[error("the membership change failed: {0}")]
     Failed(String),
     /// The change was started, and another leader may complete it. Check the members.
@@ -83,7 +80,6 @@ pub enum MembershipError {
 /// The maximum time for a shutdown: as long as a snapshot of a large machine takes.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The handle to consensus.
 #[derive(Clone)]
 pub struct Consensus(pub(crate) Arc<Inner>);
 
@@ -112,7 +108,7 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    /// Purges the log up to `index`, as soon as a snapshot covers it and no follower needs it after its snapshot.
+    /// Purges the log up to `index` as soon as a snapshot covers it and no follower needs those entries to catch up.
     pub(crate) fn request_purge(&self, index: u64) {
         self.purge_requested.send_if_modified(|requested| {
             let before = *requested;
@@ -139,33 +135,27 @@ impl Consensus {
         Self(inner)
     }
 
-    /// Returns this node's id.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.0.node
     }
 
-    /// Returns how often this node has started.
-    #[must_use]
+    /// Returns how many times this node has started.
     pub fn incarnation(&self) -> u64 {
         self.0.incarnation
     }
 
     /// Returns the machine as of the last applied entry. It may be behind the leader: call [`Consensus::read_barrier`]
     /// first.
-    #[must_use]
     pub fn machine(&self) -> Arc<Machine> {
         self.0.view.machine()
     }
 
     /// Returns the index of the last applied entry.
-    #[must_use]
     pub fn applied(&self) -> LogIndex {
         self.0.view.applied()
     }
 
     /// Returns a receiver of the last applied index.
-    #[must_use]
     pub fn changes(&self) -> watch::Receiver<LogIndex> {
         self.0.view.changes()
     }
@@ -175,14 +165,12 @@ impl Consensus {
         self.0.view.wait_applied_after(index).await
     }
 
-    /// Returns a reader of the ledger.
-    #[must_use]
     pub fn ledger(&self) -> LedgerReader {
         self.0.site.reader()
     }
 
-    /// Returns the steps of the latest entries, about 1,000 batches. On a follower the first step is always zero.
-    #[must_use]
+    /// Returns the latency of each step from proposal to apply, over the last 1,000 or so appends. On a follower the
+    /// first step is always zero.
     pub fn steps(&self) -> Vec<Step> {
         self.0.steps.steps()
     }
@@ -193,32 +181,27 @@ impl Consensus {
     }
 
     /// Returns a receiver of the reason why this node must stop.
-    #[must_use]
     pub fn fatal(&self) -> watch::Receiver<Option<String>> {
         self.0.fatal.watch()
     }
 
     /// Returns true if this node was removed from its cluster. It stops about a second later and cannot start again
     /// with this data.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         self.0.is_removed.load(Ordering::Relaxed)
     }
 
     /// Returns true if this node must stop, and a restart does not help.
-    #[must_use]
     pub fn needs_operator(&self) -> bool {
         self.is_removed() || self.0.fatal.needs_operator()
     }
 
     /// Returns a receiver of this node's proposer. It is `Some` while this node leads and its epoch is committed.
-    #[must_use]
     pub fn proposer(&self) -> watch::Receiver<Option<Proposer>> {
         self.0.proposers.subscribe()
     }
 
     /// Returns the last clock reading of each other voter. Empty if this node does not vote.
-    #[must_use]
     pub fn voter_clocks(&self) -> Vec<Option<PeerClock>> {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -232,7 +215,6 @@ impl Consensus {
     }
 
     /// Returns the leader that this node knows of. It may be outdated.
-    #[must_use]
     pub fn leader(&self) -> Option<(NodeId, Peer)> {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -246,17 +228,13 @@ impl Consensus {
         self.0.peer_service.set_forward_handler(Some(handler));
     }
 
-    /// Removes that handler. The handler and this handle refer to each other, so their memory is freed only after this
-    /// call.
+    /// Removes the forward handler. It and this handle form a reference cycle, so neither is freed before this call.
     pub fn clear_forward_handler(&self) {
         self.0.peer_service.set_forward_handler(None);
     }
 
     /// Waits until this node has applied everything that was committed before the call. Returns the last of these
-    /// entries. The leader asks a majority each time and never relies on a lease.
-    ///
-    /// # Errors
-    /// See [`ReadError`]. The caller may retry after each of them.
+    /// entries. The leader asks a majority each time and never relies on a lease. The caller may retry after any error.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
         let (timeout, applied) = (self.0.quorum_timeout(), self.applied());
         let index = match peer_service::read_index(&self.0.raft).await {
@@ -284,9 +262,6 @@ impl Consensus {
     }
 
     /// Requests a snapshot now, even if none is due. Returns before it is complete.
-    ///
-    /// # Errors
-    /// Fails if this node has stopped.
     pub async fn trigger_snapshot(&self) -> Result<(), MembershipError> {
         let requested = self.0.raft.trigger().snapshot().await;
         requested.map_err(|error| MembershipError::Failed(error.to_string()))

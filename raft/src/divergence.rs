@@ -16,9 +16,9 @@ use crate::transport::digest::DigestResponse;
 pub struct Divergence {
     /// The entry up to which they were compared.
     pub index: u64,
-    /// The digest of this node there.
+    /// The digest of this node at `index`.
     pub own: DigestResponse,
-    /// The digest of the others there.
+    /// The digest of the majority at `index`.
     pub stated: DigestResponse,
     /// The last entry at which they agreed; `None` if they differed at the first that could be compared.
     pub after: Option<u64>,
@@ -27,10 +27,6 @@ pub struct Divergence {
 }
 
 impl Divergence {
-    /// Writes the file and syncs it.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn write(&self, data: &Path) -> Result<(), StorageError> {
         quarantine::mark_damaged(data, quarantine::LEDGER_DIFFERS, &self.to_string())
     }

@@ -25,7 +25,6 @@ pub const SCHEMA: u16 = 1;
 /// The length of an entry's header in bytes: frame header, term, index and content type.
 pub const ENTRY_HEADER: usize = codec::HEADER + 8 + 8 + 4;
 
-/// A vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoteV1 {
     term: u64,
@@ -33,21 +32,18 @@ pub struct VoteV1 {
     committed: bool,
 }
 
-/// A log id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogIdV1 {
     term: u64,
     index: u64,
 }
 
-/// A membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembershipV1 {
     configs: Vec<Vec<u64>>,
     nodes: Vec<(u64, PeerV1)>,
 }
 
-/// The addresses of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerV1 {
     peer_address: String,
@@ -138,10 +134,7 @@ impl From<&StoredMembership> for StoredMembershipV1 {
 }
 
 impl StoredMembershipV1 {
-    /// Converts to openraft's type.
-    ///
-    /// # Errors
-    /// Fails if a voter has no address.
+    /// Converts to openraft's type. Fails if a voter has no address.
     pub fn into_stored(self, kind: Kind) -> Result<StoredMembership, CodecError> {
         let membership = self.membership.into_membership(kind)?;
         Ok(StoredMembership::new(self.log_id.map(Into::into), membership))
@@ -149,17 +142,11 @@ impl StoredMembershipV1 {
 }
 
 /// Encodes a value of this file as a frame of `kind`.
-///
-/// # Panics
-/// Never: encoding the small structs of this file cannot fail.
 pub fn encode_frame<T: Serialize>(kind: Kind, value: &T) -> Bytes {
     codec::encode(kind, SCHEMA, value).expect("encoding a small struct cannot fail").into()
 }
 
 /// Decodes the value in a frame of `kind`.
-///
-/// # Errors
-/// Fails if the bytes are of another kind or of an unknown schema.
 pub fn decode_frame<T: serde::de::DeserializeOwned>(kind: Kind, bytes: &[u8]) -> Result<T, CodecError> {
     let frame = codec::open(kind, bytes)?;
     match frame.schema() {
@@ -168,36 +155,24 @@ pub fn decode_frame<T: serde::de::DeserializeOwned>(kind: Kind, bytes: &[u8]) ->
     }
 }
 
-/// Encodes a vote.
-#[must_use]
 pub fn encode_vote(vote: &Vote) -> Bytes {
     encode_frame(Kind::Vote, &VoteV1::from(vote))
 }
 
-/// Decodes a vote.
-///
-/// # Errors
-/// Fails if the bytes are of another kind or of an unknown schema.
 pub fn decode_vote(bytes: &[u8]) -> Result<Vote, CodecError> {
     decode_frame::<VoteV1>(Kind::Vote, bytes).map(Into::into)
 }
 
 /// Encodes the log id up to which the log is committed or purged.
-#[must_use]
 pub fn encode_log_id(id: LogId) -> Bytes {
     encode_frame(Kind::LogMeta, &LogIdV1::from(id))
 }
 
-/// Decodes such a log id.
-///
-/// # Errors
-/// Fails if the bytes are of another kind or of an unknown schema.
+/// Decodes the result of [`encode_log_id`].
 pub fn decode_log_id(bytes: &[u8]) -> Result<LogId, CodecError> {
     decode_frame::<LogIdV1>(Kind::LogMeta, bytes).map(Into::into)
 }
 
-/// Encodes an entry.
-#[must_use]
 pub fn encode_entry(entry: &Entry) -> Bytes {
     let (what, body) = match &entry.payload {
         Payload::Blank => (EntryContent::Blank, Bytes::new()),
@@ -216,9 +191,6 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
 }
 
 /// Decodes an entry. The command in it is a slice of `bytes` and stays encoded.
-///
-/// # Errors
-/// Fails if the bytes are of another kind or of an unknown schema.
 pub fn decode_entry(bytes: &Bytes) -> Result<Entry, CodecError> {
     let kind = Kind::LogEntry;
     if bytes.len() < ENTRY_HEADER {

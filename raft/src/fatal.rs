@@ -23,7 +23,6 @@ impl Default for Fatal {
 }
 
 impl Fatal {
-    /// Records that the node must stop.
     pub fn stop(&self, reason: impl Into<String>) {
         let reason = reason.into();
         self.reason.send_if_modified(|first| {
@@ -43,19 +42,15 @@ impl Fatal {
     }
 
     /// Returns true if a restart does not help.
-    #[must_use]
     pub fn needs_operator(&self) -> bool {
         self.needs_operator.load(Ordering::Relaxed)
     }
 
     /// Returns the reason, if there is one.
-    #[must_use]
     pub fn reason(&self) -> Option<String> {
         self.reason.borrow().clone()
     }
 
-    /// Returns a receiver of the reason.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<Option<String>> {
         self.reason.subscribe()
     }

@@ -12,7 +12,6 @@ use std::path::Path;
 
 use campanile_storage::{StorageError, files};
 
-/// The name of the file.
 pub const FILE: &str = "identity";
 /// The first line: the type of the file and the version of its format.
 const FORM: &str = "campanile identity 1";
@@ -20,11 +19,8 @@ const FORM: &str = "campanile identity 1";
 /// The identity of the node in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster it belongs to.
     pub cluster: String,
-    /// The id of the node.
     pub node: u64,
-    /// How the node got its id.
     pub origin: Origin,
     /// How often the node has started.
     pub incarnation: u64,
@@ -41,15 +37,12 @@ pub enum Origin {
 
 impl Identity {
     /// Returns the identity of a node that has never started.
-    #[must_use]
     pub fn new(cluster: &str, node: u64, origin: Origin) -> Self {
         Self { cluster: cluster.into(), node, origin, incarnation: 0 }
     }
 
-    /// Reads the identity in a data directory; `None` if there is none.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read, is damaged, or is of a newer version.
+    /// Reads the identity in a data directory; `None` if there is none. Fails if the file cannot be read, is damaged,
+    /// or is of a newer version.
     pub fn read(data: &Path) -> Result<Option<Self>, StorageError> {
         let path = data.join(FILE);
         match fs::read_to_string(&path) {
@@ -59,10 +52,6 @@ impl Identity {
         }
     }
 
-    /// Writes the identity and syncs it.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn write(&self, data: &Path) -> Result<(), StorageError> {
         let text = self.to_string();
         let written = files::write_atomically(&data.join(FILE), |file| file.write_all(text.as_bytes()));

@@ -1,7 +1,8 @@
-//! Tracks when this node last had contact with a working leader, to report gaps between leaders.
+//! Tracks when this node last had contact with a working leader, to report periods without a leader.
 //!
 //! A leader that committed no epoch could not commit anything, so its heartbeats do not count. Times are on the
-//! monotonic clock: a change of the wall clock cannot create or hide a gap. The machine decides what counts as a gap.
+//! monotonic clock: a change of the wall clock cannot create or hide such a period. The state machine decides which
+//! ones count as outages.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -21,8 +22,6 @@ pub struct LeaderContact {
 }
 
 impl LeaderContact {
-    /// Starts without a contact.
-    #[must_use]
     pub fn new(view: Arc<AppliedState>) -> Self {
         Self { view, last_contact: Mutex::default() }
     }
@@ -36,9 +35,8 @@ impl LeaderContact {
         *last_contact = (*last_contact).max(Some(at));
     }
 
-    /// Returns since when there is no leader, for an entry with the timestamp `at`. `None` before the first leader of
-    /// the cluster. Never before the log's last entry, which is all that a restarted node knows.
-    #[must_use]
+    /// Returns when the cluster lost its last leader, for an entry with the timestamp `at`. `None` before the first
+    /// leader. The result is never earlier than the log's last entry, which is all that a restarted node knows.
     pub fn leaderless_since(&self, at: Timestamp, machine: &Machine) -> Option<Timestamp> {
         let last_contact = *self.last_contact.lock().unwrap_or_else(PoisonError::into_inner);
         since(at, last_contact.map(|last_contact| last_contact.elapsed()), machine)

@@ -39,7 +39,6 @@ type Metrics = WatchReceiverOf<TypeConfig, openraft::metrics::RaftServerMetrics<
 
 /// The task that turns Raft leadership into a [`Proposer`].
 pub struct LeadershipTask {
-    /// What all proposers of a node share.
     pub context: Arc<ProposerContext>,
     /// How often this node has started.
     pub incarnation: u64,

@@ -7,7 +7,8 @@
 //! ```
 //! Equal machines write equal rows. If the rows of a node differ, nothing that it reports can be trusted, and a
 //! snapshot would spread the difference. Only a majority of the voters can show that, so one node cannot make the
-//! others give up their data. A node that differs is not repaired: it is marked ([`crate::divergence`]) and starts empty.
+//! others give up their data. A node that differs is not repaired: it writes the file `ledger-differs`
+//! ([`crate::quarantine`]) and starts empty. That file reports what was found, not which ledger is right.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,7 +38,6 @@ pub struct LedgerChecker {
 /// Why a comparison stops this node.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerCheckError {
-    /// Its ledger differs from that of the others.
     #[error(transparent)]
     Differs(#[from] Divergence),
     /// Its ledger cannot be read, or its directory cannot be marked.
@@ -47,15 +47,13 @@ pub enum LedgerCheckError {
 
 impl LedgerChecker {
     /// Checks the ledger that `reader` reads. `fetch` requests the digests of other nodes.
-    #[must_use]
     pub const fn new(node: u64, data: PathBuf, reader: LedgerReader, fetch: FetchDigest) -> Self {
         Self { node, data, reader, fetch }
     }
 
-    /// Compares this node's ledger with a digest from the leader. `agreed` is the last digest that was compared.
-    ///
-    /// # Errors
-    /// Fails if most voters agree on another digest. Its data directory is marked then, and it must stop.
+    /// Compares this node's ledger with a digest from the leader. `agreed` is the last digest that was compared. Fails
+    /// if a majority of the voters agrees on another digest. The data directory is then marked, and this node must
+    /// stop.
     pub(crate) async fn compare(
         &self,
         stated: LedgerDigest,
@@ -87,10 +85,7 @@ impl LedgerChecker {
     }
 
     /// Compares a digest of this node with those of the other voters. A leader calls this before it proposes its
-    /// digest.
-    ///
-    /// # Errors
-    /// Fails like [`LedgerChecker::compare`] if most voters agree on another digest.
+    /// digest. Fails like [`LedgerChecker::compare`] if most voters agree on another digest.
     pub(crate) async fn check_with_majority(
         &self,
         end: LedgerDigest,
@@ -101,7 +96,7 @@ impl LedgerChecker {
         self.check_digests(end.index.0, response_of(end), &digests, agreed, members).await
     }
 
-    /// Fails if most voters have one digest that is not `own`.
+    /// Fails if a majority of the voters agrees on a digest other than `own`.
     async fn check_digests(
         &self,
         index: u64,

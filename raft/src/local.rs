@@ -1,5 +1,6 @@
-//! The clock and the id of the node that applies an entry. [`crate::state_machine`] must not depend on them, so this is
-//! empty in releases. With the feature `mutants`, the simulation checks that it detects replicas that do.
+//! Gives mutants access to the clock and the id of the node that applies an entry. [`crate::state_machine`] must not
+//! depend on either, so this is empty in releases. With the feature `mutants`, it injects that bug to check that the
+//! simulation detects it.
 
 use campanile_core::command::Command;
 use campanile_core::event::EventRow;
@@ -26,7 +27,6 @@ impl Local {
         Self {}
     }
 
-    /// Applies a command.
     pub(crate) fn apply(
         &self,
         machine: &mut Machine,

@@ -33,8 +33,6 @@ pub struct LogAdapter {
 }
 
 impl LogAdapter {
-    /// Wraps a log.
-    #[must_use]
     pub fn new(log: Log) -> Self {
         Self { log, steps: StepTimes::default() }
     }
@@ -163,7 +161,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             let _ = wait.await;
         }
         self.steps.reach(Stage::Accepted, last);
-        // The requests that are ready propose first, and share the next append.
+        // Lets the requests that are ready propose first, so that they share the next append.
         runtime::yield_while_busy().await;
         Ok(())
     }

@@ -72,7 +72,7 @@ pub struct PeerService {
     pub(crate) catch_up: CatchUp,
     speaks: FormatVersion,
     certificates: Option<Arc<CertificateStore>>,
-    /// When a stranger was last logged.
+    /// When a request from a non-member was last logged.
     warned_at: std::sync::Mutex<Option<Instant>>,
 }
 
@@ -86,7 +86,6 @@ pub(crate) struct Services {
     pub(crate) fatal: Fatal,
     pub(crate) peers: Arc<Peers>,
     pub(crate) dialer: Arc<PeerClient>,
-    /// The data directory.
     pub(crate) data: PathBuf,
 }
 
@@ -112,7 +111,6 @@ impl From<CodecError> for RpcError {
 impl PeerService {
     /// Returns a service that rejects all requests. Responses contain the time of `clock`, and the version of
     /// the tz data if it is known.
-    #[must_use]
     pub fn new(guard: Arc<PeerAuth>, clock: WallClock, tz: Option<&str>, own: Peer) -> Self {
         Self {
             guard,
@@ -145,7 +143,6 @@ impl PeerService {
     }
 
     /// Returns the time since the last contact with a leader.
-    #[must_use]
     pub fn time_since_leader(&self) -> Option<Duration> {
         let last_contact = *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
         last_contact.map(|at| at.elapsed())
@@ -168,7 +165,6 @@ impl PeerService {
         *self.forward.write().unwrap_or_else(PoisonError::into_inner) = handler;
     }
 
-    /// Handles a request.
     pub async fn handle(&self, request: Request<Body>) -> FullResponse {
         let (checked, is_hello) = (self.authenticate(&request), request.uri().path() == path::HELLO);
         let result = match checked {
@@ -199,13 +195,15 @@ impl PeerService {
             self.check_only_leader()?;
         }
         self.log_stranger(from, request.headers());
-        // "Another node" would mean that the data is lost, and this node has not read it yet.
+        // The sender takes `OtherNode` to mean that the data is lost, so do not say that before the data directory is
+        // read.
         if from == Err(AuthError::OtherNode) && self.guard.node() == ANY_NODE {
             self.has_no_identity.get().ok_or_else(RpcError::not_yet)?;
         }
         let from = from.map_err(|refusal| RpcError(refusal.status(), refusal.to_string()))?;
         let Some(certificate) = request.extensions().get::<Arc<PeerCertificate>>() else { return Ok(()) };
-        // Forwarded requests name their user. A removed node, or one that never joined, could name any.
+        // A forwarded request states which user sent it. A removed node, or one that never joined, could claim to be
+        // any user.
         if request.uri().path() == path::FORWARD && self.address_of(from).is_none() {
             let reason = format!("node {from} is not a member of the cluster");
             return Err(RpcError(StatusCode::FORBIDDEN, reason));
@@ -218,7 +216,7 @@ impl PeerService {
         match path {
             // A large snapshot takes hours on a slow link. Each chunk has its own timeout.
             path::SNAPSHOT => Duration::MAX,
-            // The handler has the deadline of the request. That of a large set of schedules is minutes away.
+            // The handler enforces the deadline of the request, which is minutes for a large set of schedules.
             path::FORWARD => Duration::from_secs(900),
             _ => REQUEST_TIMEOUT,
         }
@@ -357,7 +355,6 @@ impl PeerService {
         });
     }
 
-    /// Receives a snapshot, and installs it.
     async fn snapshot(&self, body: Body) -> Result<Bytes, RpcError> {
         let (services, alone) = (self.services()?, self.lock_received_files()?);
         self.catch_up.begin_snapshot();

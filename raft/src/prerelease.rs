@@ -1,7 +1,7 @@
 //! Recognizes data of development versions from before the first release, such as commit `0a8c5b5`.
 //!
-//! They wrote other layouts under format version 4. No release reads them, but none may call them damaged either: a node
-//! would set its directory aside, and `verify` would report violations that never happened.
+//! They wrote other layouts under format version 4. No release reads them, but none may report them as damaged either:
+//! a node would set its directory aside, and `verify` would report violations that never happened.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,26 +17,28 @@ use serde::de::DeserializeOwned;
 
 use crate::versioned;
 
-/// Says what such data is. It follows the name of a file or directory.
+/// The explanation in error messages. It follows the name of a file or directory.
 pub const WRITTEN_BEFORE_RELEASE: &str = "was written by a development version from before the first release, whose layout this version does not read";
 
-/// Says how to continue.
+/// Tells the operator how to move such data to a release.
 pub const WAY_OVER: &str = "run that version with it, save `campanile schedule ls -o yaml`, and apply the file to a new \
      cluster; docs/operations/upgrade.md has all steps";
 
-/// Returns true if a data directory has their name for the snapshots. Opens nothing, because sled writes when it opens.
+/// Returns true if a data directory keeps its snapshots under the pre-release name. Opens nothing, because sled writes
+/// when it opens.
 pub(crate) fn is_data_directory(data: &Path) -> bool {
     data.join("images").is_dir() && !data.join("snapshots").exists()
 }
 
-/// Returns true if this error is that of their snapshot. The caller has checked its checksum, so it is not damaged.
+/// Returns true if this error comes from a pre-release snapshot. The caller has checked its checksum, so it is not
+/// damaged.
 pub(crate) fn is_snapshot(body: &[u8], error: &CodecError) -> bool {
     matches!(error, CodecError::Malformed { .. } | CodecError::Trailing { .. })
         && versioned::version_of(Kind::Image, body) == Ok(FormatVersion::OLDEST)
 }
 
-/// Returns true if a ledger row has their layout of a definition. Their other rows are as today.
-#[must_use]
+/// Returns true if a ledger row is a definition in the pre-release layout. The other rows have the same layout as
+/// today.
 pub fn is_row(body: &[u8]) -> bool {
     const DEFINED: u32 = 5;
     const SCHEDULE_CHECKPOINT: u32 = 32;

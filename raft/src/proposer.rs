@@ -1,4 +1,4 @@
-//! The right of a leader to propose commands, for one term.
+//! Proposes commands on behalf of the leader of one term.
 //!
 //! ```text
 //!   propose(now, plan):  under one lock { at = max(bounded now, last timestamp, log's time); plan(at, view); submit }  then wait
@@ -40,7 +40,8 @@ use crate::view::AppliedState;
 /// The maximum size of a command: that of a log entry without its header.
 pub const COMMAND_LIMIT: usize = ENTRY_LIMIT - ENTRY_HEADER;
 
-/// The proposals in flight that only ticks can have, so that no flood of writes refuses one. A leader has two at a time.
+/// The number of permits that are reserved for ticks, so that a flood of writes cannot make a tick fail with `Busy`. A
+/// leader has at most two ticks in flight.
 pub(crate) const TICK_PLACES: usize = 4;
 
 /// Why a proposal has no reply.
@@ -55,7 +56,6 @@ pub enum ProposeError {
     /// The command is larger than a log entry may be. It was never appended. Split it.
     #[error("the command has {bytes} bytes, more than {COMMAND_LIMIT}")]
     TooLarge {
-        /// Its size in bytes.
         bytes: usize,
     },
     /// Not all nodes can read the command. It was never appended.
@@ -77,10 +77,8 @@ pub struct ProposerContext {
     pub(crate) comparer: LedgerChecker,
     pub(crate) fatal: Fatal,
     pub(crate) in_flight: Arc<Semaphore>,
-    /// The [`TICK_PLACES`].
     pub(crate) for_ticks: Arc<Semaphore>,
     pub(crate) stamps: TimestampLimiter,
-    /// The interval between two heartbeats.
     pub(crate) heartbeat: Duration,
     /// The newest format version that this node reads.
     pub(crate) speaks: FormatVersion,
@@ -134,7 +132,7 @@ fn not_encoded(error: CodecError) -> ProposeError {
     }
 }
 
-/// The right of a leader to propose commands, for one term. Clones share it.
+/// Proposes commands on behalf of the leader of one term. Clones share it.
 #[derive(Clone)]
 pub struct Proposer {
     context: Arc<ProposerContext>,
@@ -159,25 +157,20 @@ impl Proposer {
     }
 
     /// Returns the node that leads.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.context.stamps.node
     }
 
     /// Returns the index of the entry that began this leadership. Every command carries it.
-    #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Returns the term.
-    #[must_use]
     pub fn term(&self) -> Term {
         self.term
     }
 
     /// Returns the machine as of the last applied entry.
-    #[must_use]
     pub fn machine(&self) -> Arc<Machine> {
         self.context.view.machine()
     }
@@ -189,7 +182,6 @@ impl Proposer {
 
     /// Returns true if an entry may carry `now`, a current reading of the wall clock. Returns false if this clock is
     /// too far ahead of the other clocks or of the log's time.
-    #[must_use]
     pub fn trusts_clock(&self, now: Timestamp) -> bool {
         let context = &self.context;
         context.stamp(now, context.view.machine().clock()) == now
@@ -200,9 +192,6 @@ impl Proposer {
     ///
     /// The timestamp is later than `now` if the log's time is. It is earlier than `now` if this clock is too far ahead
     /// of the others. So `plan` must compare due times with the timestamp, not with `now`.
-    ///
-    /// # Errors
-    /// See [`ProposeError`].
     pub async fn propose(
         &self,
         now: Timestamp,
@@ -216,9 +205,6 @@ impl Proposer {
 
     /// Proposes like [`Proposer::propose`], with a clock that an operator has confirmed. The command may move the log's
     /// time ahead by any span. The clocks of the other voters still limit it.
-    ///
-    /// # Errors
-    /// See [`ProposeError`].
     pub async fn propose_accepted(
         &self,
         now: Timestamp,
@@ -231,10 +217,8 @@ impl Proposer {
     }
 
     /// Proposes like [`Proposer::propose`], but returns as soon as the order of the command is fixed. `plan` runs under
-    /// the lock that defines the order: it must be short and must not propose.
-    ///
-    /// # Errors
-    /// See [`ProposeError`]. Nothing was appended.
+    /// the lock that defines the order: it must be short and must not propose. See [`ProposeError`]. Nothing was
+    /// appended.
     pub fn submit(
         &self,
         now: Timestamp,
@@ -255,7 +239,8 @@ impl Proposer {
     pub async fn verified_digest(&self) -> Option<LedgerDigest> {
         let context = &self.context;
         let end = ledger_check::digest_of(context.ledger.head())?;
-        // By then the others know that the entry is committed. A voter that does not know it does not count.
+        // Waits until the others have learned that the entry is committed, because a voter that has not applied it has
+        // no digest to compare.
         tokio::time::sleep(2 * context.heartbeat).await;
         let metrics = context.raft.metrics().borrow_watched().clone();
         let (agreed, members) =
@@ -271,7 +256,6 @@ impl Proposer {
 
     /// Returns the newest format version that all members read, including learners. `None` if one has not reported its
     /// version recently.
-    #[must_use]
     pub fn common_format_version(&self) -> Option<FormatVersion> {
         let ProposerContext { raft, stamps, speaks, .. } = &*self.context;
         let metrics = raft.server_metrics();
@@ -309,10 +293,7 @@ pub struct PendingProposal {
 }
 
 impl PendingProposal {
-    /// Waits for the reply.
-    ///
-    /// # Errors
-    /// [`ProposeError::NotLeader`] or [`ProposeError::Unknown`].
+    /// Waits for the reply. Fails with [`ProposeError::NotLeader`] or [`ProposeError::Unknown`].
     pub async fn reply(self) -> Result<Reply, ProposeError> {
         match self.result.await {
             Ok(Ok(response)) => match response.data {

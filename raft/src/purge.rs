@@ -18,7 +18,7 @@ use crate::runtime::poll_interval;
 use crate::snapshot_trigger::SnapshotTrigger;
 use crate::transport::contact::Contact;
 
-/// How often the holds are checked.
+/// How often the purge task checks which entries followers still need.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the log is held for a follower that has installed its snapshot and then stops answering.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
@@ -60,7 +60,8 @@ pub(crate) async fn serve(inner: Weak<Inner>, trigger: Arc<SnapshotTrigger>) {
     }
 }
 
-/// Returns the index after which followers need the log. Gives up those that need entries up to `too_old`.
+/// Returns the index after which followers need the log. Stops holding it for followers that need entries up to
+/// `too_old`.
 fn oldest_hold(node: &Inner, too_old: u64) -> Option<u64> {
     let metrics = node.raft.metrics().borrow_watched().clone();
     let (last, purged) =
@@ -92,7 +93,7 @@ fn oldest_hold(node: &Inner, too_old: u64) -> Option<u64> {
 struct LogSizes {
     /// Applied indexes, each with the bytes of all entries that this node had applied until then. Oldest first.
     samples: VecDeque<(u64, u64)>,
-    /// The entries after any earlier index exceed the limit.
+    /// Holding the log from an index below this one would exceed the limit of bytes.
     too_old: u64,
 }
 

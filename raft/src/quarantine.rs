@@ -25,22 +25,16 @@ pub const REVERTED: &str = "log-went-back";
 /// The node was removed from its cluster.
 pub const REMOVED: &str = "removed";
 
-/// How long a node that must stop for good continues to answer, so that its callers learn the reason.
+/// How long a node that must stop permanently continues to respond, so that its callers learn the reason.
 pub(crate) const ANSWERS_FOR: Duration = Duration::from_secs(1);
 
 /// Writes a marker file and syncs it.
-///
-/// # Errors
-/// Fails if the file cannot be written.
 pub fn mark_damaged(data: &Path, name: &str, reason: &str) -> Result<(), StorageError> {
     let written = files::write_atomically(&data.join(name), |file| writeln!(file, "{reason}"));
     written.map_err(|error| StorageError::io("marking a damaged data directory", error))
 }
 
-/// Fails if a data directory is marked as damaged.
-///
-/// # Errors
-/// [`StorageError::Corrupt`] with the text of the marker file.
+/// Fails with [`StorageError::Corrupt`] and the text of the marker file if a data directory is marked as damaged.
 pub fn check(data: &Path) -> Result<(), StorageError> {
     match [LEDGER_DIFFERS, LEDGER_DAMAGED, REVERTED]
         .map(|name| data.join(name))
@@ -49,7 +43,7 @@ pub fn check(data: &Path) -> Result<(), StorageError> {
     {
         None => Ok(()),
         Some(path) => {
-            // The text is for users. The existence of the file decides.
+            // The text is only for users. The file marks the directory even if it cannot be read.
             let reason = fs::read_to_string(path).unwrap_or_default();
             Err(StorageError::corrupt(data, reason.trim_end().to_owned()))
         }

@@ -9,8 +9,8 @@
 //! an id that the backup never assigned. It is the only member: others join it with empty disks. Its log's time begins
 //! at the present, with a `LeaderEpoch` of its own.
 //!
-//! A backup whose time is in the future can only provide its definitions (`campanile_core::recreate`). A file is read
-//! to its end before a node starts from it.
+//! Of a backup whose time is in the future, only the definitions can be restored (`campanile_core::recreate`). A file
+//! is read to its end before a node starts from it.
 
 mod build;
 
@@ -52,28 +52,21 @@ pub enum RestoreError {
     /// The file is an export: it has rows but no state.
     #[error("this is an export of the ledger, which holds no state: only a backup can be restored")]
     NoState,
-    /// It has a layout from before the first release.
     #[error("this backup {WRITTEN_BEFORE_RELEASE}: {WAY_OVER}")]
     Prerelease,
-    /// Its state cannot be read.
     #[error("its state cannot be read: {0}")]
     BackupSnapshot(#[from] SnapshotError),
-    /// Its state and its rows do not end at the same entry.
     #[error("its state ends at entry {index}, but its rows do not end there")]
     Inconsistent {
-        /// The last entry in the state.
         index: LogIndex,
     },
-    /// A log that begins after it would run out of indexes.
     #[error(
         "its last entry is {last}, and a log that begins after it would run out of indexes: start a new cluster with empty \
          data directories, and apply its schedules again"
     )]
     NoIndexes {
-        /// The last entry in the backup.
         last: LogIndex,
     },
-    /// Its time is in the future.
     #[error(
         "its time is {}, but the clock of this machine shows {}: the log's time never goes back, so nothing would run until \
          then; correct the clock, or, if it is correct, restore only the definitions with --definitions-only",
@@ -82,26 +75,19 @@ pub enum RestoreError {
     Future {
         /// The log's time in the backup.
         time: Timestamp,
-        /// What the clock of this machine shows.
         now: Timestamp,
     },
-    /// The data directory is not empty.
     #[error("{} is not empty (it holds {found}): a backup can only be restored into an empty directory", path.display())]
     NotEmpty {
-        /// The directory.
         path: PathBuf,
         /// The first name in it.
         found: String,
     },
-    /// The file cannot be opened.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
-        /// The file.
         path: PathBuf,
-        /// The error of the operating system.
         source: io::Error,
     },
-    /// The storage fails.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -114,7 +100,6 @@ impl From<ArchiveError> for RestoreError {
 
 impl RestoreError {
     /// Returns the error for a failed write of the copy.
-    #[must_use]
     pub fn writing(error: io::Error) -> Self {
         StorageError::io("copying the backup", error).into()
     }
@@ -129,10 +114,7 @@ pub struct BackupReader<R: Read> {
 }
 
 impl<R: Read> BackupReader<R> {
-    /// Reads the note and the state.
-    ///
-    /// # Errors
-    /// See [`RestoreError`].
+    /// Reads the note and the state, which come before the rows.
     pub fn open(input: R) -> Result<Self, RestoreError> {
         let archive = ArchiveReader::open(input)?;
         let (covered, body) = archive.snapshot().ok_or(RestoreError::NoState)?;
@@ -149,34 +131,26 @@ impl<R: Read> BackupReader<R> {
     }
 
     /// Returns the note of its writer.
-    #[must_use]
     pub fn note(&self) -> &[u8] {
         self.archive.note()
     }
 
-    /// Returns the state.
-    #[must_use]
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
 
     /// Returns the last entry in the state.
-    #[must_use]
     pub fn index(&self) -> LogIndex {
         LogIndex(self.covered.index())
     }
 
     /// Returns the end of the ledger before its first row, and after its last one.
-    #[must_use]
     pub fn ledger(&self) -> [Head; 2] {
         [self.archive.base(), self.covered.ledger]
     }
 
     /// Reads every row and passes it to `take`, with the number of bytes read so far. The backup is complete if this
-    /// succeeds.
-    ///
-    /// # Errors
-    /// See [`RestoreError`]. Also returns the errors of `take`.
+    /// succeeds. Also returns the errors of `take`.
     pub fn rows(
         &mut self,
         mut take: impl FnMut(&[Row], u64) -> Result<(), StorageError>,
@@ -202,9 +176,6 @@ impl<R: Read> BackupReader<R> {
 }
 
 /// Fails if `time`, the log's time in a backup, is more than 60 seconds later than `now`.
-///
-/// # Errors
-/// [`RestoreError::Future`].
 pub fn check_not_future(time: Timestamp, now: Timestamp) -> Result<(), RestoreError> {
     if time.since(now) > FUTURE { Err(RestoreError::Future { time, now }) } else { Ok(()) }
 }
@@ -214,17 +185,15 @@ pub fn check_not_future(time: Timestamp, now: Timestamp) -> Result<(), RestoreEr
 /// The old cluster may have continued until now. It wrote at most 10,000 entries a second since then, which is
 /// several times what it sustains. The result is at least a million, for clocks that disagree, and at most `MAX_INDEX_GAP`. A
 /// backup from the future gets the maximum, because its time does not show when it was taken.
-#[must_use]
 pub fn index_gap(backup: Timestamp, now: Timestamp) -> u64 {
     let is_future = backup.since(now) > FUTURE;
     let seconds = if is_future { u64::MAX } else { now.since(backup).as_millis() / 1_000 };
     seconds.saturating_mul(MAX_ENTRIES_PER_SECOND).clamp(1_000_000, MAX_INDEX_GAP)
 }
 
-/// Returns the entry after which the log of a restored cluster begins. `last` is the last entry of the backup.
-///
-/// # Errors
-/// [`RestoreError::NoIndexes`] if too few log indexes are left. That allows 14 restores of backups older than 79 days.
+/// Returns the entry after which the log of a restored cluster begins. `last` is the last entry of the backup. Fails
+/// with [`RestoreError::NoIndexes`] if too few log indexes are left. That allows 14 restores of backups older than 79
+/// days.
 fn restored_log_start(last: LogIndex, backup: Timestamp, now: Timestamp) -> Result<LogIndex, RestoreError> {
     let index = last.0.saturating_add(index_gap(backup, now));
     match index <= LogIndex::LIMIT.0 - MAX_INDEX_GAP {
@@ -240,7 +209,6 @@ const MAX_INDEX_GAP: u64 = 1 << 36;
 pub const MAX_ENTRIES_PER_SECOND: u64 = 10_000;
 
 /// Returns the staged backup in a data directory, if there is one.
-#[must_use]
 pub fn staged(data: &Path) -> Option<PathBuf> {
     [STAGED, STAGED_HELD, STAGED_DEFINITIONS]
         .map(|name| data.join(name))
@@ -258,9 +226,6 @@ pub struct StagedBackup {
 
 impl StagedBackup {
     /// Starts to stage a backup in an empty data directory. Creates the directory if it is missing.
-    ///
-    /// # Errors
-    /// [`RestoreError::NotEmpty`], or an error of the disk.
     pub fn into_empty(data: &Path) -> Result<Self, RestoreError> {
         stores::make_directory(data)?;
         let mut names = fs::read_dir(data).map_err(|error| StorageError::open(data, error))?;
@@ -273,9 +238,6 @@ impl StagedBackup {
     }
 
     /// Starts to stage a backup in the data directory of a node whose cluster is empty.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be created.
     pub fn into_existing(data: &Path) -> Result<Self, RestoreError> {
         let path = unfinished(data);
         let file = files::create_private(&path).map_err(|error| StorageError::open(&path, error))?;
@@ -283,31 +245,21 @@ impl StagedBackup {
     }
 
     /// Returns the path of the unfinished copy. The caller reads it to its end before [`StagedBackup::finish`].
-    #[must_use]
     pub fn path(&self) -> PathBuf {
         unfinished(&self.data)
     }
 
     /// Completes the copy and syncs it. The next start of the node restores it.
-    ///
-    /// # Errors
-    /// Fails if the disk does.
     pub fn finish(self) -> Result<(), RestoreError> {
         self.finish_as(STAGED)
     }
 
-    /// Like [`StagedBackup::finish`], but nothing starts in the new cluster until a user releases it.
-    ///
-    /// # Errors
-    /// Fails if the disk does.
+    /// Like [`StagedBackup::finish`], but no job starts in the new cluster until a user releases it.
     pub fn finish_held(self) -> Result<(), RestoreError> {
         self.finish_as(STAGED_HELD)
     }
 
     /// Completes the copy and syncs it. The next start of the node restores only its definitions.
-    ///
-    /// # Errors
-    /// Fails if the disk does.
     pub fn finish_definitions(self) -> Result<(), RestoreError> {
         self.finish_as(STAGED_DEFINITIONS)
     }

@@ -37,7 +37,7 @@ pub use pace::{Pace, PacedInstant};
 pub use process::SimProcess;
 pub use random::{Random, fill};
 
-/// A yield that takes less time has run no request.
+/// A yield that returns faster than this found no other task to run.
 const IDLE_YIELD: Duration = Duration::from_micros(20);
 /// The time after which [`yield_while_busy`] starts no further yield.
 const MAX_YIELD: Duration = Duration::from_millis(3);
@@ -94,9 +94,8 @@ where
     }
 }
 
-/// Returns the size of a channel that [`blocking`] work writes to. Equals `size`, except in a simulated process: there the
-/// work ends before the reader runs, so it must never wait for room.
-#[must_use]
+/// Returns the size of a channel that [`blocking`] work writes to. Equals `size`, except in a simulated process: there
+/// the work ends before the reader runs, so it must never wait for capacity.
 pub fn blocking_channel_size(size: usize) -> usize {
     SimProcess::current().map_or(size, |_| tokio::sync::Semaphore::MAX_PERMITS)
 }
@@ -150,7 +149,6 @@ impl<T> Future for Blocking<T> {
 /// Returns the polling interval for conditions without a notification, such as a changed clock, a hanging
 /// disk or a lost peer. Equals `wait`, except in simulations, which may poll less often. Schedules and
 /// applied entries do not depend on polling.
-#[must_use]
 pub fn poll_interval(wait: Duration) -> Duration {
     SimProcess::current().map_or(wait, |process| wait * process.poll_slowdown())
 }
@@ -240,7 +238,6 @@ mod tests {
 
     use super::*;
 
-    /// Runs openraft's test suite for runtimes.
     #[test]
     fn the_runtime_passes_the_test_suite_of_openraft() {
         Suite::<Runtime>::test_all();

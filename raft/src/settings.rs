@@ -72,7 +72,6 @@ pub struct Options {
     pub api_address: String,
     /// The peer addresses of all nodes that bootstrap the cluster, the same on each of them.
     pub peers: Vec<String>,
-    /// The wall clock.
     pub clock: WallClock,
     /// Limits the timestamps of entries if this clock is too far ahead of the other clocks or of the log's time.
     pub stamp_bound: TimestampLimit,
@@ -80,9 +79,9 @@ pub struct Options {
     pub tzdb_version: Option<String>,
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// The minimum time without a leader after which a follower starts an election.
+    /// The lower bound of the election timeout: the time without a leader after which a follower starts an election.
     pub election_min: Duration,
-    /// The maximum of that time.
+    /// The upper bound of the election timeout, which is also the lease of a leader.
     pub election_max: Duration,
     /// Whether these times become longer while the round trips to the peers need it. See [`crate::runtime::Pace`].
     pub adapts_timeouts: bool,
@@ -105,9 +104,7 @@ pub struct Options {
     pub ledger: LedgerOptions,
     /// When the watchdogs stop this node.
     pub watchdog: WatchdogLimits,
-    /// Opens the log.
     pub open_log: LogOpener,
-    /// Starts the log.
     pub start_log: LogStarter,
     /// The network to the peers; `None` for sockets.
     pub network: Option<Arc<dyn Network>>,
@@ -120,7 +117,6 @@ pub struct Options {
 
 impl Options {
     /// Returns the options of a cluster of one node at `peer_address`, with defaults for everything else.
-    #[must_use]
     pub fn new(cluster: &str, data: &Path, peer_address: &str, clock: WallClock) -> Self {
         Self {
             cluster: cluster.into(),
@@ -158,7 +154,6 @@ impl Options {
         }
     }
 
-    /// Returns this node's addresses.
     pub(crate) fn own_peer(&self) -> Peer {
         Peer { peer_address: self.peer_address.clone(), api_address: self.api_address.clone() }
     }
@@ -174,10 +169,7 @@ impl Options {
         (self.election_max * 4).max(Duration::from_millis(1_000))
     }
 
-    /// Returns the settings of openraft.
-    ///
-    /// # Errors
-    /// Fails if the times contradict each other.
+    /// Returns the settings of openraft. Fails if the times contradict each other.
     pub(crate) fn config(&self) -> Result<Config, ConfigError> {
         let (heartbeat, min, max) =
             (millis(self.heartbeat), millis(self.election_min), millis(self.election_max));
@@ -223,7 +215,7 @@ impl Options {
             max_in_snapshot_log_to_keep: u64::MAX,
             // The time that a snapshot may make no progress, which includes its install. A lost peer is noticed earlier.
             install_snapshot_timeout: 3_600_000,
-            // These queues have room for all proposals in flight and for the requests of peers.
+            // These queues can hold all proposals in flight and for the requests of peers.
             api_channel_size: Some(4_096),
             notification_channel_size: Some(65_536),
             state_machine_channel_size: Some(1_024),

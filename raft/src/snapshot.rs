@@ -1,15 +1,16 @@
 //! Snapshots of the machine, as openraft uses them.
 //!
 //! ```text
-//!   build:    clone of the machine -> ledger synced -> file written -> read again -> snapshot counts -> log may be purged
+//!   build:    clone of the machine -> ledger synced -> file written -> read back -> snapshot valid -> log may be purged
 //!   send:     snapshot file + the ledger rows up to it that the peer lacks, as a stream (transport::snapshot_stream)
-//!   install:  snapshot and rows staged -> snapshot renamed (from here on it counts) -> ledger adopted -> machine replaced
+//!   install:  snapshot and rows staged -> snapshot renamed (the commit point) -> ledger adopted -> machine replaced
 //! ```
-//! A ledger row never changes, so a snapshot at an index and all rows up to it fit together without a pause. The state
-//! machine hands over a shallow copy and continues. A snapshot still competes for the disk, so it is written at a pace, and
-//! by one node at a time (`snapshot_turns`). Only a restore holds its bytes in memory.
+//! A ledger row never changes, so a snapshot at an index is consistent with the rows up to it, and applying need not
+//! pause. The state machine hands over a shallow copy and continues. A snapshot still competes for the disk, so its
+//! writes are throttled, and one node at a time writes one (`compaction`). Only a restore holds its bytes in memory.
 //!
-//! A snapshot that a restart could not load does not count. The node then keeps its older snapshots and its log, and runs on.
+//! A snapshot that a restart could not load is discarded. The node then keeps its older snapshots and its log, and
+//! continues to run. A snapshot from a peer changes nothing on this node before it is complete, checked and staged.
 
 mod parcel;
 
@@ -37,9 +38,7 @@ use crate::versioned;
 /// What a snapshot covers: everything up to its last entry, and the ledger up to its end there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SnapshotHeader {
-    /// The last entry in it.
     pub last: Option<LogId>,
-    /// The last membership in it.
     pub membership: StoredMembership,
     /// The end of the ledger that belongs to it.
     pub ledger: Head,
@@ -56,26 +55,21 @@ struct SnapshotHeaderV1 {
 /// Why a snapshot cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// It cannot be decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// A newer version wrote it.
     #[error(transparent)]
     TooNew(#[from] versioned::FormatError),
-    /// Its content is not a valid machine.
     #[error("{0}")]
     Invalid(core_image::InvalidSnapshot),
 }
 
 impl SnapshotHeader {
     /// Returns the index of its last entry, which also names the snapshot.
-    #[must_use]
     pub fn index(&self) -> u64 {
         self.last.map_or(0, |id| id.index)
     }
 
     /// Encodes it, for the snapshot file and for archives.
-    #[must_use]
     pub fn to_bytes(&self) -> bytes::Bytes {
         let form = SnapshotHeaderV1 {
             last: self.last.map(Into::into),
@@ -85,10 +79,6 @@ impl SnapshotHeader {
         encoding::encode_frame(Kind::Image, &form)
     }
 
-    /// Decodes the result of [`SnapshotHeader::to_bytes`].
-    ///
-    /// # Errors
-    /// Fails if the bytes are of another kind or of an unknown schema.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         let kind = Kind::Image;
         let SnapshotHeaderV1 { last, membership, ledger } = encoding::decode_frame(kind, bytes)?;
@@ -101,26 +91,19 @@ impl SnapshotHeader {
         })
     }
 
-    /// Returns openraft's form of it.
-    #[must_use]
+    /// Converts it to openraft's type.
     pub fn meta(&self) -> RaftSnapshotMeta {
         RaftSnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
     }
 }
 
-/// Encodes a machine at its own format version.
-///
-/// # Errors
-/// Fails if it is larger than a reader accepts.
+/// Encodes a machine at its own format version. Fails if it is larger than a reader accepts.
 pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
     versioned::encode(Kind::Image, machine.format_level(), &core_image::MachineSnapshot::of(machine))
 }
 
-/// Saves what [`encode_machine`] returns, without holding it in memory. Blocking.
-///
-/// # Errors
-/// [`StorageError::Codec`] if [`decode_machine`] would not accept it; other errors if the file cannot be written. The
-/// existing snapshots are unchanged.
+/// Saves what [`encode_machine`] returns, without holding it in memory. Blocking. Fails with [`StorageError::Codec`] if
+/// [`decode_machine`] would not accept it. After any error the existing snapshots are unchanged.
 pub fn save_machine(
     images: &SnapshotDir,
     covered: &SnapshotHeader,
@@ -141,18 +124,11 @@ pub fn save_machine(
     saved.map(drop)
 }
 
-/// Decodes a machine.
-///
-/// # Errors
-/// See [`SnapshotError`].
 pub fn decode_machine(mut bytes: &[u8]) -> Result<Machine, SnapshotError> {
     read_machine(&mut bytes)
 }
 
-/// Decodes a machine from a stream. Blocking.
-///
-/// # Errors
-/// See [`SnapshotError`]. A failed read is a [`CodecError::Malformed`].
+/// Decodes a machine from a stream. Blocking. A failed read is a [`CodecError::Malformed`].
 pub fn read_machine(input: &mut impl BufRead) -> Result<Machine, SnapshotError> {
     let kind = Kind::Image;
     let first = input.fill_buf().map_err(|error| CodecError::Malformed { kind, why: error.to_string() })?;
@@ -169,9 +145,9 @@ pub fn read_machine(input: &mut impl BufRead) -> Result<Machine, SnapshotError> 
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
     images: SnapshotDir,
-    /// What the newest snapshot covers.
+    /// The header of the newest snapshot.
     pub(crate) newest: watch::Sender<Option<SnapshotHeader>>,
-    /// The index of the last snapshot, and why it did not count. `None` if it did.
+    /// The index of the last snapshot, and why it was discarded. `None` if it was valid.
     pub(crate) unsound: watch::Sender<Option<(u64, String)>>,
     reader: LedgerReader,
     syncer: Syncer,
@@ -181,7 +157,6 @@ pub struct SnapshotStore {
 
 impl SnapshotStore {
     /// Combines the opened parts. `newest` is what the newest snapshot covers.
-    #[must_use]
     pub fn new(
         images: SnapshotDir,
         newest: Option<SnapshotHeader>,
@@ -200,8 +175,6 @@ impl SnapshotStore {
         }
     }
 
-    /// Returns what the newest snapshot covers.
-    #[must_use]
     pub fn newest(&self) -> Option<SnapshotHeader> {
         self.newest.borrow().clone()
     }
@@ -211,8 +184,6 @@ impl SnapshotStore {
         self.newest.borrow().as_ref().map_or(0, SnapshotHeader::index)
     }
 
-    /// Returns a reader of the ledger.
-    #[must_use]
     pub fn reader(&self) -> LedgerReader {
         self.reader.clone()
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-/// The pause after a snapshot is one second for this many schedules.
+/// The pause after a snapshot lasts one second per this many schedules.
 const SCHEDULES_PER_SECOND: usize = 1_000;
-/// It is one second longer for this many bytes of timers.
+/// The pause lasts one more second per this many bytes of timers.
 const TIMER_BYTES_PER_SECOND: u64 = 8 << 20;
 /// The longest pause for schedules, in seconds. It limits the entries that a restart replays.
 const MAX_PAUSE_SECONDS: usize = 30;
@@ -31,7 +31,6 @@ pub struct SnapshotTrigger {
 
 impl SnapshotTrigger {
     /// Makes a snapshot due after this many entries or bytes.
-    #[must_use]
     pub fn new(every_entries: u64, every_bytes: u64) -> Self {
         Self {
             every_entries,
@@ -45,7 +44,6 @@ impl SnapshotTrigger {
         }
     }
 
-    /// Waits until a snapshot is due.
     pub async fn due(&self) {
         self.due.notified().await;
     }

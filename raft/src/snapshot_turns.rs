@@ -11,9 +11,9 @@ use openraft::async_runtime::WatchReceiver;
 use crate::consensus::Inner;
 use crate::snapshot_trigger::SnapshotTrigger;
 
-/// A smaller snapshot does not wait for a turn.
+/// A smaller snapshot does not wait for the time slot of its node.
 const LARGE_BYTES: u64 = 32 << 20;
-/// A turn has at least one second for this many bytes.
+/// A time slot lasts at least one second for this many bytes of the snapshot.
 const TURN_BYTES_PER_SECOND: u64 = 128 << 20;
 /// About the bytes of a schedule or a firing in a snapshot.
 const BYTES_PER_ITEM: u64 = 500;
@@ -23,7 +23,8 @@ const BYTES_PER_ITEM: u64 = 500;
 pub(crate) async fn serve(inner: Weak<Inner>, trigger: Arc<SnapshotTrigger>) {
     loop {
         trigger.due().await;
-        // This node follows the log, so it will not resume a transfer. A new leader can have the entries that the old one had purged.
+        // This node is applying the log, so it will not resume an interrupted snapshot transfer. That happens when a
+        // new leader still has the entries that the old one had purged.
         inner.upgrade().inspect(|node| node.peer_service.discard_received_rows());
         let Some((raft, view, wait)) =
             inner.upgrade().map(|node| (node.raft.clone(), Arc::clone(&node.view), until_own_turn(&node)))
@@ -59,7 +60,8 @@ pub(crate) fn until_own_turn(node: &Inner) -> Duration {
     }
 }
 
-/// The length of a turn is a power of two, so that nodes whose sizes differ a little agree on it.
+/// Returns the time until the slot of the voter at `rank`. The length of a slot is a power of two, so that nodes whose
+/// sizes differ a little agree on it.
 fn until_turn(now_millis: u64, bytes: u64, rank: u64, voters: u64) -> Duration {
     let turn = bytes.div_ceil(TURN_BYTES_PER_SECOND).next_power_of_two() * 1_000;
     let round = turn * voters;

@@ -86,14 +86,12 @@ impl Consensus {
     /// Starts this node: serves peers on `listener`, reads or requests its id, and runs openraft. Returns as soon as
     /// openraft runs, which may be before there is a leader. If it must wait for peers, it logs which ones. Dropping
     /// the future ends everything that was started.
-    ///
-    /// # Errors
-    /// See [`StartError`].
     pub async fn start(options: Options, listener: impl Listener) -> Result<Self, StartError> {
         Self::start_boxed(options, Box::new(listener)).await
     }
 
-    /// A future is compiled in each crate that awaits it. This one contains all of openraft, and the box keeps it here.
+    /// A future is compiled in each crate that awaits it. This one contains all of openraft, so it is boxed to compile
+    /// it only here.
     #[inline(never)]
     fn start_boxed(
         options: Options,
@@ -235,7 +233,8 @@ async fn run(
     let NodeStorage { log, ledger, site, machine, covered } = stores;
     let node = identity.node;
     let view = Arc::new(AppliedState::new(machine.clone()));
-    // A node that answers under its id must name its disk. Without the file, it learns the disk from its log.
+    // A node that responds under its id must also send its disk id. If the file `ids` is missing, it takes that from
+    // its log, below.
     let identify = |ids: DiskIds| {
         guard.ids().set(ids.disk, ids.cluster, Arc::clone(&view));
         guard.become_node(node);
@@ -335,7 +334,8 @@ async fn run(
         let founding =
             bootstrap::ClusterInit { raft: raft.clone(), dialer, options, fatal, stop: stop.clone() };
         if inner.options.peers.len() == 1 {
-            // Before it serves peers: the leader of an earlier cluster would take the empty log for that of its member.
+            // This must happen before it serves peers, or the leader of an earlier cluster would mistake the empty log
+            // for that of its member.
             founding.initialise().await;
         } else {
             spawn(&tasks, &stop, "the bootstrap task", founding.initialise());

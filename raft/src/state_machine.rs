@@ -71,9 +71,8 @@ struct Batch {
 }
 
 impl StateMachine {
-    /// Continues from a machine that covers `covered`. `open` lives as long as this and any snapshot that is being made
-    /// of it.
-    #[must_use]
+    /// Continues from the machine of the snapshot with this `header`. `open` lives as long as the state machine and any
+    /// snapshot that is being made of it.
     #[expect(
         clippy::too_many_arguments,
         reason = "each belongs to another module, and a struct of them would be built only once"

@@ -19,11 +19,8 @@ const NAMES: [&str; 5] = ["queue", "append", "sync", "replicate", "apply"];
 /// The time that the latest entries took in one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
-    /// The name of the step.
     pub name: &'static str,
-    /// Half of the entries were faster.
     pub median: Duration,
-    /// One entry in a hundred was slower.
     pub p99: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Opens the snapshots, the log and the ledger of a node, and checks that they fit together.
+//! Opens the snapshots, the log and the ledger of a node, and checks that they are consistent.
 //!
 //! ```text
 //!   newest snapshot -> log, which must reach back to the snapshot -> ledger, cut to the end of the snapshot
@@ -36,7 +36,7 @@ pub struct NodeStorage {
     pub covered: SnapshotHeader,
 }
 
-/// The directories beside the identity.
+/// The subdirectories of a data directory.
 pub(crate) const STORE_DIRS: [&str; 3] = ["log", "ledger", "snapshots"];
 
 /// Returns the first of `path-1`, `path-2` and so on that does not exist, so that nothing is replaced.
@@ -49,13 +49,11 @@ pub(crate) fn first_free(path: &Path) -> PathBuf {
 }
 
 /// Returns true if a data directory contains more than an identity.
-#[must_use]
 pub fn any_in(data: &Path) -> bool {
     STORE_DIRS.iter().any(|part| data.join(part).exists())
 }
 
 /// Returns true if a data directory contains everything that a started node keeps.
-#[must_use]
 pub fn all_in(data: &Path) -> bool {
     STORE_DIRS.iter().all(|part| data.join(part).is_dir())
 }
@@ -70,10 +68,8 @@ pub(crate) fn make_directory(data: &Path) -> Result<(), StorageError> {
 }
 
 impl NodeStorage {
-    /// Opens or creates the storage. Blocking.
-    ///
-    /// # Errors
-    /// Fails if a part cannot be opened, and with [`StorageError::Corrupt`] if the parts do not fit together.
+    /// Opens or creates the storage. Blocking. Fails if a part cannot be opened, and with [`StorageError::Corrupt`] if
+    /// the parts contradict each other.
     pub fn open(options: &Options) -> Result<Self, StorageError> {
         let [log_dir, ledger_dir, images_dir] = STORE_DIRS.map(|part| options.data.join(part));
         fs::create_dir_all(&log_dir).map_err(|error| StorageError::open(&log_dir, error))?;

@@ -28,7 +28,6 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 pub struct CertificateFiles {
     /// The certificate, followed by the intermediate certificates.
     pub cert: PathBuf,
-    /// The private key of the certificate.
     pub key: PathBuf,
     /// The certificates of the trusted CAs.
     pub ca: Option<PathBuf>,
@@ -71,21 +70,16 @@ struct Certificates {
 }
 
 impl CertificateStore {
-    /// Reads the files.
-    ///
-    /// # Errors
-    /// If a file cannot be read or used, the key belongs to another certificate, or the certificate has expired. The
-    /// text is one line with the file, the reason and the solution.
+    /// Reads the files. Fails if a file cannot be read or used, the key belongs to another certificate, or the
+    /// certificate has expired. The text is one line with the file, the reason and the solution.
     pub fn load(files: CertificateFiles) -> Result<Arc<Self>, String> {
         let certificates = Certificates::parse(&files, Pem::read(&files)?)?;
         let (current, has_failed) = (Sender::new(certificates), Mutex::new(false));
         Ok(Arc::new(Self { files, current, host: OnceLock::new(), has_failed }))
     }
 
-    /// Checks that the certificate is valid for `host`. [`CertificateStore::reload`] checks new ones too.
-    ///
-    /// # Errors
-    /// The text names the hosts of the certificate.
+    /// Checks that the certificate is valid for `host`. [`CertificateStore::reload`] checks new ones too. The error
+    /// lists the hosts of the certificate.
     pub fn require_host(&self, host: &str) -> Result<(), String> {
         self.host.get_or_init(|| host.to_owned());
         self.check_host(&self.key())
@@ -96,11 +90,9 @@ impl CertificateStore {
         check_host(key.end_entity_cert().map_err(|error| error.to_string())?, host)
     }
 
-    /// Reads the files again. Returns true if they have changed and are used now.
-    ///
-    /// # Errors
-    /// If the files cannot be used for the second time in succession. The first time can be a certificate whose new key
-    /// is not written yet. The old certificate stays in use.
+    /// Reads the files again. Returns true if they have changed and are used now. Fails only if the files are unusable
+    /// twice in a row, because the first failure can be a certificate whose new key is not written yet. The old
+    /// certificate stays in use.
     pub fn reload(&self) -> Result<bool, String> {
         let mut has_failed = self.has_failed.lock().unwrap_or_else(PoisonError::into_inner);
         let read = Pem::read(&self.files).and_then(|pem| {
@@ -130,32 +122,25 @@ impl CertificateStore {
         }
     }
 
-    /// Returns the certificate with its key.
-    #[must_use]
     pub fn key(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.current.borrow().key)
     }
 
     /// Returns the trusted CA certificates, if there is a CA file.
-    #[must_use]
     pub fn roots(&self) -> Option<Arc<RootCertStore>> {
         self.current.borrow().roots.clone()
     }
 
     /// Returns a number that increases with each new certificate.
-    #[must_use]
     pub fn generation(&self) -> u64 {
         self.current.borrow().generation
     }
 
-    /// Returns when the certificate expires.
-    #[must_use]
     pub fn expires_at(&self) -> Timestamp {
         self.current.borrow().expires_at
     }
 
-    /// Returns from when on the renewal of the certificate is overdue.
-    #[must_use]
+    /// Returns the time after which the renewal of the certificate is overdue.
     pub fn renew_by(&self) -> Timestamp {
         self.current.borrow().renew_by
     }

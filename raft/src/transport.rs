@@ -8,8 +8,8 @@
 //! This module makes no decisions about the cluster. It carries requests and responses, authenticates the
 //! sender, and enforces timeouts.
 //!
-//! Every request contains its wire version, its cluster, its sender and its receiver; see [`auth`] and [`ids`]. Every
-//! response reports the wall clock, the tz data and the format versions of its sender; see [`peer_info`].
+//! Every request contains its wire version, its cluster, its sender and its receiver; see [`auth`]. Every response
+//! reports the wall clock, the tz data and the format versions of its sender; see [`peer_info`].
 
 mod append_size;
 pub mod auth;
@@ -38,7 +38,6 @@ use std::time::Duration;
 pub enum Purpose {
     /// Heartbeats only. They are small, and a late one can cause an election.
     Heartbeat,
-    /// Log entries.
     Append,
     /// Votes, pre-votes and leadership transfers.
     Vote,
@@ -57,7 +56,6 @@ pub const BODY_LIMIT: usize = 4 << 20;
 pub const FORWARD_LIMIT: usize = 128 << 20;
 
 /// Returns the maximum size of a request to a path, and of its response.
-#[must_use]
 pub fn body_limit(to: &str) -> usize {
     if to == path::FORWARD { FORWARD_LIMIT } else { BODY_LIMIT }
 }
@@ -66,8 +64,8 @@ pub fn body_limit(to: &str) -> usize {
 /// stays dead after a partition has healed, until TCP's own backoff ends.
 pub const KEEP_ALIVE: Duration = Duration::from_millis(1_000);
 
-/// The bytes of a request that can be under way, which is the size of one append. HTTP/2's default of 64 KiB would add a round
-/// trip every 64 KiB.
+/// The bytes of a request that can be in flight, which is the size of one append. HTTP/2's default of 64 KiB would add
+/// a round trip every 64 KiB.
 pub(crate) const WINDOW: u32 = 1 << 20;
 
 /// The slowest link for which the timeouts allow, in bytes per second.
@@ -76,15 +74,12 @@ const SLOWEST_LINK: u32 = 32 << 10;
 /// The timeout of a ping on a connection that may carry a snapshot. The ping or its response waits behind a whole window.
 const SNAPSHOT_PING_TIMEOUT: Duration = Duration::from_secs((WINDOW / SLOWEST_LINK) as u64);
 
-/// The paths of the requests.
 pub mod path {
     /// Appends entries, or sends a heartbeat.
     pub const APPEND: &str = "/raft/append";
-    /// Requests a vote.
     pub const VOTE: &str = "/raft/vote";
     /// Asks whether the peer would grant a vote.
     pub const PRE_VOTE: &str = "/raft/pre-vote";
-    /// Transfers the leadership.
     pub const TRANSFER: &str = "/raft/transfer";
     /// Asks which rows of a snapshot's ledger a node has already. Releases up to format version 6 answer 404.
     pub const SNAPSHOT_OFFER: &str = "/raft/snapshot-offer";
@@ -94,7 +89,6 @@ pub mod path {
     pub const REVERTED: &str = "/raft/reverted";
     /// Returns the identity of a node.
     pub const HELLO: &str = "/peer/hello";
-    /// Requests to join the cluster.
     pub const JOIN: &str = "/peer/join";
     /// Returns the index that a node must have applied before a linearizable read.
     pub const READ_INDEX: &str = "/peer/read-index";

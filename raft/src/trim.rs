@@ -15,12 +15,12 @@ use crate::snapshot_turns::until_own_turn;
 const PERIOD: Duration = Duration::from_secs(10);
 /// A period with this many bytes of commands belongs to a burst.
 const BUSY_BYTES: u64 = 4 << 20;
-/// A smaller burst stays in the log.
+/// A burst with fewer bytes than this stays in the log.
 const LARGE_BYTES: u64 = 32 << 20;
-/// A new snapshot is made only if it saves this fraction of the bytes of the timers, which it must write.
+/// A snapshot writes all timers, so one is made only if the log has grown by their size divided by this.
 const WORTH_A_SNAPSHOT: u64 = 8;
 
-/// Finds the ends of bursts.
+/// Detects the end of a burst of large entries.
 #[derive(Debug, Default)]
 struct Bursts {
     bytes: u64,

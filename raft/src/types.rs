@@ -23,7 +23,6 @@ use tokio::time::Instant;
 use crate::runtime::Runtime;
 use crate::versioned;
 
-/// The type configuration of openraft.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
@@ -39,9 +38,7 @@ pub type Vote = openraft::Vote<LeaderId>;
 pub type Membership = openraft::Membership<u64, Peer>;
 /// A membership with the log id of the entry that made it.
 pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
-/// The content of an entry.
 pub type Payload = openraft::EntryPayload<Proposal, Membership>;
-/// One entry of the log.
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 /// The last entry and the membership of a snapshot.
 pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
@@ -81,7 +78,6 @@ pub struct ProposalResponder<T: OptionalSend + 'static> {
 
 impl<T: OptionalSend + 'static> ProposalResponder<T> {
     /// Returns the responder and the receiver of its result.
-    #[must_use]
     pub fn channel(permit: OwnedSemaphorePermit) -> (Self, OneshotReceiverOf<TypeConfig, T>) {
         let (sender, receiver) = TypeConfig::oneshot();
         (Self { sender, _permit: permit }, receiver)
@@ -114,39 +110,26 @@ impl Eq for Proposal {}
 
 impl Proposal {
     /// Encodes a command at the format version of the machine that it is proposed to.
-    ///
-    /// # Errors
-    /// As [`versioned::encode`].
     pub fn encode(level: FormatVersion, command: &Command) -> Result<Self, CodecError> {
         let bytes = versioned::encode(Kind::Command, level, command)?.into();
         Ok(Self { bytes, proposed_at: Some(Instant::now()) })
     }
 
     /// Wraps bytes from a log or a peer. They are first checked by [`Proposal::command`].
-    #[must_use]
     pub const fn from_bytes(bytes: Bytes) -> Self {
         Self { bytes, proposed_at: None }
     }
 
-    /// Returns the encoded command.
-    #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// Returns the format version of the command.
-    ///
-    /// # Errors
-    /// Fails if the bytes are not a command.
     pub fn format_version(&self) -> Result<FormatVersion, CodecError> {
         versioned::version_of(Kind::Command, &self.bytes)
     }
 
-    /// Decodes the command.
-    ///
-    /// # Errors
-    /// Fails if the bytes are not a command of a known format version. The node must then stop: if it skipped a
-    /// command, the replicas would diverge.
+    /// Decodes the command. Fails if the bytes are not a command of a known format version. The node must then stop: if
+    /// it skipped a command, the replicas would diverge.
     pub fn command(&self) -> Result<Command, CodecError> {
         versioned::decode(Kind::Command, &self.bytes)
     }
@@ -164,12 +147,10 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// The result of applying an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApplyResult {
     /// The entry held no command: it was blank or changed the membership.
     Nothing,
-    /// The machine's reply.
     Reply(Reply),
 }
 
@@ -183,7 +164,6 @@ pub struct Peer {
 }
 
 /// Returns the log id of `index` in `term`.
-#[must_use]
 pub fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(LeaderId { term, voted_for: 0 }.to_committed(), index)
 }

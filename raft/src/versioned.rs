@@ -24,17 +24,12 @@ pub enum FormatError {
     /// The writer used a version that the log does not allow yet: a bug.
     #[error("written at format version {level} while the log allows only {allowed}: this node must stop")]
     NotAllowedYet {
-        /// The version that was used.
         level: FormatVersion,
-        /// The newest version that the log allows.
         allowed: FormatVersion,
     },
 }
 
 /// Checks that this program can read the format version of a cluster.
-///
-/// # Errors
-/// Fails if it cannot.
 pub const fn check_readable(level: FormatVersion) -> Result<(), FormatError> {
     match level.0 <= FormatVersion::NEWEST.0 {
         true => Ok(()),
@@ -43,9 +38,6 @@ pub const fn check_readable(level: FormatVersion) -> Result<(), FormatError> {
 }
 
 /// Checks the same for a program that reads up to `speaks`.
-///
-/// # Errors
-/// Fails if it cannot.
 pub const fn check_readable_by(speaks: FormatVersion, level: FormatVersion) -> Result<(), FormatError> {
     match level.0 <= speaks.0 {
         true => check_readable(level),
@@ -54,9 +46,6 @@ pub const fn check_readable_by(speaks: FormatVersion, level: FormatVersion) -> R
 }
 
 /// Checks that an entry at version `level` is valid in a log that allows `allowed`.
-///
-/// # Errors
-/// See [`FormatError`].
 pub fn check_allowed(level: FormatVersion, allowed: FormatVersion) -> Result<(), FormatError> {
     check_readable(level)?;
     match level <= allowed {
@@ -65,10 +54,8 @@ pub fn check_allowed(level: FormatVersion, allowed: FormatVersion) -> Result<(),
     }
 }
 
-/// Encodes a value of core at a format version.
-///
-/// # Errors
-/// Fails if the value is larger than a reader accepts, or has something that only a newer version has.
+/// Encodes a value of core at a format version. Fails if the value is larger than a reader accepts, or has something
+/// that only a newer version has.
 pub fn encode<T: Serialize + ?Sized>(
     kind: Kind,
     version: FormatVersion,
@@ -104,10 +91,8 @@ fn encode_at<T>(
     version.scope(encode).map_err(too_new)?
 }
 
-/// Checks that a format version has everything in a value. This costs nothing at the newest version.
-///
-/// # Errors
-/// Fails if only a newer version can hold the value.
+/// Checks that a format version has everything in a value. This costs nothing at the newest version. Fails if only a
+/// newer version can hold the value.
 pub fn check_writable<T: Serialize>(version: FormatVersion, value: &T) -> Result<(), NeedsUpgrade> {
     if version >= FormatVersion::NEWEST {
         return Ok(());
@@ -116,25 +101,16 @@ pub fn check_writable<T: Serialize>(version: FormatVersion, value: &T) -> Result
 }
 
 /// Returns the format version of encoded bytes, even if it is unknown.
-///
-/// # Errors
-/// Fails if the bytes are of another kind.
 pub fn version_of(kind: Kind, bytes: &[u8]) -> Result<FormatVersion, CodecError> {
     codec::open(kind, bytes).map(|frame| FormatVersion(frame.schema()))
 }
 
 /// Decodes a value of core of any known format version.
-///
-/// # Errors
-/// Fails if the bytes are of another kind or of an unknown version.
 pub fn decode<T: DeserializeOwned>(kind: Kind, bytes: &[u8]) -> Result<T, CodecError> {
     decode_with_version(kind, bytes).map(|(_, value)| value)
 }
 
 /// Decodes a value of core and returns its format version as well.
-///
-/// # Errors
-/// See [`decode`].
 pub fn decode_with_version<T: DeserializeOwned>(
     kind: Kind,
     bytes: &[u8],

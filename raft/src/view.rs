@@ -18,27 +18,21 @@ pub struct AppliedState {
 }
 
 impl AppliedState {
-    /// Starts with this machine.
-    #[must_use]
     pub fn new(machine: Machine) -> Self {
         let applied = watch::Sender::new(machine.applied());
         Self { machine: RwLock::new(Arc::new(machine)), applied }
     }
 
     /// Returns the machine. Holds the lock only to copy a pointer.
-    #[must_use]
     pub fn machine(&self) -> Arc<Machine> {
         Arc::clone(&self.machine.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns the last applied index.
-    #[must_use]
     pub fn applied(&self) -> LogIndex {
         *self.applied.borrow()
     }
 
     /// Returns a receiver of the last applied index.
-    #[must_use]
     pub fn changes(&self) -> watch::Receiver<LogIndex> {
         self.applied.subscribe()
     }

@@ -22,7 +22,6 @@ use tokio::time::Instant;
 
 use crate::runtime::watch;
 
-/// The time between two samples.
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum time counted between two samples. If this process was paused, the gap says nothing about the
 /// watched part.
@@ -40,7 +39,6 @@ pub struct WatchdogState {
 /// A copy of the counters in [`WatchdogState`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WatchdogStats {
-    /// True while the disk hangs.
     pub disk_hangs_now: bool,
     /// The number of times that the disk started to hang.
     pub disk_hangs: u64,
@@ -62,26 +60,20 @@ impl Default for WatchdogState {
 }
 
 impl WatchdogState {
-    /// Returns counters of zero.
-    #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
     /// Returns true while the disk hangs. The node cannot lead then.
-    #[must_use]
     pub fn disk_hangs(&self) -> bool {
         *self.hangs.borrow()
     }
 
     /// Returns a receiver that is notified when the disk starts to hang, and when it works again.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<bool> {
         self.hangs.subscribe()
     }
 
-    /// Returns all counters.
-    #[must_use]
     pub fn stats(&self) -> WatchdogStats {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         WatchdogStats {

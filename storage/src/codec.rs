@@ -40,42 +40,31 @@ pub enum CodecError {
     /// There are fewer bytes than the header has.
     #[error("{bytes} bytes are too few for a {kind}")]
     Short {
-        /// The expected kind.
         kind: Kind,
-        /// The number of bytes.
         bytes: usize,
     },
-    /// The kind is known to this version, but is not the expected one.
     #[error("expected a {expected}, found a {found}")]
     WrongKind {
-        /// The expected kind.
         expected: Kind,
-        /// The kind in the first byte.
         found: Kind,
     },
     /// The kind is unknown to this version. A newer version wrote the value, or it is not a value of
     /// Campanile.
     #[error("expected a {expected}, found the unknown kind {found}")]
     UnknownKind {
-        /// The expected kind.
         expected: Kind,
-        /// The number in the first byte.
         found: u8,
     },
     /// The schema is unknown to this version. A newer version wrote the value.
     #[error("schema {schema} of a {kind} is unknown to this version")]
     UnknownSchema {
-        /// The kind of the value.
         kind: Kind,
-        /// The schema in the header.
         schema: u16,
     },
     /// The value has something that the schema does not have.
     #[error("a {kind} needs schema {needed}, and cannot be written with schema {schema}")]
     NeedsSchema {
-        /// The kind of the value.
         kind: Kind,
-        /// The schema that was to be written.
         schema: u16,
         /// The first schema that can hold the value.
         needed: u16,
@@ -83,42 +72,29 @@ pub enum CodecError {
     /// The value ended before the bytes did.
     #[error("{left} bytes are left after a {kind}")]
     Trailing {
-        /// The kind of the value.
         kind: Kind,
-        /// The number of unread bytes.
         left: usize,
     },
-    /// The body is larger than the limit of its kind.
     #[error("a {kind} of {bytes} bytes is larger than {}", kind.limit())]
     TooLarge {
-        /// The kind of the value.
         kind: Kind,
-        /// The size of the body, in bytes.
         bytes: usize,
     },
     /// The bytes are not a value of the type that belongs to the schema.
     #[error("malformed {kind}: {why}")]
     Malformed {
-        /// The kind of the value.
         kind: Kind,
-        /// The message of the decoder.
         why: String,
     },
     /// The type cannot be encoded, for example a sequence of unknown length.
     #[error("a {kind} cannot be encoded: {why}")]
     Unencodable {
-        /// The kind of the value.
         kind: Kind,
-        /// The message of the encoder.
         why: String,
     },
 }
 
-/// Encodes a value with its kind and schema.
-///
-/// # Errors
-/// [`CodecError::TooLarge`] if a reader would reject the result, [`CodecError::Unencodable`] if the type
-/// cannot be encoded.
+/// Encodes a value with its kind and schema. Fails with [`CodecError::TooLarge`] if a reader would reject the result.
 pub fn encode<T: Serialize + ?Sized>(kind: Kind, schema: u16, value: &T) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::with_capacity(128);
     bytes.push(kind as u8);
@@ -136,10 +112,8 @@ pub fn encode<T: Serialize + ?Sized>(kind: Kind, schema: u16, value: &T) -> Resu
     }
 }
 
-/// Writes what [`encode`] returns for a [`Kind::Image`], without holding it in memory.
-///
-/// # Errors
-/// As [`encode`]. A failed write is [`CodecError::Unencodable`].
+/// Writes what [`encode`] returns for a [`Kind::Image`], without holding it in memory. A failed write is
+/// [`CodecError::Unencodable`].
 pub fn write_image<T: Serialize>(out: &mut impl Write, schema: u16, value: &T) -> Result<(), CodecError> {
     let kind = Kind::Image;
     match bincode::serde::encode_into_std_write((kind as u8, schema, value), out, bincode::config::legacy()) {
@@ -149,10 +123,8 @@ pub fn write_image<T: Serialize>(out: &mut impl Write, schema: u16, value: &T) -
     }
 }
 
-/// Decodes what [`write_image`] has written with this schema, without holding the bytes in memory.
-///
-/// # Errors
-/// [`CodecError::Malformed`], also for a failed read, another header, and bytes after the value.
+/// Decodes what [`write_image`] has written with this schema, without holding the bytes in memory. Every error is
+/// [`CodecError::Malformed`], even a failed read, another header, or bytes after the value.
 pub fn read_image<T: DeserializeOwned>(input: &mut impl BufRead, schema: u16) -> Result<T, CodecError> {
     let malformed = |why: String| CodecError::Malformed { kind: Kind::Image, why };
     let config = bincode::config::legacy().with_limit::<{ SNAPSHOT_LIMIT + HEADER }>();
@@ -173,23 +145,17 @@ pub struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Returns the schema in the header.
-    #[must_use]
     pub const fn schema(&self) -> u16 {
         self.schema
     }
 
     /// Returns the bytes after the header.
-    #[must_use]
     pub const fn body(&self) -> &'a [u8] {
         self.body
     }
 
     /// Returns the value, as the type that belongs to this schema. Unread bytes are an error: they indicate a
     /// struct that grew without a new schema.
-    ///
-    /// # Errors
-    /// [`CodecError::Malformed`], [`CodecError::Trailing`].
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, CodecError> {
         let (value, read) = self.read().map_err(|why| CodecError::Malformed { kind: self.kind, why })?;
         if read == self.body.len() {
@@ -212,16 +178,12 @@ impl<'a> Frame<'a> {
     }
 
     /// Returns the error for a schema that the reader does not know.
-    #[must_use]
     pub const fn unknown_schema(&self) -> CodecError {
         CodecError::UnknownSchema { kind: self.kind, schema: self.schema }
     }
 }
 
 /// Reads the header of encoded bytes, which must be of `kind`.
-///
-/// # Errors
-/// [`CodecError::Short`], [`CodecError::WrongKind`], [`CodecError::UnknownKind`], [`CodecError::TooLarge`].
 pub fn open(kind: Kind, bytes: &[u8]) -> Result<Frame<'_>, CodecError> {
     let Some((&[number, low, high], body)) = bytes.split_first_chunk::<HEADER>() else {
         return Err(CodecError::Short { kind, bytes: bytes.len() });
@@ -237,10 +199,7 @@ pub fn open(kind: Kind, bytes: &[u8]) -> Result<Frame<'_>, CodecError> {
     Ok(Frame { kind, schema: u16::from_le_bytes([low, high]), body })
 }
 
-/// Decodes a value of a kind that has only one schema.
-///
-/// # Errors
-/// As [`open`] and [`Frame::decode`], and [`CodecError::UnknownSchema`] for any other schema.
+/// Decodes a value of a kind that has only one schema. Fails with [`CodecError::UnknownSchema`] for any other schema.
 pub fn decode<T: DeserializeOwned>(kind: Kind, schema: u16, bytes: &[u8]) -> Result<T, CodecError> {
     let frame = open(kind, bytes)?;
     if frame.schema != schema {

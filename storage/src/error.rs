@@ -21,24 +21,19 @@ pub enum StorageError {
     /// Another process uses this directory. Remedy: stop that process, or use another directory.
     #[error("{} is in use by another process: stop that process or choose another directory", path.display())]
     Locked {
-        /// The directory.
         path: PathBuf,
     },
     /// The operating system refuses access (permissions, a file in place of a directory, a missing disk).
     #[error("cannot open {}: check that it is a directory this user may write to", path.display())]
     Open {
-        /// The directory or file.
         path: PathBuf,
-        /// The error of the operating system.
         #[source]
         source: Arc<io::Error>,
     },
     /// A newer version wrote this data. Remedy: start that version.
     #[error("{} was written by a newer version (format {found}, this one knows {known}): start the newer version", path.display())]
     TooNew {
-        /// The directory or file.
         path: PathBuf,
-        /// The format found.
         found: u16,
         /// The newest format that this version can read.
         known: u16,
@@ -47,18 +42,14 @@ pub enum StorageError {
     /// again, with an empty directory and a new id. Never start with less data than was durable.
     #[error("{} is damaged ({what}): move it aside and let this node join again under a new id", path.display())]
     Corrupt {
-        /// The directory or file.
         path: PathBuf,
-        /// The kind of damage.
         what: String,
     },
     /// Data has its right checksum, and still cannot be loaded: a bug, not a damaged disk. Other nodes can have the same
     /// data, so nothing is moved aside. Remedy: start a version that can load it.
     #[error("{} is intact, but this version cannot load it ({why}): keep the directory as it is, start the previous version, and report this bug", path.display())]
     Unloadable {
-        /// The directory or file.
         path: PathBuf,
-        /// What the loader reported.
         why: String,
     },
 
@@ -74,24 +65,19 @@ pub enum StorageError {
     Io {
         /// The operation that failed, for example "syncing the log".
         doing: &'static str,
-        /// The error of the operating system.
         #[source]
         source: Arc<io::Error>,
     },
     /// An entry is larger than the limit of the log. Nothing was written. Remedy: split it.
     #[error("entry {index} has {bytes} bytes, more than {limit}")]
     TooLarge {
-        /// The index of the entry.
         index: u64,
-        /// Its size.
         bytes: usize,
-        /// The limit.
         limit: usize,
     },
     /// The caller broke the order of the log. This is a bug, and the node stops. Nothing was written.
     #[error("index {found} where {expected} belongs: the order of the log is broken")]
     OutOfOrder {
-        /// The expected index.
         expected: u64,
         /// The index that the caller passed.
         found: u64,
@@ -99,14 +85,12 @@ pub enum StorageError {
     /// The log was closed. Remedy: open it again.
     #[error("the log is closed")]
     Closed,
-    /// A value could not be encoded or decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
 
 impl StorageError {
     /// Converts an error of the operating system on an open file to [`Self::NoSpace`] or [`Self::Io`].
-    #[must_use]
     pub fn io(doing: &'static str, source: io::Error) -> Self {
         match is_full(&source) {
             true => Self::NoSpace { doing },
@@ -115,7 +99,6 @@ impl StorageError {
     }
 
     /// Converts an error of the operating system that occurred while opening `path`.
-    #[must_use]
     pub fn open(path: &Path, source: io::Error) -> Self {
         match is_full(&source) {
             true => Self::NoSpace { doing: "opening a directory" },
@@ -124,7 +107,6 @@ impl StorageError {
     }
 
     /// Returns the error for damaged data in `path`.
-    #[must_use]
     pub fn corrupt(path: &Path, what: impl Into<String>) -> Self {
         Self::Corrupt { path: path.to_owned(), what: what.into() }
     }

@@ -12,19 +12,13 @@ use std::path::Path;
 ///
 /// Removes an existing file of this name instead of opening it: it may have another mode, or be a link to
 /// another file.
-///
-/// # Errors
-/// If the file cannot be created.
 pub fn create_private(path: &Path) -> io::Result<File> {
     remove_if_exists(path)?;
     File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Replaces the file at `path` by one with the content that `write` writes. A crash leaves the old file or
-/// the new one.
-///
-/// # Errors
-/// If a step fails. The old file then still exists.
+/// Replaces the file at `path` by one with the content that `write` writes. A crash leaves the old file or the new one.
+/// Fails if a step fails. The old file then still exists.
 pub fn write_atomically(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let temporary = path.with_added_extension("tmp");
     let written = create_private(&temporary).and_then(|mut file| {
@@ -40,9 +34,6 @@ pub fn write_atomically(path: &Path, write: impl FnOnce(&mut File) -> io::Result
 
 /// Makes a file durable and then renames it to its final name. `temporary` must be in the same directory as
 /// `path`.
-///
-/// # Errors
-/// If a step fails.
 pub fn persist(file: &File, temporary: &Path, path: &Path) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(temporary, path)?;
@@ -50,31 +41,20 @@ pub fn persist(file: &File, temporary: &Path, path: &Path) -> io::Result<()> {
 }
 
 /// Makes the file names in a directory durable.
-///
-/// # Errors
-/// If the directory cannot be synced.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
 /// Returns the directory that contains `path`, which may be a bare name.
-#[must_use]
 pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Removes a file that may not exist.
-///
-/// # Errors
-/// If it exists and cannot be removed.
 pub fn remove_if_exists(path: &Path) -> io::Result<()> {
     unless_missing(fs::remove_file(path))
 }
 
 /// Removes a directory that may not exist, with everything in it.
-///
-/// # Errors
-/// If it exists and cannot be removed.
 pub fn remove_dir_if_exists(dir: &Path) -> io::Result<()> {
     unless_missing(fs::remove_dir_all(dir))
 }

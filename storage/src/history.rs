@@ -68,9 +68,6 @@ impl History {
     }
 
     /// Returns every row of one firing, in log order.
-    ///
-    /// # Errors
-    /// If the ledger cannot be read.
     pub fn firing(&self, uid: u64, scheduled_at: i64, run: u32) -> Result<Vec<Entry>, StorageError> {
         let low = Key { run, ..Key::first_at(uid, scheduled_at) };
         let high = Key { run, ..Key::last_at(uid, scheduled_at) };
@@ -141,9 +138,6 @@ impl Scan<'_> {
     }
 
     /// Returns the first row only. Reads less than the iterator.
-    ///
-    /// # Errors
-    /// If the ledger cannot be read.
     pub fn first(self) -> Result<Option<Entry>, StorageError> {
         Ok(self.history.search(self.range, 1, self.order)?.pop())
     }

@@ -63,7 +63,6 @@ use crate::StorageError;
 /// Rows are indexed ahead of reads after this many bytes, so that a read has at most 5 ms of indexing left.
 const INDEX_BYTES: usize = 1 << 20;
 
-/// Settings of a ledger.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The size at which a segment is full, in bytes. The last entry may exceed it.
@@ -114,10 +113,6 @@ pub struct Syncer {
 }
 
 impl Syncer {
-    /// As `Ledger::sync`.
-    ///
-    /// # Errors
-    /// As `Ledger::sync`.
     pub fn sync(&self) -> Result<Head, StorageError> {
         self.shared.sync()
     }
@@ -127,23 +122,17 @@ impl Ledger {
     /// Opens the ledger in `dir`, or creates it. Checks the files that were written since the last sync, and
     /// truncates a torn tail. Older files are checked when they are first read.
     ///
-    /// The end can be in the middle of an entry: use `open_at` before appending.
-    ///
-    /// # Errors
-    /// `Locked`, `Open`, `NoSpace`, `TooNew`, and `Corrupt` with file and offset if synced data is
-    /// unreadable.
+    /// The end can be in the middle of an entry: use `open_at` before appending. Fails with `Corrupt`, which names the
+    /// file and the offset, if synced data is unreadable.
     pub fn open(dir: &Path, options: Options) -> Result<Self, StorageError> {
         let lock = DirLock::take(dir)?;
         install::settle_unfinished(dir, None)?;
         Self::with(dir, options, Some(lock), recover::recover(dir)?)
     }
 
-    /// Opens the ledger for a snapshot that contains `head`. Removes later rows, and checks that the ledger
-    /// then ends in exactly that head. Completes an install that was staged for this snapshot, and removes
-    /// any other.
-    ///
-    /// # Errors
-    /// As `open`, and `Corrupt` if the ledger does not match the snapshot.
+    /// Opens the ledger for a snapshot that contains `head`. Removes later rows, and checks that the ledger then ends
+    /// in exactly that head. Completes an install that was staged for this snapshot, and removes any other. Fails with
+    /// `Corrupt` if the ledger does not match the snapshot.
     pub fn open_at(dir: &Path, options: Options, head: &Head) -> Result<Self, StorageError> {
         let lock = DirLock::take(dir)?;
         install::settle_unfinished(dir, Some(head))?;
@@ -173,11 +162,8 @@ impl Ledger {
         Ok(Self { keeper, shared, options, active, head, pending, cut, unindexed: INDEX_BYTES, _lock: lock })
     }
 
-    /// Appends the rows of the entry at `index` and returns the new head. Readers see the rows at once; they
-    /// are durable after the next `sync`. An entry without rows changes nothing.
-    ///
-    /// # Errors
-    /// `NoSpace` and `Io`. Nothing was appended then.
+    /// Appends the rows of the entry at `index` and returns the new head. Readers see the rows at once; they are
+    /// durable after the next `sync`. An entry without rows changes nothing. After an error nothing was appended.
     ///
     /// # Panics
     /// If `index` is not above that of the last row. The caller then applies an entry twice, and the ledgers
@@ -186,10 +172,8 @@ impl Ledger {
         self.append_entries([(index, rows)])
     }
 
-    /// Appends several entries with one write.
-    ///
-    /// # Errors
-    /// As `append`. If a segment ends between the entries, those before its end may have been appended.
+    /// Appends several entries with one write. After an error, the entries before a segment boundary may have been
+    /// appended.
     ///
     /// # Panics
     /// As `append`.
@@ -210,10 +194,8 @@ impl Ledger {
         Ok(self.head)
     }
 
-    /// Makes every row durable that was appended before the call. Returns the durable head.
-    ///
-    /// # Errors
-    /// `Io`, and from then on always. A failed sync is never retried, and the node must stop.
+    /// Makes every row durable that was appended before the call. Returns the durable head. A failed sync is never
+    /// retried: every later call fails too, and the node must stop.
     pub fn sync(&self) -> Result<Head, StorageError> {
         self.shared.sync()
     }
@@ -247,7 +229,6 @@ impl Ledger {
         self.shared.change(|view| view.floor = view.floor.max(before_index));
     }
 
-    /// Returns the end of the ledger.
     pub fn head(&self) -> Head {
         self.head
     }
@@ -257,7 +238,6 @@ impl Ledger {
         self.cut.as_ref()
     }
 
-    /// Returns a handle for reading.
     pub fn reader(&self) -> LedgerReader {
         LedgerReader::new(Arc::clone(&self.shared))
     }

@@ -82,72 +82,42 @@ impl Default for Limits {
 /// After [`StorageError::Io`], [`StorageError::NoSpace`] or [`StorageError::Corrupt`] the store must not be
 /// used again.
 pub trait LogStore: Send + 'static {
-    /// Returns the range of stored indexes.
     fn bounds(&self) -> Bounds;
 
     /// Returns the metadata that was stored with the last purge, if any.
     fn purged_meta(&self) -> Option<Bytes>;
 
-    /// Returns the last saved vote.
-    ///
-    /// # Errors
-    /// If it cannot be read.
     fn vote(&self) -> Result<Option<Bytes>, StorageError>;
 
     /// Returns the last saved commit position. It may be outdated, because it is only written together with
     /// the next batch.
-    ///
-    /// # Errors
-    /// If it cannot be read.
     fn committed(&self) -> Result<Option<Bytes>, StorageError>;
 
     /// Returns a handle that reads concurrently with the writer.
     fn reader(&self) -> Arc<dyn LogReader>;
 
-    /// Writes consecutive entries. The first one must follow the last stored entry.
-    ///
-    /// # Errors
-    /// [`StorageError::OutOfOrder`] and [`StorageError::TooLarge`], after which nothing was written, and
-    /// errors of the disk.
+    /// Writes consecutive entries. The first one must follow the last stored entry. After [`StorageError::OutOfOrder`]
+    /// or [`StorageError::TooLarge`] nothing was written.
     fn append_batch(&mut self, entries: &[Entry]) -> Result<(), StorageError>;
 
-    /// Saves the vote.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn save_vote(&mut self, vote: &[u8]) -> Result<(), StorageError>;
 
-    /// Saves the commit position.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn save_committed(&mut self, committed: &[u8]) -> Result<(), StorageError>;
 
-    /// Removes every entry from `index` on. Starts with the last one, so that a crash leaves no gap.
-    ///
-    /// # Errors
-    /// [`StorageError::OutOfOrder`] if `index` was purged already, and errors of the disk.
+    /// Removes every entry from `index` on. Starts with the last one, so that a crash leaves no gap. Fails with
+    /// [`StorageError::OutOfOrder`] if `index` was purged already.
     fn truncate_from(&mut self, index: u64) -> Result<(), StorageError>;
 
     /// Purges every entry up to and including `index`, which may be after the last one (a snapshot was
     /// installed). The new bound is written at once, and [`LogStore::purge_step`] removes the keys. Does
     /// nothing if `index` was purged already.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn purge_to(&mut self, index: u64, meta: &[u8]) -> Result<(), StorageError>;
 
     /// Removes at most [`PURGE_STEP`] purged keys. Returns true if more are left.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn purge_step(&mut self) -> Result<bool, StorageError>;
 
     /// Makes all previous writes durable. Must not be called again after a failure: the kernel reports a lost
     /// write only once, so a second call could succeed although data is lost.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn sync(&mut self) -> Result<(), StorageError>;
 }
 
@@ -155,8 +125,5 @@ pub trait LogStore: Send + 'static {
 pub trait LogReader: Send + Sync {
     /// Returns the consecutive entries of `range`. Stops at the first missing entry, or before `max_bytes` is
     /// exceeded. Returns at least one entry if the first one exists.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn read_range(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError>;
 }

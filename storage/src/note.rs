@@ -24,12 +24,10 @@ impl<const N: usize> NoteFile<N> {
         Ok((Self { file, magic }, value))
     }
 
-    /// Replaces the value.
     pub(crate) fn write(&self, value: [u8; N]) -> io::Result<()> {
         self.file.write_all_at(&encode(self.magic, value), 0)
     }
 
-    /// Makes the value durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_all()
     }

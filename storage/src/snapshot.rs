@@ -26,14 +26,14 @@ const HEADER: usize = 8 + 2 + 8 + 4 + 8 + 4;
 const KEPT: usize = 2;
 /// The size of the writes of a body.
 const BUFFER: usize = 256 << 10;
-/// A body is synced after this many bytes. A sync of the log on the same disk can wait for all that is not synced.
+/// A body is synced after this many bytes. Otherwise a sync of the log on the same disk could have to wait for the
+/// whole body.
 const SYNC_STEP: u64 = 8 << 20;
-/// The longest rest after such a step.
+/// The longest pause after each `SYNC_STEP`.
 const MAX_REST: Duration = Duration::from_millis(50);
 const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".snap";
 
-/// A directory of snapshots.
 #[derive(Clone, Debug)]
 pub struct SnapshotDir {
     dir: PathBuf,
@@ -42,7 +42,7 @@ pub struct SnapshotDir {
 /// Reads the body of a snapshot. It stays readable if the file is removed.
 pub type BodyReader = BufReader<Take<File>>;
 
-/// A saved snapshot with right checksums.
+/// A saved snapshot whose checksums were verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotFile<Body = BodyReader> {
     /// The log index up to which entries are applied in it.
@@ -54,10 +54,6 @@ pub struct SnapshotFile<Body = BodyReader> {
 }
 
 impl SnapshotFile {
-    /// Reads the body into memory.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
     pub fn load(mut self) -> io::Result<SnapshotFile<Vec<u8>>> {
         let mut body = Vec::new();
         self.body.read_to_end(&mut body)?;
@@ -65,7 +61,7 @@ impl SnapshotFile {
     }
 }
 
-/// A complete snapshot under a temporary name. It does not count, and is removed when this is dropped.
+/// A complete snapshot under a temporary name. A restart ignores it, and it is removed when this is dropped.
 #[derive(Debug)]
 pub struct StagedSnapshot {
     dir: SnapshotDir,
@@ -77,18 +73,11 @@ pub struct StagedSnapshot {
 }
 
 impl StagedSnapshot {
-    /// Reads the body from the file.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
     pub fn body(&self) -> io::Result<BodyReader> {
         body_reader(File::open(&self.temporary)?, self.body)
     }
 
     /// Makes it durable under its name, and removes all but the newest two snapshots.
-    ///
-    /// # Errors
-    /// `NoSpace` and `Io`.
     pub fn persist(self) -> Result<PathBuf, StorageError> {
         let path = self.dir.path(self.index);
         files::persist(&self.file, &self.temporary, &path).map_err(not_saved)?;
@@ -107,7 +96,6 @@ impl Drop for StagedSnapshot {
 /// The newest readable snapshot.
 #[derive(Debug)]
 pub struct Latest {
-    /// The snapshot, if there is one.
     pub image: Option<SnapshotFile>,
     /// The errors of newer, damaged snapshots. The log may already be purged up to those. The caller must
     /// check that the log still reaches back to the returned snapshot.
@@ -122,12 +110,12 @@ pub struct BodyWriter<'a> {
     crc: u32,
     /// Keeps the first error and ignores later writes. An encoder would hide the kind of the error, such as a full disk.
     written: io::Result<()>,
-    /// When the current step began. `None` if the writer does not rest between steps.
+    /// When the current step began. `None` if the writer does not pause between steps.
     step_began: Option<Instant>,
 }
 
 impl BodyWriter<'_> {
-    /// Syncs, and rests as long as the step took. So the log has the disk and the processor half of the time.
+    /// Syncs, and pauses as long as the step took, so that the log gets the disk and the CPU half of the time.
     fn end_step(&mut self) -> io::Result<()> {
         self.file.sync_data()?;
         if let Some(began) = &mut self.step_began {
@@ -156,9 +144,6 @@ impl Write for BodyWriter<'_> {
 
 impl SnapshotDir {
     /// Opens or creates the directory. Removes temporary files of an interrupted `save`.
-    ///
-    /// # Errors
-    /// If the directory cannot be written.
     pub fn open(dir: &Path) -> Result<Self, StorageError> {
         std::fs::create_dir_all(dir).map_err(|source| StorageError::open(dir, source))?;
         for path in paths(dir)?.into_iter().filter(|path| path.extension().is_some_and(|ext| ext == "tmp")) {
@@ -167,19 +152,15 @@ impl SnapshotDir {
         Ok(Self { dir: dir.to_owned() })
     }
 
-    /// Saves a snapshot. When this returns, it is durable, and all but the newest two are removed.
-    ///
-    /// # Errors
-    /// `NoSpace` and `Io`. The existing snapshots are unchanged.
+    /// Saves a snapshot. When this returns, it is durable, and all but the newest two are removed. After an error the
+    /// existing snapshots are unchanged.
     pub fn save(&self, index: u64, meta: &[u8], body: &[u8]) -> Result<PathBuf, StorageError> {
         self.save_with(index, meta, |out| out.write_all(body), |_| Ok(()))
     }
 
-    /// Like [`SnapshotDir::save`], with a body that is written at a pace while it is encoded. `check` reads the body from the file,
-    /// before the snapshot counts and older ones are removed.
-    ///
-    /// # Errors
-    /// As [`SnapshotDir::save`]. An error of `encode` or `check` is `Io`, or `Codec` if it wraps one.
+    /// Like [`SnapshotDir::save`], but the body is written while it is encoded, with pauses for the log. `check` reads
+    /// the body from the file, before the snapshot gets its final name and older ones are removed. An error of `encode`
+    /// or `check` is `Io`, or `Codec` if it wraps one.
     pub fn save_with(
         &self,
         index: u64,
@@ -193,9 +174,6 @@ impl SnapshotDir {
     }
 
     /// Writes a snapshot of another node at full speed. Only one may be staged at a time.
-    ///
-    /// # Errors
-    /// If the body cannot be read, or the file cannot be written.
     pub fn receive(&self, index: u64, meta: &[u8], body: &mut dyn Read) -> io::Result<StagedSnapshot> {
         self.stage(index, meta, "received.tmp", None, |out| io::copy(body, out).map(drop))
     }
@@ -227,17 +205,12 @@ impl SnapshotDir {
 
     /// Removes the snapshots before `index`, because their content must not be readable any more. The disk
     /// blocks are freed, but not overwritten.
-    ///
-    /// # Errors
-    /// If the directory cannot be read or written.
     pub fn remove_before(&self, index: u64) -> Result<(), StorageError> {
         self.saved()?.iter().filter(|(at, _)| *at < index).try_for_each(|(_, path)| remove(path))
     }
 
-    /// Returns the newest readable snapshot, and the errors of newer ones.
-    ///
-    /// # Errors
-    /// `TooNew` if a later version wrote the newest snapshot, and failed reads.
+    /// Returns the newest readable snapshot, and the errors of newer ones. Fails with `TooNew` if a later version wrote
+    /// the newest snapshot.
     pub fn latest(&self) -> Result<Latest, StorageError> {
         let mut damaged = Vec::new();
         for (index, path) in self.saved()?.into_iter().rev() {
@@ -254,9 +227,6 @@ impl SnapshotDir {
     }
 
     /// Returns the log indexes of the snapshots, oldest first.
-    ///
-    /// # Errors
-    /// If the directory cannot be read.
     pub fn indexes(&self) -> Result<Vec<u64>, StorageError> {
         Ok(self.saved()?.into_iter().map(|(index, _)| index).collect())
     }

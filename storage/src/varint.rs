@@ -5,7 +5,6 @@
 /// The maximum size of a number, in bytes.
 const MAX_LEN: usize = 10;
 
-/// Appends a number to `out`.
 pub(crate) fn put(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);

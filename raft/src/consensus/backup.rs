@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Consensus;
 use crate::snapshot::{LocalSnapshot, SnapshotHeader};
 
-/// The maximum time for a snapshot. One of a million schedules takes a second.
+/// The maximum time for a snapshot. A snapshot of a million schedules takes a second.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// openraft makes one snapshot at a time and ignores requests meanwhile, so the request is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,16 +19,15 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub struct SnapshotUnavailable(String);
 
 impl Consensus {
-    /// Returns why the last snapshot of this node did not count. Until one does, the log is not purged.
-    #[must_use]
+    /// Returns why the last snapshot of this node was discarded as unloadable. The log is not purged until a later one
+    /// succeeds.
     pub fn unsound_snapshot(&self) -> Option<String> {
         self.0.site.unsound.borrow().clone().map(|(_, why)| why)
     }
 
-    /// Makes a snapshot of everything that this node has applied, and syncs it to disk.
-    ///
-    /// # Errors
-    /// Fails if this node stops, if the snapshot could not be loaded, or after 60 seconds.
+    /// Makes a snapshot of everything that this node has applied, and syncs it to disk. It is built on another thread,
+    /// like the snapshots for peers, so a backup does not delay firings. Fails if this node stops, if the snapshot
+    /// could not be loaded, or after 60 seconds.
     pub async fn snapshot_now(&self) -> Result<LocalSnapshot, SnapshotUnavailable> {
         let (index, site) = (self.applied().0, &self.0.site);
         let mut newest = site.newest.subscribe();

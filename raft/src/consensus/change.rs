@@ -33,11 +33,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 type Changed = Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 /// Changes the membership, after the change that is in progress. Once polled, the change continues even if the caller
-/// stops waiting.
-///
-/// # Errors
-/// [`MembershipError::NotLeader`] if nothing was started, [`MembershipError::Failed`] if openraft rejects the change,
-/// otherwise [`MembershipError::Unknown`].
+/// stops waiting. Fails with [`MembershipError::NotLeader`] if nothing was started, [`MembershipError::Failed`] if
+/// openraft rejects the change, otherwise [`MembershipError::Unknown`].
 pub(crate) fn change(
     inner: &Inner,
     wanted: ChangeMembers<u64, Peer>,
@@ -79,11 +76,8 @@ async fn change_when_possible(raft: &Node, wanted: ChangeMembers<u64, Peer>, pat
 }
 
 impl Consensus {
-    /// Removes a node permanently: its id is never used again. Fails if no majority of the remaining voters answers
-    /// now. The change could not be committed, and it would block all later entries.
-    ///
-    /// # Errors
-    /// See [`MembershipError`].
+    /// Removes a node permanently: its id is never used again. Fails unless a quorum of the remaining voters is
+    /// responding, because the change could not be committed and would block all later entries.
     pub async fn remove_node(&self, node: NodeId) -> Result<(), MembershipError> {
         let status = self.status();
         let member = status.members.iter().find(|member| member.node == node);
@@ -128,13 +122,14 @@ pub(crate) async fn finish_abandoned_change(
     }
 }
 
-/// With two sets of voters, openraft moves to the newer one, whatever the request is.
+/// In a joint configuration, openraft moves to the newer set of voters whatever the request is, so an empty change
+/// completes it.
 fn empty_change() -> ChangeMembers<u64, Peer> {
     ChangeMembers::AddVoterIds(BTreeSet::new())
 }
 
-/// Returns true if there have been two sets of voters since an earlier term. A change of this term is completed by its
-/// own task.
+/// Returns true if the cluster has been in a joint configuration since an earlier term. A change of this term is
+/// completed by its own task.
 fn is_abandoned(metrics: &RaftMetrics<TypeConfig>, term: Term) -> bool {
     let stored = &metrics.membership_config;
     let change_term = stored.log_id().as_ref().map(|id| id.leader_id.term);

@@ -13,9 +13,6 @@ impl Consensus {
     /// Forwards a request to the leader and returns the response of its handler. Waits for a leader to be known. The
     /// whole call takes at most `within`. Fails at once if this node leads: the caller must then process the request
     /// here.
-    ///
-    /// # Errors
-    /// See [`ForwardError`].
     pub async fn forward(&self, request: Bytes, within: Duration) -> Result<Bytes, ForwardError> {
         let started = tokio::time::Instant::now();
         let leader = tokio::time::timeout(within, self.wait_for_leader()).await;
@@ -27,9 +24,6 @@ impl Consensus {
     }
 
     /// Sends a request to one member and returns the response of its handler for forwarded requests.
-    ///
-    /// # Errors
-    /// See [`ForwardError`].
     pub async fn send_to(
         &self,
         node: NodeId,

@@ -1,4 +1,5 @@
-//! Keeps the random ids current: in the log while this node leads, and in its data directory.
+//! Records the random ids of the cluster and of its members' disks: in the log while this node leads, and in its data
+//! directory. Peers compare them to detect a node of another cluster or with another disk.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -25,7 +26,7 @@ pub(crate) async fn run(inner: Weak<Inner>, mut stored: DiskIds) {
         let (machine, proposer) = (inner.view.machine(), inner.proposers.borrow().clone());
         if let Some(proposer) = proposer
             && let Some(record) = due(&inner, &machine)
-            // With the log's time, because it needs no clock. After a failure it is due again.
+            // Uses the log's time, because the command needs no clock. A failed one is due again in the next round.
             && let Err(error) = proposer.propose(machine.clock(), |_, _| Some(record)).await
         {
             tracing::debug!(%error, "the ids are not recorded yet");

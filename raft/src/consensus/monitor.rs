@@ -1,4 +1,5 @@
-//! Probes the other members every second. Adapts the timeouts to their round trips, and logs who is lost or back.
+//! Probes the other members every second. Adapts the timeouts to their round trips, and logs when a member is lost or
+//! returns.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -19,16 +20,15 @@ use crate::transport::{Purpose, path};
 
 /// The pause between two rounds of probes.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout of a probe.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// A longer round trip is one between sites, or includes the opening of a connection.
+/// A round trip above this either crosses sites or includes the opening of a connection.
 const FAR: Duration = Duration::from_millis(20);
-/// The connections that a new leader needs. Each takes four round trips to open, so far nodes probe over all in turn.
+/// The connections that a new leader needs. Each takes four round trips to open, so distant nodes keep them open by
+/// probing over all of them, round robin.
 const PURPOSES: [Purpose; 4] = [Purpose::Forward, Purpose::Vote, Purpose::Heartbeat, Purpose::Append];
-/// A shorter absence is not logged: a restart, an election, or one late answer.
+/// A shorter absence is not logged, because it can be a restart, an election, or one late response.
 const LOGGED_AFTER: Duration = Duration::from_secs(2);
 
-/// Probes until this node stops.
 pub(crate) async fn run(inner: Weak<Inner>) {
     let (mut log, mut is_far) = (AbsenceLog::default(), false);
     for purpose in PURPOSES.into_iter().cycle() {
@@ -42,8 +42,8 @@ pub(crate) async fn run(inner: Weak<Inner>) {
     }
 }
 
-/// Sends heartbeats at the configured interval while the clock of openraft is slow. A follower that has not slowed its
-/// own yet would start an election otherwise.
+/// Sends heartbeats at the configured interval while the clock of openraft is slowed ([`crate::runtime::Pace`]).
+/// Otherwise a follower that has not slowed its own clock yet would start an election.
 pub(crate) async fn keep_heartbeats(inner: Weak<Inner>) {
     loop {
         let Some(inner) = inner.upgrade() else { return };
@@ -99,8 +99,8 @@ fn adapt(inner: &Inner, status: &ClusterStatus) -> Duration {
             inner.peers.update(member.node, |peer| std::mem::take(&mut peer.contact.slowest_heartbeat));
         heartbeat = heartbeat.max(slowest);
     }
-    // A leader without a majority pauses its heartbeats, so that the others elect. They can be twice as far from each
-    // other as from it, and then need twice the pause.
+    // A leader without a majority pauses its heartbeats, so that the others hold an election. They can be twice as far
+    // from each other as from it, and then need twice the pause.
     let is_cut_off = status.leader == Some(status.node) && status.leader_with_quorum.is_none();
     inner.pace.set(heartbeat.max(if is_cut_off { 2 * distance } else { distance }));
     distance

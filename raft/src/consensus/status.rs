@@ -34,13 +34,12 @@ pub struct ClusterStatus {
     pub node: NodeId,
     /// The id of its cluster, once it has one.
     pub cluster: Option<RandomId>,
-    /// The longest round trip that its timeouts can follow.
+    /// The longest round trip to which its timeouts can adapt.
     pub max_round_trip: Duration,
     /// The leader that it knows of, perhaps one without a quorum.
     pub leader: Option<NodeId>,
     /// The same leader, if it has a quorum: a majority answers it, or this node follows it and receives its messages.
     pub leader_with_quorum: Option<NodeId>,
-    /// The current term.
     pub term: Term,
     /// The last entry that this node has applied.
     pub applied: LogIndex,
@@ -48,34 +47,30 @@ pub struct ClusterStatus {
     pub last_log: LogIndex,
     /// The last entry that it knows to be committed. A node that lags may not have it yet.
     pub committed: LogIndex,
-    /// True if it has applied all that a leader with a majority had committed 10 seconds ago, and since its own start.
+    /// True if it has applied everything that a leader with a quorum had committed 10 seconds ago. False until it has
+    /// reached such a commit index once since its own start.
     pub is_caught_up: bool,
-    /// The last snapshot from the leader, unless it was installed.
+    /// The snapshot from the leader that is arriving or was refused, if there is one.
     pub awaited_snapshot: Option<AwaitedSnapshot>,
     /// How long ago a majority last answered. Only known on the leader.
     pub quorum_age: Option<Duration>,
     /// How long ago this node last received a message from a leader. `None` on the leader.
     pub leader_age: Option<Duration>,
-    /// All members.
     pub members: Vec<Member>,
     /// The sets of voters. A decision needs a majority of each. There are two during a membership change.
     pub voters: Vec<Vec<NodeId>>,
-    /// The state of its log.
     pub log: LogStatus,
-    /// The measurements of its watchdogs.
     pub watchdogs: WatchdogStats,
 }
 
 impl ClusterStatus {
     /// Returns true if a leader is known and this node has applied everything that it knows to be committed.
-    #[must_use]
     pub fn is_current(&self) -> bool {
         self.leader.is_some() && self.applied >= self.committed
     }
 
     /// Returns the best voter to transfer the leadership to: the one that lags least, of those that answer and that
     /// `will_do` accepts.
-    #[must_use]
     pub fn successor(&self, will_do: impl Fn(&Member) -> bool) -> Option<NodeId> {
         let others = self.members.iter().filter(|member| member.voter && member.node != self.node);
         let able = others.filter(|member| member.answers() != Some(false) && will_do(member));
@@ -96,9 +91,7 @@ impl ClusterStatus {
 /// report.
 #[derive(Debug, Clone)]
 pub struct Member {
-    /// Its id.
     pub node: NodeId,
-    /// Its addresses.
     pub peer: Peer,
     /// True for a voter, false for a learner.
     pub voter: bool,
@@ -116,7 +109,7 @@ pub struct Member {
     pub certificate_expires_at: Option<Timestamp>,
     /// The round trip from this node to it, as last measured.
     pub round_trip: Option<Duration>,
-    /// Why it did not answer the last probe of this node as a member, and for how long it has not.
+    /// Why it failed the last probe from this node, and for how long it has been absent.
     pub absence: Option<(Absence, Duration)>,
     /// The snapshot that this node is sending to it.
     pub snapshot_transfer: Option<TransferProgress>,
@@ -124,13 +117,11 @@ pub struct Member {
 
 impl Member {
     /// Returns true if it answered the leader within the last second. `None` if this node is not the leader.
-    #[must_use]
     pub fn answers(&self) -> Option<bool> {
         self.ack_age.map(|age| age < SILENCE)
     }
 }
 
-/// The state of the log.
 #[derive(Debug, Clone)]
 pub struct LogStatus {
     /// The snapshot that a restart would begin with.
@@ -142,20 +133,17 @@ pub struct LogStatus {
 }
 
 impl Consensus {
-    /// Returns from when on the renewal of this node's certificate is overdue. `None` without TLS.
-    #[must_use]
+    /// Returns the time after which the renewal of this node's certificate is overdue. `None` without TLS.
     pub fn renew_certificate_by(&self) -> Option<Timestamp> {
         self.0.options.tls.as_ref().map(|tls| tls.certificates.renew_by())
     }
 
     /// Returns the state of the cluster as this node sees it.
-    #[must_use]
     pub fn status(&self) -> ClusterStatus {
         of(&self.0)
     }
 
     /// Returns the leader that a majority answers, if there is one. Cheaper than the whole status.
-    #[must_use]
     pub fn leader_with_quorum(&self) -> Option<NodeId> {
         Leadership::of(&self.0, &self.0.raft.metrics().borrow_watched()).leader_with_quorum
     }

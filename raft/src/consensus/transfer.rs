@@ -16,11 +16,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Consensus {
     /// Transfers the leadership to another voter. Returns when the transfer is requested. It is complete when this node
-    /// has lost its [`crate::Proposer`].
-    ///
-    /// # Errors
-    /// [`MembershipError::NotLeader`] and [`MembershipError::NoSuchNode`]; [`MembershipError::Failed`] if `to` leads
-    /// already, does not vote, or does not answer.
+    /// has lost its [`crate::Proposer`]. Fails with [`MembershipError::Failed`] if `to` leads already, does not vote,
+    /// or does not respond.
     pub async fn transfer(&self, to: NodeId) -> Result<(), MembershipError> {
         let status = self.status();
         if status.leader != Some(self.0.node) {

@@ -11,7 +11,6 @@ use campanile_storage::{StorageError, files};
 
 use crate::runtime;
 
-/// The name of the file.
 const FILE: &str = "ids";
 /// The first line: the type of the file and the version of its format.
 const FORM: &str = "campanile ids 1";
@@ -26,7 +25,6 @@ pub(crate) struct DiskIds {
     pub(crate) cluster: Option<RandomId>,
 }
 
-/// Draws an id.
 pub(crate) fn random_id() -> RandomId {
     let mut bytes = [0; 8];
     runtime::fill(&mut bytes);
@@ -44,7 +42,6 @@ impl DiskIds {
         }
     }
 
-    /// Writes the file and syncs it.
     pub(crate) fn write(&self, data: &Path) -> Result<(), StorageError> {
         let Self { node, disk, cluster } = self;
         let cluster = cluster.map(|cluster| format!("cluster = {cluster}\n")).unwrap_or_default();

@@ -58,7 +58,8 @@ pub(crate) fn stop_ahead_of_leader(fatal: &Fatal, index: u64) {
 }
 
 impl Services {
-    /// Adds the end of the log to a response, and if wanted how much of it can never be removed.
+    /// Adds the end of the log to a response, and with `with_kept` also the last entry that is both committed and
+    /// durable.
     pub(super) fn report_log(&self, headers: &mut HeaderMap, with_kept: bool) {
         let (last, committed) = {
             let metrics = self.raft.data_metrics();
@@ -75,8 +76,9 @@ impl Services {
         }
     }
 
-    /// Stops this node if the leader with this vote lacks an entry that this node knows to be committed. `ids` are in the
-    /// log of the leader.
+    /// Stops this node if the leader with this vote lacks an entry that this node knows to be committed. `ids` are
+    /// entries in the log of the leader. Raft rules this out as long as no disk loses what it has acknowledged, but a
+    /// node that is started from an old copy of its data breaks that, and openraft notices it only in debug builds.
     pub(super) async fn check_history(
         &self,
         vote: &Vote,
@@ -121,7 +123,7 @@ fn are_rivals(one: &Vote, other: &Vote) -> bool {
         && one.leader_id.voted_for != other.leader_id.voted_for
 }
 
-/// Returns true if one log can have both entries. Its terms never decrease.
+/// Returns true if both entries can be in the same log, in which terms never decrease.
 fn fit_one_log(one: LogId, other: LogId) -> bool {
     let terms = one.leader_id.term.cmp(&other.leader_id.term);
     terms.is_eq() || terms == one.index.cmp(&other.index)

@@ -15,13 +15,12 @@ use crate::state_machine::Node;
 use crate::transport::auth::{self, AuthError};
 use crate::transport::message::{self, Hello, MemberForm};
 
-/// The minimum time between two log lines about strangers.
+/// The minimum time between two log lines about requests from non-members.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 impl PeerService {
     /// Returns the addresses by which peers know this node: the one in its configuration and the one in the
     /// membership. They differ after `peer.advertise` was changed.
-    #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let known = self.address_of(self.guard.node());
         known.into_iter().chain([self.own.peer_address.clone()]).collect()
@@ -35,8 +34,9 @@ impl PeerService {
         peer.map(|peer| peer.peer_address.clone())
     }
 
-    /// Stops this node if it has created a cluster alone, and a leader of the same cluster name replicates to its address.
-    /// It then had an empty disk and knew no other nodes, although there was a cluster already.
+    /// Stops this node if it has created a cluster alone, and a leader of the same cluster name replicates to its
+    /// address. That happens if it started with an empty disk and no configured peers, although the cluster already
+    /// existed.
     pub(super) fn check_only_leader(&self) -> Result<(), RpcError> {
         let Some(services) = self.services.get() else { return Ok(()) };
         let is_alone = {
@@ -91,7 +91,6 @@ impl PeerService {
         }
     }
 
-    /// Returns the response to `hello`.
     pub(super) fn hello(&self) -> Result<Bytes, RpcError> {
         if let Some(services) = self.services.get() {
             return Ok(message::encode(&self.own_hello(&services.raft)));

@@ -40,21 +40,16 @@ const PLANTING: &str = "planting";
 const REPLACED: &str = "replaced";
 const REPLACING: &str = "replacing";
 
-/// The result of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restored {
     /// The last entry of the backup.
     pub backup: LogIndex,
     /// The entry after which the new log begins.
     pub index: LogIndex,
-    /// The id of the node.
     pub node: NodeId,
 }
 
-/// Creates the data of this node from the staged backup. Blocking.
-///
-/// # Errors
-/// See [`RestoreError`]. The staged file still exists then.
+/// Creates the data of this node from the staged backup. Blocking. After an error the staged file still exists.
 pub fn restore(options: &Options, staged: &Path) -> Result<Restored, RestoreError> {
     let data = &options.data;
     let fresh = data.join(PLANTING);
@@ -79,7 +74,8 @@ fn build(options: &Options, staged: &Path, fresh: &Path) -> Result<Restored, Res
     };
     let node = write_leader_epoch(&mut machine, &mut ledger, term, now)?;
     if !staged.ends_with(STAGED_DEFINITIONS) {
-        // The backup can have an older format, which knows no gap. This node is the only member that must read the new one.
+        // The backup can have an older format, which cannot record a recovery window. Raising it is safe, because this
+        // node is the only member.
         apply(&mut machine, &mut ledger, now, Operation::SetFormatVersion(options.speaks))?;
         let (from, hold) = (backup.machine.clock(), staged.ends_with(STAGED_HELD));
         let restore = Planner::new(PlannerOptions::default()).restore(&machine, from, machine.clock(), hold);
@@ -142,7 +138,7 @@ fn definitions(
 }
 
 /// Makes the node the leader at the present, under an id that was never assigned. So the log's time begins there,
-/// however old the backup is, and the ledger shows the gap.
+/// however old the backup is, and the ledger shows the time without a leader.
 fn write_leader_epoch(
     machine: &mut Machine,
     ledger: &mut Ledger,

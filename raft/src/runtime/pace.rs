@@ -18,7 +18,7 @@ const ROUND_TRIPS_PER_TWO_LEASES: u32 = 7;
 /// The largest factor. With the default timeouts it suffices for a round trip of 428 ms.
 const MAX_FACTOR: u32 = 5;
 
-/// The speed of the time of one node. Clones share it.
+/// The factor by which the clock of openraft is slowed on one node. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Pace {
     segment: Arc<Mutex<Segment>>,
@@ -35,7 +35,6 @@ struct Segment {
 
 impl Pace {
     /// Starts at full speed. Without `adapts`, it stays there.
-    #[must_use]
     pub fn new(lease: Duration, adapts: bool) -> Self {
         let segment = Segment { began: PacedInstant::unpaced(), factor: 1 };
         Self {
@@ -45,26 +44,22 @@ impl Pace {
         }
     }
 
-    /// Returns how many times as long as configured the timeouts are now.
-    #[must_use]
+    /// Returns the factor by which the configured timeouts are currently stretched.
     pub fn factor(&self) -> u32 {
         self.lock().factor
     }
 
     /// Returns how long a configured time takes now.
-    #[must_use]
     pub fn stretch(&self, configured: Duration) -> Duration {
         configured.saturating_mul(self.factor())
     }
 
     /// Returns how long the lease of a leader is now.
-    #[must_use]
     pub fn lease(&self) -> Duration {
         self.stretch(self.lease)
     }
 
     /// Returns the longest round trip for which the timeouts can be long enough.
-    #[must_use]
     pub fn max_round_trip(&self) -> Duration {
         self.lease.saturating_mul(2 * self.max_factor) / ROUND_TRIPS_PER_TWO_LEASES
     }
@@ -115,7 +110,7 @@ fn divide(whole: Duration, part: Duration) -> u32 {
     u32::try_from(whole.as_nanos().div_ceil(part.as_nanos().max(1))).unwrap_or(u32::MAX).max(1)
 }
 
-/// A moment of the time that openraft sees. Only tasks of one node can compare their moments.
+/// An instant on the slowed clock that openraft sees. Instants of different nodes are not comparable.
 #[derive(Debug, Clone, Copy)]
 pub struct PacedInstant {
     slowed: Instant,
@@ -124,7 +119,6 @@ pub struct PacedInstant {
 
 impl PacedInstant {
     /// Returns the real time since this moment was read. Any task can call this.
-    #[must_use]
     pub fn age(&self) -> Duration {
         self.real.elapsed()
     }

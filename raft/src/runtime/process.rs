@@ -45,7 +45,6 @@ impl std::fmt::Debug for SimProcess {
 
 impl SimProcess {
     /// Returns a process whose random numbers come from `seed`.
-    #[must_use]
     pub fn seeded(seed: u64) -> Self {
         let random = StdRng::seed_from_u64(seed);
         let inner =
@@ -66,13 +65,11 @@ impl SimProcess {
     }
 
     /// Returns the process whose task is polled on this thread.
-    #[must_use]
     pub fn current() -> Option<Self> {
         CURRENT.with_borrow(Clone::clone)
     }
 
     /// Returns true if the current task belongs to a simulated process.
-    #[must_use]
     pub fn is_simulated() -> bool {
         CURRENT.with_borrow(Option::is_some)
     }
@@ -129,7 +126,6 @@ impl SimProcess {
     }
 
     /// Returns the message of the first panic of a task, if any. A panic is always a bug.
-    #[must_use]
     pub fn panicked(&self) -> Option<String> {
         self.lock().panic.clone()
     }

@@ -7,7 +7,6 @@ use rand::{Rng, TryRng};
 
 use super::SimProcess;
 
-/// A source of random numbers.
 #[derive(Debug)]
 pub enum Random {
     /// Seeded by the operating system.
@@ -17,8 +16,6 @@ pub enum Random {
 }
 
 impl Random {
-    /// Returns the source for the current task.
-    #[must_use]
     pub fn current() -> Self {
         SimProcess::current().map_or_else(|| Self::Thread(rand::rng()), Self::Process)
     }

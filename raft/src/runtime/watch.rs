@@ -23,7 +23,6 @@ pub struct Receiver<T> {
 #[derive(Debug)]
 pub struct Ref<'a, T>(RwLockReadGuard<'a, T>);
 
-/// The error if all senders are gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("all senders are gone")]
 pub struct Closed;
@@ -41,7 +40,6 @@ struct Shared<T> {
     changed: Notify,
 }
 
-/// Creates a channel with an initial value.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let sender = Sender::new(value);
     let receiver = sender.subscribe();
@@ -79,10 +77,7 @@ impl<T> Sender<T> {
         value
     }
 
-    /// Sends a value.
-    ///
-    /// # Errors
-    /// If there are no receivers. The value is then unchanged.
+    /// Sends a value. Fails if there are no receivers. The value is then unchanged.
     pub fn send(&self, value: T) -> Result<(), NoReceivers<T>> {
         if self.0.receivers.load(Ordering::Acquire) == 0 {
             return Err(NoReceivers(value));
@@ -91,7 +86,6 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    /// Changes the value in place.
     pub fn send_modify(&self, modify: impl FnOnce(&mut T)) {
         self.send_if_modified(|value| {
             modify(value);
@@ -112,7 +106,6 @@ impl<T> Sender<T> {
         true
     }
 
-    /// Returns the current value.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.0.read()
     }
@@ -137,10 +130,7 @@ impl<T> Receiver<T> {
         value
     }
 
-    /// Waits for an unseen value and marks it as seen.
-    ///
-    /// # Errors
-    /// If all senders are gone and there is no unseen value.
+    /// Waits for an unseen value and marks it as seen. Fails if all senders are gone and there is no unseen value.
     pub async fn changed(&mut self) -> Result<(), Closed> {
         loop {
             let mut changed = pin!(self.shared.changed.notified());
@@ -161,10 +151,8 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits for a value that satisfies `will_do`. Also accepts the current one.
-    ///
-    /// # Errors
-    /// If all senders are gone and the last value does not satisfy it.
+    /// Waits for a value that satisfies `will_do`. Also accepts the current one. Fails if all senders are gone and the
+    /// last value does not satisfy it.
     pub async fn wait_for(&mut self, mut will_do: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, Closed> {
         loop {
             let done = will_do(&*self.borrow_and_update());

@@ -15,7 +15,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::{SnapshotHeader, SnapshotStore, read_machine};
 
-/// A snapshot with its ledger, to send or received.
+/// A snapshot with its ledger, on the way from one node to another.
 #[derive(Debug)]
 pub enum SnapshotData {
     /// Of this node. It is read while it is sent.
@@ -45,7 +45,6 @@ pub struct OpenSnapshot {
 /// A snapshot of a peer.
 #[derive(Debug)]
 pub struct ReceivedSnapshot {
-    /// What it covers.
     pub covered: SnapshotHeader,
     pub(crate) machine: Machine,
     pub(crate) file: StagedSnapshot,
@@ -73,23 +72,17 @@ const PAGE: (usize, usize) = (2_000, 256 << 10);
 
 impl LocalSnapshot {
     /// Returns its last entry.
-    #[must_use]
     pub fn index(&self) -> LogIndex {
         LogIndex(self.covered.index())
     }
 
-    /// Writes the snapshot and the rows up to it as an archive with this note. Blocking.
-    ///
-    /// # Errors
-    /// See [`CopyError`]. The archive has no end then, so every reader detects that it is incomplete.
+    /// Writes the snapshot and the rows up to it as an archive with this note. Blocking. After an error the archive has
+    /// no end frame, so every reader detects that it is incomplete.
     pub fn write(&self, note: &[u8], out: impl Write) -> Result<(), CopyError> {
         self.clone().open()?.write(note, out)
     }
 
     /// Opens it for a copy with all rows. Blocking.
-    ///
-    /// # Errors
-    /// See [`CopyError`].
     pub fn open(self) -> Result<OpenSnapshot, CopyError> {
         let (body, base) = (self.body()?, self.base()?);
         Ok(OpenSnapshot { snapshot: self, body, base, from: base })
@@ -112,8 +105,8 @@ impl LocalSnapshot {
 
     /// Returns the next rows of the snapshot after `after`; none at the end. Blocking.
     fn rows(&self, after: Option<Position>) -> Result<Vec<Row>, StorageError> {
-        // Meanwhile retention may hide rows up to the snapshot and beyond. The files that the newest snapshot needs
-        // stay.
+        // Includes dropped rows, because retention may hide rows during the copy. It keeps the files that the newest
+        // snapshot needs.
         let mut rows = self.site.reader.read_with_dropped(after, PAGE.0, PAGE.1)?;
         rows.retain(|row| Some(row.position) <= self.covered.ledger.position);
         Ok(rows)
@@ -121,16 +114,13 @@ impl LocalSnapshot {
 }
 
 impl OpenSnapshot {
-    /// Returns the end of its ledger.
     pub(crate) fn end(&self) -> Head {
         self.snapshot.covered.ledger
     }
 
-    /// Leaves out the rows up to the first of these heads of the receiver that this ledger had too. A head contains the running
-    /// hash of all earlier rows, so a receiver with another history gets all rows. Blocking.
-    ///
-    /// # Errors
-    /// If the ledger cannot be read.
+    /// Skips the rows that the receiver already has: those up to the first of its `heads` that is also in this ledger.
+    /// A head contains the running hash of all earlier rows, so a receiver with another history gets all rows.
+    /// Blocking.
     pub fn skip_shared_rows(&mut self, heads: &[Head]) -> Result<(), StorageError> {
         let sent = self.base.position..=self.end().position;
         for head in heads.iter().filter(|head| sent.contains(&head.position)) {
@@ -143,7 +133,6 @@ impl OpenSnapshot {
     }
 
     /// Returns the approximate size of the archive, in bytes. Unlike a segment, it has the running hash of every row.
-    #[must_use]
     pub fn size(&self) -> u64 {
         let (from, end) = (self.from, self.end());
         let hashes = end.rows.saturating_sub(from.rows) * size_of_val(&end.hash) as u64;
@@ -173,11 +162,10 @@ impl OpenSnapshot {
 }
 
 impl ReceivedSnapshot {
-    /// Loads a staged snapshot. Receives the rows of its ledger, page by page until an empty one, and stages them. Blocking.
-    /// The ledger begins at `base`, and this node has its rows up to `from`. Changes nothing that this node uses.
-    ///
-    /// # Errors
-    /// Fails if the snapshot cannot be used, if the rows do not form the ledger that it names, or if the disk fails.
+    /// Loads a staged snapshot. Receives the rows of its ledger, page by page until an empty one, and stages them.
+    /// Blocking. The ledger begins at `base`, and this node has its rows up to `from`. Changes nothing that this node
+    /// uses. Fails if the snapshot cannot be used, if the rows do not form the ledger that it names, or if the disk
+    /// fails.
     pub fn assemble(
         site: &SnapshotStore,
         covered: SnapshotHeader,

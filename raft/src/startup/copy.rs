@@ -15,7 +15,6 @@ use crate::transport::message::{self, ReadIndexResponse};
 use crate::transport::{Purpose, hello, path};
 use crate::types::{Peer, StoredMembership};
 
-/// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Stops this node if the cluster knows its id at another address, and another process answers there under this id.
@@ -36,8 +35,8 @@ pub(super) async fn stop_if_duplicate(inner: &Inner, members: &StoredMembership)
     }
 }
 
-/// If the log of this node went back, waits until a majority works without it. Its data is then moved aside. If most
-/// nodes went back, it may be the best that is left.
+/// If this node was started from an old copy of its data, waits until a quorum works without it, and only then lets its
+/// data be moved aside. If most nodes have old copies, this one may be the best that is left.
 pub(super) async fn wait_while_needed(dialer: &PeerClient, options: &Options) {
     let mut wait = Wait::begin(options);
     while options.data.join(quarantine::REVERTED).exists() && !has_majority(dialer, options).await {

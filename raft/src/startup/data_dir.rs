@@ -17,8 +17,8 @@ use crate::runtime;
 use crate::settings::Options;
 use crate::stores::{self, NodeStorage};
 
-/// Opens the storage and counts the start. The start is counted only after everything is open. So a node that was
-/// counted once has all its directories, and a missing one means lost data.
+/// Opens the storage and then increments the incarnation. Because of that order, a node with an incarnation above 0 has
+/// had all its directories, and a missing one means lost data.
 pub(super) async fn open_and_count(
     mut identity: Identity,
     options: &Options,
@@ -33,7 +33,8 @@ pub(super) async fn open_and_count(
 }
 
 /// Returns the identity and the storage in the data directory. Returns `None` if the directory is empty, or if it was
-/// damaged and has been moved aside.
+/// damaged and has been moved aside. Such a directory is never written again, because a node must not start with less
+/// than it has acknowledged.
 pub(super) async fn open_existing(options: &Options) -> Result<Option<(Identity, NodeStorage)>, StartError> {
     match load(options).await {
         Err(StartError::Storage(error @ StorageError::Corrupt { .. })) if options.peers.len() > 1 => {

@@ -11,13 +11,10 @@ use crate::versioned;
 pub const REMOVED: &str =
     "this node was removed from the cluster: to join it again, start it with an empty data directory";
 
-/// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration contradicts itself.
     #[error("the configuration cannot work: {0}")]
     Configuration(String),
-    /// The data directory belongs to another cluster.
     #[error(
         "the data directory belongs to the cluster {found:?}, not to {wanted:?}: choose another directory"
     )]
@@ -27,13 +24,10 @@ pub enum StartError {
         /// The one in the configuration.
         wanted: String,
     },
-    /// The data directory has a layout from before the first release.
     #[error("{} {WRITTEN_BEFORE_RELEASE}. Nothing in it was changed: {WAY_OVER}", .0.display())]
     Prerelease(PathBuf),
-    /// The storage fails.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The staged backup cannot be restored.
     #[error("the backup in the data directory cannot be restored: {0}")]
     Restore(String),
     /// This version is too old for the cluster that it would join.
@@ -42,7 +36,6 @@ pub enum StartError {
     /// This node was removed from its cluster, and its id never comes back.
     #[error("{REMOVED}")]
     Removed,
-    /// openraft does not start.
     #[error("consensus does not start: {0}")]
     Consensus(String),
 }

@@ -78,7 +78,6 @@ struct MembershipState {
     member: Option<u64>,
 }
 
-/// The next action of a node.
 #[derive(Debug, PartialEq, Eq)]
 enum NextAction {
     Wait,

@@ -10,7 +10,9 @@ use crate::runtime;
 use crate::settings::Options;
 use crate::transport::dialer::PeerClient;
 
-/// Creates the data of this node from the staged backup, if there is one.
+/// Creates the data of this node from the staged backup, if there is one ([`crate::restore`]). It asks its peers first,
+/// because if one belonged to a cluster, two clusters would run the same schedules. It does not wait for them: they
+/// join it later with empty disks, because it answers their `hello` only when its data is complete.
 pub(super) async fn restore_staged(dialer: &PeerClient, options: &Options) -> Result<(), StartError> {
     let Some(staged) = restore::staged(&options.data) else { return Ok(()) };
     if let Some(peer) = bootstrap::find_cluster(dialer, options).await {
@@ -31,7 +33,8 @@ pub(super) async fn restore_staged(dialer: &PeerClient, options: &Options) -> Re
     Ok(())
 }
 
-/// Never reports damage: a damaged data directory is moved aside, and the backup with it.
+/// Never reports the error as corruption, because the data directory would then be moved aside together with the
+/// backup.
 fn unfit(error: &RestoreError) -> StartError {
     StartError::Restore(error.to_string())
 }

@@ -6,14 +6,13 @@ use tokio::time::Instant;
 
 use crate::settings::Options;
 
-/// The interval between two attempts.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A wait is reported after this time, and then again at this interval. A join usually takes less.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between two log lines with the same reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A wait with repeated attempts.
+/// A retry loop during the start, which reports why it waits: in the log, and to the callers of the API.
 pub(super) struct Wait<'a> {
     options: &'a Options,
     reported_at: Instant,

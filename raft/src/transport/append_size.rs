@@ -19,7 +19,10 @@ const MIN_BYTES: usize = 32 << 10;
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-/// The maximum bytes of entries in an append to one peer. A larger entry is sent alone. Clones share it.
+/// The maximum bytes of entries in an append to one peer. A larger entry is sent alone. Clones share it. openraft reads
+/// up to 1 MiB for an append. On a slow link that takes longer than any timeout that also detects a lost peer, and the
+/// same entries would be sent again and again. So an append is split into parts, whose size follows the time that the
+/// previous ones took.
 #[derive(Debug, Clone)]
 pub(super) struct AppendSize(Arc<AtomicUsize>);
 

@@ -16,9 +16,7 @@ use super::ids::{KnownIds, Mismatch};
 /// has its own schema number.
 pub const WIRE_VERSION: u8 = 2;
 
-/// The wire version of a request.
 pub const WIRE: HeaderName = HeaderName::from_static("campanile-wire");
-/// The cluster that the request is for.
 pub const CLUSTER: HeaderName = HeaderName::from_static("campanile-cluster");
 /// The id of the sender, or 0 if it has none.
 pub const FROM: HeaderName = HeaderName::from_static("campanile-from");
@@ -49,10 +47,8 @@ pub const ANY_NODE: u64 = 0;
 /// The reason why a request was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
-    /// The peer uses another wire version.
     #[error("the peer uses another wire version")]
     WireVersion,
-    /// The peer belongs to another cluster.
     #[error("the peer belongs to another cluster")]
     OtherCluster,
     /// The request is for an id that is not at this address, or no longer.
@@ -69,7 +65,6 @@ pub enum AuthError {
 impl AuthError {
     /// Returns the HTTP status of the rejection. 421 "misdirected" means that the cluster or node is not at
     /// this address.
-    #[must_use]
     pub const fn status(self) -> StatusCode {
         match self {
             Self::WireVersion => StatusCode::UPGRADE_REQUIRED,
@@ -92,14 +87,12 @@ pub struct PeerAuth {
 
 impl PeerAuth {
     /// Returns the headers of a node in this cluster that has no id yet.
-    #[must_use]
     pub fn new(cluster: String) -> Self {
         let (node, ids) = (AtomicU64::new(ANY_NODE), KnownIds::default());
         Self { cluster, node, address: None, misdirected_by: Mutex::new(None), ids }
     }
 
     /// Returns the random ids that this node knows.
-    #[must_use]
     pub const fn ids(&self) -> &KnownIds {
         &self.ids
     }
@@ -111,7 +104,6 @@ impl PeerAuth {
     }
 
     /// Returns the address of the last member that sent a request for another id to this node.
-    #[must_use]
     pub fn misdirected_by(&self) -> Option<String> {
         self.misdirected_by.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -122,13 +114,10 @@ impl PeerAuth {
     }
 
     /// Returns the id of this node, or [`ANY_NODE`] if it has none yet.
-    #[must_use]
     pub fn node(&self) -> u64 {
         self.node.load(Ordering::Acquire)
     }
 
-    /// Returns the name of the cluster.
-    #[must_use]
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
@@ -151,9 +140,6 @@ impl PeerAuth {
     }
 
     /// Checks the headers of a request and returns the sender's id.
-    ///
-    /// # Errors
-    /// If the request must be rejected.
     pub fn authenticate(&self, headers: &HeaderMap) -> Result<u64, AuthError> {
         if number(headers, &WIRE) != Some(WIRE_VERSION) {
             return Err(AuthError::WireVersion);
@@ -176,14 +162,10 @@ impl PeerAuth {
     }
 }
 
-/// Returns the text of a header.
-#[must_use]
 pub fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Returns the number in a header.
-#[must_use]
 pub fn number<N: std::str::FromStr>(headers: &HeaderMap, name: &HeaderName) -> Option<N> {
     text(headers, name)?.parse().ok()
 }

@@ -1,7 +1,7 @@
 //! Checks that the certificate of a peer belongs to the address of that peer.
 //!
 //! rustls compares the names in the certificates of servers only. A client names its host in the handshake, and each of
-//! its requests names a node. Both must fit its certificate, so a node cannot act as another one.
+//! its requests names a node. Both must match its certificate, so a node cannot act as another one.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use super::auth::ANY_NODE;
 /// The certificate that the client of a connection has presented. An extension of its requests.
 pub(crate) struct PeerCertificate {
     certificate: CertificateDer<'static>,
-    /// The last sender whose address fits the certificate, so that not every request is checked.
+    /// The last sender whose address matches the certificate, so that not every request is checked.
     last_sender: AtomicU64,
 }
 

@@ -35,10 +35,10 @@ impl std::fmt::Display for Absence {
     }
 }
 
-/// The observations of one peer.
+/// What this node has observed of one peer: whether it responds, how fast, and how far its log reaches.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Contact {
-    /// Why the last probe has failed, and since when all have.
+    /// Why the last probe failed, and when the current series of failures began.
     pub(crate) absence: Option<(Absence, Instant)>,
     /// The round trips of the last probes that succeeded, the newest last.
     round_trips: [Option<Duration>; 3],
@@ -91,7 +91,7 @@ impl Contact {
         self.kept = self.kept.max(kept);
         match (end, kept_before) {
             (Some(end), Some(index)) if end < index => self.lose(node, index),
-            // It was given its right data back.
+            // If its log reaches the lost entry again, the operator has put the right data back.
             _ => self.lost = self.lost.filter(|lost| end.is_some_and(|end| end < *lost)),
         }
     }

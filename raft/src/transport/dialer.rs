@@ -20,7 +20,6 @@ use super::network::{Body, Network};
 use super::peer_info::Peers;
 use super::{Purpose, body_limit};
 
-/// The receiver of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     /// The address as `host:port`.
@@ -35,43 +34,32 @@ pub enum CallError {
     /// There is no connection. The request was never sent.
     #[error("cannot connect to {address}: {why}")]
     Unreachable {
-        /// The address of the peer.
         address: String,
-        /// The error of the connector.
         why: String,
     },
     /// The peer rejected the request or is not ready. The request was not handled.
     #[error("{address} refused with {status}: {why}")]
     Refused {
-        /// The address of the peer.
         address: String,
-        /// The HTTP status.
         status: StatusCode,
-        /// The message of the peer.
         why: String,
     },
     /// The node at this address does not belong to this cluster.
     #[error("{address} is rejected: {why}")]
     Foreign {
-        /// The address of the peer.
         address: String,
-        /// How the ids differ.
         why: String,
     },
     /// There was no response in time. The request may have been handled.
     #[error("no answer from {address} within {ttl:?}")]
     Timeout {
-        /// The address of the peer.
         address: String,
-        /// The timeout.
         ttl: Duration,
     },
     /// The connection failed or the response was invalid. The request may have been handled.
     #[error("the request to {address} failed: {why}")]
     Broken {
-        /// The address of the peer.
         address: String,
-        /// The reason of the failure.
         why: String,
     },
 }
@@ -79,7 +67,6 @@ pub enum CallError {
 impl CallError {
     /// Returns true if the request was certainly not handled. It is then safe to send it again, also to
     /// another node.
-    #[must_use]
     pub const fn is_unhandled(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Refused { .. } | Self::Foreign { .. })
     }
@@ -94,12 +81,10 @@ pub struct PeerClient {
 
 impl PeerClient {
     /// Returns a client for the node of `guard`. Records the reports in responses in `peers`.
-    #[must_use]
     pub fn new(network: Arc<dyn Network>, guard: Arc<PeerAuth>, peers: Arc<Peers>) -> Self {
         Self { network, guard, peers }
     }
 
-    /// See [`PeerAuth::misdirected_by`].
     pub(crate) fn misdirected_by(&self) -> Option<String> {
         self.guard.misdirected_by()
     }
@@ -109,15 +94,11 @@ impl PeerClient {
         self.guard.ids()
     }
 
-    /// Returns what is known of the peers.
     pub(crate) fn peers(&self) -> &Peers {
         &self.peers
     }
 
     /// Sends a request and waits for the whole response, at most for `ttl`.
-    ///
-    /// # Errors
-    /// See [`CallError`].
     pub async fn request(
         &self,
         target: &Target,
@@ -134,9 +115,6 @@ impl PeerClient {
     }
 
     /// Sends a body of any length and waits for the response, without a timeout.
-    ///
-    /// # Errors
-    /// See [`CallError`].
     pub async fn send(
         &self,
         target: &Target,

@@ -1,7 +1,7 @@
 //! Requests the digest of a peer's ledger at an entry.
 //!
-//! A peer responds from its files, independently of its applying. So two nodes can request each other's
-//! digest while both apply an entry. [`crate::ledger_check`] compares the digests.
+//! A peer responds from its files, even while its state machine is busy. So two nodes can request each other's digest
+//! while both apply an entry. [`crate::ledger_check`] compares the digests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,11 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Requests the digest of the ledger at an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestRequest {
-    /// The log index of the entry.
     pub index: u64,
 }
 
-/// The response to a [`DigestRequest`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DigestResponse {
     /// The ledger does not reach the entry yet.
@@ -40,7 +38,6 @@ pub enum DigestResponse {
         index: u64,
         /// The number of the row within its entry.
         n: u32,
-        /// The running hash.
         hash: [u8; 16],
     },
 }
@@ -50,9 +47,6 @@ pub type FetchDigest =
     Arc<dyn Fn(u64, &Peer, u64) -> BoxFuture<'static, Option<DigestResponse>> + Send + Sync>;
 
 /// Returns the response of this node. Blocking.
-///
-/// # Errors
-/// If the ledger cannot be read.
 pub fn respond(reader: &LedgerReader, call: DigestRequest) -> Result<DigestResponse, StorageError> {
     // The rows of an entry are written at once, so a ledger with one of them has all of them.
     if reader.head().index() < call.index {

@@ -42,7 +42,7 @@ use super::certificate::host_of;
 use crate::runtime;
 use crate::tls::PeerTls;
 
-/// The maximum duration of a handshake on the server. That of TLS has the same limit.
+/// The maximum duration of a handshake on the server. The TLS handshake has the same limit.
 pub(super) const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum duration of a handshake on the client. A starting node waits 1 s for a response from each
 /// peer. The limit is shorter, so that the node can log the reason of a failure.
@@ -78,7 +78,6 @@ pub struct ClusterSecret(Box<[u8]>);
 
 impl ClusterSecret {
     /// Returns the secret in a text, without surrounding white space.
-    #[must_use]
     pub fn new(text: &str) -> Self {
         Self(text.trim().as_bytes().into())
     }
@@ -91,9 +90,6 @@ impl std::fmt::Debug for ClusterSecret {
 }
 
 /// Authenticates this node to the server at `address`, and checks the server.
-///
-/// # Errors
-/// The reason why the two nodes must not communicate.
 pub async fn connect<S>(mut stream: S, own: &Credentials, address: &str) -> Result<S, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -118,10 +114,7 @@ where
 }
 
 /// Checks the client of a new connection, and authenticates this node to it. `check_host` checks that the certificate
-/// of the client is valid for its host.
-///
-/// # Errors
-/// The reason why the two nodes must not communicate. The client gets the reason only if it knows the secret.
+/// of the client is valid for its host. The client learns the reason of a rejection only if it knows the secret.
 pub async fn accept<S>(
     mut stream: S,
     own: &Credentials,
@@ -188,7 +181,6 @@ pub struct Credentials {
 
 impl Credentials {
     /// Returns the credentials of a client. A cluster without a secret uses an empty one.
-    #[must_use]
     pub fn new(cluster: &str, secret: Option<&ClusterSecret>) -> Self {
         Self {
             key: key(secret.map_or(&[][..], |secret| &secret.0)),

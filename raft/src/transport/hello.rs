@@ -11,10 +11,8 @@ use super::message::{self, Hello};
 use super::{Purpose, path};
 use crate::types::Membership;
 
-/// Requests the identity of one node.
-///
-/// # Errors
-/// The reason of the failure, for the log.
+/// Requests the identity of one node. A response also shows that the node is running, regardless of its consensus, and
+/// reports its clock and versions; see [`super::peer_info`].
 pub async fn request(dialer: &PeerClient, target: &Target, within: Duration) -> Result<Hello, String> {
     let response = dialer.request(target, Purpose::Forward, path::HELLO, Bytes::new(), within).await;
     message::decode(&response.map_err(|error| error.to_string())?).map_err(|error| error.to_string())

@@ -24,7 +24,6 @@ const MAX_HEARD: usize = 64;
 /// Why two nodes do not belong together. The texts are true on both sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
-    /// They belong to different clusters.
     #[error("the nodes belong to different clusters, {0} and {1}")]
     Cluster(RandomId, RandomId),
     /// One of them has another disk than the log records for its id.
@@ -32,14 +31,16 @@ pub enum Mismatch {
     Disk(u64),
 }
 
-/// The ids that this node knows.
+/// The random ids that this node knows, which are compared in each request and response. Both sides send the ids of
+/// their cluster and their disk. A request also has the disk id that the log records for its receiver, so it is enough
+/// that one side knows the ids. A node of the first release sends none.
 #[derive(Debug, Default)]
 pub struct KnownIds {
     disk: OnceLock<RandomId>,
     /// The cluster in the data directory. A node that joins knows it before it has a log.
     stored_cluster: OnceLock<RandomId>,
     view: OnceLock<Arc<AppliedState>>,
-    /// The cluster that each address has named last, while this node had no disk.
+    /// The cluster id that each address last sent while this node had no disk id.
     heard: Mutex<BTreeMap<String, RandomId>>,
 }
 
@@ -50,19 +51,16 @@ impl KnownIds {
     }
 
     /// Returns the id of this node's cluster, once it is known.
-    #[must_use]
     pub fn cluster(&self) -> Option<RandomId> {
         self.stored_cluster.get().copied().or_else(|| self.view.get()?.machine().identities().cluster)
     }
 
     /// Returns the id of this node's disk, once it has one.
-    #[must_use]
     pub fn disk(&self) -> Option<RandomId> {
         self.disk.get().copied()
     }
 
     /// Returns the clusters that this empty node has heard of, each with the addresses that have named it.
-    #[must_use]
     pub fn heard(&self) -> BTreeMap<RandomId, BTreeSet<String>> {
         let mut clusters = BTreeMap::<_, BTreeSet<_>>::new();
         for (address, cluster) in self.heard.lock().unwrap_or_else(PoisonError::into_inner).iter() {

@@ -42,7 +42,6 @@ struct OpenConnection {
 
 impl HttpPool {
     /// Returns a pool for a node with these credentials.
-    #[must_use]
     pub fn new(credentials: Credentials) -> Self {
         Self { credentials, lanes: Mutex::default() }
     }
@@ -112,7 +111,6 @@ impl PeerConnection {
         connecting.await.unwrap_or_else(|error| Err(error.to_string()))
     }
 
-    /// Opens a socket.
     async fn dial(&self) -> Result<TcpStream, String> {
         let mut connector = HttpConnector::new();
         // Appends and heartbeats are small, and the sender waits for each response.

@@ -43,9 +43,7 @@ type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<Typ
 /// Creates the network clients for openraft.
 #[derive(Debug, Clone)]
 pub struct PeerNetworkFactory {
-    /// Sends the requests.
     pub dialer: Arc<PeerClient>,
-    /// The id of this node.
     pub node: u64,
     /// The time that a peer may take to make entries durable. openraft limits every append to the heartbeat
     /// interval. With that limit, a peer with a slow disk would receive the same entries again and again.
@@ -105,7 +103,6 @@ impl PeerNetwork {
         self.links.dialer.peers().update(NodeId(self.target.node), |peer| change(&mut peer.contact))
     }
 
-    /// Sends an append.
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,

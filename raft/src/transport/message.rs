@@ -79,7 +79,6 @@ struct SnapshotNote {
 /// The identity of a node, and its view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The addresses of the node.
     pub peer: PeerV1,
     /// The id of the node, once it has one.
     pub node: Option<u64>,
@@ -91,18 +90,14 @@ pub struct Hello {
     pub members: Vec<MemberForm>,
 }
 
-/// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberForm {
-    /// The id of the member.
     pub node: u64,
-    /// The addresses of the member.
     pub peer: PeerV1,
     /// True for a voter, false for a learner.
     pub voter: bool,
 }
 
-/// Requests to join the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
     /// The addresses of the joining node.
@@ -122,14 +117,12 @@ pub struct KnownMember {
     pub ledger: DigestResponse,
 }
 
-/// The response to a [`JoinRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinResponse {
     /// The cluster assigned this new id to the node. The node starts with it and sends the request again.
     Admitted(u64),
     /// The node is a learner and must catch up. It sends the request again.
     Learner,
-    /// The node is a voter.
     Voter,
     /// This node is not the leader. Contains the leader, if it is known.
     NotLeader(Option<PeerV1>),
@@ -139,26 +132,19 @@ pub enum JoinResponse {
     Removed,
 }
 
-/// The response to a read index request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadIndexResponse {
     /// The index that a node must have applied before a linearizable read.
     At(u64),
-    /// This node is not the leader.
     NotLeader,
     /// The leader could not confirm its leadership with a quorum in time.
     NoQuorum(String),
 }
 
-/// Encodes a message.
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
     encoding::encode_frame(Kind::Wire, message)
 }
 
-/// Decodes the result of [`encode`].
-///
-/// # Errors
-/// If the bytes are not such a message, or have a schema that this version does not know.
 pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     encoding::decode_frame(Kind::Wire, bytes)
 }
@@ -175,7 +161,6 @@ fn id(form: Option<LogIdV1>) -> Option<LogId> {
     form.map(Into::into)
 }
 
-/// Encodes an append.
 pub fn append_bytes(request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
     let entries: Vec<Bytes> = request.entries.iter().map(encoding::encode_entry).collect();
     let head = encode(&AppendHead {
@@ -195,9 +180,6 @@ pub fn append_bytes(request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
 }
 
 /// Decodes the result of [`append_bytes`]. Commands are slices of `bytes`.
-///
-/// # Errors
-/// If the bytes are not an append, or have a schema that this version does not know.
 pub fn append(mut bytes: Bytes) -> Result<AppendEntriesRequest<TypeConfig>, CodecError> {
     let short = |bytes: &Bytes| CodecError::Short { kind: Kind::Wire, bytes: bytes.len() };
     let length = bytes.try_get_u32_le().map_err(|_| short(&bytes))? as usize;
@@ -232,10 +214,8 @@ pub fn append_response_bytes(response: &AppendResult<TypeConfig>) -> Bytes {
     })
 }
 
-/// Decodes the result of [`append_response_bytes`]. The log ids are not in the bytes, so they are taken from the request.
-///
-/// # Errors
-/// As [`decode`], and if the response does not fit the request.
+/// Decodes the result of [`append_response_bytes`]. The log ids are not in the bytes, so they are taken from the
+/// request. Fails if the response does not match the request.
 pub fn append_response(
     bytes: &[u8],
     request: &AppendEntriesRequest<TypeConfig>,
@@ -251,7 +231,6 @@ pub fn append_response(
     })
 }
 
-/// Encodes a vote or pre-vote.
 pub fn vote_bytes(request: &VoteRequest<TypeConfig>) -> Bytes {
     encode(&VoteCall {
         vote: (&request.vote).into(),
@@ -264,9 +243,6 @@ pub fn vote_bytes(request: &VoteRequest<TypeConfig>) -> Bytes {
 ///
 /// The bytes say that a leader has transferred its leadership to the candidate, but not which one. It is the leader of the
 /// term before that of the candidate, so the transfer overrides only the lease of that leader.
-///
-/// # Errors
-/// As [`decode`].
 pub fn vote(bytes: &[u8], own: &Vote) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let VoteCall { vote, last_log, transfer } = decode(bytes)?;
     let vote = Vote::from(vote);
@@ -284,16 +260,11 @@ pub fn vote_response_bytes(response: &VoteResponse<TypeConfig>) -> Bytes {
     })
 }
 
-/// Decodes the result of [`vote_response_bytes`].
-///
-/// # Errors
-/// As [`decode`].
 pub fn vote_response(bytes: &[u8]) -> Result<VoteResponse<TypeConfig>, CodecError> {
     let VoteAnswer { vote, granted, last_log } = decode(bytes)?;
     Ok(VoteResponse { vote: vote.into(), vote_granted: granted, last_log_id: id(last_log) })
 }
 
-/// Encodes a leadership transfer.
 pub fn transfer_bytes(request: &TransferLeaderRequest<TypeConfig>) -> Bytes {
     encode(&TransferCall {
         from: request.from_leader().into(),
@@ -302,16 +273,11 @@ pub fn transfer_bytes(request: &TransferLeaderRequest<TypeConfig>) -> Bytes {
     })
 }
 
-/// Decodes the result of [`transfer_bytes`].
-///
-/// # Errors
-/// As [`decode`].
 pub fn transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<TypeConfig>, CodecError> {
     let TransferCall { from, to, last_log } = decode(bytes)?;
     Ok(TransferLeaderRequest::new(from.into(), to, id(last_log)))
 }
 
-/// Encodes the response to a leadership transfer.
 pub fn transfer_response_bytes(response: &TransferLeaderResponse<TypeConfig>) -> Bytes {
     encode(&match response {
         Ok(()) => TransferAnswer::Accepted,
@@ -324,10 +290,6 @@ pub fn transfer_response_bytes(response: &TransferLeaderResponse<TypeConfig>) ->
     })
 }
 
-/// Decodes the result of [`transfer_response_bytes`].
-///
-/// # Errors
-/// As [`decode`].
 pub fn transfer_response(bytes: &[u8]) -> Result<TransferLeaderResponse<TypeConfig>, CodecError> {
     Ok(match decode(bytes)? {
         TransferAnswer::Accepted => Ok(()),
@@ -345,10 +307,6 @@ pub fn heads_bytes(heads: &[Head]) -> Bytes {
     encode(&LedgerHeads(heads.iter().map(|head| head.to_bytes().to_vec()).collect()))
 }
 
-/// Decodes the result of [`heads_bytes`].
-///
-/// # Errors
-/// As [`decode`], and if a head is invalid.
 pub fn heads(bytes: &[u8]) -> Result<Vec<Head>, CodecError> {
     decode::<LedgerHeads>(bytes)?.0.iter().map(|bytes| head(bytes)).collect()
 }
@@ -361,8 +319,9 @@ fn head(bytes: &[u8]) -> Result<Head, CodecError> {
         .ok_or_else(|| malformed("the head of a ledger is invalid"))
 }
 
-/// Encodes the note in the archive of a snapshot: the vote of the leader, and the head at which its ledger begins. The rows of the
-/// archive may begin later. Without `base` they must not, and the note is the one that every release reads.
+/// Encodes the note in the archive of a snapshot: the vote of the leader, and the head at which its ledger begins. The
+/// rows of the archive may begin later. Without `base` the archive must have all rows, and the note has the layout that
+/// every release reads.
 pub fn snapshot_note_bytes(vote: &Vote, base: Option<Head>) -> Bytes {
     match base {
         Some(base) => encode(&SnapshotNote { vote: vote.into(), base: base.to_bytes().to_vec() }),
@@ -370,10 +329,6 @@ pub fn snapshot_note_bytes(vote: &Vote, base: Option<Head>) -> Bytes {
     }
 }
 
-/// Decodes the result of [`snapshot_note_bytes`].
-///
-/// # Errors
-/// As [`heads`].
 pub fn snapshot_note(bytes: &[u8]) -> Result<(Vote, Option<Head>), CodecError> {
     if let Ok(vote) = encoding::decode_vote(bytes) {
         return Ok((vote, None));
@@ -382,15 +337,10 @@ pub fn snapshot_note(bytes: &[u8]) -> Result<(Vote, Option<Head>), CodecError> {
     Ok((vote.into(), Some(head(&base)?)))
 }
 
-/// Encodes the response to a snapshot.
 pub fn snapshot_response_bytes(response: &SnapshotResponse<TypeConfig>) -> Bytes {
     encode(&SnapshotAnswer { vote: (&response.vote).into() })
 }
 
-/// Decodes the result of [`snapshot_response_bytes`].
-///
-/// # Errors
-/// As [`decode`].
 pub fn snapshot_response(bytes: &[u8]) -> Result<SnapshotResponse<TypeConfig>, CodecError> {
     let SnapshotAnswer { vote } = decode(bytes)?;
     Ok(SnapshotResponse::new(vote.into()))

@@ -20,7 +20,6 @@ use super::handshake::Credentials;
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 /// A response with its whole body.
 pub type FullResponse = Response<Full<Bytes>>;
-/// Handles requests.
 pub type Handler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, FullResponse> + Send + Sync>;
 
 /// The error of a request without a response.
@@ -28,7 +27,6 @@ pub type Handler = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, FullResponse>
 pub struct RequestFailed {
     /// True if the request may have reached the peer.
     pub sent: bool,
-    /// The reason of the failure.
     pub why: String,
 }
 
@@ -57,8 +55,6 @@ pub trait Listener: Send + 'static {
     ) -> BoxFuture<'static, ()>;
 }
 
-/// Returns a body with these bytes.
-#[must_use]
 pub fn full_body(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
@@ -70,10 +66,6 @@ pub async fn buffer_response(response: FullResponse) -> (Bytes, Response<Body>) 
     (bytes.clone(), Response::from_parts(head, full_body(bytes)))
 }
 
-/// Reads a body to its end.
-///
-/// # Errors
-/// If the body is incomplete.
 pub async fn read_body(body: Body) -> io::Result<Bytes> {
     Ok(body.collect().await?.to_bytes())
 }

@@ -28,15 +28,11 @@ const MAX_TZ_VERSION_LEN: usize = 64;
 /// The latest report of a peer. Each field is `None` until the peer has reported it.
 #[derive(Debug, Clone, Default)]
 pub struct PeerInfo {
-    /// The wall clock of the peer.
     pub clock: Option<PeerClock>,
-    /// The version of the peer's tz data.
     pub tzdb_version: Option<Arc<str>>,
     /// The newest format version that the peer can read, and the time of the report.
     pub speaks: Option<(FormatVersion, Instant)>,
-    /// When the peer's certificate expires.
     pub certificate_expires_at: Option<Timestamp>,
-    /// The id of the peer's disk.
     pub disk: Option<RandomId>,
     /// What this node has observed in its requests to the peer.
     pub(crate) contact: Contact,
@@ -55,7 +51,6 @@ pub struct PeerClock {
 
 impl PeerClock {
     /// Returns the time on the peer's clock at `moment`, assuming that the clock was not changed since.
-    #[must_use]
     pub fn at(&self, moment: Instant) -> Timestamp {
         match moment.checked_duration_since(self.read_at) {
             Some(since) => self.showed + span(since),
@@ -65,7 +60,6 @@ impl PeerClock {
 
     /// Returns how far the peer's clock is ahead of a clock that shows `ours` at `moment`, in milliseconds.
     /// Negative if it is behind.
-    #[must_use]
     pub fn offset_millis(&self, ours: Timestamp, moment: Instant) -> i64 {
         self.at(moment).as_millis().saturating_sub(ours.as_millis())
     }
@@ -98,7 +92,6 @@ struct Reports {
 
 impl Peers {
     /// Returns the latest report of a peer.
-    #[must_use]
     pub fn of(&self, peer: NodeId) -> PeerInfo {
         self.lock().peers.get(&peer).cloned().unwrap_or_default()
     }
@@ -152,7 +145,6 @@ impl Peers {
 
     /// Returns the highest format version that a peer reported as the cluster's current one. Returns the
     /// oldest version without a report.
-    #[must_use]
     pub fn cluster_format_version(&self) -> FormatVersion {
         self.lock().written
     }
@@ -160,7 +152,6 @@ impl Peers {
     /// Returns the newest format version that all these peers and a node with version `own` can read. Returns
     /// `None` if one of them has not reported its version recently, because a stopped member may return with
     /// an older version.
-    #[must_use]
     pub fn common_format_version(
         &self,
         own: FormatVersion,

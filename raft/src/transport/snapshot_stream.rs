@@ -9,8 +9,9 @@
 //! ```
 //! A follower of an older release does not know the offer, and a leader of one does not make it. All rows are sent then.
 //!
-//! Files are read and written on blocking threads, with at most 4 chunks of 256 KiB in flight. So neither side
-//! holds the encoded snapshot in memory.
+//! Files are read and written on blocking threads, with at most 4 chunks of 256 KiB in flight. So neither side holds
+//! the encoded snapshot in memory. A simulated process has no threads, so there all chunks wait in the channel until
+//! the snapshot is complete.
 //!
 //! The archive has checksums for its frames, a running hash for its rows, and an end frame. The receiver
 //! checks all of them before it changes anything that it uses.
@@ -112,11 +113,10 @@ pub(crate) fn body(note: Bytes, snapshot: OpenSnapshot, transfer: Weak<Transfer>
     StreamBody::new(frames).boxed_unsync()
 }
 
-/// Receives a body and stages its content, without changing the state of this node. The received snapshot
-/// keeps the lock `alone`, because a thread completes the staging even if the caller is dropped.
-///
-/// # Errors
-/// [`io::ErrorKind::ConnectionAborted`] if the body breaks off or stalls; other errors if it is invalid, or if the disk fails.
+/// Receives a body and stages its content, without changing the state of this node. The received snapshot keeps
+/// `install_lock`, because a thread completes the staging even if the caller is dropped. Fails with
+/// [`io::ErrorKind::ConnectionAborted`] if the body breaks off or stalls, and with other errors if it is invalid or the
+/// disk fails.
 pub async fn receive(
     body: Body,
     site: SnapshotStore,

@@ -20,13 +20,12 @@ pub struct TransferProgress {
 
 impl TransferProgress {
     /// Returns how long the rest takes at the average rate.
-    #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
         (self.total_bytes - self.sent_bytes).checked_div(self.bytes_per_second?).map(Duration::from_secs)
     }
 }
 
-/// A snapshot that is being sent.
+/// Counts the bytes of a snapshot that is being sent, for the status of the cluster.
 #[derive(Debug)]
 pub(crate) struct Transfer {
     /// The last entry in the snapshot.
@@ -38,7 +37,8 @@ pub(crate) struct Transfer {
 struct Counts {
     sent: u64,
     total: u64,
-    /// When the window was full, and the bytes until then. They are accepted at once, and say nothing about the link.
+    /// When the HTTP/2 window first filled up, and the bytes sent until then. The rate leaves them out, because they
+    /// are accepted immediately and say nothing about the link.
     window_full: Option<(Instant, u64)>,
 }
 

@@ -17,7 +17,7 @@ use crate::leader_contact::LeaderContact;
 use crate::runtime::watch;
 use crate::types::TypeConfig;
 
-/// How long a task that has panicked can take to report that.
+/// How long a panicking task may take to record its message.
 const UNWINDING: Duration = Duration::from_secs(5);
 
 /// Watches until consensus has ended. `stop` is cancelled when the node stops it on purpose.

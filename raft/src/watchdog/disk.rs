@@ -37,7 +37,6 @@ impl WriteTimer {
     }
 }
 
-/// The state of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskHealth {
     /// It works, or is idle.
@@ -56,8 +55,6 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Returns a monitor without samples.
-    #[must_use]
     pub fn new(limits: WatchdogLimits) -> Self {
         Self { limits, writes: WriteTimer::default() }
     }

@@ -28,8 +28,8 @@ use crate::transport::dialer::PeerClient;
 use crate::transport::hello;
 use crate::types::TypeConfig;
 
-/// The factor for the time limit if consensus has not worked since the start, because the last restart did
-/// not help either.
+/// The factor for the timeout while consensus has not worked since the start. The last restart did not help then, so
+/// the next one can wait longer.
 const UNPROVEN: u32 = 10;
 
 /// The state of consensus in one sample.
@@ -40,7 +40,6 @@ pub enum QuorumHealth {
     /// Unknown. This node does not vote or is a follower without a leader, no majority is running, or the
     /// disk hangs.
     Unknown,
-    /// Consensus is stuck.
     Stuck,
 }
 
@@ -104,8 +103,7 @@ pub struct QuorumMonitor {
 }
 
 impl QuorumMonitor {
-    /// Returns a monitor without samples. `patience` is the time after which stuck consensus is reported.
-    #[must_use]
+    /// Returns a monitor without samples. Stuck consensus is reported after `timeout`.
     pub fn new(patience: Duration) -> Self {
         Self { patience, is_proven: false, standstill: HeldFor::default() }
     }
@@ -119,7 +117,6 @@ impl QuorumMonitor {
     }
 }
 
-/// The parts that the watchdog needs.
 pub(crate) struct Watched {
     pub(crate) raft: Node,
     pub(crate) log: Log,

@@ -4,7 +4,6 @@ use std::{io, sync::Arc};
 
 use crate::ledger::{Head, Position, RecordError};
 
-/// An error in an archive, with its position.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("at byte {offset}, {}: {fault}", behind(*after))]
 pub struct ArchiveError {
@@ -12,28 +11,22 @@ pub struct ArchiveError {
     pub offset: u64,
     /// The last row before the error.
     pub after: Option<Position>,
-    /// The kind of error.
     pub fault: ArchiveErrorKind,
 }
 
-/// The kinds of errors in an archive.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ArchiveErrorKind {
-    /// The file is not an archive.
     #[error("this is not an archive")]
     NotAnArchive,
     /// A later version wrote the archive. Remedy: read it with that version.
     #[error("a newer version wrote it (format {found}, this one knows {known})")]
     TooNew {
-        /// The format found.
         found: u16,
-        /// The newest format that this version reads.
         known: u16,
     },
     /// The archive ends before its end frame.
     #[error("it is cut off")]
     CutOff,
-    /// The checksum of a frame is wrong.
     #[error("the checksum differs")]
     Checksum,
     /// The checksum is right, but the content is not valid here.
@@ -51,13 +44,10 @@ pub enum ArchiveErrorKind {
         /// The head after the last row.
         found: Box<Head>,
     },
-    /// The SHA-256 of the whole file is wrong.
     #[error("the SHA-256 of the whole file differs")]
     FileHash,
-    /// There are bytes after the end frame.
     #[error("there are bytes after its end")]
     Trailing,
-    /// The file cannot be read.
     #[error("it cannot be read")]
     Io(#[source] Arc<io::Error>),
 }

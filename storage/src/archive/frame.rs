@@ -33,7 +33,7 @@ impl FrameKind {
     }
 }
 
-/// Returns the header of a frame with this payload.
+/// Returns the header of a frame with this payload. Its checksum covers everything but itself.
 pub(crate) fn header(part: FrameKind, payload: &[u8]) -> [u8; HEADER] {
     let mut bytes = [0; HEADER];
     bytes[0] = part as u8;

@@ -17,7 +17,8 @@ use crate::{
     varint,
 };
 
-/// Reads an archive. Keeps one frame in memory, and the snapshot unless it is read as a stream.
+/// Reads an archive from front to back, and checks every checksum, the order of the frames, the hash chain and the end.
+/// Keeps one frame in memory, and the snapshot unless it is read as a stream.
 #[derive(Debug)]
 pub struct ArchiveReader<R: Read> {
     input: Input<R>,
@@ -44,10 +45,8 @@ pub struct CheckedRow {
 }
 
 impl<R: Read> ArchiveReader<R> {
-    /// Reads everything before the rows: note, snapshot and base.
-    ///
-    /// # Errors
-    /// If that part is damaged, if the file is not an archive, or if a newer version wrote it.
+    /// Reads everything before the rows: note, snapshot and base. Fails if that part is damaged, if the file is not an
+    /// archive, or if a newer version wrote it.
     pub fn open(input: R) -> Result<Self, ArchiveError> {
         let (archive, image) = Self::open_with(input, |covered, image| {
             let mut whole = Vec::new();
@@ -59,9 +58,6 @@ impl<R: Read> ArchiveReader<R> {
     }
 
     /// Like [`ArchiveReader::open`], but gives the metadata and the bytes of a snapshot to `read`, and returns its result.
-    ///
-    /// # Errors
-    /// As [`ArchiveReader::open`].
     pub fn open_with<T>(
         input: R,
         read: impl FnOnce(Bytes, &mut dyn Read) -> T,
@@ -99,11 +95,8 @@ impl<R: Read> ArchiveReader<R> {
         self.input.read
     }
 
-    /// Returns the next row, which continues the previous one. Returns `None` at the end of an intact
-    /// archive.
-    ///
-    /// # Errors
-    /// The first error in the archive. Every later call returns it again.
+    /// Returns the next row, which continues the previous one. Returns `None` at the end of an intact archive. After
+    /// the first error, every call returns that error again.
     pub fn next_row(&mut self) -> Result<Option<Row>, ArchiveError> {
         let after = self.head.position;
         let Some(CheckedRow { row, offset, flaw }) = self.next_checked_row()? else { return Ok(None) };
@@ -111,11 +104,8 @@ impl<R: Read> ArchiveReader<R> {
         self.fail(ArchiveError { offset, after, fault: flaw.into() })
     }
 
-    /// Like `next_row`, but continues after a row that does not continue the previous one.
-    ///
-    /// # Errors
-    /// Errors that make it impossible to continue: a truncated file, a wrong checksum, a wrong end. Every
-    /// later call returns the error again.
+    /// Like `next_row`, but continues after a row that does not continue the previous one. Fails only if it cannot
+    /// continue: at a truncated file, a wrong checksum or a wrong end. Every later call returns the error again.
     pub fn next_checked_row(&mut self) -> Result<Option<CheckedRow>, ArchiveError> {
         match &self.outcome {
             Some(Ok(())) => return Ok(None),
@@ -238,7 +228,7 @@ struct Part<'a, R> {
     kind: FrameKind,
     /// The rest of the current frame. At the end, the frame after the part.
     next: &'a mut (FrameKind, Bytes),
-    /// How many more bytes it may have.
+    /// The bytes that are left until its size limit.
     room: usize,
     fault: Option<ArchiveErrorKind>,
 }

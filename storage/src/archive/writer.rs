@@ -27,11 +27,8 @@ pub struct ArchiveWriter<W: Write> {
 }
 
 impl<W: Write> ArchiveWriter<W> {
-    /// Starts an archive with a note of the caller, which readers get first. `out` needs no buffer, because
-    /// small writes are combined.
-    ///
-    /// # Errors
-    /// `NoSpace` and `Io`, here and in every method. The archive is then incomplete and useless.
+    /// Starts an archive with a note of the caller, which readers get first. `out` needs no buffer, because small
+    /// writes are combined. If this or any later call fails, the archive is incomplete and useless.
     ///
     /// # Panics
     /// If the note is longer than `NOTE_LIMIT`, because readers would reject it.
@@ -46,9 +43,6 @@ impl<W: Write> ArchiveWriter<W> {
     }
 
     /// Adds a snapshot: its metadata, encoded by the caller, and its bytes.
-    ///
-    /// # Errors
-    /// As `begin`.
     ///
     /// # Panics
     /// If the base or rows were added before.
@@ -69,9 +63,6 @@ impl<W: Write> ArchiveWriter<W> {
 
     /// Sets the head before the first row. By default, the rows start at the beginning of the ledger.
     ///
-    /// # Errors
-    /// As `begin`.
-    ///
     /// # Panics
     /// If it was set before, or rows were added.
     pub fn base(&mut self, before: Head) -> Result<(), StorageError> {
@@ -82,9 +73,6 @@ impl<W: Write> ArchiveWriter<W> {
     }
 
     /// Adds rows. Does not check that they continue each other, because every reader checks that.
-    ///
-    /// # Errors
-    /// As `begin`.
     pub fn rows(&mut self, rows: &[Row]) -> Result<(), StorageError> {
         self.base_if_missing()?;
         rows.iter().try_for_each(|row| self.row(row))
@@ -96,9 +84,6 @@ impl<W: Write> ArchiveWriter<W> {
     }
 
     /// Completes the archive, flushes the writer and returns it. The caller must make the file durable.
-    ///
-    /// # Errors
-    /// As `begin`.
     pub fn end(mut self) -> Result<W, StorageError> {
         self.base_if_missing()?;
         self.flush_rows()?;

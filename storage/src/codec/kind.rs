@@ -9,19 +9,13 @@ use super::{BODY_LIMIT, SNAPSHOT_LIMIT};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Kind {
-    /// The vote of this node.
     Vote = 1,
-    /// An entry of the log.
     LogEntry = 2,
     /// Metadata of the log: its format, its keys, the last purged index and the number of syncs.
     LogMeta = 3,
-    /// A command inside a log entry.
     Command = 4,
-    /// An event of the ledger.
     Event = 5,
-    /// A snapshot of the machine.
     Image = 6,
-    /// A message between peers.
     Wire = 7,
     /// A position in the ledger, as the history index stores it.
     History = 8,
@@ -50,13 +44,11 @@ impl Kind {
     ];
 
     /// Returns the kind with this number, if there is one.
-    #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
 
     /// Returns the maximum body size of this kind, in bytes.
-    #[must_use]
     pub const fn limit(self) -> usize {
         match self {
             Self::Image => SNAPSHOT_LIMIT,

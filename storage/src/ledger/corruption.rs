@@ -15,7 +15,9 @@ use crate::StorageError;
 
 type Callback = Box<dyn Fn(&StorageError) + Send + Sync>;
 
-/// The callback for corruption, if one is set.
+/// Reports the first corruption that any reader finds to one callback. A reader only fails its own request, and the
+/// callback decides the consequences: a node of a larger cluster is rebuilt from a peer, and a single node continues
+/// with the readable rows.
 #[derive(Default)]
 pub(crate) struct CorruptionListener {
     callback: OnceLock<Callback>,

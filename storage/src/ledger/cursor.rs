@@ -12,7 +12,7 @@ use super::{
 };
 use crate::StorageError;
 
-/// The size of a `pread`, in bytes. About as much as a search reads too much.
+/// The size of a `pread`, in bytes. It is about as much as a search reads in excess.
 const CHUNK: usize = 64 << 10;
 
 /// A position between two records of a segment. Reads up to the length that the segment had when the cursor
@@ -41,7 +41,6 @@ impl<S: Deref<Target = Segment>> Cursor<S> {
         Self { segment, offset, end, chunk: Bytes::new(), open: OpenRecord::default() }
     }
 
-    /// Returns the segment.
     pub(crate) fn segment(&self) -> &Segment {
         &self.segment
     }

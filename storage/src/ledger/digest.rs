@@ -12,7 +12,8 @@ use super::{
 };
 use crate::StorageError;
 
-/// The end of the ledger at an entry.
+/// The end of the ledger at an entry. Replicas compare digests, and a copy can start at one. Rows that retention hides
+/// are included while a file contains them, because a comparison covers everything that was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest {
     /// The last row up to and including that entry. `None` if there was none.
@@ -32,9 +33,6 @@ impl LedgerReader {
     /// entry yet, and `None` if no file reaches back to it.
     ///
     /// Reads at most 32 KiB. If the segment was not read since the start, scans it first.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn digest_at(&self, index: u64) -> Result<Option<Digest>, StorageError> {
         let limit = Some(Position::end_of(index));
         self.with_stable_view(|view| match segment_of(view, limit) {
@@ -47,9 +45,6 @@ impl LedgerReader {
     /// Returns the head before the first row of the entry `index` or a later one: the start of a copy that
     /// contains all rows from there on. If no file reaches back that far, returns the head before the oldest
     /// row. Scans a segment.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn head_before(&self, index: u64) -> Result<Head, StorageError> {
         let limit = index.checked_sub(1).map(Position::end_of);
         self.with_stable_view(|view| match segment_of(view, limit) {

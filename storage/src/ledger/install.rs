@@ -57,10 +57,8 @@ pub struct Staged {
 
 impl Install {
     /// Starts to receive a replacement for the ledger in `dir`. Its rows follow `base`, which is the sender's
-    /// `LedgerReader::base`.
-    ///
-    /// # Errors
-    /// If a write fails. Only one install can run at a time: a second one removes the first.
+    /// `LedgerReader::base`. Fails if a write fails. Only one install can run at a time: a second one removes the
+    /// first.
     pub fn begin(dir: &Path, options: Options, base: Head) -> Result<Self, StorageError> {
         let installing = dir.with_added_extension(INSTALLING);
         Self::discard(dir)?;
@@ -71,9 +69,6 @@ impl Install {
     /// Returns the heads after which a peer could continue to send its rows from `base` to `end`, the furthest first: one
     /// in what an interrupted install has received, and one in `own`, the ledger in use. The peer must check that its own
     /// ledger has the same head, which proves that all earlier rows are equal. No install may run meanwhile.
-    ///
-    /// # Errors
-    /// If `own` cannot be read.
     pub fn resume_points(
         own: &LedgerReader,
         options: Options,
@@ -93,10 +88,7 @@ impl Install {
     }
 
     /// Starts to receive the rows after `from`, of a ledger that begins at `base`. `from` is `base` or one of the
-    /// [`Install::resume_points`].
-    ///
-    /// # Errors
-    /// `Corrupt` if this node lacks the rows up to `from`, and failed reads and writes.
+    /// [`Install::resume_points`]. Fails with `Corrupt` if this node lacks the rows up to `from`.
     pub fn resume(
         own: &LedgerReader,
         options: Options,
@@ -119,9 +111,6 @@ impl Install {
     }
 
     /// Removes what an interrupted install has received for the ledger in `dir`. No install may run meanwhile.
-    ///
-    /// # Errors
-    /// If the files cannot be removed.
     pub fn discard(dir: &Path) -> Result<(), StorageError> {
         remove_dir(&dir.with_added_extension(INSTALLING))
     }
@@ -141,10 +130,8 @@ impl Install {
         Ok(Some(Self { dir: own.dir().to_owned(), ledger, prefix }))
     }
 
-    /// Adds rows. They must continue the previous ones: their hashes are computed and compared.
-    ///
-    /// # Errors
-    /// `Corrupt` if a row is not the next one, and failed writes. Drop the install then.
+    /// Adds rows. They must continue the previous ones: their hashes are computed and compared. Fails with `Corrupt` if
+    /// a row is not the next one. Drop the install after any error.
     pub fn push(&mut self, rows: &[Row]) -> Result<(), StorageError> {
         for row in rows {
             let head = self.ledger.head;
@@ -170,9 +157,6 @@ impl Install {
 
     /// Makes the received ledger durable and moves it to where `Ledger::open_at` finds it. The caller then
     /// saves the snapshot and calls `adopt`.
-    ///
-    /// # Errors
-    /// If a write fails.
     pub fn stage(self) -> Result<Staged, StorageError> {
         let Self { dir, mut ledger, prefix } = self;
         ledger.close_run();
@@ -206,10 +190,8 @@ impl Staged {
 }
 
 impl Ledger {
-    /// Replaces this ledger by a staged one. Existing readers continue with the new rows.
-    ///
-    /// # Errors
-    /// If a rename or read fails. The node must then stop, and the next open completes the replacement.
+    /// Replaces this ledger by a staged one. Existing readers continue with the new rows. Fails if a rename or read
+    /// fails. The node must then stop, and the next open completes the replacement.
     ///
     /// # Panics
     /// If it was staged for another directory.
@@ -324,7 +306,6 @@ fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     std::fs::rename(from, to).map_err(|source| StorageError::io("renaming a ledger directory", source))
 }
 
-/// Removes a directory that may not exist.
 fn remove_dir(dir: &Path) -> Result<(), StorageError> {
     files::remove_dir_if_exists(dir).map_err(|error| StorageError::open(dir, error))
 }

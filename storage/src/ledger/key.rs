@@ -23,7 +23,6 @@ pub struct Key {
 /// An indexed row and its location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The key.
     pub key: Key,
     /// The location of its record. Pass it to `LedgerReader::fetch`, together with the position in the key.
     pub place: RecordLocation,
@@ -59,7 +58,6 @@ impl Key {
 /// The number of spaces.
 pub(crate) const SPACES: usize = 12;
 
-/// Returns the space of a uid.
 pub(crate) fn space(uid: u64) -> usize {
     (uid.leading_zeros() as usize).min(SPACES - 1)
 }
@@ -75,7 +73,6 @@ impl Bounds {
     /// Contains nothing.
     pub(crate) const EMPTY: Self = Self { lowest: i64::MAX, highest: i64::MIN };
 
-    /// Extends the bounds to contain `scheduled_at`.
     pub(crate) fn include(&mut self, scheduled_at: i64) {
         self.lowest = self.lowest.min(scheduled_at);
         self.highest = self.highest.max(scheduled_at);

@@ -7,7 +7,8 @@ use rustix::fs::{FlockOperation, flock};
 
 use crate::{StorageError, files::parent};
 
-/// An exclusive lock. Released when it is dropped, and by the kernel when the process dies.
+/// Allows only one process per ledger. The lock file is next to the directory, because an install replaces the
+/// directory. It is released when this is dropped, and by the kernel when the process dies.
 #[derive(Debug)]
 pub(crate) struct DirLock {
     file: File,

@@ -60,7 +60,6 @@ pub struct RecordLocation {
 /// A row of the ledger, as stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The key.
     pub position: Position,
     /// The running hash up to and including this row.
     pub hash: Hash,

@@ -27,7 +27,6 @@ pub struct LedgerReader {
 /// A file of the ledger, for copies and exports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// The file.
     pub path: PathBuf,
     /// The lowest log index that it may contain, which is also its file name.
     pub id: u64,
@@ -61,11 +60,8 @@ impl LedgerReader {
     /// older segment after a start checks that segment, which takes about 0.2 s for 64 MiB. It skips this
     /// check if the index file was read before.
     ///
-    /// If retention has dropped rows after `after`, the result starts at the oldest row. Call `reaches` to
+    /// If retention has dropped rows after `after`, the result starts at the oldest row. Call `has_rows_since` to
     /// detect this.
-    ///
-    /// # Errors
-    /// Corruption, with file and offset, and failed reads.
     pub fn read(
         &self,
         after: Option<Position>,
@@ -77,9 +73,6 @@ impl LedgerReader {
     }
 
     /// Like `read`, and also returns the location of each row.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn read_with_locations(
         &self,
         after: Option<Position>,
@@ -91,9 +84,6 @@ impl LedgerReader {
 
     /// Like `read`, but includes rows that retention has dropped while their segment still exists. For
     /// copies, which start at `base`.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn read_with_dropped(
         &self,
         after: Option<Position>,
@@ -111,9 +101,6 @@ impl LedgerReader {
     }
 
     /// Returns the body of the row at `position` if its record is at `place`, and `None` otherwise.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
     pub fn get(&self, position: Position, place: RecordLocation) -> Result<Option<Bytes>, StorageError> {
         self.with_stable_view(|view| match view.segment(place.segment) {
             Some(segment) => segment.read_at(place.offset, position),
@@ -130,18 +117,12 @@ impl LedgerReader {
     }
 
     /// Returns the row at `position`, or `None` if it was dropped or never existed.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn find(&self, position: Position) -> Result<Option<Row>, StorageError> {
         Ok(self.read(before(position), 1, 0)?.pop().filter(|row| row.position == position))
     }
 
     /// Returns the body of the row at `position`. Tries `place` first. An outdated `place`, from before a
     /// truncation or an install, only makes the read slower.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn fetch(&self, position: Position, place: RecordLocation) -> Result<Option<Bytes>, StorageError> {
         match self.get(position, place)? {
             Some(body) if position.index >= self.shared.view().floor => Ok(Some(body)),
@@ -151,18 +132,12 @@ impl LedgerReader {
     }
 
     /// Returns the oldest row that is not dropped.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn first(&self) -> Result<Option<Position>, StorageError> {
         Ok(self.read(None, 1, 0)?.first().map(|row| row.position))
     }
 
     /// Returns true if every row after `after` still exists. Otherwise a reader that stopped at `after` has
     /// missed rows.
-    ///
-    /// # Errors
-    /// As `read`.
     pub fn has_rows_since(&self, after: Option<Position>) -> Result<bool, StorageError> {
         self.with_stable_view(|view| {
             if view.segments[0].before.position > after {
@@ -196,7 +171,6 @@ impl LedgerReader {
         self.shared.view().generation
     }
 
-    /// Returns the directory of the files.
     pub(crate) fn dir(&self) -> &Path {
         &self.shared.dir
     }

@@ -32,10 +32,8 @@ pub const MAX_BODY: usize = 4 << 20;
 /// The reason why bytes are not the expected record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The bytes end before the record does.
     #[error("the record is cut off")]
     Short,
-    /// The length is outside the valid range.
     #[error("a record of {0} bytes is impossible")]
     Length(u32),
     /// The bytes have changed since they were written.
@@ -47,16 +45,13 @@ pub enum RecordError {
     /// A later version wrote the record.
     #[error("record schema {0} is not known to this version")]
     Schema(u16),
-    /// The position cannot follow the previous row.
     #[error("position {0} is out of order")]
     Order(Position),
     /// The record is valid, but belongs to another history.
     #[error("the running hash at {0} does not continue the one before it")]
     Hash(Position),
-    /// The header of the segment is invalid.
     #[error("the segment header is not readable")]
     Header,
-    /// The segment does not follow the previous one.
     #[error("the segment does not continue the one before it")]
     Gap,
 }
@@ -64,9 +59,7 @@ pub enum RecordError {
 /// A record with a valid checksum. Its position in the chain is not checked yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record<'a> {
-    /// The position of its first row.
     pub(crate) first: Position,
-    /// The position of its last row.
     pub(crate) last: Position,
     /// The running hash of the row before the first one.
     pub(crate) before: Hash,
@@ -88,7 +81,6 @@ impl<'a> Record<'a> {
         Ok(())
     }
 
-    /// Returns the number of rows.
     pub(crate) fn count(&self) -> u32 {
         self.last.n - self.first.n + 1
     }
@@ -146,7 +138,6 @@ pub(crate) fn put(out: &mut Vec<u8>, before: &Hash, first: Position, rows: &[u8]
     out[start..start + CHECKSUM].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Appends a row to `rows`.
 pub(crate) fn put_row(rows: &mut Vec<u8>, body: &[u8]) {
     assert!(body.len() <= MAX_BODY, "a ledger row has {} bytes, more than {MAX_BODY}", body.len());
     varint::put(rows, body.len() as u64);

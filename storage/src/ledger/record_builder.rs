@@ -51,7 +51,6 @@ pub(crate) struct RecordBuilder {
 }
 
 impl RecordBuilder {
-    /// Returns true if it has no rows.
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -79,7 +78,6 @@ impl RecordBuilder {
         first
     }
 
-    /// Removes the rows.
     pub(crate) fn clear(&mut self) {
         self.rows.clear();
         self.weigher = RecordSizer::default();

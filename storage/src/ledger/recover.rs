@@ -201,7 +201,6 @@ pub(crate) fn shorten(segment: &Segment, len: u32) -> Result<(), StorageError> {
     cut.map_err(|source| StorageError::io("truncating the ledger", source))
 }
 
-/// Removes a file that may not exist.
 pub(crate) fn remove_if_there(path: &Path) -> Result<(), StorageError> {
     files::remove_if_exists(path).map_err(|error| StorageError::open(path, error))
 }

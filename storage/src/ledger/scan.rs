@@ -49,13 +49,10 @@ pub struct ScannedRow {
 #[derive(Debug, thiserror::Error)]
 #[error("{} at byte {offset}", path.display())]
 pub struct ChainError {
-    /// The file.
     pub path: PathBuf,
-    /// The offset of the error, in bytes.
     pub offset: u32,
     /// The last valid row.
     pub after: Option<Position>,
-    /// The kind of error.
     #[source]
     pub why: ChainErrorKind,
 }
@@ -118,11 +115,8 @@ impl Scan {
         self.cursor.as_ref().map(|cursor| (cursor.segment().path.clone(), self.at))
     }
 
-    /// Returns the next row, or `None` after the last one.
-    ///
-    /// # Errors
-    /// If the scan cannot continue: a record is unreadable, or the end is not the end of the ledger when the
-    /// scan started. Later calls return `None`.
+    /// Returns the next row, or `None` after the last one. Fails if the scan cannot continue: a record is unreadable,
+    /// or the end is not the end of the ledger when the scan started. Later calls return `None`.
     pub fn next_row(&mut self) -> Result<Option<ScannedRow>, ChainError> {
         if self.over {
             return Ok(None);

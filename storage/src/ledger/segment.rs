@@ -35,9 +35,7 @@ pub(crate) const HEADER: u32 = 8 + 2 + Head::ENCODED as u32 + 4;
 const MAGIC: [u8; 8] = *b"CMPLEDG\n";
 /// The only segment format that is readable. Format 1 had records of one row.
 pub(crate) const VERSION: u16 = 2;
-/// The file extension of a segment.
 pub(crate) const EXTENSION: &str = "segment";
-/// The file extension of its index.
 pub(crate) const INDEX_EXTENSION: &str = "index";
 /// The number of bytes that are read of a record before its length is known. Few records are larger.
 const GUESS: usize = 4 << 10;

@@ -44,7 +44,6 @@ impl LedgerView {
         self.segments.iter().zip(ends)
     }
 
-    /// Returns the segment with this id.
     pub(crate) fn segment(&self, id: u64) -> Option<&Arc<Segment>> {
         self.segments.binary_search_by_key(&id, |segment| segment.id).ok().map(|at| &self.segments[at])
     }

@@ -1,7 +1,7 @@
 //! A sparse index of a segment: the position of about one record in every 32 KiB.
 //!
-//! A full segment has about 2,000 positions, which take 48 KiB of memory. A search reads at most 32 KiB too
-//! much.
+//! A full segment has about 2,000 positions, which take 48 KiB of memory. A search reads at most 32 KiB more than it
+//! needs.
 
 use serde::{Deserialize, Serialize};
 

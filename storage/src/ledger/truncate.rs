@@ -13,12 +13,9 @@ use super::{
 use crate::StorageError;
 
 impl Ledger {
-    /// Removes the rows after `head`, and checks that the ledger then ends in exactly that head. Must be
-    /// called before there are readers.
-    ///
-    /// # Errors
-    /// `Corrupt` if retention has already dropped rows after `head`, or if the remaining ledger has another
-    /// end, and failed writes.
+    /// Removes the rows after `head`, and checks that the ledger then ends in exactly that head. Must be called before
+    /// there are readers. Fails with `Corrupt` if retention has already dropped rows after `head`, or if the remaining
+    /// ledger has another end.
     pub(super) fn cut_to_head(&mut self, head: &Head) -> Result<(), StorageError> {
         let left = self.cut_behind(head.position.map(|last| Position::end_of(last.index)))?;
         if left == *head {

@@ -18,19 +18,15 @@ pub struct Bounds {
 
 impl Bounds {
     /// Returns the last index of this log, stored or purged.
-    #[must_use]
     pub fn tip(&self) -> Option<u64> {
         self.last.or(self.purged)
     }
 
     /// Returns the index of the next entry. `None` if the log never had one: then any index may be the first.
-    #[must_use]
     pub fn next(&self) -> Option<u64> {
         self.tip().map(|tip| tip + 1)
     }
 
-    /// Returns true if `index` is stored.
-    #[must_use]
     pub fn contains(&self, index: u64) -> bool {
         self.first.is_some_and(|first| first <= index) && self.last.is_some_and(|last| index <= last)
     }

@@ -28,7 +28,6 @@ impl EntryCache {
         self.bytes
     }
 
-    /// Adds entries at the end.
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         self.bytes += entries.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
         self.entries.extend(entries.iter().cloned());

@@ -36,7 +36,6 @@ use crate::error::StorageError;
 
 /// The queue is full. Contains the arguments of the rejected call, which changed nothing.
 pub struct QueueFull {
-    /// The entries of the rejected call.
     pub entries: Vec<Entry>,
     /// Its callback, which was not called.
     pub done: OnDurable,
@@ -63,9 +62,6 @@ impl std::fmt::Debug for Log {
 
 impl Log {
     /// Opens a log on a store, with its own writer thread.
-    ///
-    /// # Errors
-    /// If the store cannot be read, or the thread cannot be started.
     pub fn open(store: Box<dyn LogStore>) -> Result<Self, StorageError> {
         let (log, writer) = Self::without_thread(store, Limits::default())?;
         let thread = thread::Builder::new()
@@ -77,20 +73,14 @@ impl Log {
     }
 
     /// Opens a log whose caller drives the writer. For simulations, which use no threads.
-    ///
-    /// # Errors
-    /// If the store cannot be read.
     pub fn without_thread(store: Box<dyn LogStore>, limits: Limits) -> Result<(Self, Writer), StorageError> {
         let shared = Arc::new(Shared::new(State::new(&*store, limits)?));
         let writer = Writer::new(Arc::clone(&shared), store);
         Ok((Self { shared: Arc::clone(&shared), thread: Arc::new(Thread(Mutex::new(None), shared)) }, writer))
     }
 
-    /// Appends entries after the last one. They are readable when this returns, and durable when `done`
-    /// reports it.
-    ///
-    /// # Errors
-    /// [`QueueFull`]. All other errors are passed to `done`. [`StorageError::OutOfOrder`] and
+    /// Appends entries after the last one. They are readable when this returns, and durable when `done` reports it.
+    /// Only [`QueueFull`] is returned, and all other errors are passed to `done`. [`StorageError::OutOfOrder`] and
     /// [`StorageError::TooLarge`] change nothing; any other error poisons the log.
     pub fn append(&self, entries: Vec<Entry>, done: OnDurable) -> Result<(), QueueFull> {
         let mut state = self.shared.lock();
@@ -156,11 +146,8 @@ impl Log {
     /// Returns the consecutive entries of `range` that exist. Stops before `max_bytes` is exceeded, but
     /// returns at least one entry if any exists. If the start of `range` is purged, the result starts later.
     ///
-    /// Recent entries come from memory. Older ones are read from the store, which can take as long as the
-    /// disk needs.
-    ///
-    /// # Errors
-    /// The error of a poisoned log, and [`StorageError::Corrupt`] if an entry is missing.
+    /// Recent entries come from memory. Older ones are read from the store, which can take as long as the disk needs.
+    /// Fails if the log is poisoned, and with [`StorageError::Corrupt`] if an entry is missing.
     pub fn read_range(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
         loop {
             if let Some(entries) = self.shared.try_read(range.clone(), max_bytes)? {
@@ -170,46 +157,35 @@ impl Log {
     }
 
     /// Returns the range of indexes in the log, durable or not.
-    #[must_use]
     pub fn bounds(&self) -> Bounds {
         self.shared.lock().bounds()
     }
 
-    /// Returns the last entry, if any.
-    ///
-    /// # Errors
-    /// As [`Log::read_range`].
     pub fn last(&self) -> Result<Option<Entry>, StorageError> {
         let Some(last) = self.bounds().last else { return Ok(None) };
         Ok(self.read_range(last..last + 1, usize::MAX)?.pop())
     }
 
     /// Returns the last purged index and the metadata that was stored with it.
-    #[must_use]
     pub fn purged(&self) -> Option<(u64, Bytes)> {
         self.shared.lock().purged()
     }
 
     /// Returns the last accepted vote. It is durable when its callback has reported it.
-    #[must_use]
     pub fn vote(&self) -> Option<Bytes> {
         self.shared.lock().vote()
     }
 
     /// Returns the last accepted commit position.
-    #[must_use]
     pub fn committed(&self) -> Option<Bytes> {
         self.shared.lock().committed()
     }
 
     /// Returns the error that poisoned this log, if any. The node must then stop.
-    #[must_use]
     pub fn error(&self) -> Option<StorageError> {
         self.shared.lock().error()
     }
 
-    /// Returns the current statistics.
-    #[must_use]
     pub fn stats(&self) -> LogStats {
         self.shared.lock().stats()
     }

@@ -62,14 +62,11 @@ impl MemoryDisk {
     }
 
     /// Returns another disk with what this one has synced.
-    #[must_use]
     pub fn copy(&self) -> Self {
         let durable = self.lock().durable.clone();
         Self(Arc::new(Mutex::new(Inner { volatile: durable.clone(), durable, ..Inner::default() })))
     }
 
-    /// Returns the number of unsynced writes.
-    #[must_use]
     pub fn unsynced(&self) -> usize {
         self.lock().unsynced.len()
     }
@@ -83,7 +80,6 @@ impl MemoryDisk {
         self.crash();
     }
 
-    /// Makes every later sync fail.
     pub fn refuse_syncs(&self) {
         self.lock().refuses_syncs = true;
     }
@@ -122,8 +118,6 @@ pub struct MemoryLog {
 }
 
 impl MemoryLog {
-    /// Opens the log on this disk.
-    #[must_use]
     pub fn open(disk: &MemoryDisk) -> Self {
         let inner = disk.lock();
         let (bounds, boot) = (inner.volatile.bounds(), inner.boots);

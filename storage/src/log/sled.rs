@@ -72,11 +72,8 @@ pub struct SledLog {
 }
 
 impl SledLog {
-    /// Opens the log in `dir`, or creates it there. No other files may be in the directory.
-    ///
-    /// # Errors
-    /// [`StorageError::Locked`], [`StorageError::Open`], [`StorageError::NoSpace`], [`StorageError::TooNew`],
-    /// and [`StorageError::Corrupt`] if the log is not complete. A shortened log is never opened.
+    /// Opens the log in `dir`, or creates it there. No other files may be in the directory. Fails with
+    /// [`StorageError::Corrupt`] if the log is not complete, so a shortened log is never opened.
     pub fn open(dir: &Path) -> Result<Self, StorageError> {
         open::open(dir)
     }

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{error::StorageError, mutant};
 
-/// The pause between two purge steps while there is nothing to write. Without it, a purge would occupy a processor.
+/// The pause between two purge steps while there is nothing to write. Without it, a purge would keep a CPU core busy.
 const PURGE_PAUSE: Duration = Duration::from_millis(2);
 
 /// Writes the operations of a [`Log`](super::Log).
@@ -60,13 +60,11 @@ impl Writer {
     }
 
     /// Returns true if [`Writer::run_once`] has anything to do.
-    #[must_use]
     pub fn has_work(&self) -> bool {
         self.purging || self.shared.lock().has_work()
     }
 
     /// Returns true if the log is closed and everything is written.
-    #[must_use]
     pub fn is_finished(&self) -> bool {
         !self.purging && self.shared.is_over()
     }

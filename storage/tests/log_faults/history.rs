@@ -92,10 +92,8 @@ impl Model {
         }
     }
 
-    /// Reads the state of a log, and checks every byte of every entry.
-    ///
-    /// # Errors
-    /// If something cannot be read, or differs from the history.
+    /// Reads the state of a log, and checks every byte of every entry. Fails if something cannot be read, or differs
+    /// from the history.
     pub(crate) fn read(seed: u64, log: &Log) -> Result<Self, String> {
         let number = |bytes: Bytes| bytes[..].try_into().map(u64::from_le_bytes).map_err(|_| "torn metadata");
         let bounds = log.bounds();
@@ -138,9 +136,7 @@ impl History {
     }
 
     /// Continues from the state after a crash. At least `acknowledged` and at most `issued` operations must be in it.
-    ///
-    /// # Errors
-    /// If the state matches none of these prefixes.
+    /// Fails if the state matches none of these prefixes.
     pub(crate) fn settle(&mut self, acknowledged: u64, issued: u64, log: &Log) -> Result<(), String> {
         let found = Model::read(self.seed, log)?;
         while self.steps < acknowledged {

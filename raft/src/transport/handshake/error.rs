@@ -2,13 +2,12 @@
 
 use std::io;
 
-/// The reason why a handshake failed. The messages apply to both sides.
+/// The reason why a handshake failed. Each message applies to both sides, and names the setting to change.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// One side has no secret, or they differ.
     #[error("the cluster secrets differ: peer.secret_file must hold the same text on all nodes")]
     Secret,
-    /// The nodes belong to different clusters.
     #[error("the cluster names differ: cluster.name must be the same on all nodes")]
     Cluster,
     /// The client dialed an address that is not one of the server's.
@@ -34,10 +33,8 @@ pub enum HandshakeError {
     /// A certificate is missing or is not valid for its node. The text has the reason.
     #[error("{0}")]
     Certificate(String),
-    /// The other side did not respond in time.
     #[error("no handshake in time: check that this is the address of a peer port")]
     Timeout,
-    /// The connection failed.
     #[error("the connection ended during the handshake: {0}")]
     Broken(#[from] io::Error),
 }

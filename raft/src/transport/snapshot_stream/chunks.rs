@@ -10,7 +10,6 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::runtime::SimProcess;
 
-/// The size of a chunk, in bytes.
 pub(super) const CHUNK_SIZE: usize = 256 << 10;
 /// The maximum number of chunks that wait between disk and socket.
 const IN_FLIGHT: usize = 4;

@@ -33,7 +33,6 @@ use crate::{
 
 /// The only trailer format that is readable. Format 1 had no positions.
 const SCHEMA: u16 = 2;
-/// The number of bytes after the trailer.
 const FOOTER: usize = 8;
 /// The file extension while a file is written.
 pub(crate) const UNFINISHED: &str = "index-tmp";
@@ -79,10 +78,8 @@ pub(crate) fn write(
     Ok(Table::in_file(File::open(path)?, trailer.directory))
 }
 
-/// Opens an index file. Also returns the offsets of some positions in the segment.
-///
-/// # Errors
-/// `NotFound`, and `InvalidData` if it is damaged or indexes other rows.
+/// Opens an index file. Also returns the offsets of some positions in the segment. Fails with `InvalidData` if it is
+/// damaged or indexes other rows.
 pub(crate) fn open(path: &Path, origin: &Origin) -> io::Result<(Table, SparseIndex)> {
     let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
     let file = File::open(path)?;

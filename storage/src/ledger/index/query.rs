@@ -4,7 +4,6 @@ use std::ops::{Bound, RangeBounds};
 
 use super::super::key::Key;
 
-/// The order of the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Oldest scheduled time first.
@@ -47,7 +46,6 @@ impl Query {
         coarse(self.high).unwrap_or((u64::MAX, i64::MAX))
     }
 
-    /// Returns true if the key matches.
     pub(crate) fn matches(&self, key: &Key) -> bool {
         (self.low, self.high).contains(key) && key.position.index >= self.floor
     }

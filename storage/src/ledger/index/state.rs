@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{query::Item, table::Table};
 
-/// The state of an index. Its methods are in `Segment` in the parent module.
+/// The part of a segment's index that is in memory. The segment owns it, and `segment::search` keeps it up to date.
 #[derive(Debug, Default)]
 pub(crate) struct SegmentIndex(Mutex<State>);
 

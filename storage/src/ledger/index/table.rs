@@ -48,7 +48,6 @@ struct Block {
     crc: u32,
 }
 
-/// A sorted table of indexed rows.
 #[derive(Debug)]
 pub(crate) struct Table {
     directory: Directory,
@@ -113,10 +112,8 @@ impl Table {
         }
     }
 
-    /// Adds up to `limit` matches to `found`, in the order of the search.
-    ///
-    /// # Errors
-    /// If a block cannot be read or is damaged. `found` may then contain a part of the matches.
+    /// Adds up to `limit` matches to `found`, in the order of the search. Fails if a block cannot be read or is
+    /// damaged. `found` may then contain a part of the matches.
     pub(crate) fn search(&self, query: &Query, found: &mut Vec<Item>) -> io::Result<()> {
         let candidates = self.directory.candidates(query);
         let enough = found.len().saturating_add(query.limit);

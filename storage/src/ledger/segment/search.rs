@@ -27,10 +27,8 @@ use crate::StorageError;
 const RUN_ROWS: usize = 16 << 10;
 
 impl Segment {
-    /// Adds up to `limit` matches to `found`. `end` is the head at the end of a closed segment.
-    ///
-    /// # Errors
-    /// If the rows of the segment cannot be read. A damaged index file is replaced.
+    /// Adds up to `limit` matches to `found`. `end` is the head at the end of a closed segment. Fails if the rows of
+    /// the segment cannot be read. A damaged index file is replaced.
     pub(crate) fn search(
         &self,
         end: Option<&Head>,
@@ -79,18 +77,12 @@ impl Segment {
     }
 
     /// Indexes the rows that the segment has now.
-    ///
-    /// # Errors
-    /// If they cannot be read.
     pub(crate) fn refresh_index(&self, keys: KeyExtractor) -> Result<(), StorageError> {
         self.refreshed(None, keys).map(drop)
     }
 
     /// Writes the index file of a closed segment, unless it exists. If that fails, the index is built again
     /// when it is needed.
-    ///
-    /// # Errors
-    /// If the rows of the segment cannot be read.
     pub(crate) fn write_index(&self, end: &Head, keys: KeyExtractor) -> Result<(), StorageError> {
         let (tables, recent, positions) = {
             let mut state = self.refreshed(Some(end), keys)?;

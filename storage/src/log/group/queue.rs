@@ -11,7 +11,7 @@ use std::{
 use super::state::{State, WriteBatch};
 use crate::{error::StorageError, log::Entry};
 
-/// The state that the handles and the writer share.
+/// The state that the handles and the writer share, under one mutex. It is never held during disk access or callbacks.
 pub(in crate::log) struct Shared {
     state: Mutex<State>,
     work: Condvar,

@@ -25,7 +25,6 @@ use crate::{
 /// A callback for free capacity in the queue.
 type Room = Box<dyn FnOnce() + Send>;
 
-/// An operation to write.
 pub(in crate::log) enum LogOp {
     Append(Vec<Entry>),
     Vote(Bytes),
@@ -80,7 +79,8 @@ impl WriteBatch {
     }
 }
 
-/// The state under the mutex.
+/// The queue, and the state of the log as if the queue were written already. Its methods run under the mutex of
+/// [`Shared`], so they are short, work in memory, and call no callbacks.
 pub(in crate::log) struct State {
     limits: Limits,
     queue: VecDeque<PendingOp>,

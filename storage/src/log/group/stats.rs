@@ -40,7 +40,6 @@ pub struct LogStats {
 pub struct SyncTimes {
     /// The number of durations up to each bound and above the previous one. The last one has no bound.
     counts: [u64; BOUNDS.len() + 1],
-    /// The sum of all durations.
     pub total: Duration,
 }
 

@@ -20,7 +20,6 @@ use crate::{
 
 const NAME: &str = "keys";
 
-/// The schema of [`Keys`].
 const SCHEMA: u16 = 1;
 
 /// The size of a slot: `length u32, crc32c u32, keys`, then zeros. 64 nodes of 48 bytes fit.

@@ -41,7 +41,6 @@ pub(super) struct Keys(
     Vec<Node>,
 );
 
-/// The key of one entry.
 pub(super) struct Key([u8; 32]);
 
 impl Keys {

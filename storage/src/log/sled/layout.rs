@@ -24,10 +24,8 @@ pub(super) const FORMAT_NUMBER: u16 = 1;
 /// The schema of the last purged index: `(index, meta)`.
 pub(super) const PURGED_SCHEMA: u16 = 1;
 
-/// The schema of the format number.
 pub(super) const FORMAT_SCHEMA: u16 = 1;
 
-/// The schema of the number of syncs.
 pub(super) const SYNCS_SCHEMA: u16 = 1;
 
 pub(super) const READING: &str = "reading the log";

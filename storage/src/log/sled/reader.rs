@@ -18,6 +18,7 @@ use crate::{
     log::{Entry, LogReader},
 };
 
+/// Reads old entries concurrently with the writer.
 pub(super) struct SledReader {
     dir: PathBuf,
     tree: Tree,
@@ -40,8 +41,8 @@ impl SledReader {
             && let Some(last) = self.runs.containing(next)
             && tried != Some((next, last))
         {
-            // The writer can purge or truncate the run after it was found here. Then the next turn finds another one,
-            // or none.
+            // The writer can purge or truncate the run after it was found here. Then the next iteration finds another
+            // one, or none.
             tried = Some((next, last));
             let run = self.tree.get(key(last)).map_err(|error| sled_error(&self.dir, READING, error))?;
             let Some(run) = run else { continue };

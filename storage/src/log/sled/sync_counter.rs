@@ -14,7 +14,6 @@ use crate::note::NoteFile;
 const NAME: &str = "promised";
 const MAGIC: [u8; 4] = *b"CMPP";
 
-/// The open file.
 #[derive(Debug)]
 pub(super) struct SyncCounter(NoteFile<8>);
 
