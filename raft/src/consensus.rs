@@ -31,7 +31,7 @@ use crate::snapshot::SnapshotStore;
 use crate::state_machine::Node;
 use crate::steps::{Step, StepTimes};
 use crate::transport::Purpose;
-use crate::transport::dialer::{PeerClient, Target};
+use crate::transport::client::{PeerClient, Target};
 use crate::transport::message::ReadIndexResponse;
 use crate::transport::peer_info::{PeerClock, Peers};
 use crate::types::Peer;
@@ -92,13 +92,13 @@ pub(crate) struct Inner {
     /// The entry up to which the log is to be purged, even if it is among the entries that are usually kept.
     pub(crate) purge_requested: watch::Sender<Option<u64>>,
     pub(crate) steps: StepTimes,
-    pub(crate) site: SnapshotStore,
+    pub(crate) snapshots: SnapshotStore,
     pub(crate) view: Arc<AppliedState>,
     pub(crate) fatal: Fatal,
     pub(crate) pace: Pace,
-    pub(crate) alarms: Arc<WatchdogState>,
+    pub(crate) watchdogs: Arc<WatchdogState>,
     pub(crate) proposers: watch::Sender<Option<Proposer>>,
-    pub(crate) dialer: Arc<PeerClient>,
+    pub(crate) client: Arc<PeerClient>,
     pub(crate) peer_service: Arc<PeerService>,
     pub(crate) context: Arc<ProposerContext>,
     pub(crate) peers: Arc<Peers>,
@@ -166,7 +166,7 @@ impl Consensus {
     }
 
     pub fn ledger(&self) -> LedgerReader {
-        self.0.site.reader()
+        self.0.snapshots.reader()
     }
 
     /// Returns the latency of each step from proposal to apply, over the last 1,000 or so appends. On a follower the
@@ -205,7 +205,7 @@ impl Consensus {
     pub fn voter_clocks(&self) -> Vec<Option<PeerClock>> {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        self.0.context.stamps.others(metrics.membership_config.membership().voter_ids())
+        self.0.context.limiter.others(metrics.membership_config.membership().voter_ids())
     }
 
     /// Probes every other member now, so that [`Consensus::status`] is current. A member that does not answer within
@@ -254,7 +254,7 @@ impl Consensus {
     async fn leaders_read_index(&self, timeout: Duration) -> Result<LogIndex, ReadError> {
         let (leader, peer) = self.leader().filter(|(id, _)| *id != self.0.node).ok_or(ReadError::NoLeader)?;
         let target = Target { address: peer.peer_address, node: leader.0 };
-        match peer_service::ask_read_index(&self.0.dialer, &target, timeout).await {
+        match peer_service::ask_read_index(&self.0.client, &target, timeout).await {
             ReadIndexResponse::At(index) => Ok(LogIndex(index)),
             ReadIndexResponse::NotLeader => Err(ReadError::NoLeader),
             ReadIndexResponse::NoQuorum(why) => Err(ReadError::NoQuorum(why)),

@@ -30,16 +30,16 @@ pub(crate) async fn serve(inner: Weak<Inner>) {
 
 async fn erase(node: &Arc<Inner>) -> Result<(), String> {
     let removed = node.view.machine().removed_secrets();
-    let (images_before, log_up_to) = (removed.snapshots_before().0, removed.log_up_to().0);
-    if images_before == 0 {
+    let (snapshots_before, log_up_to) = (removed.snapshots_before().0, removed.log_up_to().0);
+    if snapshots_before == 0 {
         return Ok(());
     }
-    let site = node.site.clone();
-    if site.newest_index() < images_before {
+    let snapshots = node.snapshots.clone();
+    if snapshots.newest_index() < snapshots_before {
         Consensus::new(Arc::clone(node)).snapshot_now().await.map_err(|error| error.to_string())?;
     }
-    let images = runtime::blocking(move || site.remove_before(images_before)).await;
-    images.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let deleted = runtime::blocking(move || snapshots.remove_before(snapshots_before)).await;
+    deleted.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     node.request_purge(log_up_to);
     Ok(())
 }

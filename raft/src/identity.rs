@@ -14,7 +14,7 @@ use campanile_storage::{StorageError, files};
 
 pub const FILE: &str = "identity";
 /// The first line: the type of the file and the version of its format.
-const FORM: &str = "campanile identity 1";
+const FIRST_LINE: &str = "campanile identity 1";
 
 /// The identity of the node in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Identity {
         let damaged = || StorageError::corrupt(path, "the identity cannot be read");
         let mut lines = text.lines();
         let form = lines.next().ok_or_else(damaged)?;
-        if form != FORM {
+        if form != FIRST_LINE {
             let found = form.strip_prefix("campanile identity ").and_then(|version| version.parse().ok());
             let newer = |found| StorageError::TooNew { path: path.into(), found, known: 1 };
             return Err(found.map_or_else(damaged, newer));
@@ -89,7 +89,7 @@ impl std::fmt::Display for Identity {
             Origin::Founder => "founder",
             Origin::Joined => "joined",
         };
-        writeln!(out, "{FORM}")?;
+        writeln!(out, "{FIRST_LINE}")?;
         writeln!(out, "cluster = {}", self.cluster)?;
         writeln!(out, "node = {}", self.node)?;
         writeln!(out, "origin = {origin}")?;

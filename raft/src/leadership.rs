@@ -47,15 +47,15 @@ pub struct LeadershipTask {
     /// When this node last had contact with an earlier leader.
     pub leader_contact: Arc<LeaderContact>,
     /// Whether the disk hangs. While it does, this node does not lead.
-    pub alarms: Arc<WatchdogState>,
+    pub watchdogs: Arc<WatchdogState>,
 }
 
 impl LeadershipTask {
     /// Publishes a proposer whenever this node leads. Ends when openraft has stopped.
     pub async fn run(self, proposers: watch::Sender<Option<Proposer>>) {
         let mut metrics: Metrics = self.context.raft.server_metrics();
-        let mut hangs = self.alarms.watch();
-        let node = self.context.stamps.node;
+        let mut hangs = self.watchdogs.watch();
+        let node = self.context.limiter.node;
         let mut attempts = 0;
         let mut lost = None;
         loop {
@@ -105,8 +105,8 @@ impl LeadershipTask {
         let leader = metrics.vote.leader_id();
         let leads = metrics.state.is_leader()
             && metrics.vote.is_committed()
-            && leader.voted_for == self.context.stamps.node.0;
-        (leads && !self.alarms.disk_hangs()).then_some(Term(leader.term))
+            && leader.voted_for == self.context.limiter.node.0;
+        (leads && !self.watchdogs.disk_hangs()).then_some(Term(leader.term))
     }
 
     async fn start_epoch(&self, term: Term) -> Result<Proposer, String> {
@@ -117,9 +117,9 @@ impl LeadershipTask {
         // A node whose clock is ahead may be elected, and its epoch entry cannot be rejected. So the timestamp of the
         // entry is limited by the clocks of the others. If this clock would still move the log's time too far, the
         // entry carries the log's time.
-        let at = context.stamp((self.clock)(), machine.clock()).max(machine.clock());
+        let at = context.limit_timestamp((self.clock)(), machine.clock()).max(machine.clock());
         let epoch = LeaderEpoch {
-            node: context.stamps.node,
+            node: context.limiter.node,
             incarnation: self.incarnation,
             term,
             ledger: ledger_check::digest_of(context.ledger.head()),

@@ -70,7 +70,7 @@ impl LedgerChecker {
         }
         for _ in 0..ROUNDS {
             let digests = self.fetch_from_voters(stated.index.0, members).await;
-            if self.is_most(digests.iter().filter(|(_, digest)| *digest == own).count(), members) {
+            if self.is_majority(digests.iter().filter(|(_, digest)| *digest == own).count(), members) {
                 tracing::error!(index = %stated.index, "the leader's ledger differs from that of most nodes, including this one");
                 return Ok(());
             }
@@ -106,16 +106,16 @@ impl LedgerChecker {
         members: &Membership,
     ) -> Result<(), LedgerCheckError> {
         for (witness, theirs) in digests {
-            let alike = digests.iter().filter(|(_, digest)| digest == theirs).count();
-            if is_end(*theirs) && *theirs != own && 2 * alike > members.voter_ids().count() {
-                return Err(self.found(index, own, *theirs, agreed, witness.clone()).await);
+            let agreeing = digests.iter().filter(|(_, digest)| digest == theirs).count();
+            if is_known(*theirs) && *theirs != own && 2 * agreeing > members.voter_ids().count() {
+                return Err(self.record_divergence(index, own, *theirs, agreed, witness.clone()).await);
             }
         }
         Ok(())
     }
 
     /// Returns true if `others` and this node are more than half of the voters.
-    fn is_most(&self, others: usize, members: &Membership) -> bool {
+    fn is_majority(&self, others: usize, members: &Membership) -> bool {
         let voters: Vec<u64> = members.voter_ids().collect();
         2 * (others + usize::from(voters.contains(&self.node))) > voters.len()
     }
@@ -135,7 +135,7 @@ impl LedgerChecker {
     }
 
     /// Finds where the difference begins, by asking a node of the majority, and marks the data directory.
-    async fn found(
+    async fn record_divergence(
         &self,
         index: u64,
         own: DigestResponse,
@@ -157,12 +157,12 @@ impl LedgerChecker {
     /// that differ once differ from then on, so a binary search finds it.
     async fn bisect(&self, witness: (u64, Peer), from: u64, to: u64) -> (Option<u64>, u64) {
         let (mut agreed, mut differs) = (from, to);
-        if self.is_alike(&witness, from).await == Some(false) {
+        if self.digests_match(&witness, from).await == Some(false) {
             return (None, from);
         }
         while differs - agreed > 1 {
             let middle = agreed + (differs - agreed) / 2;
-            match self.is_alike(&witness, middle).await {
+            match self.digests_match(&witness, middle).await {
                 Some(true) => agreed = middle,
                 Some(false) => differs = middle,
                 None => break,
@@ -172,9 +172,9 @@ impl LedgerChecker {
     }
 
     /// Returns whether both had the same digest at `index`; `None` if one of them does not know it.
-    async fn is_alike(&self, (node, peer): &(u64, Peer), index: u64) -> Option<bool> {
+    async fn digests_match(&self, (node, peer): &(u64, Peer), index: u64) -> Option<bool> {
         let own = self.own(index)?;
-        let theirs = (self.fetch)(*node, peer, index).await.filter(|digest| is_end(*digest))?;
+        let theirs = (self.fetch)(*node, peer, index).await.filter(|digest| is_known(*digest))?;
         Some(own == theirs)
     }
 
@@ -193,6 +193,6 @@ fn response_of(LedgerDigest { index, n, hash }: LedgerDigest) -> DigestResponse 
     Digest { position: Some(Position::new(index.0, n)), hash }.into()
 }
 
-const fn is_end(response: DigestResponse) -> bool {
+const fn is_known(response: DigestResponse) -> bool {
     matches!(response, DigestResponse::At { .. } | DigestResponse::Empty)
 }

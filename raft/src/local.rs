@@ -23,7 +23,7 @@ pub(crate) struct Local {
 
 #[cfg(not(feature = "mutants"))]
 impl Local {
-    pub(crate) fn of(_: &WallClock, _: u64) -> Self {
+    pub(crate) fn new(_: &WallClock, _: u64) -> Self {
         Self {}
     }
 
@@ -39,7 +39,7 @@ impl Local {
 
 #[cfg(feature = "mutants")]
 impl Local {
-    pub(crate) fn of(clock: &WallClock, node: u64) -> Self {
+    pub(crate) fn new(clock: &WallClock, node: u64) -> Self {
         Self { node, clock: Some(clock.clone()) }
     }
 
@@ -85,7 +85,7 @@ mod tests {
             };
             let at = Timestamp::from_millis(5_000);
             let command = Command { at, epoch: Epoch(0), body: Operation::LeaderEpoch(take) };
-            let (_, rows) = Local::of(&clock, 1).apply(&mut Machine::default(), LogIndex(1), &command);
+            let (_, rows) = Local::new(&clock, 1).apply(&mut Machine::default(), LogIndex(1), &command);
             rows.iter().map(|row| row.at.as_millis()).collect::<Vec<_>>()
         };
         assert_eq!(mutant::with(None, row_times), [5_000]);

@@ -154,9 +154,9 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         while let Err(busy) = self.log.append(entries, done) {
             // The disk is too slow. openraft waits here, and every proposal with it: this is intended backpressure.
             QueueFull { entries, done } = busy;
-            let (room, wait) = TypeConfig::oneshot();
+            let (has_capacity, wait) = TypeConfig::oneshot();
             self.log.on_capacity(Box::new(|| {
-                let _ = room.send(());
+                let _ = has_capacity.send(());
             }));
             let _ = wait.await;
         }

@@ -37,7 +37,7 @@ use crate::state_machine::Node;
 use crate::tls::CertificateStore;
 use crate::transport::auth::{ANY_NODE, AuthError, PeerAuth};
 use crate::transport::certificate::PeerCertificate;
-use crate::transport::dialer::{PeerClient, Target};
+use crate::transport::client::{PeerClient, Target};
 use crate::transport::digest::{self, DigestRequest};
 use crate::transport::message::{self, JoinRequest, JoinResponse, ReadIndexResponse};
 use crate::transport::network::{Body, FullResponse};
@@ -57,7 +57,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Handles the requests of peers, as far as the startup of this node allows.
 pub struct PeerService {
-    guard: Arc<PeerAuth>,
+    auth: Arc<PeerAuth>,
     clock: WallClock,
     tz: Option<HeaderValue>,
     own: Peer,
@@ -70,7 +70,7 @@ pub struct PeerService {
     /// The time of the last accepted append from a leader. For health only: openraft uses its own clock.
     last_leader_contact: std::sync::Mutex<Option<Instant>>,
     pub(crate) catch_up: CatchUp,
-    speaks: FormatVersion,
+    max_format: FormatVersion,
     certificates: Option<Arc<CertificateStore>>,
     /// When a request from a non-member was last logged.
     warned_at: std::sync::Mutex<Option<Instant>>,
@@ -79,13 +79,13 @@ pub struct PeerService {
 /// The parts that exist once openraft runs.
 pub(crate) struct Services {
     pub(crate) raft: Node,
-    pub(crate) site: SnapshotStore,
+    pub(crate) snapshots: SnapshotStore,
     pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) view: Arc<AppliedState>,
     pub(crate) join: JoinHandler,
     pub(crate) fatal: Fatal,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) dialer: Arc<PeerClient>,
+    pub(crate) client: Arc<PeerClient>,
     pub(crate) data: PathBuf,
 }
 
@@ -111,9 +111,9 @@ impl From<CodecError> for RpcError {
 impl PeerService {
     /// Returns a service that rejects all requests. Responses contain the time of `clock`, and the version of
     /// the tz data if it is known.
-    pub fn new(guard: Arc<PeerAuth>, clock: WallClock, tz: Option<&str>, own: Peer) -> Self {
+    pub fn new(auth: Arc<PeerAuth>, clock: WallClock, tz: Option<&str>, own: Peer) -> Self {
         Self {
-            guard,
+            auth,
             clock,
             tz: tz.and_then(|version| HeaderValue::from_str(version).ok()),
             own,
@@ -124,7 +124,7 @@ impl PeerService {
             marking: Mutex::default(),
             last_leader_contact: std::sync::Mutex::default(),
             catch_up: CatchUp::default(),
-            speaks: FormatVersion::NEWEST,
+            max_format: FormatVersion::NEWEST,
             certificates: None,
             warned_at: std::sync::Mutex::default(),
         }
@@ -132,8 +132,8 @@ impl PeerService {
 
     /// Sets the newest format version that responses report as readable.
     #[must_use]
-    pub fn with_max_format_version(self, speaks: FormatVersion) -> Self {
-        Self { speaks, ..self }
+    pub fn with_max_format_version(self, max_format: FormatVersion) -> Self {
+        Self { max_format, ..self }
     }
 
     /// Sets the certificates of this node. Responses report when they expire.
@@ -179,7 +179,7 @@ impl PeerService {
         };
         let mut response = Response::new(Full::new(body));
         *response.status_mut() = status;
-        self.report(response.headers_mut());
+        self.add_headers(response.headers_mut());
         if let Some(services) = self.services.get() {
             services.report_log(response.headers_mut(), is_hello);
         }
@@ -188,16 +188,16 @@ impl PeerService {
 
     /// Checks the headers of a request. On a connection with TLS, the certificate must be that of the sender.
     fn authenticate(&self, request: &Request<Body>) -> Result<(), RpcError> {
-        let from = self.guard.authenticate(request.headers());
+        let from = self.auth.authenticate(request.headers());
         if matches!(request.uri().path(), path::APPEND | path::SNAPSHOT | path::REVERTED)
             && matches!(from, Ok(_) | Err(AuthError::OtherNode | AuthError::Foreign(_)))
         {
             self.check_only_leader()?;
         }
-        self.log_stranger(from, request.headers());
+        self.log_non_member(from, request.headers());
         // The sender takes `OtherNode` to mean that the data is lost, so do not say that before the data directory is
         // read.
-        if from == Err(AuthError::OtherNode) && self.guard.node() == ANY_NODE {
+        if from == Err(AuthError::OtherNode) && self.auth.node() == ANY_NODE {
             self.has_no_identity.get().ok_or_else(RpcError::not_yet)?;
         }
         let from = from.map_err(|refusal| RpcError(refusal.status(), refusal.to_string()))?;
@@ -265,7 +265,7 @@ impl PeerService {
     }
 
     async fn ledger_end(&self, call: DigestRequest) -> Result<Bytes, RpcError> {
-        let reader = self.services()?.site.reader();
+        let reader = self.services()?.snapshots.reader();
         let read = runtime::blocking(move || digest::respond(&reader, call)).await;
         let response =
             read.map_err(|error| RpcError::failed(&error))?.map_err(|error| RpcError::failed(&error))?;
@@ -304,10 +304,10 @@ impl PeerService {
         // If two nodes ask each other at the same moment, both would become candidates, and neither would win. That is
         // likely over a long distance. The lower id goes first.
         let rival = request.vote.leader_id.voted_for;
-        let contact = self.services()?.peers.of(NodeId(rival)).contact;
+        let contact = self.services()?.peers.get(NodeId(rival)).contact;
         if let Some(((sent, own_log), round_trip)) = contact.pre_vote.zip(contact.round_trip())
             && sent.elapsed() < round_trip
-            && self.guard.node() < rival
+            && self.auth.node() < rival
             && own_log >= request.last_log_id
         {
             return Err(RpcError(StatusCode::SERVICE_UNAVAILABLE, "this node asks for votes too".into()));
@@ -331,10 +331,10 @@ impl PeerService {
         let [base, end] = message::heads(body)?[..] else {
             return Err(RpcError(StatusCode::BAD_REQUEST, "an offer has two heads".into()));
         };
-        let (site, alone) = (self.services()?.site.clone(), self.lock_received_files()?);
+        let (snapshots, install_lock) = (self.services()?.snapshots.clone(), self.lock_received_files()?);
         let read = runtime::blocking(move || {
-            let _alone = alone;
-            site.resume_points(base, end)
+            let _install_lock = install_lock;
+            snapshots.resume_points(base, end)
         });
         let heads = read
             .await
@@ -345,20 +345,20 @@ impl PeerService {
 
     /// Removes the rows of an interrupted transfer, unless a snapshot is arriving.
     pub(crate) fn discard_received_rows(&self) {
-        let (Ok(services), Ok(alone)) = (self.services(), self.lock_received_files()) else { return };
-        let site = services.site.clone();
+        let (Ok(services), Ok(install_lock)) = (self.services(), self.lock_received_files()) else { return };
+        let snapshots = services.snapshots.clone();
         runtime::blocking(move || {
-            let _alone = alone;
-            if let Err(error) = site.discard_received_rows() {
+            let _install_lock = install_lock;
+            if let Err(error) = snapshots.discard_received_rows() {
                 tracing::warn!(%error, "cannot remove the rows of an interrupted snapshot transfer");
             }
         });
     }
 
     async fn snapshot(&self, body: Body) -> Result<Bytes, RpcError> {
-        let (services, alone) = (self.services()?, self.lock_received_files()?);
+        let (services, install_lock) = (self.services()?, self.lock_received_files()?);
         self.catch_up.begin_snapshot();
-        let installed = match snapshot_stream::receive(body, services.site.clone(), alone).await {
+        let installed = match snapshot_stream::receive(body, services.snapshots.clone(), install_lock).await {
             Ok((vote, incoming)) => services.install(vote, incoming).await,
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
                 self.catch_up.interrupt_snapshot(&error.to_string());
@@ -373,9 +373,9 @@ impl PeerService {
 
 impl Services {
     async fn install(&self, vote: Vote, incoming: ReceivedSnapshot) -> Result<Bytes, RpcError> {
-        self.check_history(&vote, incoming.covered.last).await?;
+        self.check_history(&vote, incoming.header.last).await?;
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
-            meta: incoming.covered.meta(),
+            meta: incoming.header.meta(),
             snapshot: SnapshotData::Incoming(Box::new(incoming)),
         };
         let response = call_raft(self.raft.install_full_snapshot(vote, snapshot)).await?;
@@ -385,7 +385,7 @@ impl Services {
 
 impl std::fmt::Debug for PeerService {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("PeerService").field("guard", &self.guard).finish_non_exhaustive()
+        out.debug_struct("PeerService").field("auth", &self.auth).finish_non_exhaustive()
     }
 }
 
@@ -406,11 +406,11 @@ pub async fn read_index(raft: &Node) -> ReadIndexResponse {
 
 /// Asks another node for its [`read_index`].
 pub(crate) async fn ask_read_index(
-    dialer: &PeerClient,
+    client: &PeerClient,
     target: &Target,
     timeout: Duration,
 ) -> ReadIndexResponse {
-    let response = dialer.request(target, Purpose::Forward, path::READ_INDEX, Bytes::new(), timeout).await;
+    let response = client.request(target, Purpose::Forward, path::READ_INDEX, Bytes::new(), timeout).await;
     let decoded = |body: Bytes| message::decode(&body).map_err(|error| error.to_string());
     response.map_err(|error| error.to_string()).and_then(decoded).unwrap_or_else(ReadIndexResponse::NoQuorum)
 }

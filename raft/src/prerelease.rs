@@ -21,7 +21,7 @@ use crate::versioned;
 pub const WRITTEN_BEFORE_RELEASE: &str = "was written by a development version from before the first release, whose layout this version does not read";
 
 /// Tells the operator how to move such data to a release.
-pub const WAY_OVER: &str = "run that version with it, save `campanile schedule ls -o yaml`, and apply the file to a new \
+pub const MIGRATION_HINT: &str = "run that version with it, save `campanile schedule ls -o yaml`, and apply the file to a new \
      cluster; docs/operations/upgrade.md has all steps";
 
 /// Returns true if a data directory keeps its snapshots under the pre-release name. Opens nothing, because sled writes
@@ -34,7 +34,7 @@ pub(crate) fn is_data_directory(data: &Path) -> bool {
 /// damaged.
 pub(crate) fn is_snapshot(body: &[u8], error: &CodecError) -> bool {
     matches!(error, CodecError::Malformed { .. } | CodecError::Trailing { .. })
-        && versioned::version_of(Kind::Image, body) == Ok(FormatVersion::OLDEST)
+        && versioned::version_of(Kind::Snapshot, body) == Ok(FormatVersion::OLDEST)
 }
 
 /// Returns true if a ledger row is a definition in the pre-release layout. The other rows have the same layout as

@@ -42,7 +42,7 @@ pub const COMMAND_LIMIT: usize = ENTRY_LIMIT - ENTRY_HEADER;
 
 /// The number of permits that are reserved for ticks, so that a flood of writes cannot make a tick fail with `Busy`. A
 /// leader has at most two ticks in flight.
-pub(crate) const TICK_PLACES: usize = 4;
+pub(crate) const TICK_PERMITS: usize = 4;
 
 /// Why a proposal has no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -74,28 +74,28 @@ pub struct ProposerContext {
     pub(crate) raft: Node,
     pub(crate) view: Arc<AppliedState>,
     pub(crate) ledger: LedgerReader,
-    pub(crate) comparer: LedgerChecker,
+    pub(crate) ledger_checker: LedgerChecker,
     pub(crate) fatal: Fatal,
     pub(crate) in_flight: Arc<Semaphore>,
-    pub(crate) for_ticks: Arc<Semaphore>,
-    pub(crate) stamps: TimestampLimiter,
+    pub(crate) tick_permits: Arc<Semaphore>,
+    pub(crate) limiter: TimestampLimiter,
     pub(crate) heartbeat: Duration,
     /// The newest format version that this node reads.
-    pub(crate) speaks: FormatVersion,
+    pub(crate) max_format: FormatVersion,
 }
 
 impl ProposerContext {
     /// Submits a proposal to openraft, for this term only, without waiting.
     pub(crate) fn submit(&self, term: Term, command: &Command) -> Result<PendingProposal, ProposeError> {
         let is_tick = matches!(command.body, Operation::Tick(_));
-        let mut rooms = is_tick.then_some(&self.for_ticks).into_iter().chain([&self.in_flight]);
-        let place =
-            rooms.find_map(|room| Arc::clone(room).try_acquire_owned().ok()).ok_or(ProposeError::Busy)?;
+        let mut semaphores = is_tick.then_some(&self.tick_permits).into_iter().chain([&self.in_flight]);
+        let permit =
+            semaphores.find_map(|semaphore| Arc::clone(semaphore).try_acquire_owned().ok()).ok_or(ProposeError::Busy)?;
         let proposal = Proposal::encode(self.view.machine().format_level(), command).map_err(not_encoded)?;
         if proposal.bytes().len() > COMMAND_LIMIT {
             return Err(ProposeError::TooLarge { bytes: proposal.bytes().len() });
         }
-        let (responder, result) = ProposalResponder::channel(place);
+        let (responder, result) = ProposalResponder::channel(permit);
         let write = self.raft.write(proposal).responder(responder);
         let write = if mutant::is_on(Mutant::NoEpochCheck) { write } else { write.with_leader(term.0) };
         // One poll is enough unless openraft's queue is full. `unconstrained`, because tokio's task budget must not
@@ -109,10 +109,10 @@ impl ProposerContext {
 
     /// Returns `now`, or the latest timestamp that an entry may carry if that is earlier. `log` is the log's time. See
     /// [`crate::timestamp_limit`].
-    pub(crate) fn stamp(&self, now: Timestamp, log: Timestamp) -> Timestamp {
+    pub(crate) fn limit_timestamp(&self, now: Timestamp, log: Timestamp) -> Timestamp {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        self.stamps.bounded(now, log, metrics.membership_config.membership().voter_ids())
+        self.limiter.clamp(now, log, metrics.membership_config.membership().voter_ids())
     }
 
     fn why(&self, stopped: &impl ToString) -> String {
@@ -139,7 +139,7 @@ pub struct Proposer {
     epoch: Epoch,
     term: Term,
     /// The timestamp of the last command.
-    stamped: Arc<Mutex<Timestamp>>,
+    last_timestamp: Arc<Mutex<Timestamp>>,
 }
 
 impl std::fmt::Debug for Proposer {
@@ -152,13 +152,13 @@ impl std::fmt::Debug for Proposer {
 }
 
 impl Proposer {
-    pub(crate) fn new(context: Arc<ProposerContext>, epoch: Epoch, term: Term, stamped: Timestamp) -> Self {
-        Self { context, epoch, term, stamped: Arc::new(Mutex::new(stamped)) }
+    pub(crate) fn new(context: Arc<ProposerContext>, epoch: Epoch, term: Term, last_timestamp: Timestamp) -> Self {
+        Self { context, epoch, term, last_timestamp: Arc::new(Mutex::new(last_timestamp)) }
     }
 
     /// Returns the node that leads.
     pub fn node(&self) -> NodeId {
-        self.context.stamps.node
+        self.context.limiter.node
     }
 
     /// Returns the index of the entry that began this leadership. Every command carries it.
@@ -184,7 +184,7 @@ impl Proposer {
     /// too far ahead of the other clocks or of the log's time.
     pub fn trusts_clock(&self, now: Timestamp) -> bool {
         let context = &self.context;
-        context.stamp(now, context.view.machine().clock()) == now
+        context.limit_timestamp(now, context.view.machine().clock()) == now
     }
 
     /// Proposes the operation that `plan` returns, and waits for its reply. `plan` receives the timestamp of the
@@ -210,7 +210,7 @@ impl Proposer {
         now: Timestamp,
         plan: impl FnOnce(Timestamp, &Machine) -> Option<Operation>,
     ) -> Result<Option<Reply>, ProposeError> {
-        match self.submit_stamped(|_| self.context.stamp(now, now), plan)? {
+        match self.submit_at(|_| self.context.limit_timestamp(now, now), plan)? {
             Some(pending) => pending.reply().await.map(Some),
             None => Ok(None),
         }
@@ -224,13 +224,13 @@ impl Proposer {
         now: Timestamp,
         plan: impl FnOnce(Timestamp, &Machine) -> Option<Operation>,
     ) -> Result<Option<PendingProposal>, ProposeError> {
-        let stamp = |log: Timestamp| {
+        let timestamp = |log: Timestamp| {
             // A step of one millisecond after the log's time does not come from a clock, and is not limited. It
             // separates two requests of the same moment while the clocks catch up with the log.
             let is_step = now <= log.next_millis();
-            if is_step { now } else { self.context.stamp(now, log) }
+            if is_step { now } else { self.context.limit_timestamp(now, log) }
         };
-        self.submit_stamped(stamp, plan)
+        self.submit_at(timestamp, plan)
     }
 
     /// Returns the digest of this node's ledger, which the other nodes then compare with theirs
@@ -245,7 +245,7 @@ impl Proposer {
         let metrics = context.raft.metrics().borrow_watched().clone();
         let (agreed, members) =
             (self.machine().keeping().last_digest, metrics.membership_config.membership());
-        match context.comparer.check_with_majority(end, agreed, members).await {
+        match context.ledger_checker.check_with_majority(end, agreed, members).await {
             Ok(()) => Some(end),
             Err(error) => {
                 context.fatal.stop(error.to_string());
@@ -257,31 +257,31 @@ impl Proposer {
     /// Returns the newest format version that all members read, including learners. `None` if one has not reported its
     /// version recently.
     pub fn common_format_version(&self) -> Option<FormatVersion> {
-        let ProposerContext { raft, stamps, speaks, .. } = &*self.context;
+        let ProposerContext { raft, limiter, max_format, .. } = &*self.context;
         let metrics = raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership().nodes().map(|(node, _)| NodeId(*node));
-        stamps.peers.common_format_version(
-            *speaks,
-            members.filter(|node| *node != stamps.node),
+        limiter.peers.common_format_version(
+            *max_format,
+            members.filter(|node| *node != limiter.node),
             Instant::now(),
         )
     }
 
-    /// `stamp` returns the timestamp of the command for the log's time. If the log's time is later, the command carries
+    /// `timestamp` returns the timestamp of the command for the log's time. If the log's time is later, the command carries
     /// that.
-    fn submit_stamped(
+    fn submit_at(
         &self,
-        stamp: impl FnOnce(Timestamp) -> Timestamp,
+        timestamp: impl FnOnce(Timestamp) -> Timestamp,
         plan: impl FnOnce(Timestamp, &Machine) -> Option<Operation>,
     ) -> Result<Option<PendingProposal>, ProposeError> {
-        let mut stamped = self.stamped.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_timestamp = self.last_timestamp.lock().unwrap_or_else(PoisonError::into_inner);
         let machine = self.context.view.machine();
-        let at = stamp(machine.clock()).max(*stamped).max(machine.clock());
+        let at = timestamp(machine.clock()).max(*last_timestamp).max(machine.clock());
         let Some(body) = plan(at, &machine) else { return Ok(None) };
         let command = Command { at, epoch: self.epoch, body };
         let pending = self.context.submit(self.term, &command)?;
-        *stamped = at;
+        *last_timestamp = at;
         Ok(Some(pending))
     }
 }

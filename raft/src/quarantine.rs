@@ -26,7 +26,7 @@ pub const REVERTED: &str = "log-went-back";
 pub const REMOVED: &str = "removed";
 
 /// How long a node that must stop permanently continues to respond, so that its callers learn the reason.
-pub(crate) const ANSWERS_FOR: Duration = Duration::from_secs(1);
+pub(crate) const STOP_DELAY: Duration = Duration::from_secs(1);
 
 /// Writes a marker file and syncs it.
 pub fn mark_damaged(data: &Path, name: &str, reason: &str) -> Result<(), StorageError> {
@@ -67,7 +67,7 @@ pub(crate) fn stop_on_corruption(ledger: &Ledger, options: &Options, fatal: &Fat
         tracing::error!(%error, "the ledger is damaged: this node stops, and is rebuilt from a peer at its next start");
         let fatal = fatal.clone();
         let stop = async move {
-            tokio::time::sleep(ANSWERS_FOR).await;
+            tokio::time::sleep(STOP_DELAY).await;
             fatal.stop(why);
         };
         // Threads outside of any runtime can find corruption, too.

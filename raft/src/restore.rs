@@ -26,7 +26,7 @@ use campanile_storage::archive::{ArchiveError, ArchiveReader};
 use campanile_storage::ledger::{Head, Row};
 use campanile_storage::{StorageError, files};
 
-use crate::prerelease::{self, WAY_OVER, WRITTEN_BEFORE_RELEASE};
+use crate::prerelease::{self, MIGRATION_HINT, WRITTEN_BEFORE_RELEASE};
 use crate::snapshot::{self, SnapshotError, SnapshotHeader};
 use crate::stores;
 
@@ -52,7 +52,7 @@ pub enum RestoreError {
     /// The file is an export: it has rows but no state.
     #[error("this is an export of the ledger, which holds no state: only a backup can be restored")]
     NoState,
-    #[error("this backup {WRITTEN_BEFORE_RELEASE}: {WAY_OVER}")]
+    #[error("this backup {WRITTEN_BEFORE_RELEASE}: {MIGRATION_HINT}")]
     Prerelease,
     #[error("its state cannot be read: {0}")]
     BackupSnapshot(#[from] SnapshotError),
@@ -109,7 +109,7 @@ impl RestoreError {
 #[derive(Debug)]
 pub struct BackupReader<R: Read> {
     archive: ArchiveReader<R>,
-    covered: SnapshotHeader,
+    header: SnapshotHeader,
     machine: Machine,
 }
 
@@ -117,13 +117,13 @@ impl<R: Read> BackupReader<R> {
     /// Reads the note and the state, which come before the rows.
     pub fn open(input: R) -> Result<Self, RestoreError> {
         let archive = ArchiveReader::open(input)?;
-        let (covered, body) = archive.snapshot().ok_or(RestoreError::NoState)?;
-        let covered = SnapshotHeader::from_bytes(&covered).map_err(SnapshotError::from)?;
+        let (header, body) = archive.snapshot().ok_or(RestoreError::NoState)?;
+        let header = SnapshotHeader::from_bytes(&header).map_err(SnapshotError::from)?;
         let machine = snapshot::decode_machine(&body).map_err(|error| match error {
             SnapshotError::Codec(error) if prerelease::is_snapshot(&body, &error) => RestoreError::Prerelease,
             error => error.into(),
         })?;
-        let backup = Self { archive, covered, machine };
+        let backup = Self { archive, header, machine };
         match backup.machine.applied() == backup.index() {
             true => Ok(backup),
             false => Err(backup.inconsistent()),
@@ -141,12 +141,12 @@ impl<R: Read> BackupReader<R> {
 
     /// Returns the last entry in the state.
     pub fn index(&self) -> LogIndex {
-        LogIndex(self.covered.index())
+        LogIndex(self.header.index())
     }
 
     /// Returns the end of the ledger before its first row, and after its last one.
     pub fn ledger(&self) -> [Head; 2] {
-        [self.archive.base(), self.covered.ledger]
+        [self.archive.base(), self.header.ledger]
     }
 
     /// Reads every row and passes it to `take`, with the number of bytes read so far. The backup is complete if this
@@ -164,7 +164,7 @@ impl<R: Read> BackupReader<R> {
             }
         }
         take(&page, self.archive.offset())?;
-        match self.archive.head() == self.covered.ledger {
+        match self.archive.head() == self.header.ledger {
             true => Ok(()),
             false => Err(self.inconsistent()),
         }

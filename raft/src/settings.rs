@@ -74,7 +74,7 @@ pub struct Options {
     pub peers: Vec<String>,
     pub clock: WallClock,
     /// Limits the timestamps of entries if this clock is too far ahead of the other clocks or of the log's time.
-    pub stamp_bound: TimestampLimit,
+    pub timestamp_limit: TimestampLimit,
     /// The version of this node's time zone data, for its peers. This crate only passes it on.
     pub tzdb_version: Option<String>,
     /// The interval between a leader's heartbeats.
@@ -88,9 +88,9 @@ pub struct Options {
     /// Receives the reason why the start waits.
     pub on_wait: WaitListener,
     /// A snapshot is made after this many entries.
-    pub image_every_entries: u64,
+    pub snapshot_every_entries: u64,
     /// A snapshot is made after this many bytes of commands, if that is earlier.
-    pub image_every_bytes: u64,
+    pub snapshot_every_bytes: u64,
     /// The number of entries that stay in the log although a snapshot covers them. They let a follower that was away
     /// briefly catch up without a snapshot.
     pub keep_entries: u64,
@@ -110,7 +110,7 @@ pub struct Options {
     pub network: Option<Arc<dyn Network>>,
     /// The newest format version that this node reads and reports. It is older than this program's only if the node
     /// imitates an older version.
-    pub speaks: FormatVersion,
+    pub max_format: FormatVersion,
     /// The sizes of the tables of the machine. Only tests change them, on all nodes alike.
     pub capacities: Capacities,
 }
@@ -128,7 +128,7 @@ impl Options {
             peers: vec![peer_address.into()],
             clock,
             // A single clock cannot be compared. A caller whose clock can be wrong must also set this limit.
-            stamp_bound: Arc::new(|now, _, _| now),
+            timestamp_limit: Arc::new(|now, _, _| now),
             tzdb_version: None,
             // On a healthy network a failover takes about twice the maximum: 0.55 s here.
             heartbeat: Duration::from_millis(50),
@@ -136,8 +136,8 @@ impl Options {
             election_max: Duration::from_millis(300),
             adapts_timeouts: true,
             on_wait: Arc::new(|_| ()),
-            image_every_entries: 20_000,
-            image_every_bytes: 64 << 20,
+            snapshot_every_entries: 20_000,
+            snapshot_every_bytes: 64 << 20,
             keep_entries: 5_000,
             // A full ledger of 8 GiB takes 11 minutes at 100 Mbit/s. This allows 1.5 MB of entries a second meanwhile.
             max_held_log_bytes: 1 << 30,
@@ -149,7 +149,7 @@ impl Options {
             open_log: Arc::new(|dir| Ok(Box::new(SledLog::open(dir)?))),
             start_log: Arc::new(Log::open),
             network: None,
-            speaks: FormatVersion::NEWEST,
+            max_format: FormatVersion::NEWEST,
             capacities: Capacities::default(),
         }
     }

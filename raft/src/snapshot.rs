@@ -18,7 +18,7 @@ use std::io::{self, BufRead};
 use std::path::PathBuf;
 
 use campanile_core::machine::Machine;
-use campanile_core::snapshot as core_image;
+use campanile_core::snapshot as core_snapshot;
 use campanile_storage::codec::{CodecError, Kind};
 use campanile_storage::ledger::{Head, Install, LedgerReader, Options as LedgerOptions, Syncer};
 use campanile_storage::snapshot::{BodyReader, SnapshotDir, StagedSnapshot};
@@ -60,7 +60,7 @@ pub enum SnapshotError {
     #[error(transparent)]
     TooNew(#[from] versioned::FormatError),
     #[error("{0}")]
-    Invalid(core_image::InvalidSnapshot),
+    Invalid(core_snapshot::InvalidSnapshot),
 }
 
 impl SnapshotHeader {
@@ -76,11 +76,11 @@ impl SnapshotHeader {
             membership: (&self.membership).into(),
             ledger: self.ledger.to_bytes().to_vec(),
         };
-        encoding::encode_frame(Kind::Image, &form)
+        encoding::encode_frame(Kind::Snapshot, &form)
     }
 
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
-        let kind = Kind::Image;
+        let kind = Kind::Snapshot;
         let SnapshotHeaderV1 { last, membership, ledger } = encoding::decode_frame(kind, bytes)?;
         let head = ledger.try_into().ok().and_then(|bytes: [u8; Head::ENCODED]| Head::from_bytes(&bytes));
         let malformed = || CodecError::Malformed { kind, why: "the end of the ledger is invalid".into() };
@@ -99,24 +99,24 @@ impl SnapshotHeader {
 
 /// Encodes a machine at its own format version. Fails if it is larger than a reader accepts.
 pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
-    versioned::encode(Kind::Image, machine.format_level(), &core_image::MachineSnapshot::of(machine))
+    versioned::encode(Kind::Snapshot, machine.format_level(), &core_snapshot::MachineSnapshot::of(machine))
 }
 
 /// Saves what [`encode_machine`] returns, without holding it in memory. Blocking. Fails with [`StorageError::Codec`] if
 /// [`decode_machine`] would not accept it. After any error the existing snapshots are unchanged.
 pub fn save_machine(
-    images: &SnapshotDir,
-    covered: &SnapshotHeader,
+    dir: &SnapshotDir,
+    header: &SnapshotHeader,
     machine: &Machine,
 ) -> Result<(), StorageError> {
-    let (image, version) = (core_image::MachineSnapshot::of(machine), machine.format_level());
-    image.check().map_err(|why| CodecError::Unencodable { kind: Kind::Image, why: why.to_string() })?;
-    let saved = images.save_with(
-        covered.index(),
-        &covered.to_bytes(),
-        move |out| versioned::write_image(out, version, &image).map_err(io::Error::other),
+    let (state, version) = (core_snapshot::MachineSnapshot::of(machine), machine.format_level());
+    state.check().map_err(|why| CodecError::Unencodable { kind: Kind::Snapshot, why: why.to_string() })?;
+    let saved = dir.save_with(
+        header.index(),
+        &header.to_bytes(),
+        move |out| versioned::write_snapshot(out, version, &state).map_err(io::Error::other),
         |body| {
-            versioned::read_image::<core_image::SkimmedSnapshot>(body, version)
+            versioned::read_snapshot::<core_snapshot::SkimmedSnapshot>(body, version)
                 .map(drop)
                 .map_err(io::Error::other)
         },
@@ -130,21 +130,21 @@ pub fn decode_machine(mut bytes: &[u8]) -> Result<Machine, SnapshotError> {
 
 /// Decodes a machine from a stream. Blocking. A failed read is a [`CodecError::Malformed`].
 pub fn read_machine(input: &mut impl BufRead) -> Result<Machine, SnapshotError> {
-    let kind = Kind::Image;
+    let kind = Kind::Snapshot;
     let first = input.fill_buf().map_err(|error| CodecError::Malformed { kind, why: error.to_string() })?;
     let version = versioned::version_of(kind, first)?;
     versioned::check_readable(version)?;
     if !version.is_known() {
         return Err(CodecError::UnknownSchema { kind, schema: version.0 }.into());
     }
-    let image: core_image::MachineSnapshot = versioned::read_image(input, version)?;
-    image.into_machine().map_err(SnapshotError::Invalid)
+    let state: core_snapshot::MachineSnapshot = versioned::read_snapshot(input, version)?;
+    state.into_machine().map_err(SnapshotError::Invalid)
 }
 
 /// The snapshots and the ledger of a node.
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
-    images: SnapshotDir,
+    dir: SnapshotDir,
     /// The header of the newest snapshot.
     pub(crate) newest: watch::Sender<Option<SnapshotHeader>>,
     /// The index of the last snapshot, and why it was discarded. `None` if it was valid.
@@ -158,14 +158,14 @@ pub struct SnapshotStore {
 impl SnapshotStore {
     /// Combines the opened parts. `newest` is what the newest snapshot covers.
     pub fn new(
-        images: SnapshotDir,
+        dir: SnapshotDir,
         newest: Option<SnapshotHeader>,
         ledger: &ledger::Ledger,
         ledger_dir: PathBuf,
         ledger_options: LedgerOptions,
     ) -> Self {
         Self {
-            images,
+            dir,
             newest: watch::Sender::new(newest),
             unsound: watch::Sender::new(None),
             reader: ledger.reader(),
@@ -191,26 +191,26 @@ impl SnapshotStore {
     /// Writes the snapshot of a peer under a temporary name. Blocking.
     pub(crate) fn receive(
         &self,
-        covered: &SnapshotHeader,
+        header: &SnapshotHeader,
         body: &mut dyn io::Read,
     ) -> io::Result<StagedSnapshot> {
-        self.images.receive(covered.index(), &covered.to_bytes(), body)
+        self.dir.receive(header.index(), &header.to_bytes(), body)
     }
 
     /// Makes a received snapshot the newest one. Blocking.
-    pub(crate) fn persist(&self, covered: &SnapshotHeader, file: StagedSnapshot) -> Result<(), StorageError> {
+    pub(crate) fn persist(&self, header: &SnapshotHeader, file: StagedSnapshot) -> Result<(), StorageError> {
         file.persist()?;
-        self.advance(covered);
+        self.advance(header);
         Ok(())
     }
 
     /// Records a snapshot that is on the disk, unless a newer one is known. A build can end after the install of a later
     /// snapshot, and only the newest file can be sent.
-    fn advance(&self, covered: &SnapshotHeader) {
+    fn advance(&self, header: &SnapshotHeader) {
         self.newest.send_if_modified(|newest| {
-            let is_newer = newest.as_ref().is_none_or(|newest| newest.index() <= covered.index());
+            let is_newer = newest.as_ref().is_none_or(|newest| newest.index() <= header.index());
             if is_newer {
-                *newest = Some(covered.clone());
+                *newest = Some(header.clone());
             }
             is_newer
         });
@@ -228,45 +228,45 @@ impl SnapshotStore {
 
     /// Removes the snapshots before an entry. Blocking.
     pub(crate) fn remove_before(&self, index: u64) -> Result<(), StorageError> {
-        self.images.remove_before(index)
+        self.dir.remove_before(index)
     }
 
     /// Returns the body of the newest snapshot, if it is still the one at `index`. Blocking.
     fn body(&self, index: u64) -> Result<Option<BodyReader>, StorageError> {
-        let newest = self.images.latest()?.image;
-        Ok(newest.filter(|image| image.index == index).map(|image| image.body))
+        let newest = self.dir.latest()?.snapshot;
+        Ok(newest.filter(|file| file.index == index).map(|file| file.body))
     }
 }
 
 /// Returns the newest snapshot, if there is one.
-pub(crate) fn current(site: &SnapshotStore) -> Option<SnapshotOf<TypeConfig, SnapshotData>> {
-    let covered = site.newest()?;
-    Some(snapshot(covered, site.clone()))
+pub(crate) fn current(store: &SnapshotStore) -> Option<SnapshotOf<TypeConfig, SnapshotData>> {
+    let header = store.newest()?;
+    Some(snapshot(header, store.clone()))
 }
 
-fn snapshot(covered: SnapshotHeader, site: SnapshotStore) -> SnapshotOf<TypeConfig, SnapshotData> {
+fn snapshot(header: SnapshotHeader, store: SnapshotStore) -> SnapshotOf<TypeConfig, SnapshotData> {
     SnapshotOf::<TypeConfig, SnapshotData> {
-        meta: covered.meta(),
-        snapshot: SnapshotData::Outgoing(Box::new(LocalSnapshot { covered, site })),
+        meta: header.meta(),
+        snapshot: SnapshotData::Outgoing(Box::new(LocalSnapshot { header, store })),
     }
 }
 
 /// Builds a snapshot of the machine at the time when this builder was created.
 pub struct SnapshotBuilder {
     machine: Machine,
-    covered: SnapshotHeader,
-    site: SnapshotStore,
+    header: SnapshotHeader,
+    store: SnapshotStore,
     open: TaskTrackerToken,
 }
 
 impl SnapshotBuilder {
     pub(crate) const fn new(
         machine: Machine,
-        covered: SnapshotHeader,
-        site: SnapshotStore,
+        header: SnapshotHeader,
+        store: SnapshotStore,
         open: TaskTrackerToken,
     ) -> Self {
-        Self { machine, covered, site, open }
+        Self { machine, header, store, open }
     }
 }
 
@@ -274,36 +274,36 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
-        let (machine, covered, site) = (self.machine.clone(), self.covered.clone(), self.site.clone());
+        let (machine, header, store) = (self.machine.clone(), self.header.clone(), self.store.clone());
         let open = self.open.clone();
         let made = TypeConfig::spawn_blocking(move || {
             let _open = open;
-            make_durable(&machine, &covered, &site)
+            make_durable(&machine, &header, &store)
         });
-        let covered = match made.await? {
-            Ok(()) => self.covered.clone(),
+        let header = match made.await? {
+            Ok(()) => self.header.clone(),
             // An error would stop every replica. openraft ignores a snapshot that is not newer, and purges nothing.
             Err(StorageError::Codec(why)) => {
                 tracing::error!(%why, "a new snapshot could not be loaded, so the older ones and the log are kept; report this bug");
-                self.site.unsound.send_replace(Some((self.covered.index(), why.to_string())));
-                self.site.newest().unwrap_or_default()
+                self.store.unsound.send_replace(Some((self.header.index(), why.to_string())));
+                self.store.newest().unwrap_or_default()
             }
             Err(error) => return Err(io::Error::other(error)),
         };
-        Ok(snapshot(covered, self.site.clone()))
+        Ok(snapshot(header, self.store.clone()))
     }
 }
 
 /// Syncs the ledger first: a snapshot without its rows would start a node that lacks them.
 fn make_durable(
     machine: &Machine,
-    covered: &SnapshotHeader,
-    site: &SnapshotStore,
+    header: &SnapshotHeader,
+    store: &SnapshotStore,
 ) -> Result<(), StorageError> {
-    site.syncer.sync()?;
-    save_machine(&site.images, covered, machine)?;
-    site.unsound.send_if_modified(|why| why.take().is_some());
-    site.advance(covered);
+    store.syncer.sync()?;
+    save_machine(&store.dir, header, machine)?;
+    store.unsound.send_if_modified(|why| why.take().is_some());
+    store.advance(header);
     Ok(())
 }
 
@@ -323,12 +323,12 @@ mod tests {
     fn a_snapshot_that_is_completed_late_does_not_replace_a_newer_one() {
         let dir = tempfile::tempdir().unwrap();
         let options = Options::new("alpha", dir.path(), "localhost:1", Arc::new(|| Timestamp::EPOCH));
-        let NodeStorage { site, machine, .. } = NodeStorage::open(&options).unwrap();
+        let NodeStorage { snapshots: store, machine, .. } = NodeStorage::open(&options).unwrap();
         for index in [9, 5] {
-            let covered = SnapshotHeader { last: Some(log_id(1, index)), ..SnapshotHeader::default() };
-            make_durable(&machine, &covered, &site).unwrap();
+            let header = SnapshotHeader { last: Some(log_id(1, index)), ..SnapshotHeader::default() };
+            make_durable(&machine, &header, &store).unwrap();
         }
-        assert_eq!(site.newest_index(), 9);
-        assert!(site.body(9).unwrap().is_some());
+        assert_eq!(store.newest_index(), 9);
+        assert!(store.body(9).unwrap().is_some());
     }
 }

@@ -105,57 +105,57 @@ mod tests {
 
     use super::*;
 
-    fn is_due(policy: &SnapshotTrigger) -> bool {
-        policy.due().now_or_never().is_some()
+    fn is_due(trigger: &SnapshotTrigger) -> bool {
+        trigger.due().now_or_never().is_some()
     }
 
     #[test]
     fn a_snapshot_is_due_after_a_number_of_entries_or_bytes() {
-        let policy = SnapshotTrigger::new(3, 100);
-        policy.count(1);
-        policy.count(1);
-        assert!(!is_due(&policy));
-        policy.count(1);
-        assert!(is_due(&policy));
-        policy.count(1);
-        assert!(!is_due(&policy), "requested twice");
-        policy.restart();
-        policy.count(100);
-        assert!(is_due(&policy));
+        let trigger = SnapshotTrigger::new(3, 100);
+        trigger.count(1);
+        trigger.count(1);
+        assert!(!is_due(&trigger));
+        trigger.count(1);
+        assert!(is_due(&trigger));
+        trigger.count(1);
+        assert!(!is_due(&trigger), "requested twice");
+        trigger.restart();
+        trigger.count(100);
+        assert!(is_due(&trigger));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_pause_grows_with_the_schedules_unless_the_log_is_too_large() {
-        let policy = SnapshotTrigger::new(1, 100);
+        let trigger = SnapshotTrigger::new(1, 100);
         let seconds = async |schedules| {
             let started = tokio::time::Instant::now();
-            policy.pause(schedules, 0).await;
+            trigger.pause(schedules, 0).await;
             started.elapsed().as_secs()
         };
-        policy.count(99);
+        trigger.count(99);
         assert_eq!([seconds(0).await, seconds(20_000).await, seconds(1_000_000).await], [1, 20, 30]);
-        policy.count(1);
+        trigger.count(1);
         assert_eq!(seconds(1_000_000).await, 1);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_gigabyte_of_timers_is_written_again_after_two_minutes_or_a_quarter_gigabyte_of_log() {
-        let policy = SnapshotTrigger::new(1, 64 << 20);
+        let trigger = SnapshotTrigger::new(1, 64 << 20);
         for (logged, seconds) in [(255 << 20, 129), (1 << 20, 1)] {
             let started = tokio::time::Instant::now();
-            policy.count(logged);
-            policy.pause(1, 1 << 30).await;
+            trigger.count(logged);
+            trigger.pause(1, 1 << 30).await;
             assert_eq!(started.elapsed().as_secs(), seconds);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_trigger_signals_again_after_a_pause() {
-        let policy = SnapshotTrigger::new(1, 100);
-        policy.count(0);
-        assert!(is_due(&policy));
-        policy.pause(0, 0).await;
-        policy.count(0);
-        assert!(is_due(&policy));
+        let trigger = SnapshotTrigger::new(1, 100);
+        trigger.count(0);
+        assert!(is_due(&trigger));
+        trigger.pause(0, 0).await;
+        trigger.count(0);
+        assert!(is_due(&trigger));
     }
 }

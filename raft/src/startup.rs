@@ -46,7 +46,7 @@ use crate::local::Local;
 use crate::log::{LogAdapter, forget_own_term};
 use crate::peer_service::{PeerService, Services};
 use crate::prerelease;
-use crate::proposer::{ProposerContext, TICK_PLACES};
+use crate::proposer::{ProposerContext, TICK_PERMITS};
 use crate::purge;
 use crate::quarantine;
 use crate::runtime::{self, CurrentNode, Pace, watch};
@@ -58,10 +58,10 @@ use crate::stores::NodeStorage;
 use crate::timestamp_limit::TimestampLimiter;
 use crate::tls;
 use crate::transport::auth::PeerAuth;
-use crate::transport::dialer::PeerClient;
+use crate::transport::client::PeerClient;
 use crate::transport::digest;
 use crate::transport::handshake::Credentials;
-use crate::transport::lanes::HttpPool;
+use crate::transport::pool::HttpPool;
 use crate::transport::link::PeerNetworkFactory;
 use crate::transport::network::{Handler, Listener};
 use crate::transport::peer_info::Peers;
@@ -74,9 +74,9 @@ use crate::watchdog::{self, WatchdogState};
 /// What exists before openraft runs.
 struct Startup {
     options: Options,
-    guard: Arc<PeerAuth>,
+    auth: Arc<PeerAuth>,
     peer_service: Arc<PeerService>,
-    dialer: Arc<PeerClient>,
+    client: Arc<PeerClient>,
     peers: Arc<Peers>,
     fatal: Fatal,
     pace: Pace,
@@ -121,7 +121,7 @@ impl Consensus {
         fatal: Fatal,
         pace: Pace,
     ) -> Result<Self, StartError> {
-        let place = founder_index(&options)?;
+        let index = founder_index(&options)?;
         if prerelease::is_data_directory(&options.data) {
             return Err(StartError::Prerelease(options.data));
         }
@@ -131,7 +131,7 @@ impl Consensus {
         let config = options.config().map_err(|error| StartError::Configuration(error.to_string()))?;
         let (startup, stop, tasks) = start_peer_server(options, listener, fatal, pace);
         let ends_with_this = stop.clone().drop_guard();
-        let (identity, stores) = load_or_join(&startup, place).await?;
+        let (identity, stores) = load_or_join(&startup, index).await?;
         let consensus = Box::pin(run(startup, config, &identity, stores, stop, tasks)).await?;
         ends_with_this.disarm();
         Ok(consensus)
@@ -161,11 +161,11 @@ fn start_peer_server(
     fatal: Fatal,
     pace: Pace,
 ) -> (Startup, CancellationToken, TaskTracker) {
-    let guard = Arc::new(PeerAuth::new(options.cluster.clone()).with_address(&options.peer_address));
+    let auth = Arc::new(PeerAuth::new(options.cluster.clone()).with_address(&options.peer_address));
     let (clock, tz) = (Arc::clone(&options.clock), options.tzdb_version.as_deref());
     let peer_service = Arc::new(
-        PeerService::new(Arc::clone(&guard), clock, tz, options.own_peer())
-            .with_max_format_version(options.speaks)
+        PeerService::new(Arc::clone(&auth), clock, tz, options.own_peer())
+            .with_max_format_version(options.max_format)
             .with_certificates(options.tls.as_ref().map(|tls| Arc::clone(&tls.certificates))),
     );
     let peers = Arc::new(Peers::default());
@@ -174,7 +174,7 @@ fn start_peer_server(
         credentials = credentials.with_tls(tls, &options.peer_address);
     }
     let network = options.network.clone().unwrap_or_else(|| Arc::new(HttpPool::new(credentials.clone())));
-    let dialer = Arc::new(PeerClient::new(network, Arc::clone(&guard), Arc::clone(&peers)));
+    let client = Arc::new(PeerClient::new(network, Arc::clone(&auth), Arc::clone(&peers)));
     let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
     let service = Arc::clone(&peer_service);
     let handler: Handler = Arc::new(move |request| {
@@ -189,13 +189,13 @@ fn start_peer_server(
         let reloading = tls::watch(vec![Arc::clone(&tls.certificates)], stop.clone());
         spawn(&tasks, &stop, "the task that reads new certificates", reloading);
     }
-    (Startup { options, guard, peer_service, dialer, peers, fatal, pace }, stop, tasks)
+    (Startup { options, auth, peer_service, client, peers, fatal, pace }, stop, tasks)
 }
 
 /// Reads or requests the id of this node, and opens its storage.
-async fn load_or_join(startup: &Startup, place: usize) -> Result<(Identity, NodeStorage), StartError> {
-    restore::restore_staged(&startup.dialer, &startup.options).await?;
-    copy::wait_while_needed(&startup.dialer, &startup.options).await;
+async fn load_or_join(startup: &Startup, index: usize) -> Result<(Identity, NodeStorage), StartError> {
+    restore::restore_staged(&startup.client, &startup.options).await?;
+    copy::wait_while_needed(&startup.client, &startup.options).await;
     if let Some(known) = data_dir::open_existing(&startup.options).await? {
         return Ok(known);
     }
@@ -205,15 +205,15 @@ async fn load_or_join(startup: &Startup, place: usize) -> Result<(Identity, Node
         tokio::time::sleep(3 * startup.options.election_max).await;
     }
     startup.peer_service.set_no_identity();
-    let (node, origin) = match bootstrap::discover_cluster(&startup.dialer, &startup.options, place).await {
+    let (node, origin) = match bootstrap::discover_cluster(&startup.client, &startup.options, index).await {
         bootstrap::Discovery::Nothing(node) => (node, Origin::Founder),
         bootstrap::Discovery::Cluster => {
-            versioned::check_readable_by(startup.options.speaks, startup.peers.cluster_format_version())?;
-            (join::request_id(&startup.dialer, &startup.options).await, Origin::Joined)
+            versioned::check_readable_by(startup.options.max_format, startup.peers.cluster_format_version())?;
+            (join::request_id(&startup.client, &startup.options).await, Origin::Joined)
         }
     };
     let identity = Identity::new(&startup.options.cluster, node, origin);
-    let cluster = startup.guard.ids().heard().into_keys().next().filter(|_| origin == Origin::Joined);
+    let cluster = startup.auth.ids().heard().into_keys().next().filter(|_| origin == Origin::Joined);
     DiskIds { node, disk: random_id(), cluster }.write(&startup.options.data)?;
     identity.write(&startup.options.data)?;
     tracing::info!(node, ?origin, "this node has an id");
@@ -229,26 +229,26 @@ async fn run(
     stop: CancellationToken,
     tasks: TaskTracker,
 ) -> Result<Consensus, StartError> {
-    let Startup { options, guard, peer_service, dialer, peers, fatal, pace } = startup;
-    let NodeStorage { log, ledger, site, machine, covered } = stores;
+    let Startup { options, auth, peer_service, client, peers, fatal, pace } = startup;
+    let NodeStorage { log, ledger, snapshots, machine, header } = stores;
     let node = identity.node;
     let view = Arc::new(AppliedState::new(machine.clone()));
     // A node that responds under its id must also send its disk id. If the file `ids` is missing, it takes that from
     // its log, below.
     let identify = |ids: DiskIds| {
-        guard.ids().set(ids.disk, ids.cluster, Arc::clone(&view));
-        guard.become_node(node);
+        auth.ids().set(ids.disk, ids.cluster, Arc::clone(&view));
+        auth.become_node(node);
         ids
     };
     let stored_ids = DiskIds::read(&options.data, node)?.map(identify);
-    let policy = Arc::new(SnapshotTrigger::new(options.image_every_entries, options.image_every_bytes));
-    let alarms = WatchdogState::new();
+    let trigger = Arc::new(SnapshotTrigger::new(options.snapshot_every_entries, options.snapshot_every_bytes));
+    let watchdogs = WatchdogState::new();
     let leader_contact = Arc::new(LeaderContact::new(Arc::clone(&view)));
     quarantine::stop_on_corruption(&ledger, &options, &fatal);
-    let fetch = digest::over(Arc::clone(&dialer));
-    let comparer = || LedgerChecker::new(node, options.data.clone(), site.reader(), Arc::clone(&fetch));
+    let fetch = digest::fetcher(Arc::clone(&client));
+    let ledger_checker = || LedgerChecker::new(node, options.data.clone(), snapshots.reader(), Arc::clone(&fetch));
     let links = PeerNetworkFactory {
-        dialer: Arc::clone(&dialer),
+        client: Arc::clone(&client),
         node,
         append_timeout: options.append_timeout(),
         pace: pace.clone(),
@@ -258,21 +258,21 @@ async fn run(
     }
     let log_adapter = LogAdapter::new(log.clone());
     let steps = log_adapter.steps.clone();
-    let applier = StateMachine::new(
+    let state_machine = StateMachine::new(
         machine,
-        covered,
+        header,
         ledger,
-        site.clone(),
-        comparer(),
+        snapshots.clone(),
+        ledger_checker(),
         Arc::clone(&view),
-        Arc::clone(&policy),
+        Arc::clone(&trigger),
         fatal.clone(),
         tasks.token(),
     )
-    .on(Local::of(&options.clock, node))
+    .with_local(Local::new(&options.clock, node))
     .with_steps(steps.clone())
-    .with_max_format(options.speaks);
-    let raft = Box::pin(Raft::new(node, Arc::new(config), links, log_adapter, applier))
+    .with_max_format(options.max_format);
+    let raft = Box::pin(Raft::new(node, Arc::new(config), links, log_adapter, state_machine))
         .await
         .map_err(|error| StartError::Consensus(error.to_string()))?;
     // openraft publishes the membership before it handles the first request. Until then, this node would tell a peer with
@@ -285,26 +285,26 @@ async fn run(
     let context = Arc::new(ProposerContext {
         raft: raft.clone(),
         view: Arc::clone(&view),
-        ledger: site.reader(),
-        comparer: comparer(),
+        ledger: snapshots.reader(),
+        ledger_checker: ledger_checker(),
         fatal: fatal.clone(),
         in_flight: Arc::new(Semaphore::new(options.in_flight)),
-        for_ticks: Arc::new(Semaphore::new(TICK_PLACES)),
-        stamps: TimestampLimiter {
+        tick_permits: Arc::new(Semaphore::new(TICK_PERMITS)),
+        limiter: TimestampLimiter {
             node: NodeId(node),
             peers: Arc::clone(&peers),
-            bound: Arc::clone(&options.stamp_bound),
+            limit: Arc::clone(&options.timestamp_limit),
         },
         heartbeat: options.heartbeat,
-        speaks: options.speaks,
+        max_format: options.max_format,
     });
     let proposers = watch::Sender::new(None);
-    let candidate = LeadershipTask {
+    let leadership = LeadershipTask {
         context: Arc::clone(&context),
         incarnation: identity.incarnation,
         clock: Arc::clone(&options.clock),
         leader_contact: Arc::clone(&leader_contact),
-        alarms: Arc::clone(&alarms),
+        watchdogs: Arc::clone(&watchdogs),
     };
     let inner = Arc::new(Inner {
         options,
@@ -314,13 +314,13 @@ async fn run(
         log,
         purge_requested: watch::Sender::new(None),
         steps,
-        site: site.clone(),
+        snapshots: snapshots.clone(),
         view,
         fatal: fatal.clone(),
         pace: pace.clone(),
-        alarms,
+        watchdogs,
         proposers: proposers.clone(),
-        dialer,
+        client,
         peer_service: Arc::clone(&peer_service),
         context,
         peers,
@@ -329,10 +329,10 @@ async fn run(
         tasks: tasks.clone(),
     });
     if identity.origin == Origin::Founder && node == bootstrap::FIRST {
-        let (dialer, options) = (Arc::clone(&inner.dialer), inner.options.clone());
+        let (client, options) = (Arc::clone(&inner.client), inner.options.clone());
         let (fatal, stop) = (fatal.clone(), stop.clone());
         let founding =
-            bootstrap::ClusterInit { raft: raft.clone(), dialer, options, fatal, stop: stop.clone() };
+            bootstrap::ClusterInit { raft: raft.clone(), client, options, fatal, stop: stop.clone() };
         if inner.options.peers.len() == 1 {
             // This must happen before it serves peers, or the leader of an earlier cluster would mistake the empty log
             // for that of its member.
@@ -343,13 +343,13 @@ async fn run(
     }
     peer_service.open(Services {
         raft: raft.clone(),
-        site,
+        snapshots,
         leader_contact: Arc::clone(&leader_contact),
         view: Arc::clone(&inner.view),
         join: join::handler(&inner),
         fatal: fatal.clone(),
         peers: Arc::clone(&inner.peers),
-        dialer: Arc::clone(&inner.dialer),
+        client: Arc::clone(&inner.client),
         data: inner.options.data.clone(),
     });
     spawn(&tasks, &stop, "the peer monitor", monitor::run(Arc::downgrade(&inner)));
@@ -359,11 +359,11 @@ async fn run(
     spawn(&tasks, &stop, "the membership task", membership);
     let changes = change::finish_abandoned_change(Arc::downgrade(&inner), proposers.subscribe());
     spawn(&tasks, &stop, "the task that completes membership changes", changes);
-    spawn(&tasks, &stop, "the leadership task", candidate.run(proposers));
+    spawn(&tasks, &stop, "the leadership task", leadership.run(proposers));
     let disk = watchdog::disk::serve(
         inner.log.clone(),
         inner.options.watchdog,
-        Arc::clone(&inner.alarms),
+        Arc::clone(&inner.watchdogs),
         fatal.clone(),
         transfer::disk_watchdog_transfer(&inner),
     );
@@ -372,19 +372,19 @@ async fn run(
         raft: raft.clone(),
         log: inner.log.clone(),
         peer_service,
-        dialer: Arc::clone(&inner.dialer),
+        client: Arc::clone(&inner.client),
         options: inner.options.clone(),
         pace,
-        alarms: Arc::clone(&inner.alarms),
+        watchdogs: Arc::clone(&inner.watchdogs),
         fatal: fatal.clone(),
     };
     spawn(&tasks, &stop, "the quorum watchdog", quorum.serve());
     spawn(&tasks, &stop, "the task that erases replaced secrets", erase::serve(Arc::downgrade(&inner)));
-    let purging = purge::serve(Arc::downgrade(&inner), Arc::clone(&policy));
+    let purging = purge::serve(Arc::downgrade(&inner), Arc::clone(&trigger));
     spawn(&tasks, &stop, "the task that purges the log", purging);
-    let trimming = trim::serve(Arc::downgrade(&inner), Arc::clone(&policy));
+    let trimming = trim::serve(Arc::downgrade(&inner), Arc::clone(&trigger));
     spawn(&tasks, &stop, "the task that shortens the log", trimming);
-    spawn(&tasks, &stop, "the snapshot task", snapshot_turns::serve(Arc::downgrade(&inner), policy));
+    spawn(&tasks, &stop, "the snapshot task", snapshot_turns::serve(Arc::downgrade(&inner), trigger));
     let core = watchdog::core::serve(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
     spawn(&tasks, &stop, "the consensus watchdog", core);
     Ok(Consensus::new(inner))

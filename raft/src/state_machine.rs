@@ -48,10 +48,10 @@ pub struct StateMachine {
     last: Option<LogId>,
     membership: StoredMembership,
     ledger: Ledger,
-    site: SnapshotStore,
-    comparer: LedgerChecker,
+    snapshots: SnapshotStore,
+    ledger_checker: LedgerChecker,
     view: Arc<AppliedState>,
-    policy: Arc<SnapshotTrigger>,
+    trigger: Arc<SnapshotTrigger>,
     fatal: Fatal,
     local: Local,
     steps: StepTimes,
@@ -79,37 +79,37 @@ impl StateMachine {
     )]
     pub fn new(
         machine: Machine,
-        covered: SnapshotHeader,
+        header: SnapshotHeader,
         ledger: Ledger,
-        site: SnapshotStore,
-        comparer: LedgerChecker,
+        snapshots: SnapshotStore,
+        ledger_checker: LedgerChecker,
         view: Arc<AppliedState>,
-        policy: Arc<SnapshotTrigger>,
+        trigger: Arc<SnapshotTrigger>,
         fatal: Fatal,
         open: TaskTrackerToken,
     ) -> Self {
-        let SnapshotHeader { last, membership, .. } = covered;
-        let mut applier = Self {
+        let SnapshotHeader { last, membership, .. } = header;
+        let mut state_machine = Self {
             machine,
             last,
             membership,
             ledger,
-            site,
-            comparer,
+            snapshots,
+            ledger_checker,
             view,
-            policy,
+            trigger,
             fatal,
             local: Local::default(),
             steps: StepTimes::default(),
             max_format: FormatVersion::NEWEST,
             open,
         };
-        applier.retain();
-        applier
+        state_machine.retain();
+        state_machine
     }
 
     /// Sets the clock and the id of the node, for the mutants of the simulation.
-    pub(crate) fn on(self, local: Local) -> Self {
+    pub(crate) fn with_local(self, local: Local) -> Self {
         Self { local, ..self }
     }
 
@@ -120,11 +120,11 @@ impl StateMachine {
 
     /// Rejects everything of a newer format version than this.
     #[must_use]
-    pub fn with_max_format(self, speaks: FormatVersion) -> Self {
-        Self { max_format: speaks, ..self }
+    pub fn with_max_format(self, max_format: FormatVersion) -> Self {
+        Self { max_format: max_format, ..self }
     }
 
-    fn covered(&self) -> SnapshotHeader {
+    fn header(&self) -> SnapshotHeader {
         SnapshotHeader { last: self.last, membership: self.membership.clone(), ledger: self.ledger.head() }
     }
 
@@ -167,7 +167,7 @@ impl StateMachine {
             return Ok(());
         }
         let (agreed, members) = (self.machine.keeping().last_digest, self.membership.membership());
-        self.comparer.compare(stated, agreed, members).await.map_err(io::Error::other)
+        self.ledger_checker.compare(stated, agreed, members).await.map_err(io::Error::other)
     }
 
     /// Writes the rows, then publishes the machine, then sends the replies. So a caller with a reply also sees its
@@ -187,7 +187,7 @@ impl StateMachine {
         let floor = self.machine.keeping().first_index.0;
         if floor > 0 {
             self.ledger.hide_prefix(floor);
-            self.ledger.drop_prefix(floor.min(self.site.newest_index()));
+            self.ledger.drop_prefix(floor.min(self.snapshots.newest_index()));
         }
     }
 
@@ -224,7 +224,7 @@ impl StateMachine {
         proposal: &Proposal,
         command: &Command,
     ) -> Result<(ApplyResult, Vec<EventRow>), io::Error> {
-        self.policy.count(proposal.bytes().len());
+        self.trigger.count(proposal.bytes().len());
         let (local, machine) = (&self.local, &mut self.machine);
         // A panic here means that an invariant of the machine is broken. openraft would lose its worker and never
         // report it.
@@ -247,7 +247,7 @@ impl StateMachine {
     /// Advances the machine past an entry without a command. openraft's very first entry, the first membership, has the
     /// index 0, which means "before everything" to the machine. Returns false for that entry.
     fn skip_entry(&mut self, index: LogIndex) -> bool {
-        self.policy.count(0);
+        self.trigger.count(0);
         let is_later = index > LogIndex(0);
         if is_later {
             self.machine.pass(index);
@@ -255,42 +255,42 @@ impl StateMachine {
         is_later
     }
 
-    async fn install(&mut self, meta: &RaftSnapshotMeta, parcel: SnapshotData) -> Result<(), io::Error> {
-        let site = self.site.clone();
+    async fn install(&mut self, meta: &RaftSnapshotMeta, data: SnapshotData) -> Result<(), io::Error> {
+        let snapshots = self.snapshots.clone();
         let saved = TypeConfig::spawn_blocking(move || {
-            let ReceivedSnapshot { covered, machine, file, staged, alone } = parcel.into_incoming(&site)?;
-            site.persist(&covered, file).map_err(io::Error::other)?;
-            Ok::<_, io::Error>((covered, machine, staged, alone))
+            let ReceivedSnapshot { header, machine, file, staged, install_lock } = data.into_incoming(&snapshots)?;
+            snapshots.persist(&header, file).map_err(io::Error::other)?;
+            Ok::<_, io::Error>((header, machine, staged, install_lock))
         });
-        let (covered, machine, staged, alone) = saved.await??;
+        let (header, machine, staged, install_lock) = saved.await??;
         versioned::check_readable_by(self.max_format, machine.format_level()).map_err(io::Error::other)?;
-        assert_eq!(covered.meta(), *meta, "the snapshot is not the one that was announced");
+        assert_eq!(header.meta(), *meta, "the snapshot is not the one that was announced");
         self.ledger.adopt(staged).map_err(io::Error::other)?;
         // The staged files are in place, so the next snapshot may arrive.
-        drop(alone);
+        drop(install_lock);
         self.machine = machine.with_capacities(*self.machine.capacities());
-        self.last = covered.last;
-        self.membership = covered.membership;
+        self.last = header.last;
+        self.membership = header.membership;
         self.retain();
-        self.policy.restart();
+        self.trigger.restart();
         self.view.publish(self.machine.clone());
         Ok(())
     }
 }
 
 /// Returns the command of an entry, in a log that allows the format version `allowed`. Rejects a command that this
-/// version cannot follow before it is decoded, and one that raises the format version above `speaks`.
+/// version cannot follow before it is decoded, and one that raises the format version above `max_format`.
 fn command_of(
     entry: &Entry,
     allowed: FormatVersion,
-    speaks: FormatVersion,
+    max_format: FormatVersion,
 ) -> Result<Option<Command>, io::Error> {
     let Payload::Normal(proposal) = &entry.payload else { return Ok(None) };
     let level = proposal.format_version().map_err(io::Error::other)?;
     versioned::check_allowed(level, allowed).map_err(io::Error::other)?;
     let command = proposal.command().map_err(io::Error::other)?;
     if let Operation::SetFormatVersion(next) = command.body {
-        versioned::check_readable_by(speaks, next).map_err(io::Error::other)?;
+        versioned::check_readable_by(max_format, next).map_err(io::Error::other)?;
     }
     Ok(Some(command))
 }
@@ -321,22 +321,22 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.policy.restart();
-        SnapshotBuilder::new(self.machine.clone(), self.covered(), self.site.clone(), self.open.clone())
+        self.trigger.restart();
+        SnapshotBuilder::new(self.machine.clone(), self.header(), self.snapshots.clone(), self.open.clone())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &RaftSnapshotMeta,
-        parcel: SnapshotData,
+        data: SnapshotData,
     ) -> Result<(), io::Error> {
-        let installed = self.install(meta, parcel).await;
+        let installed = self.install(meta, data).await;
         installed.inspect_err(|error| self.fatal.stop(format!("cannot install a snapshot: {error}")))
     }
 
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
-        Ok(snapshot::current(&self.site))
+        Ok(snapshot::current(&self.snapshots))
     }
 }

@@ -29,11 +29,11 @@ pub struct NodeStorage {
     /// The ledger, cut to the end of the snapshot.
     pub ledger: Ledger,
     /// The snapshots and a reader of the ledger.
-    pub site: SnapshotStore,
+    pub snapshots: SnapshotStore,
     /// The machine of the newest snapshot.
     pub machine: Machine,
     /// What that snapshot covers.
-    pub covered: SnapshotHeader,
+    pub header: SnapshotHeader,
 }
 
 /// The subdirectories of a data directory.
@@ -49,12 +49,12 @@ pub(crate) fn first_free(path: &Path) -> PathBuf {
 }
 
 /// Returns true if a data directory contains more than an identity.
-pub fn any_in(data: &Path) -> bool {
+pub fn has_any_store(data: &Path) -> bool {
     STORE_DIRS.iter().any(|part| data.join(part).exists())
 }
 
 /// Returns true if a data directory contains everything that a started node keeps.
-pub fn all_in(data: &Path) -> bool {
+pub fn has_all_stores(data: &Path) -> bool {
     STORE_DIRS.iter().all(|part| data.join(part).is_dir())
 }
 
@@ -71,35 +71,35 @@ impl NodeStorage {
     /// Opens or creates the storage. Blocking. Fails if a part cannot be opened, and with [`StorageError::Corrupt`] if
     /// the parts contradict each other.
     pub fn open(options: &Options) -> Result<Self, StorageError> {
-        let [log_dir, ledger_dir, images_dir] = STORE_DIRS.map(|part| options.data.join(part));
+        let [log_dir, ledger_dir, snapshot_dir] = STORE_DIRS.map(|part| options.data.join(part));
         fs::create_dir_all(&log_dir).map_err(|error| StorageError::open(&log_dir, error))?;
-        let images = SnapshotDir::open(&images_dir)?;
-        let (machine, covered) = newest(&images, &images_dir)?;
-        versioned::check_readable_by(options.speaks, machine.format_level()).map_err(|_| {
+        let files = SnapshotDir::open(&snapshot_dir)?;
+        let (machine, header) = newest(&files, &snapshot_dir)?;
+        versioned::check_readable_by(options.max_format, machine.format_level()).map_err(|_| {
             StorageError::TooNew {
-                path: images_dir.clone(),
+                path: snapshot_dir.clone(),
                 found: machine.format_level().0,
-                known: options.speaks.0,
+                known: options.max_format.0,
             }
         })?;
         let log = (options.start_log)((options.open_log)(&log_dir)?)?;
-        check_log_covers_snapshot(&log, &covered, log_dir)?;
-        let ledger = Ledger::open_at(&ledger_dir, options.ledger, &covered.ledger)?;
-        let known = covered.last.map(|_| covered.clone());
-        let site = SnapshotStore::new(images, known, &ledger, ledger_dir, options.ledger);
-        Ok(Self { log, ledger, site, machine: machine.with_capacities(options.capacities), covered })
+        check_log_covers_snapshot(&log, &header, log_dir)?;
+        let ledger = Ledger::open_at(&ledger_dir, options.ledger, &header.ledger)?;
+        let known = header.last.map(|_| header.clone());
+        let snapshots = SnapshotStore::new(files, known, &ledger, ledger_dir, options.ledger);
+        Ok(Self { log, ledger, snapshots, machine: machine.with_capacities(options.capacities), header })
     }
 }
 
-fn newest(images: &SnapshotDir, dir: &Path) -> Result<(Machine, SnapshotHeader), StorageError> {
-    let Some(mut found) = images.latest()?.image else { return Ok(Default::default()) };
-    let covered = SnapshotHeader::from_bytes(&found.meta)?;
+fn newest(files: &SnapshotDir, dir: &Path) -> Result<(Machine, SnapshotHeader), StorageError> {
+    let Some(mut found) = files.latest()?.snapshot else { return Ok(Default::default()) };
+    let header = SnapshotHeader::from_bytes(&found.meta)?;
     let machine = snapshot::read_machine(&mut found.body).map_err(|why| match why {
         snapshot::SnapshotError::TooNew(
             FormatError::TooNew { level } | FormatError::NotAllowedYet { level, .. },
         ) => StorageError::TooNew { path: dir.into(), found: level.0, known: FormatVersion::NEWEST.0 },
         snapshot::SnapshotError::Codec(_) | snapshot::SnapshotError::Invalid(_) => {
-            StorageError::Unloadable { path: images.path(found.index), why: why.to_string() }
+            StorageError::Unloadable { path: files.path(found.index), why: why.to_string() }
         }
     })?;
     if let Err(why) = invariant::check(&machine) {
@@ -108,20 +108,20 @@ fn newest(images: &SnapshotDir, dir: &Path) -> Result<(Machine, SnapshotHeader),
             "the state in the snapshot breaks a rule, and is used as it is; report this bug"
         );
     }
-    Ok((machine, covered))
+    Ok((machine, header))
 }
 
 /// Checks that the log has the entries after the snapshot: without them, the machine would silently lack their changes.
 /// Also checks that it has a vote. A node with a snapshot has voted or has followed a leader, and the log stores that.
-fn check_log_covers_snapshot(log: &Log, covered: &SnapshotHeader, dir: PathBuf) -> Result<(), StorageError> {
-    if covered.last.is_some() && log.vote().is_none() {
+fn check_log_covers_snapshot(log: &Log, header: &SnapshotHeader, dir: PathBuf) -> Result<(), StorageError> {
+    if header.last.is_some() && log.vote().is_none() {
         return Err(StorageError::Corrupt {
             path: dir,
             what: "there is a snapshot, but the vote is missing".into(),
         });
     }
     match log.bounds().purged {
-        Some(purged) if covered.last.is_none_or(|last| last.index < purged) => Err(StorageError::Corrupt {
+        Some(purged) if header.last.is_none_or(|last| last.index < purged) => Err(StorageError::Corrupt {
             path: dir,
             what: format!("it was purged up to {purged} but no snapshot reaches that far"),
         }),

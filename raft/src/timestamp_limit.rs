@@ -1,7 +1,7 @@
 //! Limits the timestamps of log entries.
 //!
 //! ```text
-//!   new epoch, proposal:  at = max( min(now, bound(now, log's time, the other voters' clocks)), last timestamp, log's time )
+//!   new epoch, proposal:  at = max( min(now, limit(now, log's time, the other voters' clocks)), last timestamp, log's time )
 //! ```
 //! The log's time never goes back: one entry with a timestamp an hour ahead would stop every schedule for an hour. So
 //! every timestamp is limited here, also that of a new epoch. The node decides what is too far ahead, from the clock
@@ -23,7 +23,7 @@ pub type TimestampLimit = Arc<dyn Fn(Timestamp, Timestamp, &[Option<PeerClock>])
 pub struct TimestampLimiter {
     pub(crate) node: NodeId,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) bound: TimestampLimit,
+    pub(crate) limit: TimestampLimit,
 }
 
 impl TimestampLimiter {
@@ -32,17 +32,17 @@ impl TimestampLimiter {
         let (own, others): (Vec<u64>, Vec<u64>) = voters.partition(|voter| *voter == self.node.0);
         match own.is_empty() {
             true => Vec::new(),
-            false => others.into_iter().map(|voter| self.peers.of(NodeId(voter)).clock).collect(),
+            false => others.into_iter().map(|voter| self.peers.get(NodeId(voter)).clock).collect(),
         }
     }
 
     /// Returns `now`, or the latest allowed timestamp if that is earlier. `log` is the log's time.
-    pub(crate) fn bounded(
+    pub(crate) fn clamp(
         &self,
         now: Timestamp,
         log: Timestamp,
         voters: impl Iterator<Item = u64>,
     ) -> Timestamp {
-        now.min((self.bound)(now, log, &self.others(voters)))
+        now.min((self.limit)(now, log, &self.others(voters)))
     }
 }

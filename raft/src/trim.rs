@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::consensus::{Consensus, Inner};
 use crate::runtime::poll_interval;
 use crate::snapshot_trigger::SnapshotTrigger;
-use crate::snapshot_turns::until_own_turn;
+use crate::snapshot_turns::until_own_slot;
 
 /// How often the growth of the log is measured. Followers have this long to fetch the end of a burst.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -57,10 +57,10 @@ pub(crate) async fn serve(inner: Weak<Inner>, trigger: Arc<SnapshotTrigger>) {
 async fn trim(node: &Arc<Inner>, trigger: &SnapshotTrigger, end: u64) -> Result<(), String> {
     let timer_bytes = node.view.machine().timer_usage().bytes;
     if trigger.bytes() >= BUSY_BYTES.max(timer_bytes / WORTH_A_SNAPSHOT) {
-        tokio::time::sleep(until_own_turn(node)).await;
+        tokio::time::sleep(until_own_slot(node)).await;
         Consensus::new(Arc::clone(node)).snapshot_now().await.map_err(|error| error.to_string())?;
     }
-    node.request_purge(end.min(node.site.newest_index()));
+    node.request_purge(end.min(node.snapshots.newest_index()));
     Ok(())
 }
 

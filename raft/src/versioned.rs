@@ -37,9 +37,9 @@ pub const fn check_readable(level: FormatVersion) -> Result<(), FormatError> {
     }
 }
 
-/// Checks the same for a program that reads up to `speaks`.
-pub const fn check_readable_by(speaks: FormatVersion, level: FormatVersion) -> Result<(), FormatError> {
-    match level.0 <= speaks.0 {
+/// Checks the same for a program that reads up to `max_format`.
+pub const fn check_readable_by(max_format: FormatVersion, level: FormatVersion) -> Result<(), FormatError> {
+    match level.0 <= max_format.0 {
         true => check_readable(level),
         false => Err(FormatError::TooNew { level }),
     }
@@ -65,20 +65,20 @@ pub fn encode<T: Serialize + ?Sized>(
 }
 
 /// Writes what [`encode`] returns for a snapshot.
-pub(crate) fn write_image(
+pub(crate) fn write_snapshot(
     out: &mut impl std::io::Write,
     version: FormatVersion,
     value: &impl Serialize,
 ) -> Result<(), CodecError> {
-    encode_at(Kind::Image, version, || codec::write_image(out, version.0, value))
+    encode_at(Kind::Snapshot, version, || codec::write_snapshot(out, version.0, value))
 }
 
-/// Decodes what [`write_image`] has written.
-pub(crate) fn read_image<T: DeserializeOwned>(
+/// Decodes what [`write_snapshot`] has written.
+pub(crate) fn read_snapshot<T: DeserializeOwned>(
     input: &mut impl std::io::BufRead,
     version: FormatVersion,
 ) -> Result<T, CodecError> {
-    version.scope(|| codec::read_image(input, version.0)).expect("only encoding can need a newer version")
+    version.scope(|| codec::read_snapshot(input, version.0)).expect("only encoding can need a newer version")
 }
 
 fn encode_at<T>(

@@ -92,7 +92,7 @@ impl WatchdogState {
         is_new
     }
 
-    fn note_hand_over(&self) {
+    fn note_transfer(&self) {
         self.disk_leadership_transfers.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -137,11 +137,11 @@ mod tests {
 
     #[test]
     fn a_hang_is_counted_when_it_begins() {
-        let alarms = WatchdogState::default();
-        let new = [false, true, true, false, true].map(|hangs| alarms.note_disk(hangs));
+        let watchdogs = WatchdogState::default();
+        let new = [false, true, true, false, true].map(|hangs| watchdogs.note_disk(hangs));
         assert_eq!(new, [false, true, false, true, true]);
         assert_eq!(
-            alarms.stats(),
+            watchdogs.stats(),
             WatchdogStats { disk_hangs_now: true, disk_hangs: 2, ..WatchdogStats::default() }
         );
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_raft::transport::auth::ANY_NODE;
-use campanile_raft::transport::dialer::{CallError, Target};
+use campanile_raft::transport::client::{CallError, Target};
 use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
 use campanile_raft::{Consensus, Peer};
 use cluster::proxy::Proxy;

@@ -60,7 +60,7 @@ fn a_snapshot_needs_less_than_a_quarter_of_the_memory_of_the_state() {
     let before = status("VmRSS:").unwrap();
     save_machine(&images, &covered, &machine).unwrap();
     let extra = status("VmHWM:").unwrap().saturating_sub(before);
-    let bytes = images.latest().unwrap().image.unwrap().load().unwrap().body;
+    let bytes = images.latest().unwrap().snapshot.unwrap().load().unwrap().body;
     assert!(bytes == encode_machine(&machine).unwrap(), "the file has other bytes");
     println!("state {state}, image {}, beside the state {extra}", bytes.len());
     let last = ScheduleName::parse(&format!("job-{}", SCHEDULES - 1)).unwrap();

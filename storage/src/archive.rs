@@ -1,7 +1,7 @@
 //! Archives for exports and backups: ledger rows and the snapshot they lead to, in one self-contained file.
 //!
 //! ```text
-//!   file  = "CMPARCH\n" version u16, note+, (covered+ snapshot+)?, base, rows*, end
+//!   file  = "CMPARCH\n" version u16, note+, (meta+ snapshot+)?, base, rows*, end
 //!   frame = [kind u8][length u32][crc32c u32][payload]                                     numbers little endian
 //!   row   = [index][n][running hash 16 bytes][length][body]                                numbers as varints
 //!   end   = [head of the ledger there][SHA-256 over every byte before this frame]

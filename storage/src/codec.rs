@@ -24,11 +24,11 @@ use serde::{Serialize, de::DeserializeOwned};
 
 pub use kind::Kind;
 
-/// The maximum body size of every kind except [`Kind::Image`], in bytes. The decoder rejects larger lengths,
+/// The maximum body size of every kind except [`Kind::Snapshot`], in bytes. The decoder rejects larger lengths,
 /// so a damaged length cannot exhaust the memory.
 pub const BODY_LIMIT: usize = 64 << 20;
 
-/// The maximum body size of a [`Kind::Image`], in bytes. A million schedules take about 500 MB.
+/// The maximum body size of a [`Kind::Snapshot`], in bytes. A million schedules take about 500 MB.
 pub const SNAPSHOT_LIMIT: usize = 4 << 30;
 
 /// The size of the header: one byte of kind, two of schema.
@@ -112,10 +112,10 @@ pub fn encode<T: Serialize + ?Sized>(kind: Kind, schema: u16, value: &T) -> Resu
     }
 }
 
-/// Writes what [`encode`] returns for a [`Kind::Image`], without holding it in memory. A failed write is
+/// Writes what [`encode`] returns for a [`Kind::Snapshot`], without holding it in memory. A failed write is
 /// [`CodecError::Unencodable`].
-pub fn write_image<T: Serialize>(out: &mut impl Write, schema: u16, value: &T) -> Result<(), CodecError> {
-    let kind = Kind::Image;
+pub fn write_snapshot<T: Serialize>(out: &mut impl Write, schema: u16, value: &T) -> Result<(), CodecError> {
+    let kind = Kind::Snapshot;
     match bincode::serde::encode_into_std_write((kind as u8, schema, value), out, bincode::config::legacy()) {
         Ok(size) if size - HEADER > kind.limit() => Err(CodecError::TooLarge { kind, bytes: size - HEADER }),
         Ok(_) => Ok(()),
@@ -123,14 +123,14 @@ pub fn write_image<T: Serialize>(out: &mut impl Write, schema: u16, value: &T) -
     }
 }
 
-/// Decodes what [`write_image`] has written with this schema, without holding the bytes in memory. Every error is
+/// Decodes what [`write_snapshot`] has written with this schema, without holding the bytes in memory. Every error is
 /// [`CodecError::Malformed`], even a failed read, another header, or bytes after the value.
-pub fn read_image<T: DeserializeOwned>(input: &mut impl BufRead, schema: u16) -> Result<T, CodecError> {
-    let malformed = |why: String| CodecError::Malformed { kind: Kind::Image, why };
+pub fn read_snapshot<T: DeserializeOwned>(input: &mut impl BufRead, schema: u16) -> Result<T, CodecError> {
+    let malformed = |why: String| CodecError::Malformed { kind: Kind::Snapshot, why };
     let config = bincode::config::legacy().with_limit::<{ SNAPSHOT_LIMIT + HEADER }>();
     let (header, value): ((u8, u16), T) =
         bincode::serde::decode_from_std_read(input, config).map_err(|error| malformed(error.to_string()))?;
-    match header == (Kind::Image as u8, schema) && input.fill_buf().is_ok_and(<[u8]>::is_empty) {
+    match header == (Kind::Snapshot as u8, schema) && input.fill_buf().is_ok_and(<[u8]>::is_empty) {
         true => Ok(value),
         false => Err(malformed("it has another header, or bytes after its end".into())),
     }
@@ -171,7 +171,7 @@ impl<'a> Frame<'a> {
                 let read = postcard::take_from_bytes(self.body).map_err(|error| error.to_string());
                 return read.map(|(value, rest)| (value, self.body.len() - rest.len()));
             }
-            Kind::Image => decode_from_slice(self.body, PLAIN.with_limit::<SNAPSHOT_LIMIT>()),
+            Kind::Snapshot => decode_from_slice(self.body, PLAIN.with_limit::<SNAPSHOT_LIMIT>()),
             _ => decode_from_slice(self.body, PLAIN.with_limit::<BODY_LIMIT>()),
         };
         decoded.map_err(|error| error.to_string())

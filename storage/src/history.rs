@@ -99,8 +99,8 @@ impl History {
                 if items.is_empty() {
                     continue;
                 }
-                let place = |offset| RecordLocation { segment: segment.id, offset };
-                found.extend(items.drain(..).map(|item| Entry { key: item.key, place: place(item.offset) }));
+                let location = |offset| RecordLocation { segment: segment.id, offset };
+                found.extend(items.drain(..).map(|item| Entry { key: item.key, location: location(item.offset) }));
                 match order {
                     Order::Ascending => found.sort_unstable_by_key(|entry| entry.key),
                     Order::Descending => found.sort_unstable_by_key(|entry| Reverse(entry.key)),
@@ -158,7 +158,7 @@ impl Iterator for Scan<'_> {
             let growth = if self.prefetches { 1 } else { 8 };
             self.next = if batch.len() < self.next { 0 } else { (self.next * growth).min(MAX_BATCH) };
             if self.prefetches {
-                self.history.ledger.prefetch(batch.iter().map(|entry| entry.place));
+                self.history.ledger.prefetch(batch.iter().map(|entry| entry.location));
             }
             if let Some(last) = batch.last() {
                 self.start_after(last.key);

@@ -68,14 +68,14 @@ pub struct Options {
     /// The size at which a segment is full, in bytes. The last entry may exceed it.
     pub segment_bytes: u32,
     /// Where files are reserved, synced, indexed and removed.
-    pub upkeep: MaintenanceMode,
+    pub maintenance: MaintenanceMode,
     /// Finds the keys under which the history indexes a row.
     pub keys: KeyExtractor,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { segment_bytes: 64 << 20, upkeep: MaintenanceMode::Background, keys: KeyExtractor::NONE }
+        Self { segment_bytes: 64 << 20, maintenance: MaintenanceMode::Background, keys: KeyExtractor::NONE }
     }
 }
 
@@ -83,7 +83,7 @@ impl Default for Options {
 #[derive(Debug)]
 pub struct Ledger {
     // Declared before the lock, so that the thread ends before another process can open the ledger.
-    keeper: Maintenance,
+    maintenance: Maintenance,
     shared: Arc<Shared>,
     options: Options,
     active: Arc<Segment>,
@@ -103,7 +103,7 @@ struct Pending {
     bytes: Vec<u8>,
     steps: Vec<(Position, u32)>,
     /// Rows that are not in a record yet.
-    run: RecordBuilder,
+    record: RecordBuilder,
 }
 
 /// Syncs the ledger from other threads than the writer's.
@@ -126,7 +126,7 @@ impl Ledger {
     /// file and the offset, if synced data is unreadable.
     pub fn open(dir: &Path, options: Options) -> Result<Self, StorageError> {
         let lock = DirLock::take(dir)?;
-        install::settle_unfinished(dir, None)?;
+        install::recover_unfinished(dir, None)?;
         Self::with(dir, options, Some(lock), recover::recover(dir)?)
     }
 
@@ -135,9 +135,9 @@ impl Ledger {
     /// `Corrupt` if the ledger does not match the snapshot.
     pub fn open_at(dir: &Path, options: Options, head: &Head) -> Result<Self, StorageError> {
         let lock = DirLock::take(dir)?;
-        install::settle_unfinished(dir, Some(head))?;
+        install::recover_unfinished(dir, Some(head))?;
         let mut ledger = Self::with(dir, options, Some(lock), recover::recover(dir)?)?;
-        ledger.cut_to_head(head)?;
+        ledger.truncate_to_head(head)?;
         Ok(ledger)
     }
 
@@ -156,10 +156,10 @@ impl Ledger {
         let active = Arc::clone(segments.last().expect("a ledger has at least one segment"));
         let view = LedgerView { segments: segments.into(), head, floor: 0, generation: 0 };
         let shared = Arc::new(Shared::new(dir, view, options.keys, synced, file));
-        let keeper = Maintenance::start(Arc::clone(&shared), options.segment_bytes, options.upkeep)?;
-        keeper.submit(Job::Reserve);
+        let maintenance = Maintenance::start(Arc::clone(&shared), options.segment_bytes, options.maintenance)?;
+        maintenance.submit(Job::Reserve);
         let pending = Pending::default();
-        Ok(Self { keeper, shared, options, active, head, pending, cut, unindexed: INDEX_BYTES, _lock: lock })
+        Ok(Self { maintenance, shared, options, active, head, pending, cut, unindexed: INDEX_BYTES, _lock: lock })
     }
 
     /// Appends the rows of the entry at `index` and returns the new head. Readers see the rows at once; they are
@@ -189,7 +189,7 @@ impl Ledger {
                 self.stage(Position::new(index, n), body.as_ref());
             }
         }
-        self.close_run();
+        self.close_record();
         self.flush()?;
         Ok(self.head)
     }
@@ -219,7 +219,7 @@ impl Ledger {
         let dropped = segments[..count].to_vec();
         self.shared.change(|view| view.segments = segments[count..].into());
         let freed = dropped.iter().map(|segment| u64::from(segment.len())).sum();
-        self.keeper.submit(Job::Unlink(dropped));
+        self.maintenance.submit(Job::Unlink(dropped));
         freed
     }
 
@@ -246,7 +246,7 @@ impl Ledger {
     /// ledger is opened, so their corruption is only found later. Runs on the reader's thread, which waits
     /// for it.
     pub fn on_corruption(&self, callback: impl Fn(&StorageError) + Send + Sync + 'static) {
-        self.shared.found.subscribe(Box::new(callback));
+        self.shared.corruption.subscribe(Box::new(callback));
     }
 
     /// Returns a handle for syncing from other threads.
@@ -256,27 +256,27 @@ impl Ledger {
 
     /// Adds a row after the pending ones, and returns its running hash.
     fn stage(&mut self, position: Position, body: &[u8]) -> Hash {
-        if !self.pending.run.fits(position, body) {
-            self.close_run();
+        if !self.pending.record.fits(position, body) {
+            self.close_record();
         }
-        self.head = self.pending.run.add(&self.head, position, body);
+        self.head = self.pending.record.add(&self.head, position, body);
         self.head.hash
     }
 
     /// Writes the waiting rows to a record.
-    fn close_run(&mut self) {
-        if self.pending.run.is_empty() {
+    fn close_record(&mut self) {
+        if self.pending.record.is_empty() {
             return;
         }
         let offset = self.active.len() as usize + self.pending.bytes.len();
-        let first = self.pending.run.finish(&mut self.pending.bytes);
+        let first = self.pending.record.finish(&mut self.pending.bytes);
         self.pending.steps.push((first, u32::try_from(offset).expect("segments stay below 4 GiB")));
     }
 
     /// Starts the next segment if this one is full. Only called between two entries, so that segments contain
     /// complete entries.
     fn start_segment(&mut self) -> Result<(), StorageError> {
-        self.close_run();
+        self.close_record();
         if self.active.len() as usize + self.pending.bytes.len() < self.options.segment_bytes as usize {
             return Ok(());
         }
@@ -285,13 +285,13 @@ impl Ledger {
             return Ok(());
         }
         let path = self.shared.dir.join(segment::name(self.head.next_index()));
-        let file = self.keeper.new_file(&path)?;
+        let file = self.maintenance.new_file(&path)?;
         let next = Arc::new(Segment::start(path, file, self.head)?);
         self.shared.change(|view| {
             view.segments = view.segments.iter().cloned().chain([Arc::clone(&next)]).collect()
         });
-        self.keeper.submit(Job::Finish(std::mem::replace(&mut self.active, next)));
-        self.keeper.submit(Job::Reserve);
+        self.maintenance.submit(Job::Finish(std::mem::replace(&mut self.active, next)));
+        self.maintenance.submit(Job::Reserve);
         Ok(())
     }
 
@@ -305,14 +305,14 @@ impl Ledger {
         self.unindexed += self.pending.bytes.len();
         if self.unindexed >= INDEX_BYTES {
             self.unindexed = 0;
-            self.keeper.submit(Job::Index);
+            self.maintenance.submit(Job::Index);
         }
         self.pending.bytes.clear();
         self.pending.steps.clear();
         match written {
             Ok(()) => self.shared.change(|view| view.head = self.head),
             Err(_) => {
-                self.pending.run.clear();
+                self.pending.record.clear();
                 self.head = self.shared.head();
             }
         }

@@ -30,7 +30,7 @@ const BUFFER: usize = 256 << 10;
 /// whole body.
 const SYNC_STEP: u64 = 8 << 20;
 /// The longest pause after each `SYNC_STEP`.
-const MAX_REST: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_millis(50);
 const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".snap";
 
@@ -96,7 +96,7 @@ impl Drop for StagedSnapshot {
 /// The newest readable snapshot.
 #[derive(Debug)]
 pub struct Latest {
-    pub image: Option<SnapshotFile>,
+    pub snapshot: Option<SnapshotFile>,
     /// The errors of newer, damaged snapshots. The log may already be purged up to those. The caller must
     /// check that the log still reaches back to the returned snapshot.
     pub damaged: Vec<StorageError>,
@@ -119,7 +119,7 @@ impl BodyWriter<'_> {
     fn end_step(&mut self) -> io::Result<()> {
         self.file.sync_data()?;
         if let Some(began) = &mut self.step_began {
-            std::thread::sleep(began.elapsed().min(MAX_REST));
+            std::thread::sleep(began.elapsed().min(MAX_PAUSE));
             *began = Instant::now();
         }
         Ok(())
@@ -215,7 +215,7 @@ impl SnapshotDir {
         let mut damaged = Vec::new();
         for (index, path) in self.saved()?.into_iter().rev() {
             match read(&path, index) {
-                Ok(image) => return Ok(Latest { image: Some(image), damaged }),
+                Ok(snapshot) => return Ok(Latest { snapshot: Some(snapshot), damaged }),
                 Err(error @ StorageError::Corrupt { .. }) => {
                     tracing::error!(index, %error, "a snapshot is damaged, trying the previous one");
                     damaged.push(error);
@@ -223,7 +223,7 @@ impl SnapshotDir {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Latest { image: None, damaged })
+        Ok(Latest { snapshot: None, damaged })
     }
 
     /// Returns the log indexes of the snapshots, oldest first.

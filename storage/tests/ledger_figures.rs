@@ -114,7 +114,7 @@ fn appending_reading_and_indexing_are_measured() {
 
     drop(ledger);
     remove_indexes(&path);
-    let ledger = Ledger::open(&path, Options { upkeep: MaintenanceMode::Inline, ..options() }).unwrap();
+    let ledger = Ledger::open(&path, Options { maintenance: MaintenanceMode::Inline, ..options() }).unwrap();
     let (reader, history) = (ledger.reader(), History::new(ledger.reader()));
     let start = Instant::now();
     assert_eq!(history.firing(0, 0, 0).unwrap(), []);
@@ -123,7 +123,7 @@ fn appending_reading_and_indexing_are_measured() {
     for uid in 0..1_000 {
         for entry in history.scan(uid, Window::default(), Order::Descending).take(100) {
             let entry = entry.unwrap();
-            assert!(reader.fetch(entry.key.position, entry.place).unwrap().is_some());
+            assert!(reader.fetch(entry.key.position, entry.location).unwrap().is_some());
         }
     }
     rate("history pages of up to 100 rows, rows fetched", 1_000, start);

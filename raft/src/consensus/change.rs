@@ -40,14 +40,14 @@ pub(crate) fn change(
     wanted: ChangeMembers<u64, Peer>,
 ) -> impl Future<Output = Result<(), MembershipError>> + Send + use<> {
     let (raft, stop, tasks) = (inner.raft.clone(), inner.stop.clone(), inner.tasks.clone());
-    let patience = inner.quorum_timeout();
+    let timeout = inner.quorum_timeout();
     let leads = raft.metrics().borrow_watched().current_leader == Some(inner.node.0);
     async move {
         if !leads {
             return Err(MembershipError::NotLeader);
         }
         let work = async move {
-            stop.run_until_cancelled_owned(change_when_possible(&raft, wanted, patience)).await
+            stop.run_until_cancelled_owned(change_when_possible(&raft, wanted, timeout)).await
         };
         match runtime::spawn_on(&tasks, work).await {
             Ok(Some(Ok(_))) => Ok(()),
@@ -61,9 +61,9 @@ pub(crate) fn change(
     }
 }
 
-/// Requests a change. While openraft rejects it because an earlier change is in progress, tries again for `patience`.
-async fn change_when_possible(raft: &Node, wanted: ChangeMembers<u64, Peer>, patience: Duration) -> Changed {
-    let until = Instant::now() + patience;
+/// Requests a change. While openraft rejects it because an earlier change is in progress, tries again for `timeout`.
+async fn change_when_possible(raft: &Node, wanted: ChangeMembers<u64, Peer>, timeout: Duration) -> Changed {
+    let until = Instant::now() + timeout;
     loop {
         let changed = raft.change_membership(wanted.clone(), false).await;
         let rejection = changed.as_ref().err().and_then(RaftError::api_error);
@@ -85,7 +85,7 @@ impl Consensus {
         if status.leader != Some(status.node) {
             return Err(MembershipError::NotLeader);
         }
-        if is_voter && !status.can_miss(node) {
+        if is_voter && !status.has_quorum_without(node) {
             let why = "no majority of the remaining voters answers, so the cluster could not commit anything: \
                        start them, or first remove one that does not answer";
             return Err(MembershipError::Failed(why.into()));

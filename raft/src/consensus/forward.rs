@@ -6,7 +6,7 @@ use bytes::Bytes;
 use campanile_core::id::NodeId;
 
 use super::{Consensus, ForwardError};
-use crate::transport::dialer::Target;
+use crate::transport::client::Target;
 use crate::transport::{Purpose, path};
 
 impl Consensus {
@@ -41,7 +41,7 @@ impl Consensus {
         request: Bytes,
         within: Duration,
     ) -> Result<Bytes, ForwardError> {
-        let response = self.0.dialer.request(target, Purpose::Forward, path::FORWARD, request, within).await;
+        let response = self.0.client.request(target, Purpose::Forward, path::FORWARD, request, within).await;
         response.map_err(|error| match error.is_unhandled() {
             true => ForwardError::NotSent(error.to_string()),
             false => ForwardError::Unknown(error.to_string()),

@@ -51,12 +51,12 @@ fn due(inner: &Inner, machine: &Machine) -> Option<Operation> {
     let known = machine.identities();
     let members = inner.raft.server_metrics().borrow_watched().membership_config.clone();
     let disk_of = |node: NodeId| {
-        let reported = if node == inner.node { inner.dialer.ids().disk() } else { inner.peers.of(node).disk };
+        let reported = if node == inner.node { inner.client.ids().disk() } else { inner.peers.get(node).disk };
         Some((node, known.disks.get(&node).copied().or(reported)?))
     };
     let disks: BTreeMap<_, _> = members.nodes().filter_map(|(node, _)| disk_of(NodeId(*node))).collect();
     (known.cluster.is_none() || disks != known.disks).then(|| {
-        let cluster = inner.dialer.ids().cluster().unwrap_or_else(random_id);
+        let cluster = inner.client.ids().cluster().unwrap_or_else(random_id);
         Operation::RecordIdentities(RecordIdentities { cluster, disks, needs: Needs })
     })
 }

@@ -15,7 +15,7 @@ use super::Inner;
 use super::status::{self, ClusterStatus};
 use crate::runtime::poll_interval;
 use crate::transport::contact::Absence;
-use crate::transport::dialer::{CallError, Target};
+use crate::transport::client::{CallError, Target};
 use crate::transport::{Purpose, path};
 
 /// The pause between two rounds of probes.
@@ -34,7 +34,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
     for purpose in PURPOSES.into_iter().cycle() {
         let Some(inner) = inner.upgrade() else { return };
         probe_all(&inner, if is_far { purpose } else { Purpose::Forward }, TIMEOUT).await;
-        let status = status::of(&inner);
+        let status = status::collect(&inner);
         is_far = adapt(&inner, &status) > FAR;
         log.update(&status);
         drop(inner);
@@ -63,7 +63,7 @@ pub(super) async fn probe_all(inner: &Inner, purpose: Purpose, within: Duration)
     join_all(others.map(|(node, peer)| async move {
         let target = Target { address: peer.peer_address.clone(), node: *node };
         let sent = Instant::now();
-        let is_first = inner.peers.of(NodeId(*node)).contact.round_trip().is_none();
+        let is_first = inner.peers.get(NodeId(*node)).contact.round_trip().is_none();
         if probe(inner, &target, purpose, within).await && is_first && sent.elapsed() > FAR {
             probe(inner, &target, purpose, within).await;
         }
@@ -74,7 +74,7 @@ pub(super) async fn probe_all(inner: &Inner, purpose: Purpose, within: Duration)
 /// Probes one member, and returns true if it answers.
 async fn probe(inner: &Inner, target: &Target, purpose: Purpose, within: Duration) -> bool {
     let sent = Instant::now();
-    let result = inner.dialer.request(target, purpose, path::HELLO, Bytes::new(), within).await;
+    let result = inner.client.request(target, purpose, path::HELLO, Bytes::new(), within).await;
     let answers = result.is_ok();
     let result = result.map(drop).map_err(absence_of);
     inner.peers.update(NodeId(target.node), |peer| peer.contact.probed(sent, result));

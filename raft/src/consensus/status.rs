@@ -70,15 +70,15 @@ impl ClusterStatus {
     }
 
     /// Returns the best voter to transfer the leadership to: the one that lags least, of those that answer and that
-    /// `will_do` accepts.
-    pub fn successor(&self, will_do: impl Fn(&Member) -> bool) -> Option<NodeId> {
+    /// `predicate` accepts.
+    pub fn successor(&self, predicate: impl Fn(&Member) -> bool) -> Option<NodeId> {
         let others = self.members.iter().filter(|member| member.voter && member.node != self.node);
-        let able = others.filter(|member| member.answers() != Some(false) && will_do(member));
+        let able = others.filter(|member| member.answers() != Some(false) && predicate(member));
         able.min_by_key(|member| member.lag.unwrap_or(u64::MAX)).map(|member| member.node)
     }
 
     /// Returns true if a majority of the voters without `node` answers the leader. Only valid on the leader.
-    pub(crate) fn can_miss(&self, node: NodeId) -> bool {
+    pub(crate) fn has_quorum_without(&self, node: NodeId) -> bool {
         let others = self.members.iter().filter(|member| member.voter && member.node != node);
         let (answering, total) = others.fold((0, 0), |(answering, total), member| {
             (answering + usize::from(member.answers() == Some(true)), total + 1)
@@ -125,7 +125,7 @@ impl Member {
 #[derive(Debug, Clone)]
 pub struct LogStatus {
     /// The snapshot that a restart would begin with.
-    pub image: Option<LogIndex>,
+    pub snapshot: Option<LogIndex>,
     /// The last purged entry.
     pub purged: Option<LogIndex>,
     /// The statistics of the log storage: queue, batches and the last sync.
@@ -140,12 +140,12 @@ impl Consensus {
 
     /// Returns the state of the cluster as this node sees it.
     pub fn status(&self) -> ClusterStatus {
-        of(&self.0)
+        collect(&self.0)
     }
 
     /// Returns the leader that a majority answers, if there is one. Cheaper than the whole status.
     pub fn leader_with_quorum(&self) -> Option<NodeId> {
-        Leadership::of(&self.0, &self.0.raft.metrics().borrow_watched()).leader_with_quorum
+        Leadership::from_metrics(&self.0, &self.0.raft.metrics().borrow_watched()).leader_with_quorum
     }
 }
 
@@ -158,7 +158,7 @@ struct Leadership {
 }
 
 impl Leadership {
-    fn of(inner: &Inner, metrics: &RaftMetrics<TypeConfig>) -> Self {
+    fn from_metrics(inner: &Inner, metrics: &RaftMetrics<TypeConfig>) -> Self {
         let leads = metrics.replication.is_some();
         let mut voters = metrics.membership_config.membership().voter_ids();
         // A lone voter is its own majority, and openraft does not measure that.
@@ -174,7 +174,7 @@ impl Leadership {
     }
 }
 
-pub(super) fn of(inner: &Inner) -> ClusterStatus {
+pub(super) fn collect(inner: &Inner) -> ClusterStatus {
     // Cloned, because openraft publishes through the same lock.
     let metrics = inner.raft.metrics().borrow_watched().clone();
     let (wall, moment) = ((inner.options.clock)(), tokio::time::Instant::now());
@@ -186,7 +186,7 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
     let member = |(id, peer): (&u64, &Peer)| {
         let itself = leads && *id == inner.node.0;
         let acked = metrics.heartbeat.as_ref().and_then(|acks| acks.get(id).copied().flatten());
-        let reported = inner.peers.of(NodeId(*id));
+        let reported = inner.peers.get(NodeId(*id));
         let matched = metrics.replication.as_ref().and_then(|matches| matches.get(id));
         let absence = reported.contact.absence.clone().map(|(why, since)| (why, since.elapsed()));
         Member {
@@ -210,8 +210,8 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
                 false => reported.tzdb_version,
             },
             max_format_version: match *id == inner.node.0 {
-                true => Some(inner.options.speaks),
-                false => reported.speaks.map(|(level, _)| level),
+                true => Some(inner.options.max_format),
+                false => reported.max_format.map(|(level, _)| level),
             },
             certificate_expires_at: match *id == inner.node.0 {
                 true => inner.options.tls.as_ref().map(|tls| tls.certificates.expires_at()),
@@ -219,23 +219,23 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
             },
         }
     };
-    let Leadership { leader, leader_with_quorum, quorum_age, leader_age } = Leadership::of(inner, &metrics);
+    let Leadership { leader, leader_with_quorum, quorum_age, leader_age } = Leadership::from_metrics(inner, &metrics);
     let (catch_up, applied) = (&inner.peer_service.catch_up, inner.view.applied());
     // A leader that has applied its epoch has all committed entries, as long as a majority follows it.
     let has_epoch = leads && inner.view.machine().current_leader().term == Term(metrics.current_term);
     if let Some(at) = quorum_age.filter(|_| has_epoch).and_then(|age| moment.checked_sub(age)) {
         catch_up.record_commit(applied, at, applied);
     }
-    let patience = CAUGHT_UP_WITHIN.max(40 * inner.options.heartbeat);
+    let max_age = CAUGHT_UP_WITHIN.max(40 * inner.options.heartbeat);
     ClusterStatus {
         node: inner.node,
-        cluster: inner.dialer.ids().cluster(),
+        cluster: inner.client.ids().cluster(),
         max_round_trip: inner.pace.max_round_trip(),
         leader,
         leader_with_quorum,
         term: Term(metrics.current_term),
         applied,
-        is_caught_up: catch_up.age(applied).is_some_and(|age| age < patience),
+        is_caught_up: catch_up.age(applied).is_some_and(|age| age < max_age),
         awaited_snapshot: catch_up.snapshot(),
         last_log: LogIndex(last_log),
         committed: LogIndex(metrics.cluster_committed.max(metrics.local_committed).map_or(0, |id| id.index)),
@@ -244,10 +244,10 @@ pub(super) fn of(inner: &Inner) -> ClusterStatus {
         members: membership.nodes().map(member).collect(),
         voters: sets.collect(),
         log: LogStatus {
-            image: metrics.snapshot.map(|id| LogIndex(id.index)),
+            snapshot: metrics.snapshot.map(|id| LogIndex(id.index)),
             purged: metrics.purged.map(|id| LogIndex(id.index)),
             stats: inner.log.stats(),
         },
-        watchdogs: inner.alarms.stats(),
+        watchdogs: inner.watchdogs.stats(),
     }
 }

@@ -13,7 +13,7 @@ use crate::runtime;
 
 const FILE: &str = "ids";
 /// The first line: the type of the file and the version of its format.
-const FORM: &str = "campanile ids 1";
+const FIRST_LINE: &str = "campanile ids 1";
 
 /// The ids of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,13 +45,13 @@ impl DiskIds {
     pub(crate) fn write(&self, data: &Path) -> Result<(), StorageError> {
         let Self { node, disk, cluster } = self;
         let cluster = cluster.map(|cluster| format!("cluster = {cluster}\n")).unwrap_or_default();
-        let text = format!("{FORM}\nnode = {node}\ndisk = {disk}\n{cluster}");
+        let text = format!("{FIRST_LINE}\nnode = {node}\ndisk = {disk}\n{cluster}");
         let written = files::write_atomically(&data.join(FILE), |file| file.write_all(text.as_bytes()));
         written.map_err(|error| StorageError::io("writing the ids of this node", error))
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let mut lines = text.strip_prefix(FORM)?.lines().skip(1);
+        let mut lines = text.strip_prefix(FIRST_LINE)?.lines().skip(1);
         let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(" = ");
         Some(Self {
             node: field("node")?.parse().ok()?,

@@ -12,19 +12,19 @@ use openraft::async_runtime::WatchReceiver;
 use super::{PeerService, RpcError, Services, ask_read_index};
 use crate::fatal::Fatal;
 use crate::transport::auth;
-use crate::transport::dialer::Target;
+use crate::transport::client::Target;
 use crate::transport::message::ReadIndexResponse;
 use crate::types::{LogId, Vote};
 use crate::{quarantine, runtime};
 
 /// The time in which a second leader of one term must show that a majority follows it. Its next request asks again.
-const RIVAL_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+const RIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl PeerService {
     /// Handles the report of a leader that this node has lost the entry at `index`.
     pub(super) async fn reverted(&self, index: u64) -> Result<Bytes, RpcError> {
         let services = self.services()?;
-        let _alone = self.marking.lock().await;
+        let _marking = self.marking.lock().await;
         let last = services.raft.data_metrics().borrow_watched().last_log.map(|id| id.index);
         if last < Some(index) && services.fatal.reason().is_none() {
             let why = format!(
@@ -98,7 +98,7 @@ impl Services {
             // A deposed leader may lack entries that were committed after its term.
             let is_current = vote.leader_id.term >= own.leader_id.term;
             let Some(committed) = committed.filter(|_| is_current) else { return Ok(()) };
-            if ids.into_iter().all(|id| fit_one_log(id, committed)) {
+            if ids.into_iter().all(|id| can_share_log(id, committed)) {
                 return Ok(());
             }
             stop_ahead_of_leader(&self.fatal, committed.index);
@@ -111,8 +111,8 @@ impl Services {
         let Some(target) = peer.map(|peer| Target { address: peer.peer_address, node: leader }) else {
             return false;
         };
-        let answer = ask_read_index(&self.dialer, &target, RIVAL_ANSWERS_WITHIN).await;
-        matches!(answer, ReadIndexResponse::At(_))
+        let response = ask_read_index(&self.client, &target, RIVAL_TIMEOUT).await;
+        matches!(response, ReadIndexResponse::At(_))
     }
 }
 
@@ -124,7 +124,7 @@ fn are_rivals(one: &Vote, other: &Vote) -> bool {
 }
 
 /// Returns true if both entries can be in the same log, in which terms never decrease.
-fn fit_one_log(one: LogId, other: LogId) -> bool {
+fn can_share_log(one: LogId, other: LogId) -> bool {
     let terms = one.leader_id.term.cmp(&other.leader_id.term);
     terms.is_eq() || terms == one.index.cmp(&other.index)
 }
@@ -146,7 +146,7 @@ mod tests {
             (1, 10, false),
             (1, 11, false),
         ] {
-            assert_eq!(fit_one_log(log_id(term, index), log_id(2, 10)), fits, "{term}/{index}");
+            assert_eq!(can_share_log(log_id(term, index), log_id(2, 10)), fits, "{term}/{index}");
         }
     }
 }

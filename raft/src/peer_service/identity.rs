@@ -22,7 +22,7 @@ impl PeerService {
     /// Returns the addresses by which peers know this node: the one in its configuration and the one in the
     /// membership. They differ after `peer.advertise` was changed.
     pub fn addresses(&self) -> Vec<String> {
-        let known = self.address_of(self.guard.node());
+        let known = self.address_of(self.auth.node());
         known.into_iter().chain([self.own.peer_address.clone()]).collect()
     }
 
@@ -43,7 +43,7 @@ impl PeerService {
             let metrics = services.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             // Entry 0 is the first membership. A member that was added or removed has changed it.
-            let (stored, own) = (&metrics.membership_config, self.guard.node());
+            let (stored, own) = (&metrics.membership_config, self.auth.node());
             stored.log_id().is_some_and(|id| id.index == 0)
                 && stored.membership().nodes().map(|(node, _)| *node).eq([own])
         };
@@ -58,10 +58,10 @@ impl PeerService {
     }
 
     /// Logs a request from another cluster, or from a copy of this node.
-    pub(super) fn log_stranger(&self, from: Result<u64, AuthError>, headers: &HeaderMap) {
+    pub(super) fn log_non_member(&self, from: Result<u64, AuthError>, headers: &HeaderMap) {
         let address = || auth::text(headers, &auth::FROM_ADDRESS).unwrap_or_default();
         let is_copy =
-            |from| from != auth::ANY_NODE && from == self.guard.node() && address() != self.own.peer_address;
+            |from| from != auth::ANY_NODE && from == self.auth.node() && address() != self.own.peer_address;
         let why = match from {
             Err(AuthError::Foreign(mismatch)) => mismatch.to_string(),
             Ok(from) if is_copy(from) => "it has a copy of the data of this node".to_owned(),
@@ -75,14 +75,14 @@ impl PeerService {
     }
 
     /// Adds the headers that every response has.
-    pub(super) fn report(&self, headers: &mut HeaderMap) {
-        self.guard.ids().add_headers(headers, None);
+    pub(super) fn add_headers(&self, headers: &mut HeaderMap) {
+        self.auth.ids().add_headers(headers, None);
         headers.insert(auth::CLOCK, (self.clock)().as_millis().into());
-        headers.insert(auth::NODE, self.guard.node().into());
+        headers.insert(auth::NODE, self.auth.node().into());
         if let Some(tz) = &self.tz {
             headers.insert(auth::TZ, tz.clone());
         }
-        headers.insert(auth::MAX_FORMAT_VERSION, self.speaks.0.into());
+        headers.insert(auth::MAX_FORMAT_VERSION, self.max_format.0.into());
         if let Some(services) = self.services.get() {
             headers.insert(auth::FORMAT_VERSION, services.view.machine().format_level().0.into());
         }
@@ -97,7 +97,7 @@ impl PeerService {
         }
         self.has_no_identity.get().ok_or_else(RpcError::not_yet)?;
         // The response below would let empty peers become founders.
-        if let Some(member) = self.guard.misdirected_by() {
+        if let Some(member) = self.auth.misdirected_by() {
             let why = format!("this node waits to join the cluster of {member}");
             return Err(RpcError(StatusCode::SERVICE_UNAVAILABLE, why));
         }
@@ -123,9 +123,9 @@ impl PeerService {
         });
         Hello {
             peer: (&self.own).into(),
-            node: Some(self.guard.node()),
+            node: Some(self.auth.node()),
             // A node that has joined may not have received a membership yet.
-            initialised: !voters.is_empty() || self.guard.node() >= FIRST_JOINED_NODE,
+            initialised: !voters.is_empty() || self.auth.node() >= FIRST_JOINED_NODE,
             leader: metrics.current_leader,
             members: members.collect(),
         }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::transport::Purpose;
 use crate::transport::auth::ANY_NODE;
-use crate::transport::dialer::{CallError, Target};
+use crate::transport::client::{CallError, Target};
 use crate::transport::transfer_progress::Transfer;
 use crate::types::Peer;
 use crate::{Consensus, Options};
@@ -58,7 +58,7 @@ async fn report_lost_entry(node: &Consensus) -> String {
     let target = Target { address: node.0.options.peer_address.clone(), node: ANY_NODE };
     let body = message::encode(&100_u64);
     let report =
-        |_| node.0.dialer.request(&target, Purpose::Heartbeat, path::REVERTED, body.clone(), DEADLINE);
+        |_| node.0.client.request(&target, Purpose::Heartbeat, path::REVERTED, body.clone(), DEADLINE);
     futures_util::future::join_all((0..20).map(report)).await;
     node.0.fatal.reason().unwrap()
 }
@@ -91,7 +91,7 @@ async fn a_rejected_append_does_not_count_as_leader_contact() {
     let target = Target { address: node.0.options.peer_address.clone(), node: ANY_NODE };
     let body = message::append_bytes(&request);
     let response =
-        node.0.dialer.request(&target, Purpose::Heartbeat, path::APPEND, body, DEADLINE).await.unwrap();
+        node.0.client.request(&target, Purpose::Heartbeat, path::APPEND, body, DEADLINE).await.unwrap();
     let response = message::append_response(&response, &request).unwrap();
     assert!(matches!(response, Err(AppendError::HigherVote(_))), "{response:?}");
     assert_eq!(node.0.peer_service.time_since_leader(), None);
@@ -116,7 +116,7 @@ async fn a_snapshot_blocks_others_until_it_is_installed_even_if_its_sender_disco
     let send = || {
         let note = message::snapshot_note_bytes(&Vote::new_committed(90, 7), None);
         let body = snapshot_stream::body(note, snapshot.clone().open().unwrap(), Arc::downgrade(&transfer));
-        receiver.0.dialer.send(&target, Purpose::Snapshot, path::SNAPSHOT, body)
+        receiver.0.client.send(&target, Purpose::Snapshot, path::SNAPSHOT, body)
     };
     let is_refused = |sent: Option<Result<Bytes, CallError>>| {
         matches!(sent, Some(Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })))
@@ -141,7 +141,7 @@ async fn a_snapshot_blocks_others_until_it_is_installed_even_if_its_sender_disco
     while is_refused(timeout(DEADLINE, send()).await.ok()) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert!(receiver.applied().0 >= sender.0.site.newest_index());
+    assert!(receiver.applied().0 >= sender.0.snapshots.newest_index());
     receiver.stop().await;
     sender.stop().await;
 }

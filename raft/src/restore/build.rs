@@ -36,7 +36,7 @@ use crate::stores::{self, STORE_DIRS};
 use crate::types::{LogId, Membership, StoredMembership, Vote, log_id};
 use crate::versioned;
 
-const PLANTING: &str = "planting";
+const BUILD_DIR: &str = "planting";
 const REPLACED: &str = "replaced";
 const REPLACING: &str = "replacing";
 
@@ -52,31 +52,31 @@ pub struct Restored {
 /// Creates the data of this node from the staged backup. Blocking. After an error the staged file still exists.
 pub fn restore(options: &Options, staged: &Path) -> Result<Restored, RestoreError> {
     let data = &options.data;
-    let fresh = data.join(PLANTING);
-    remove(&fresh)?;
-    doing(fs::create_dir(&fresh))?;
-    let planted = build(options, staged, &fresh)?;
+    let build_dir = data.join(BUILD_DIR);
+    remove(&build_dir)?;
+    io_step(fs::create_dir(&build_dir))?;
+    let restored = build(options, staged, &build_dir)?;
     set_aside(data)?;
-    doing(settle(data, &fresh, staged))?;
-    Ok(planted)
+    io_step(move_into_place(data, &build_dir, staged))?;
+    Ok(restored)
 }
 
-fn build(options: &Options, staged: &Path, fresh: &Path) -> Result<Restored, RestoreError> {
+fn build(options: &Options, staged: &Path, build_dir: &Path) -> Result<Restored, RestoreError> {
     let input = File::open(staged).map_err(|error| StorageError::open(staged, error))?;
     let mut backup = BackupReader::open(BufReader::new(input))?;
-    let [log, ledger, images] = STORE_DIRS.map(|part| fresh.join(part));
+    let [log, ledger, snapshots] = STORE_DIRS.map(|part| build_dir.join(part));
     let now = (options.clock)();
-    let term = backup.covered.last.map_or(0, |last| last.leader_id.term);
-    let behind = restored_log_start(backup.index(), backup.machine.clock(), now)?;
+    let term = backup.header.last.map_or(0, |last| last.leader_id.term);
+    let log_start = restored_log_start(backup.index(), backup.machine.clock(), now)?;
     let (mut machine, mut ledger) = match staged.ends_with(STAGED_DEFINITIONS) {
-        true => definitions(&backup, behind, now, &ledger, options)?,
-        false => everything(&mut backup, behind, &ledger, options)?,
+        true => restore_definitions(&backup, log_start, now, &ledger, options)?,
+        false => restore_everything(&mut backup, log_start, &ledger, options)?,
     };
     let node = write_leader_epoch(&mut machine, &mut ledger, term, now)?;
     if !staged.ends_with(STAGED_DEFINITIONS) {
         // The backup can have an older format, which cannot record a recovery window. Raising it is safe, because this
         // node is the only member.
-        apply(&mut machine, &mut ledger, now, Operation::SetFormatVersion(options.speaks))?;
+        apply(&mut machine, &mut ledger, now, Operation::SetFormatVersion(options.max_format))?;
         let (from, hold) = (backup.machine.clock(), staged.ends_with(STAGED_HELD));
         let restore = Planner::new(PlannerOptions::default()).restore(&machine, from, machine.clock(), hold);
         apply(&mut machine, &mut ledger, now, Operation::RecordRestore(restore))?;
@@ -88,21 +88,21 @@ fn build(options: &Options, staged: &Path, fresh: &Path) -> Result<Restored, Res
     let voters = BTreeSet::from([node.0]);
     let membership = Membership::new(vec![voters], BTreeMap::from([(node.0, options.own_peer())]));
     let membership = membership.expect("the one voter has an address");
-    let covered = SnapshotHeader {
+    let header = SnapshotHeader {
         last: Some(last),
         membership: StoredMembership::new(Some(last), membership),
         ledger: head,
     };
-    snapshot::save_machine(&SnapshotDir::open(&images)?, &covered, &machine)?;
+    snapshot::save_machine(&SnapshotDir::open(&snapshots)?, &header, &machine)?;
     create_log(options, &log, last, node)?;
-    Identity::new(&options.cluster, node.0, Origin::Founder).write(fresh)?;
+    Identity::new(&options.cluster, node.0, Origin::Founder).write(build_dir)?;
     Ok(Restored { backup: backup.index(), index: LogIndex(last.index), node })
 }
 
-/// Returns the machine of the backup, advanced to the entry `behind`, and a ledger with all rows of the backup.
-fn everything(
+/// Returns the machine of the backup, advanced to the entry `log_start`, and a ledger with all rows of the backup.
+fn restore_everything(
     backup: &mut BackupReader<impl io::Read>,
-    behind: LogIndex,
+    log_start: LogIndex,
     dir: &Path,
     options: &Options,
 ) -> Result<(Machine, Ledger), RestoreError> {
@@ -114,19 +114,19 @@ fn everything(
     }
     let _staged = install.stage()?;
     let mut machine = backup.machine.clone();
-    machine.pass(behind);
+    machine.pass(log_start);
     Ok((machine, Ledger::open_at(dir, options.ledger, &head)?))
 }
 
 /// Returns a new machine with the definitions of the backup, and a ledger that begins with them.
-fn definitions(
+fn restore_definitions(
     backup: &BackupReader<impl io::Read>,
-    behind: LogIndex,
+    log_start: LogIndex,
     now: Timestamp,
     dir: &Path,
     options: &Options,
 ) -> Result<(Machine, Ledger), RestoreError> {
-    let Recreated { machine, rows, refused } = recreate(&backup.machine, behind, now);
+    let Recreated { machine, rows, refused } = recreate(&backup.machine, log_start, now);
     for (name, why) in refused {
         tracing::error!(name, ?why, "a definition of the backup is not restored");
     }
@@ -145,9 +145,9 @@ fn write_leader_epoch(
     term: u64,
     now: Timestamp,
 ) -> Result<NodeId, RestoreError> {
-    let mut image = MachineSnapshot::of(machine);
-    let node = image.begin_new_cluster();
-    *machine = image.into_machine().map_err(SnapshotError::Invalid)?;
+    let mut state = MachineSnapshot::of(machine);
+    let node = state.begin_new_cluster();
+    *machine = state.into_machine().map_err(SnapshotError::Invalid)?;
     let (before, is_new) = (machine.clock(), machine.epoch() == Epoch(0));
     let epoch = LeaderEpoch {
         node,
@@ -209,29 +209,29 @@ fn set_aside(data: &Path) -> Result<(), RestoreError> {
     if !has_started && !replacing.exists() {
         return here.try_for_each(|(_, path)| remove(&path));
     }
-    doing(fs::create_dir_all(&replacing))?;
-    here.try_for_each(|(name, path)| doing(fs::rename(path, replacing.join(name))))?;
+    io_step(fs::create_dir_all(&replacing))?;
+    here.try_for_each(|(name, path)| io_step(fs::rename(path, replacing.join(name))))?;
     let replaced = stores::first_free(&data.join(REPLACED));
-    doing(fs::rename(&replacing, replaced).and_then(|()| files::sync_dir(data)))
+    io_step(fs::rename(&replacing, replaced).and_then(|()| files::sync_dir(data)))
 }
 
 /// Moves the new parts into place, the identity last, and removes the staged file.
-fn settle(data: &Path, fresh: &Path, staged: &Path) -> io::Result<()> {
+fn move_into_place(data: &Path, build_dir: &Path, staged: &Path) -> io::Result<()> {
     for part in STORE_DIRS {
-        fs::rename(fresh.join(part), data.join(part))?;
+        fs::rename(build_dir.join(part), data.join(part))?;
     }
     files::sync_dir(data)?;
-    fs::rename(fresh.join(identity::FILE), data.join(identity::FILE))?;
+    fs::rename(build_dir.join(identity::FILE), data.join(identity::FILE))?;
     files::sync_dir(data)?;
     fs::remove_file(staged)?;
-    fs::remove_dir_all(fresh)?;
+    fs::remove_dir_all(build_dir)?;
     files::sync_dir(data)
 }
 
 fn remove(path: &Path) -> Result<(), RestoreError> {
-    doing(if path.is_dir() { files::remove_dir_if_exists(path) } else { files::remove_if_exists(path) })
+    io_step(if path.is_dir() { files::remove_dir_if_exists(path) } else { files::remove_if_exists(path) })
 }
 
-fn doing(done: io::Result<()>) -> Result<(), RestoreError> {
+fn io_step(done: io::Result<()>) -> Result<(), RestoreError> {
     Ok(done.map_err(|error| StorageError::io("restoring a backup", error))?)
 }

@@ -28,13 +28,13 @@ struct Inner {
     random: StdRng,
     tasks: Vec<AbortHandle>,
     /// The number of tasks at which finished ones are removed from the list.
-    room: usize,
+    prune_at: usize,
     dead: bool,
     /// The tasks to wake after a freeze. `None` while the process runs.
     frozen: Option<Vec<Waker>>,
     panic: Option<String>,
     /// The factor for polling intervals.
-    leisure: u32,
+    poll_slowdown: u32,
 }
 
 impl std::fmt::Debug for SimProcess {
@@ -48,7 +48,7 @@ impl SimProcess {
     pub fn seeded(seed: u64) -> Self {
         let random = StdRng::seed_from_u64(seed);
         let inner =
-            Inner { random, tasks: Vec::new(), room: 64, dead: false, frozen: None, panic: None, leisure: 1 };
+            Inner { random, tasks: Vec::new(), prune_at: 64, dead: false, frozen: None, panic: None, poll_slowdown: 1 };
         Self(Arc::new(Mutex::new(inner)))
     }
 
@@ -56,12 +56,12 @@ impl SimProcess {
     /// which would otherwise spend most of their time polling.
     #[must_use]
     pub fn with_poll_slowdown(self, times: u32) -> Self {
-        self.lock().leisure = times;
+        self.lock().poll_slowdown = times;
         self
     }
 
     pub(super) fn poll_slowdown(&self) -> u32 {
-        self.lock().leisure
+        self.lock().poll_slowdown
     }
 
     /// Returns the process whose task is polled on this thread.
@@ -135,9 +135,9 @@ impl SimProcess {
         if inner.dead {
             return task.abort();
         }
-        if inner.tasks.len() >= inner.room {
+        if inner.tasks.len() >= inner.prune_at {
             inner.tasks.retain(|task| !task.is_finished());
-            inner.room = 64.max(2 * inner.tasks.len());
+            inner.prune_at = 64.max(2 * inner.tasks.len());
         }
         inner.tasks.push(task);
     }
@@ -218,8 +218,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn killing_a_process_ends_all_tasks_that_it_spawned() {
-        let (process, turns) = (SimProcess::seeded(1), Arc::new(AtomicUsize::new(0)));
-        let counted = Arc::clone(&turns);
+        let (process, ticks) = (SimProcess::seeded(1), Arc::new(AtomicUsize::new(0)));
+        let counted = Arc::clone(&ticks);
         process.spawn(async move {
             spawn(async move {
                 loop {
@@ -231,7 +231,7 @@ mod tests {
         tokio::time::sleep(Duration::from_millis(4_500)).await;
         process.kill();
         tokio::time::sleep(Duration::from_secs(60)).await;
-        assert_eq!(turns.load(Ordering::Relaxed), 5);
+        assert_eq!(ticks.load(Ordering::Relaxed), 5);
         assert!(process.spawn(async {}).await.is_err(), "a dead process runs nothing");
     }
 

@@ -151,11 +151,11 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits for a value that satisfies `will_do`. Also accepts the current one. Fails if all senders are gone and the
+    /// Waits for a value that satisfies `predicate`. Also accepts the current one. Fails if all senders are gone and the
     /// last value does not satisfy it.
-    pub async fn wait_for(&mut self, mut will_do: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, Closed> {
+    pub async fn wait_for(&mut self, mut predicate: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, Closed> {
         loop {
-            let done = will_do(&*self.borrow_and_update());
+            let done = predicate(&*self.borrow_and_update());
             if done {
                 return Ok(self.shared.read());
             }

@@ -27,8 +27,8 @@ pub enum SnapshotData {
 /// A snapshot of this node.
 #[derive(Debug, Clone)]
 pub struct LocalSnapshot {
-    pub(crate) covered: SnapshotHeader,
-    pub(crate) site: SnapshotStore,
+    pub(crate) header: SnapshotHeader,
+    pub(crate) store: SnapshotStore,
 }
 
 /// A snapshot of this node that is about to be copied. Its file stays readable if newer snapshots replace it.
@@ -45,12 +45,12 @@ pub struct OpenSnapshot {
 /// A snapshot of a peer.
 #[derive(Debug)]
 pub struct ReceivedSnapshot {
-    pub covered: SnapshotHeader,
+    pub header: SnapshotHeader,
     pub(crate) machine: Machine,
     pub(crate) file: StagedSnapshot,
     pub(crate) staged: Staged,
     /// Blocks other snapshots until this one is installed or dropped: they would replace its staged files.
-    pub(crate) alone: Option<OwnedMutexGuard<()>>,
+    pub(crate) install_lock: Option<OwnedMutexGuard<()>>,
 }
 
 /// Why a snapshot was not copied.
@@ -73,7 +73,7 @@ const PAGE: (usize, usize) = (2_000, 256 << 10);
 impl LocalSnapshot {
     /// Returns its last entry.
     pub fn index(&self) -> LogIndex {
-        LogIndex(self.covered.index())
+        LogIndex(self.header.index())
     }
 
     /// Writes the snapshot and the rows up to it as an archive with this note. Blocking. After an error the archive has
@@ -90,32 +90,32 @@ impl LocalSnapshot {
 
     /// Returns the encoded machine. Blocking.
     fn body(&self) -> Result<BodyReader, CopyError> {
-        self.site.body(self.covered.index())?.ok_or(CopyError::Outdated)
+        self.store.body(self.header.index())?.ok_or(CopyError::Outdated)
     }
 
     /// Returns the end of the ledger before the first row that is sent: the oldest row that retention has left, or the
     /// end of the snapshot if retention has dropped more. Blocking.
     fn base(&self) -> Result<Head, StorageError> {
         if mutant::is_on(Mutant::ImageWithoutRows) {
-            return Ok(self.covered.ledger); // As if retention had left nothing.
+            return Ok(self.header.ledger); // As if retention had left nothing.
         }
-        let behind = self.covered.index().saturating_add(1);
-        self.site.reader.head_before(self.site.reader.floor().min(behind))
+        let behind = self.header.index().saturating_add(1);
+        self.store.reader.head_before(self.store.reader.floor().min(behind))
     }
 
     /// Returns the next rows of the snapshot after `after`; none at the end. Blocking.
     fn rows(&self, after: Option<Position>) -> Result<Vec<Row>, StorageError> {
         // Includes dropped rows, because retention may hide rows during the copy. It keeps the files that the newest
         // snapshot needs.
-        let mut rows = self.site.reader.read_with_dropped(after, PAGE.0, PAGE.1)?;
-        rows.retain(|row| Some(row.position) <= self.covered.ledger.position);
+        let mut rows = self.store.reader.read_with_dropped(after, PAGE.0, PAGE.1)?;
+        rows.retain(|row| Some(row.position) <= self.header.ledger.position);
         Ok(rows)
     }
 }
 
 impl OpenSnapshot {
     pub(crate) fn end(&self) -> Head {
-        self.snapshot.covered.ledger
+        self.snapshot.header.ledger
     }
 
     /// Skips the rows that the receiver already has: those up to the first of its `heads` that is also in this ledger.
@@ -124,7 +124,7 @@ impl OpenSnapshot {
     pub fn skip_shared_rows(&mut self, heads: &[Head]) -> Result<(), StorageError> {
         let sent = self.base.position..=self.end().position;
         for head in heads.iter().filter(|head| sent.contains(&head.position)) {
-            if self.snapshot.site.reader.head_before(head.next_index())? == *head {
+            if self.snapshot.store.reader.head_before(head.next_index())? == *head {
                 self.from = *head;
                 break;
             }
@@ -143,7 +143,7 @@ impl OpenSnapshot {
     pub(crate) fn write(self, note: &[u8], out: impl Write) -> Result<(), CopyError> {
         let Self { snapshot, body, from, .. } = self;
         let mut archive = ArchiveWriter::begin(out, note)?;
-        archive.snapshot(&snapshot.covered.to_bytes(), body)?;
+        archive.snapshot(&snapshot.header.to_bytes(), body)?;
         archive.base(from)?;
         let mut after = from.position;
         loop {
@@ -153,7 +153,7 @@ impl OpenSnapshot {
             archive.rows(&page)?;
         }
         // Check this before the end is written: a complete archive can be restored and installed.
-        if archive.head() != snapshot.covered.ledger {
+        if archive.head() != snapshot.header.ledger {
             return Err(CopyError::Replaced);
         }
         archive.end()?;
@@ -167,8 +167,8 @@ impl ReceivedSnapshot {
     /// uses. Fails if the snapshot cannot be used, if the rows do not form the ledger that it names, or if the disk
     /// fails.
     pub fn assemble(
-        site: &SnapshotStore,
-        covered: SnapshotHeader,
+        store: &SnapshotStore,
+        header: SnapshotHeader,
         file: StagedSnapshot,
         base: Head,
         from: Head,
@@ -176,7 +176,7 @@ impl ReceivedSnapshot {
     ) -> Result<Self, io::Error> {
         let machine = read_machine(&mut file.body()?).map_err(io::Error::other)?;
         let mut install =
-            Install::resume(&site.reader, site.ledger_options, base, from).map_err(io::Error::other)?;
+            Install::resume(&store.reader, store.ledger_options, base, from).map_err(io::Error::other)?;
         loop {
             let page = rows(install.head().position)?;
             if page.is_empty() {
@@ -184,24 +184,24 @@ impl ReceivedSnapshot {
             }
             install.push(&page).map_err(io::Error::other)?;
         }
-        if install.head() != covered.ledger {
+        if install.head() != header.ledger {
             return Err(io::Error::other("the received ledger does not end where its snapshot says"));
         }
         let staged = install.stage().map_err(io::Error::other)?;
-        Ok(Self { covered, machine, file, staged, alone: None })
+        Ok(Self { header, machine, file, staged, install_lock: None })
     }
 }
 
 impl SnapshotData {
     /// Returns a complete, staged snapshot. A snapshot of this process is copied as if it came from a peer. Blocking.
-    pub(crate) fn into_incoming(self, site: &SnapshotStore) -> Result<ReceivedSnapshot, io::Error> {
+    pub(crate) fn into_incoming(self, store: &SnapshotStore) -> Result<ReceivedSnapshot, io::Error> {
         match self {
             Self::Incoming(incoming) => Ok(*incoming),
             Self::Outgoing(outgoing) => {
                 let file =
-                    site.receive(&outgoing.covered, &mut outgoing.body().map_err(io::Error::other)?)?;
+                    store.receive(&outgoing.header, &mut outgoing.body().map_err(io::Error::other)?)?;
                 let base = outgoing.base().map_err(io::Error::other)?;
-                ReceivedSnapshot::assemble(site, outgoing.covered.clone(), file, base, base, |after| {
+                ReceivedSnapshot::assemble(store, outgoing.header.clone(), file, base, base, |after| {
                     outgoing.rows(after).map_err(io::Error::other)
                 })
             }
@@ -227,16 +227,16 @@ mod tests {
         let received_rows = || {
             let dir = tempfile::tempdir().unwrap();
             let options = Options::new("alpha", dir.path(), "localhost:1", Arc::new(|| Timestamp::EPOCH));
-            let NodeStorage { mut ledger, site, machine, .. } = NodeStorage::open(&options).unwrap();
+            let NodeStorage { mut ledger, snapshots: store, machine, .. } = NodeStorage::open(&options).unwrap();
             ledger.append(3, &["one", "two"]).unwrap();
-            let covered = SnapshotHeader {
+            let header = SnapshotHeader {
                 last: Some(log_id(1, 3)),
                 membership: StoredMembership::default(),
                 ledger: ledger.sync().unwrap(),
             };
-            save_machine(&site.images, &covered, &machine).unwrap();
-            let outgoing = LocalSnapshot { covered, site: site.clone() };
-            let incoming = SnapshotData::Outgoing(Box::new(outgoing)).into_incoming(&site).unwrap();
+            save_machine(&store.dir, &header, &machine).unwrap();
+            let outgoing = LocalSnapshot { header, store: store.clone() };
+            let incoming = SnapshotData::Outgoing(Box::new(outgoing)).into_incoming(&store).unwrap();
             ledger.adopt(incoming.staged).unwrap();
             ledger.reader().read(None, 10, 1 << 20).unwrap().len()
         };

@@ -22,7 +22,7 @@ use crate::fatal::Fatal;
 use crate::settings::Options;
 use crate::state_machine::Node;
 use crate::transport::auth::ANY_NODE;
-use crate::transport::dialer::{PeerClient, Target};
+use crate::transport::client::{PeerClient, Target};
 use crate::transport::hello;
 use crate::transport::message::{Hello, MemberForm};
 use crate::types::Peer;
@@ -46,37 +46,37 @@ pub(super) fn founders(options: &Options) -> BTreeSet<&str> {
 /// The id of the first founder, which initialises the cluster.
 pub(super) const FIRST: u64 = 1;
 
-/// Returns the id of the founder at `place`.
-fn founder_id(place: usize) -> u64 {
-    FIRST + place as u64
+/// Returns the id of the founder at `index`.
+fn founder_id(index: usize) -> u64 {
+    FIRST + index as u64
 }
 
 /// Asks the node at `address` for its identity.
-pub(super) async fn hello(dialer: &PeerClient, address: &str) -> Result<Hello, String> {
+pub(super) async fn hello(client: &PeerClient, address: &str) -> Result<Hello, String> {
     let target = Target { address: address.into(), node: ANY_NODE };
     // One second: a peer that hangs must not delay the responses of the others for longer.
-    hello::request(dialer, &target, RETRY_INTERVAL * 5).await
+    hello::request(client, &target, RETRY_INTERVAL * 5).await
 }
 
 /// Returns the addresses to ask about the cluster: the other configured peers, and a member that has contacted this one.
-pub(super) fn others(dialer: &PeerClient, options: &Options) -> Vec<String> {
-    let unlisted = dialer.misdirected_by().filter(|address| !options.peers.contains(address));
+pub(super) fn others(client: &PeerClient, options: &Options) -> Vec<String> {
+    let unlisted = client.misdirected_by().filter(|address| !options.peers.contains(address));
     options.peers.iter().cloned().chain(unlisted).filter(|address| *address != options.peer_address).collect()
 }
 
 /// Asks all peers until it is certain whether there is a cluster.
-pub(super) async fn discover_cluster(dialer: &PeerClient, options: &Options, place: usize) -> Discovery {
+pub(super) async fn discover_cluster(client: &PeerClient, options: &Options, index: usize) -> Discovery {
     let mut last_logged = None;
     loop {
-        let responses = probe(dialer, options).await;
+        let responses = probe(client, options).await;
         if responses.iter().any(|(_, hello)| hello.as_ref().is_ok_and(|hello| hello.initialised)) {
             return Discovery::Cluster;
         }
         let silent: Vec<_> =
             responses.into_iter().filter_map(|(peer, hello)| Some((peer, hello.err()?))).collect();
-        let contacted_by = dialer.misdirected_by();
+        let contacted_by = client.misdirected_by();
         if silent.is_empty() && contacted_by.is_none() {
-            return Discovery::Nothing(founder_id(place));
+            return Discovery::Nothing(founder_id(index));
         }
         log_at_intervals(&mut last_logged, || {
             tracing::info!(
@@ -92,9 +92,9 @@ pub(super) async fn discover_cluster(dialer: &PeerClient, options: &Options, pla
 const ROUNDS: usize = 5;
 
 /// Returns a peer that belongs to a cluster. Asks silent peers again for about a second, then continues without them.
-pub(super) async fn find_cluster(dialer: &PeerClient, options: &Options) -> Option<String> {
+pub(super) async fn find_cluster(client: &PeerClient, options: &Options) -> Option<String> {
     for _ in 0..ROUNDS {
-        let responses = probe(dialer, options).await;
+        let responses = probe(client, options).await;
         let all_responded = responses.iter().all(|(_, hello)| hello.is_ok());
         let found =
             responses.into_iter().find(|(_, hello)| hello.as_ref().is_ok_and(|hello| hello.initialised));
@@ -106,9 +106,9 @@ pub(super) async fn find_cluster(dialer: &PeerClient, options: &Options) -> Opti
     None
 }
 
-pub(super) async fn probe(dialer: &PeerClient, options: &Options) -> Vec<(String, Result<Hello, String>)> {
-    let peers = others(dialer, options);
-    let requests = peers.iter().map(|address| async move { (address.clone(), hello(dialer, address).await) });
+pub(super) async fn probe(client: &PeerClient, options: &Options) -> Vec<(String, Result<Hello, String>)> {
+    let peers = others(client, options);
+    let requests = peers.iter().map(|address| async move { (address.clone(), hello(client, address).await) });
     futures_util::future::join_all(requests).await
 }
 
@@ -123,7 +123,7 @@ fn log_at_intervals(last: &mut Option<Instant>, log: impl FnOnce()) {
 /// The task of the first founder, which initialises the cluster.
 pub(super) struct ClusterInit {
     pub(super) raft: Node,
-    pub(super) dialer: Arc<PeerClient>,
+    pub(super) client: Arc<PeerClient>,
     pub(super) options: Options,
     pub(super) fatal: Fatal,
     /// Cancelled when this node stops.
@@ -164,7 +164,7 @@ impl ClusterInit {
         let ids: BTreeMap<&str, u64> = founders(&self.options).into_iter().zip(FIRST..).collect();
         let mut last_logged = None;
         loop {
-            let responses = probe(&self.dialer, &self.options).await;
+            let responses = probe(&self.client, &self.options).await;
             let known: Vec<(&str, &Hello)> = responses
                 .iter()
                 .filter_map(|(address, hello)| Some((address.as_str(), hello.as_ref().ok()?)))

@@ -10,7 +10,7 @@ use crate::consensus::Inner;
 use crate::quarantine;
 use crate::settings::Options;
 use crate::transport::auth::ANY_NODE;
-use crate::transport::dialer::{PeerClient, Target};
+use crate::transport::client::{PeerClient, Target};
 use crate::transport::message::{self, ReadIndexResponse};
 use crate::transport::{Purpose, hello, path};
 use crate::types::{Peer, StoredMembership};
@@ -26,8 +26,8 @@ pub(super) async fn stop_if_duplicate(inner: &Inner, members: &StoredMembership)
         return;
     }
     let target = Target { address: known.peer_address.clone(), node };
-    let answer = hello::request(&inner.dialer, &target, TIMEOUT).await;
-    if answer.is_ok_and(|hello| Peer::from(hello.peer).peer_address != *own) {
+    let response = hello::request(&inner.client, &target, TIMEOUT).await;
+    if response.is_ok_and(|hello| Peer::from(hello.peer).peer_address != *own) {
         inner.fatal.stop_for_operator(format!(
             "the data directory is a copy of that of node {node}, which runs at {}: start this node with an empty one",
             target.address
@@ -37,9 +37,9 @@ pub(super) async fn stop_if_duplicate(inner: &Inner, members: &StoredMembership)
 
 /// If this node was started from an old copy of its data, waits until a quorum works without it, and only then lets its
 /// data be moved aside. If most nodes have old copies, this one may be the best that is left.
-pub(super) async fn wait_while_needed(dialer: &PeerClient, options: &Options) {
+pub(super) async fn wait_while_needed(client: &PeerClient, options: &Options) {
     let mut wait = Wait::begin(options);
-    while options.data.join(quarantine::REVERTED).exists() && !has_majority(dialer, options).await {
+    while options.data.join(quarantine::REVERTED).exists() && !has_majority(client, options).await {
         wait.pause(format!(
             "this node was started from an old copy of its data, and joins under a new id when a majority of the others \
              runs: start them; if most nodes have old copies, restore the cluster from a backup of the newest node, or \
@@ -51,11 +51,11 @@ pub(super) async fn wait_while_needed(dialer: &PeerClient, options: &Options) {
 }
 
 /// Returns true if one of the peers is a leader that a majority confirms.
-async fn has_majority(dialer: &PeerClient, options: &Options) -> bool {
-    for address in bootstrap::others(dialer, options) {
+async fn has_majority(client: &PeerClient, options: &Options) -> bool {
+    for address in bootstrap::others(client, options) {
         let target = Target { address, node: ANY_NODE };
         let response =
-            dialer.request(&target, Purpose::Forward, path::READ_INDEX, Bytes::new(), TIMEOUT).await;
+            client.request(&target, Purpose::Forward, path::READ_INDEX, Bytes::new(), TIMEOUT).await;
         if response.is_ok_and(|response| matches!(message::decode(&response), Ok(ReadIndexResponse::At(_)))) {
             return true;
         }

@@ -23,7 +23,7 @@ pub(super) async fn open_and_count(
     mut identity: Identity,
     options: &Options,
 ) -> Result<(Identity, NodeStorage), StartError> {
-    if identity.incarnation > 0 && !stores::all_in(&options.data) {
+    if identity.incarnation > 0 && !stores::has_all_stores(&options.data) {
         return Err(StorageError::corrupt(&options.data, "a part of the data is missing").into());
     }
     let stores = open(options).await?;
@@ -61,7 +61,7 @@ pub(super) fn create_ids(node: u64, machine: &Machine, options: &Options) -> Res
 async fn load(options: &Options) -> Result<Option<(Identity, NodeStorage)>, StartError> {
     stores::make_directory(&options.data)?;
     let Some(identity) = Identity::read(&options.data)? else {
-        return match stores::any_in(&options.data) {
+        return match stores::has_any_store(&options.data) {
             true => Err(StorageError::corrupt(&options.data, "there is data but no identity").into()),
             false => Ok(None),
         };

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use campanile_storage::StorageError;
 
-use crate::prerelease::{WAY_OVER, WRITTEN_BEFORE_RELEASE};
+use crate::prerelease::{MIGRATION_HINT, WRITTEN_BEFORE_RELEASE};
 use crate::versioned;
 
 /// The message of a node that was removed.
@@ -24,7 +24,7 @@ pub enum StartError {
         /// The one in the configuration.
         wanted: String,
     },
-    #[error("{} {WRITTEN_BEFORE_RELEASE}. Nothing in it was changed: {WAY_OVER}", .0.display())]
+    #[error("{} {WRITTEN_BEFORE_RELEASE}. Nothing in it was changed: {MIGRATION_HINT}", .0.display())]
     Prerelease(PathBuf),
     #[error(transparent)]
     Storage(#[from] StorageError),

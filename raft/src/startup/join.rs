@@ -25,7 +25,7 @@ use crate::peer_service::JoinHandler;
 use crate::runtime;
 use crate::settings::Options;
 use crate::transport::auth::ANY_NODE;
-use crate::transport::dialer::{PeerClient, Target};
+use crate::transport::client::{PeerClient, Target};
 use crate::transport::digest::{self, DigestRequest, DigestResponse};
 use crate::transport::message::{self, JoinRequest, JoinResponse, KnownMember};
 use crate::transport::{Purpose, path};
@@ -37,16 +37,16 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const CAUGHT_UP: u64 = 1_000;
 
 /// Requests an id from the cluster until it gets one.
-pub(super) async fn request_id(dialer: &PeerClient, options: &Options) -> u64 {
+pub(super) async fn request_id(client: &PeerClient, options: &Options) -> u64 {
     tracing::info!("joining an existing cluster under a new id");
     let call = JoinRequest { peer: (&options.own_peer()).into(), node: None, known: None };
     let mut wait = Wait::begin(options);
     loop {
-        bootstrap::probe(dialer, options).await;
-        let reason = match two_clusters(dialer) {
+        bootstrap::probe(client, options).await;
+        let reason = match two_clusters(client) {
             Some(reason) => reason,
-            None => match send_request(dialer, &bootstrap::others(dialer, options), &call).await {
-                Ok(JoinResponse::Admitted(id)) if two_clusters(dialer).is_none() => return id,
+            None => match send_request(client, &bootstrap::others(client, options), &call).await {
+                Ok(JoinResponse::Admitted(id)) if two_clusters(client).is_none() => return id,
                 other => {
                     tracing::debug!(?other, "no id yet");
                     "this node has an empty disk, and its cluster has no leader to admit it: start the other nodes; \
@@ -60,8 +60,8 @@ pub(super) async fn request_id(dialer: &PeerClient, options: &Options) -> u64 {
 }
 
 /// Returns why this node must not join, if it has heard of more than one cluster.
-fn two_clusters(dialer: &PeerClient) -> Option<String> {
-    let heard = dialer.ids().heard();
+fn two_clusters(client: &PeerClient) -> Option<String> {
+    let heard = client.ids().heard();
     let named =
         heard.iter().map(|(cluster, at)| format!("{cluster} at {}", Vec::from_iter(at.clone()).join(", ")));
     (heard.len() > 1).then(|| {
@@ -75,13 +75,13 @@ fn two_clusters(dialer: &PeerClient) -> Option<String> {
 
 /// Finds the leader through any of the peers that answers, and sends it the request.
 pub(super) async fn send_request(
-    dialer: &PeerClient,
+    client: &PeerClient,
     peers: &[String],
     call: &JoinRequest,
 ) -> Result<JoinResponse, String> {
     let (mut failed, mut tried) = ("no peer knows a leader".to_owned(), Vec::new());
     for address in peers {
-        let hello = match bootstrap::hello(dialer, address).await {
+        let hello = match bootstrap::hello(client, address).await {
             Ok(hello) => hello,
             Err(error) => {
                 failed = error;
@@ -93,7 +93,7 @@ pub(super) async fn send_request(
         if tried.contains(&leader) {
             continue;
         }
-        match send_to_leader(dialer, &leader, call).await {
+        match send_to_leader(client, &leader, call).await {
             // A peer that was removed itself may name a leader that no longer exists.
             Ok(JoinResponse::NotLeader(_)) => {}
             Ok(response) => return Ok(response),
@@ -105,13 +105,13 @@ pub(super) async fn send_request(
 }
 
 async fn send_to_leader(
-    dialer: &PeerClient,
+    client: &PeerClient,
     leader: &Peer,
     call: &JoinRequest,
 ) -> Result<JoinResponse, String> {
     let target = Target { address: leader.peer_address.clone(), node: ANY_NODE };
     let response =
-        dialer.request(&target, Purpose::Forward, path::JOIN, message::encode(call), STEP_TIMEOUT).await;
+        client.request(&target, Purpose::Forward, path::JOIN, message::encode(call), STEP_TIMEOUT).await;
     message::decode(&response.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }
 
@@ -203,7 +203,7 @@ async fn was_removed(
     let DigestResponse::At { index, .. } = known.ledger else {
         return Err("a node without a ledger may belong to another cluster".into());
     };
-    let reader = inner.site.reader();
+    let reader = inner.snapshots.reader();
     let own = runtime::blocking(move || digest::respond(&reader, DigestRequest { index })).await;
     match own.map_err(|error| error.to_string())?.map_err(|error| error.to_string())? {
         // Retention has dropped the rows if the node was away for long.

@@ -128,14 +128,14 @@ async fn request_status(inner: &Inner) -> Result<JoinResponse, String> {
     let node = inner.node.0;
     let committed = inner.raft.server_metrics().borrow_watched().committed_membership_config.clone();
     let member = committed.log_id().filter(|_| committed.membership().get_node(&node).is_some());
-    let ledger = Digest::from(inner.site.reader().head()).into();
+    let ledger = Digest::from(inner.snapshots.reader().head()).into();
     let known = member.map(|id| KnownMember { index: id.index, ledger });
     let call = JoinRequest { peer: (&inner.options.own_peer()).into(), node: Some(node), known };
     // The configuration of the first node may not contain the nodes that joined later.
     let members = committed.membership().nodes().filter(|(member, _)| **member != node);
-    let mut peers = bootstrap::others(&inner.dialer, &inner.options);
+    let mut peers = bootstrap::others(&inner.client, &inner.options);
     peers.extend(members.map(|(_, peer)| peer.peer_address.clone()));
-    let response = join::send_request(&inner.dialer, &peers, &call).await;
+    let response = join::send_request(&inner.client, &peers, &call).await;
     tracing::debug!(?response, "asked the leader about the membership of this node");
     response
 }
@@ -149,7 +149,7 @@ async fn leave(inner: &Inner) {
     if let Ok(Err(error)) = marked {
         tracing::warn!(%error, "the next start has to ask again whether this node was removed");
     }
-    tokio::time::sleep(quarantine::ANSWERS_FOR).await;
+    tokio::time::sleep(quarantine::STOP_DELAY).await;
     inner.fatal.stop(REMOVED);
 }
 

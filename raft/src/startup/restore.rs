@@ -8,14 +8,14 @@ use super::error::StartError;
 use crate::restore::{self, RestoreError};
 use crate::runtime;
 use crate::settings::Options;
-use crate::transport::dialer::PeerClient;
+use crate::transport::client::PeerClient;
 
 /// Creates the data of this node from the staged backup, if there is one ([`crate::restore`]). It asks its peers first,
 /// because if one belonged to a cluster, two clusters would run the same schedules. It does not wait for them: they
 /// join it later with empty disks, because it answers their `hello` only when its data is complete.
-pub(super) async fn restore_staged(dialer: &PeerClient, options: &Options) -> Result<(), StartError> {
+pub(super) async fn restore_staged(client: &PeerClient, options: &Options) -> Result<(), StartError> {
     let Some(staged) = restore::staged(&options.data) else { return Ok(()) };
-    if let Some(peer) = bootstrap::find_cluster(dialer, options).await {
+    if let Some(peer) = bootstrap::find_cluster(client, options).await {
         return Err(StartError::Restore(format!(
             "{peer} belongs to a running cluster: stop that one and empty its disks, or remove {}",
             staged.display()
@@ -23,11 +23,11 @@ pub(super) async fn restore_staged(dialer: &PeerClient, options: &Options) -> Re
     }
     tracing::info!(file = %staged.display(), "restoring the cluster from a backup");
     let options = options.clone();
-    let planted = runtime::blocking(move || restore::restore(&options, &staged)).await;
-    let planted =
-        planted.map_err(|error| StartError::Consensus(error.to_string()))?.map_err(|error| unfit(&error))?;
+    let restored = runtime::blocking(move || restore::restore(&options, &staged)).await;
+    let restored =
+        restored.map_err(|error| StartError::Consensus(error.to_string()))?.map_err(|error| restore_failed(&error))?;
     tracing::info!(
-        backup = %planted.backup, log_begins_behind = %planted.index, node = %planted.node,
+        backup = %restored.backup, log_begins_behind = %restored.index, node = %restored.node,
         "the backup is restored; the other nodes may join with empty disks"
     );
     Ok(())
@@ -35,6 +35,6 @@ pub(super) async fn restore_staged(dialer: &PeerClient, options: &Options) -> Re
 
 /// Never reports the error as corruption, because the data directory would then be moved aside together with the
 /// backup.
-fn unfit(error: &RestoreError) -> StartError {
+fn restore_failed(error: &RestoreError) -> StartError {
     StartError::Restore(error.to_string())
 }

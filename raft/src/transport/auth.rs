@@ -175,10 +175,10 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn guard(cluster: &str) -> PeerAuth {
-        let guard = PeerAuth::new(cluster.into());
-        guard.become_node(7);
-        guard
+    fn auth(cluster: &str) -> PeerAuth {
+        let auth = PeerAuth::new(cluster.into());
+        auth.become_node(7);
+        auth
     }
 
     fn signed(by: &PeerAuth, to: u64) -> HeaderMap {
@@ -187,11 +187,11 @@ mod tests {
 
     #[test]
     fn only_a_request_of_this_cluster_and_wire_version_for_this_node_is_admitted() {
-        let here = guard("alpha");
+        let here = auth("alpha");
         assert_eq!(here.authenticate(&signed(&here, 7)), Ok(7));
         assert_eq!(here.authenticate(&signed(&here, ANY_NODE)), Ok(7));
         assert_eq!(here.authenticate(&signed(&here, 8)), Err(AuthError::OtherNode));
-        assert_eq!(here.authenticate(&signed(&guard("beta"), 7)), Err(AuthError::OtherCluster));
+        assert_eq!(here.authenticate(&signed(&auth("beta"), 7)), Err(AuthError::OtherCluster));
         let mut older = signed(&here, 7);
         older.insert(WIRE, 0.into());
         assert_eq!(here.authenticate(&older), Err(AuthError::WireVersion));
@@ -203,7 +203,7 @@ mod tests {
             [("alpha", ANY_NODE, None), ("beta", 1, None), ("alpha", 1, Some("node-4:7701"))]
         {
             let empty = PeerAuth::new("alpha".into());
-            let _ = empty.authenticate(&signed(&guard(cluster).with_address("node-4:7701"), to));
+            let _ = empty.authenticate(&signed(&auth(cluster).with_address("node-4:7701"), to));
             assert_eq!(empty.misdirected_by().as_deref(), expected, "cluster {cluster}, node {to}");
         }
     }

@@ -11,7 +11,7 @@ use campanile_storage::ledger::{Digest, LedgerReader, Position};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::dialer::{PeerClient, Target};
+use super::client::{PeerClient, Target};
 use super::{Purpose, message, path};
 use crate::types::Peer;
 
@@ -65,12 +65,12 @@ impl From<Digest> for DigestResponse {
 }
 
 /// Returns a function that requests digests over the network.
-pub(crate) fn over(dialer: Arc<PeerClient>) -> FetchDigest {
+pub(crate) fn fetcher(client: Arc<PeerClient>) -> FetchDigest {
     Arc::new(move |node, peer, index| {
-        let (dialer, target) = (Arc::clone(&dialer), Target { address: peer.peer_address.clone(), node });
+        let (client, target) = (Arc::clone(&client), Target { address: peer.peer_address.clone(), node });
         Box::pin(async move {
             let call = message::encode(&DigestRequest { index });
-            let response = dialer.request(&target, Purpose::Forward, path::LEDGER_END, call, TIMEOUT).await;
+            let response = client.request(&target, Purpose::Forward, path::LEDGER_END, call, TIMEOUT).await;
             message::decode(&response.ok()?).ok()
         })
     })

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 
 use super::append_size::AppendSize;
 use super::contact::Contact;
-use super::dialer::{CallError, PeerClient, Target};
+use super::client::{CallError, PeerClient, Target};
 use super::transfer_progress::Transfer;
 use super::{Purpose, SLOWEST_LINK, message, path, snapshot_stream};
 use crate::runtime::Pace;
@@ -43,7 +43,7 @@ type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<Typ
 /// Creates the network clients for openraft.
 #[derive(Debug, Clone)]
 pub struct PeerNetworkFactory {
-    pub dialer: Arc<PeerClient>,
+    pub client: Arc<PeerClient>,
     pub node: u64,
     /// The time that a peer may take to make entries durable. openraft limits every append to the heartbeat
     /// interval. With that limit, a peer with a slow disk would receive the same entries again and again.
@@ -94,13 +94,13 @@ impl PeerNetwork {
         action: RPCTypes,
     ) -> Result<bytes::Bytes, RPCError<TypeConfig>> {
         self.check_log().await?;
-        let response = self.links.dialer.request(&self.target, purpose, path, body, ttl).await;
+        let response = self.links.client.request(&self.target, purpose, path, body, ttl).await;
         let response = response.map_err(|error| self.failed(&error, action))?;
         self.check_log().await.map(|()| response)
     }
 
     fn contact<T>(&self, change: impl FnOnce(&mut Contact) -> T) -> T {
-        self.links.dialer.peers().update(NodeId(self.target.node), |peer| change(&mut peer.contact))
+        self.links.client.peers().update(NodeId(self.target.node), |peer| change(&mut peer.contact))
     }
 
     async fn append(
@@ -126,7 +126,7 @@ impl PeerNetwork {
         let Some(lost) = self.contact(|contact| contact.lost) else { return Ok(()) };
         let (body, ttl) = (message::encode(&lost), self.links.pace.lease());
         // If it fails, the next request tells it again.
-        let _ = self.links.dialer.request(&self.target, self.purpose, path::REVERTED, body, ttl).await;
+        let _ = self.links.client.request(&self.target, self.purpose, path::REVERTED, body, ttl).await;
         Err(went_back())
     }
 
@@ -269,11 +269,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         // this one cannot be opened any more.
         let transfer = Arc::new(Transfer::new(snapshot.index().0));
         self.contact(|contact| contact.transfer = Arc::downgrade(&transfer));
-        let (dialer, ttl) = (&self.links.dialer, option.hard_ttl());
+        let (client, ttl) = (&self.links.client, option.hard_ttl());
         let response = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
-            response = snapshot_stream::send(dialer, &self.target, vote, *snapshot, &transfer, ttl) => response,
+            response = snapshot_stream::send(client, &self.target, vote, *snapshot, &transfer, ttl) => response,
         };
         self.contact(|contact| contact.installed = response.is_ok().then_some(transfer.index));
         let failure = response.as_ref().err();

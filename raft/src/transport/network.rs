@@ -1,6 +1,6 @@
 //! The interface to the network: sends requests to an address, and receives requests with a listener.
 //!
-//! There are two implementations: HTTP over sockets ([`super::lanes`], [`super::server`]), and a simulated
+//! There are two implementations: HTTP over sockets ([`super::pool`], [`super::server`]), and a simulated
 //! network that loses, delays and repeats messages. Neither depends on the content of the requests.
 
 use std::io;

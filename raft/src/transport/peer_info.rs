@@ -31,7 +31,7 @@ pub struct PeerInfo {
     pub clock: Option<PeerClock>,
     pub tzdb_version: Option<Arc<str>>,
     /// The newest format version that the peer can read, and the time of the report.
-    pub speaks: Option<(FormatVersion, Instant)>,
+    pub max_format: Option<(FormatVersion, Instant)>,
     pub certificate_expires_at: Option<Timestamp>,
     pub disk: Option<RandomId>,
     /// What this node has observed in its requests to the peer.
@@ -92,7 +92,7 @@ struct Reports {
 
 impl Peers {
     /// Returns the latest report of a peer.
-    pub fn of(&self, peer: NodeId) -> PeerInfo {
+    pub fn get(&self, peer: NodeId) -> PeerInfo {
         self.lock().peers.get(&peer).cloned().unwrap_or_default()
     }
 
@@ -133,8 +133,8 @@ impl Peers {
     }
 
     /// Records the newest format version that a peer can read.
-    pub fn record_max_format_version(&self, peer: NodeId, speaks: FormatVersion, received: Instant) {
-        self.lock().peers.entry(peer).or_default().speaks = Some((speaks, received));
+    pub fn record_max_format_version(&self, peer: NodeId, max_format: FormatVersion, received: Instant) {
+        self.lock().peers.entry(peer).or_default().max_format = Some((max_format, received));
     }
 
     /// Records the format version that the cluster writes, as reported by a peer.
@@ -160,7 +160,7 @@ impl Peers {
     ) -> Option<FormatVersion> {
         let reports = self.lock();
         peers.into_iter().try_fold(own, |least, peer| {
-            let (level, received) = reports.peers.get(&peer)?.speaks?;
+            let (level, received) = reports.peers.get(&peer)?.max_format?;
             (now.saturating_duration_since(received) <= FRESH).then(|| least.min(level))
         })
     }
@@ -189,7 +189,7 @@ mod tests {
     fn setting_the_local_clock_changes_the_offset_of_an_earlier_reading() {
         let (peers, start) = (Peers::default(), Instant::now());
         peers.record_clock(PEER, at(50_000), start + millis(5), millis(10));
-        let reading = peers.of(PEER).clock.unwrap();
+        let reading = peers.get(PEER).clock.unwrap();
         assert_eq!(reading.offset_millis(at(50_000), start), 0);
         assert_eq!(reading.offset_millis(at(51_000), start + millis(1_000)), 0);
         // The local clock was set forward by an hour between the two.
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn an_accurate_clock_reading_is_kept_until_it_is_old_or_contradicted() {
         let (peers, start) = (Peers::default(), Instant::now());
-        let trip = || peers.of(PEER).clock.unwrap().round_trip;
+        let trip = || peers.get(PEER).clock.unwrap().round_trip;
         peers.record_clock(PEER, at(1_000), start, millis(4));
         peers.record_clock(PEER, at(1_960), start + millis(1_000), millis(100));
         assert_eq!(trip(), millis(4), "the new one agrees, and is less accurate");

@@ -193,7 +193,7 @@ impl Pending {
         } else {
             (self.0.len() >= MAX_PENDING).then_some(0)
         };
-        if let Some((_, task)) = oldest.and_then(|place| self.0.remove(place)) {
+        if let Some((_, task)) = oldest.and_then(|index| self.0.remove(index)) {
             task.abort();
         }
     }

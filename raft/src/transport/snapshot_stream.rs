@@ -32,7 +32,7 @@ use hyper::body::Frame;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use self::chunks::{CHUNK_SIZE, ChannelReader, ChannelWriter, Chunk, in_flight, send_chunk};
-use super::dialer::{CallError, PeerClient, Target};
+use super::client::{CallError, PeerClient, Target};
 use super::network::Body;
 use super::transfer_progress::Transfer;
 use super::{Purpose, message, path};
@@ -51,7 +51,7 @@ const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sends a snapshot with the rows that the peer lacks, and returns the response. It may take any time, but fails if it makes
 /// no progress for `stall_timeout`.
 pub(super) async fn send(
-    dialer: &PeerClient,
+    client: &PeerClient,
     target: &Target,
     vote: Vote,
     snapshot: LocalSnapshot,
@@ -64,7 +64,7 @@ pub(super) async fn send(
     let snapshot = opened.map_err(|error| broken(&error))?;
     let offer = message::heads_bytes(&[snapshot.base, snapshot.end()]);
     let (snapshot, base) =
-        match dialer.request(target, Purpose::Forward, path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT).await {
+        match client.request(target, Purpose::Forward, path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT).await {
             Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => (snapshot, None),
             response => {
                 let heads = message::heads(&response?).map_err(|error| broken(&error))?;
@@ -76,7 +76,7 @@ pub(super) async fn send(
         };
     transfer.begin(snapshot.size());
     let body = body(message::snapshot_note_bytes(&vote, base), snapshot, Arc::downgrade(transfer));
-    let mut response = std::pin::pin!(dialer.send(target, Purpose::Snapshot, path::SNAPSHOT, body));
+    let mut response = std::pin::pin!(client.send(target, Purpose::Snapshot, path::SNAPSHOT, body));
     let sent = || transfer.progress().map(|progress| progress.sent_bytes);
     loop {
         let before = sent();
@@ -119,13 +119,13 @@ pub(crate) fn body(note: Bytes, snapshot: OpenSnapshot, transfer: Weak<Transfer>
 /// disk fails.
 pub async fn receive(
     body: Body,
-    site: SnapshotStore,
-    alone: OwnedMutexGuard<()>,
+    snapshots: SnapshotStore,
+    install_lock: OwnedMutexGuard<()>,
 ) -> io::Result<(Vote, ReceivedSnapshot)> {
     let (chunks, received) = mpsc::channel(in_flight());
     let work = move || {
-        let (vote, incoming) = read(&mut ChannelReader::new(received), &site)?;
-        Ok((vote, ReceivedSnapshot { alone: Some(alone), ..incoming }))
+        let (vote, incoming) = read(&mut ChannelReader::new(received), &snapshots)?;
+        Ok((vote, ReceivedSnapshot { install_lock: Some(install_lock), ..incoming }))
     };
     // A simulated process has no threads, so it reads the archive after the whole body has arrived.
     let (unpacking, later) = match SimProcess::is_simulated() {
@@ -158,17 +158,17 @@ pub async fn receive(
 }
 
 /// Reads an archive and stages its content. Blocking.
-fn read(source: &mut impl Read, site: &SnapshotStore) -> io::Result<(Vote, ReceivedSnapshot)> {
-    let opened = ArchiveReader::open_with(source, |covered, image| {
-        let covered = SnapshotHeader::from_bytes(&covered).map_err(io::Error::other)?;
-        site.receive(&covered, image).map(|file| (covered, file))
+fn read(source: &mut impl Read, snapshots: &SnapshotStore) -> io::Result<(Vote, ReceivedSnapshot)> {
+    let opened = ArchiveReader::open_with(source, |header, body| {
+        let header = SnapshotHeader::from_bytes(&header).map_err(io::Error::other)?;
+        snapshots.receive(&header, body).map(|file| (header, file))
     });
     let (mut archive, snapshot) = opened.map_err(io::Error::other)?;
     let (vote, base) = message::snapshot_note(archive.note()).map_err(io::Error::other)?;
-    let (covered, file) = snapshot.ok_or_else(|| io::Error::other("it contains no snapshot"))??;
+    let (header, file) = snapshot.ok_or_else(|| io::Error::other("it contains no snapshot"))??;
     let from = archive.base();
     let incoming =
-        ReceivedSnapshot::assemble(site, covered, file, base.unwrap_or(from), from, |_| page(&mut archive))?;
+        ReceivedSnapshot::assemble(snapshots, header, file, base.unwrap_or(from), from, |_| page(&mut archive))?;
     Ok((vote, incoming))
 }
 

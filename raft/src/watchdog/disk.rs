@@ -76,7 +76,7 @@ impl Disk {
 pub(crate) async fn serve<F>(
     log: Log,
     limits: WatchdogLimits,
-    alarms: Arc<WatchdogState>,
+    watchdogs: Arc<WatchdogState>,
     fatal: Fatal,
     mut transfer: impl FnMut() -> F,
 ) where
@@ -91,7 +91,7 @@ pub(crate) async fn serve<F>(
         }
         let health = disk.sample(&stats, Instant::now());
         let hangs = health != DiskHealth::Works;
-        if alarms.note_disk(hangs) {
+        if watchdogs.note_disk(hangs) {
             log_change(hangs);
         }
         match health {
@@ -102,7 +102,7 @@ pub(crate) async fn serve<F>(
             DiskHealth::Hangs => {
                 transferred = transfer().await;
                 if transferred {
-                    alarms.note_hand_over();
+                    watchdogs.note_transfer();
                 }
             }
             DiskHealth::Lost => {

@@ -24,13 +24,13 @@ use crate::peer_service::PeerService;
 use crate::runtime::{Pace, poll_interval};
 use crate::settings::Options;
 use crate::state_machine::Node;
-use crate::transport::dialer::PeerClient;
+use crate::transport::client::PeerClient;
 use crate::transport::hello;
 use crate::types::TypeConfig;
 
 /// The factor for the timeout while consensus has not worked since the start. The last restart did not help then, so
 /// the next one can wait longer.
-const UNPROVEN: u32 = 10;
+const UNPROVEN_FACTOR: u32 = 10;
 
 /// The state of consensus in one sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,8 +81,8 @@ impl QuorumView {
 
     /// Returns the state from local data and the responses of other nodes.
     fn evaluate(&self, responses: &[Response]) -> QuorumHealth {
-        let there = 1 + responses.iter().filter(|(node, _)| self.voters.contains(node)).count();
-        if 2 * there <= self.voters.len() {
+        let running = 1 + responses.iter().filter(|(node, _)| self.voters.contains(node)).count();
+        if 2 * running <= self.voters.len() {
             return QuorumHealth::Unknown;
         }
         // An isolated candidate is rightly rejected by nodes that have contact with a leader.
@@ -97,23 +97,23 @@ impl QuorumView {
 /// Evaluates consensus from samples.
 #[derive(Debug)]
 pub struct QuorumMonitor {
-    patience: Duration,
+    timeout: Duration,
     is_proven: bool,
     standstill: HeldFor,
 }
 
 impl QuorumMonitor {
     /// Returns a monitor without samples. Stuck consensus is reported after `timeout`.
-    pub fn new(patience: Duration) -> Self {
-        Self { patience, is_proven: false, standstill: HeldFor::default() }
+    pub fn new(timeout: Duration) -> Self {
+        Self { timeout, is_proven: false, standstill: HeldFor::default() }
     }
 
     /// Adds a sample. Returns how long consensus has been stuck, if that exceeds the limit.
     pub fn sample(&mut self, health: QuorumHealth, now: Instant) -> Option<Duration> {
         self.is_proven |= health == QuorumHealth::Works;
         let lasted = self.standstill.sample(health == QuorumHealth::Stuck, now);
-        let patience = if self.is_proven { self.patience } else { self.patience * UNPROVEN };
-        Some(lasted).filter(|lasted| *lasted >= patience)
+        let timeout = if self.is_proven { self.timeout } else { self.timeout * UNPROVEN_FACTOR };
+        Some(lasted).filter(|lasted| *lasted >= timeout)
     }
 }
 
@@ -121,10 +121,10 @@ pub(crate) struct Watched {
     pub(crate) raft: Node,
     pub(crate) log: Log,
     pub(crate) peer_service: Arc<PeerService>,
-    pub(crate) dialer: Arc<PeerClient>,
+    pub(crate) client: Arc<PeerClient>,
     pub(crate) options: Options,
     pub(crate) pace: Pace,
-    pub(crate) alarms: Arc<WatchdogState>,
+    pub(crate) watchdogs: Arc<WatchdogState>,
     pub(crate) fatal: Fatal,
 }
 
@@ -137,9 +137,9 @@ impl Watched {
         loop {
             tokio::time::sleep(poll_interval(SAMPLE_INTERVAL)).await;
             let health = self.check(&mut writes).await;
-            quorum.patience = self.pace.lease() * leases;
+            quorum.timeout = self.pace.lease() * leases;
             if let Some(lasted) = quorum.sample(health, Instant::now()) {
-                self.alarms.note_stop();
+                self.watchdogs.note_stop();
                 let seconds = lasted.as_secs_f64();
                 return self.fatal.stop(format!(
                     "consensus is stuck: no quorum has answered this node for {seconds} s, although a majority is running"
@@ -156,7 +156,7 @@ impl Watched {
         }
         let (members, within) =
             (metrics.membership_config.membership(), self.pace.stretch(self.options.append_timeout()));
-        let hellos = hello::request_from_others(&self.dialer, view.own, members, within).await;
+        let hellos = hello::request_from_others(&self.client, view.own, members, within).await;
         let responses: Vec<Response> =
             hellos.into_iter().filter_map(|hello| Some((hello.node?, hello.leader))).collect();
         let health = view.evaluate(&responses);

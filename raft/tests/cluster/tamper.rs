@@ -10,7 +10,7 @@ use campanile_storage::snapshot::SnapshotDir;
 /// result looks as if the machine had decided differently there.
 pub fn tamper(data: &Path, options: Options, index: u64) {
     let images = SnapshotDir::open(&data.join("snapshots")).unwrap();
-    let image = images.latest().unwrap().image.expect("create a snapshot first").load().unwrap();
+    let image = images.latest().unwrap().snapshot.expect("create a snapshot first").load().unwrap();
     let header = SnapshotHeader::from_bytes(&image.meta).unwrap();
     let (dir, other) = (data.join("ledger"), data.join("tampered"));
     let ledger = Ledger::open_at(&dir, options, &header.ledger).unwrap();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_raft::transport::handshake::Credentials;
-use campanile_raft::transport::lanes::HttpPool;
+use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::network::{Body, Network, Request, RequestFailed, Response, full_body};
 use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{ClusterSecret, Consensus, Options, TransferProgress};
@@ -107,7 +107,7 @@ impl Setup {
 }
 
 fn short_logs(options: &mut Options) {
-    (options.image_every_entries, options.keep_entries) = (50, 5);
+    (options.snapshot_every_entries, options.keep_entries) = (50, 5);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,9 +122,9 @@ async fn a_wiped_node_joins_after_one_transfer_that_outlasts_three_snapshots() {
     setup.start_follower(SLOW).await;
     poll(async || setup.progress().await).await;
 
-    let interval = setup.cluster.options(0).image_every_entries;
+    let interval = setup.cluster.options(0).snapshot_every_entries;
     let began = setup.leader().await.applied().0;
-    while setup.leader().await.status().log.image.is_none_or(|index| index.0 < began + 3 * interval) {
+    while setup.leader().await.status().log.snapshot.is_none_or(|index| index.0 < began + 3 * interval) {
         setup.write_entries(500).await;
     }
     let progress =

@@ -40,7 +40,7 @@ async fn check(cluster: &Cluster) -> Option<LogIndex> {
 /// Stops a node after a snapshot, changes its ledger at that entry, and starts it again.
 async fn diverge(cluster: &mut Cluster, node: usize, at: LogIndex) {
     cluster.nodes[&node].trigger_snapshot().await.unwrap();
-    poll(|| async { (cluster.nodes[&node].status().log.image? > at).then_some(()) }).await;
+    poll(|| async { (cluster.nodes[&node].status().log.snapshot? > at).then_some(()) }).await;
     cluster.stop(node).await;
     let options = cluster.options(node).ledger;
     tamper(&cluster.data(node), options, at.0);

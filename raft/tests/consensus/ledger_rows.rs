@@ -62,7 +62,7 @@ async fn write_checkpoint(cluster: &Cluster) -> LogIndex {
 }
 
 fn short_logs(options: &mut Options) {
-    options.image_every_entries = 50;
+    options.snapshot_every_entries = 50;
     options.keep_entries = 5;
     options.ledger.segment_bytes = 2_000;
 }
@@ -145,7 +145,7 @@ async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
     poll(|| async {
         rows(&cluster, 1).await;
         let node = &cluster.nodes[&leader];
-        (node.status().log.image >= Some(checkpoint) && node.ledger().base().rows > 60).then_some(())
+        (node.status().log.snapshot >= Some(checkpoint) && node.ledger().base().rows > 60).then_some(())
     })
     .await;
     assert!(cluster.nodes[&leader].ledger().base().rows < after.0);

@@ -6,7 +6,7 @@ use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::reply::Reply;
 use campanile_raft::transport::auth::ANY_NODE;
-use campanile_raft::transport::dialer::{CallError, PeerClient};
+use campanile_raft::transport::client::{CallError, PeerClient};
 use campanile_raft::{Consensus, MembershipError, Options, StartError};
 use campanile_storage::ledger::{Ledger, Options as LedgerOptions};
 use futures_util::FutureExt;
@@ -29,7 +29,7 @@ async fn rows(cluster: &Cluster, count: usize) -> LogIndex {
 
 /// Sets frequent snapshots and a short log.
 fn short_logs(options: &mut Options) {
-    options.image_every_entries = 50;
+    options.snapshot_every_entries = 50;
     options.keep_entries = 5;
     options.ledger.segment_bytes = 2_000;
 }
@@ -140,7 +140,7 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
     let now = rows(&cluster, 3).await;
     cluster.agreed(now).await;
     // It has caught up by a snapshot, which the status shows a moment after the state has it.
-    poll(|| std::future::ready((cluster.nodes[&away].status().log.image > Some(last)).then_some(()))).await;
+    poll(|| std::future::ready((cluster.nodes[&away].status().log.snapshot > Some(last)).then_some(()))).await;
     // The node received a complete ledger and has it on disk.
     let head = cluster.nodes[&away].ledger().head();
     cluster.stop(away).await;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use campanile_raft::ClusterSecret;
 use campanile_raft::transport::handshake::Credentials;
-use campanile_raft::transport::lanes::HttpPool;
+use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::network::{
     Body, Network, Request, RequestFailed, Response, full_body, read_body,
 };

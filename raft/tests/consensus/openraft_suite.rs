@@ -33,18 +33,18 @@ impl StoreBuilder<TypeConfig, LogAdapter, StateMachine, TempDir> for Builder {
         if let Some(open_log) = (self.log)() {
             options.open_log = open_log;
         }
-        let NodeStorage { log, ledger, site, machine, covered } = NodeStorage::open(&options).unwrap();
+        let NodeStorage { log, ledger, snapshots, machine, header } = NodeStorage::open(&options).unwrap();
         let view = Arc::new(AppliedState::new(machine.clone()));
         let policy = Arc::new(SnapshotTrigger::new(u64::MAX, u64::MAX));
         // There are no peers to request a digest from.
         let fetch_digest: FetchDigest = Arc::new(|_, _, _| Box::pin(async { None }));
-        let comparer = LedgerChecker::new(1, dir.path().into(), site.reader(), fetch_digest);
+        let ledger_checker = LedgerChecker::new(1, dir.path().into(), snapshots.reader(), fetch_digest);
         let applier = StateMachine::new(
             machine,
-            covered,
+            header,
             ledger,
-            site,
-            comparer,
+            snapshots,
+            ledger_checker,
             view,
             policy,
             Fatal::default(),

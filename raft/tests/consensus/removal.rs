@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::cluster::{Cluster, Disk, dialer, poll, within};
 use campanile_core::id::NodeId;
 use campanile_raft::transport::auth::ANY_NODE;
-use campanile_raft::transport::dialer::Target;
+use campanile_raft::transport::client::Target;
 use campanile_raft::transport::digest::DigestResponse;
 use campanile_raft::transport::message::{self, JoinRequest, JoinResponse, KnownMember};
 use campanile_raft::transport::{Purpose, path};
@@ -15,7 +15,7 @@ use campanile_storage::ledger::Digest;
 
 /// Short logs, so that a node that was down cannot learn of its removal from the log alone.
 fn short_logs(options: &mut Options) {
-    options.image_every_entries = 50;
+    options.snapshot_every_entries = 50;
     options.keep_entries = 5;
 }
 

@@ -28,7 +28,7 @@ fn tune(options: &mut Options) {
     if options.peers.iter().max() == Some(&options.peer_address) {
         options.clock = Arc::new(move || Timestamp::from_millis(clock().as_millis() + AHEAD));
     }
-    options.stamp_bound = Arc::new(slowest);
+    options.timestamp_limit = Arc::new(slowest);
     options.tzdb_version = Some(format!("tz of {}", options.api_address));
 }
 

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_raft::tls::{CertificateFiles, CertificateStore, PeerTls};
 use campanile_raft::transport::auth::{ANY_NODE, PeerAuth};
-use campanile_raft::transport::dialer::{PeerClient, Target};
+use campanile_raft::transport::client::{PeerClient, Target};
 use campanile_raft::transport::handshake::Credentials;
-use campanile_raft::transport::lanes::HttpPool;
+use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::network::{Handler, Listener, Network, Request, Response, full_body};
 use campanile_raft::transport::{Purpose, path};
 use http_body_util::Full;
@@ -205,7 +205,7 @@ async fn payloads_in_traffic(uses_tls: bool) -> [bool; 3] {
     if !uses_tls {
         cluster.tls.clear();
     }
-    cluster.tune = |options| (options.image_every_entries, options.keep_entries) = (50, 5);
+    cluster.tune = |options| (options.snapshot_every_entries, options.keep_entries) = (50, 5);
     let proxies = cluster.record_traffic().await;
     let has_recorded = |text: &str| proxies.iter().any(|proxy| proxy.has_recorded(text));
     cluster.start_all().await;
@@ -232,7 +232,7 @@ async fn payloads_in_traffic(uses_tls: bool) -> [bool; 3] {
     cluster.start(away).await;
     let ticked = cluster.ticks(3).await;
     cluster.agreed(ticked).await;
-    assert!(cluster.nodes[&away].status().log.image > Some(last), "it received no snapshot");
+    assert!(cluster.nodes[&away].status().log.snapshot > Some(last), "it received no snapshot");
     let in_snapshot = has_recorded("appended-payload");
     cluster.stop_all().await;
     [appended, forwarded, in_snapshot]

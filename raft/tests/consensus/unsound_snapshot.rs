@@ -32,7 +32,7 @@ fn snapshots(cluster: &Cluster) -> SnapshotDir {
 
 /// Returns a node whose state has a value that its format version cannot store.
 async fn node_with_a_bug() -> Cluster {
-    let tune = |options: &mut Options| (options.image_every_entries, options.keep_entries) = (20, 0);
+    let tune = |options: &mut Options| (options.snapshot_every_entries, options.keep_entries) = (20, 0);
     let mut cluster = Cluster::started_with(1, Disk::Sled, tune).await;
     cluster.ticks(1).await;
     let mut machine = Machine::clone(&cluster.nodes[&0].machine());
@@ -43,8 +43,8 @@ async fn node_with_a_bug() -> Cluster {
     let body =
         Operation::SetLimits(SetLimits { namespace: "a".into(), limits, request: request(), needs: Needs });
     machine.apply(index, &Command { at: cluster.now(), epoch: machine.epoch(), body });
-    let body = versioned::encode(Kind::Image, FormatVersion::NEWEST, &MachineSnapshot::of(&machine)).unwrap();
-    let sound = snapshots(&cluster).latest().unwrap().image.unwrap().load().unwrap();
+    let body = versioned::encode(Kind::Snapshot, FormatVersion::NEWEST, &MachineSnapshot::of(&machine)).unwrap();
+    let sound = snapshots(&cluster).latest().unwrap().snapshot.unwrap().load().unwrap();
     snapshots(&cluster).save(sound.index, &sound.meta, &body).unwrap();
     cluster
 }
@@ -88,7 +88,7 @@ async fn a_snapshot_with_a_right_checksum_is_not_a_damaged_disk() {
     cluster.agreed(cluster.ticks(1).await).await;
     cluster.nodes[&0].snapshot_now().await.unwrap();
     cluster.stop(0).await;
-    let sound = snapshots(&cluster).latest().unwrap().image.unwrap().load().unwrap();
+    let sound = snapshots(&cluster).latest().unwrap().snapshot.unwrap().load().unwrap();
     let mut name_twice = sound.body.clone();
     name_twice[sound.body.windows(5).position(|bytes| bytes == b"job-2").unwrap() + 4] = b'1';
     for body in [&name_twice[..], &sound.body[..sound.body.len() - 1]] {

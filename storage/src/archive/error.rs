@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use crate::ledger::{Head, Position, RecordError};
 
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("at byte {offset}, {}: {fault}", behind(*after))]
+#[error("at byte {offset}, {}: {fault}", describe_after(*after))]
 pub struct ArchiveError {
     /// The offset of the frame with the error, in bytes.
     pub offset: u64,
@@ -37,7 +37,7 @@ pub enum ArchiveErrorKind {
     Row(#[from] RecordError),
     /// The end frame does not match the rows.
     #[error("it should end {} after {} rows, but it ends {} after {}, or with another hash",
-        at(.stated.position), .stated.rows, at(.found.position), .found.rows)]
+        describe_end(.stated.position), .stated.rows, describe_end(.found.position), .found.rows)]
     End {
         /// The head in the end frame.
         stated: Box<Head>,
@@ -62,10 +62,10 @@ impl ArchiveErrorKind {
     }
 }
 
-fn behind(after: Option<Position>) -> String {
+fn describe_after(after: Option<Position>) -> String {
     after.map_or("before its first row".to_owned(), |position| format!("after row {position}"))
 }
 
-fn at(position: Option<Position>) -> String {
+fn describe_end(position: Option<Position>) -> String {
     position.map_or("before any row".to_owned(), |position| format!("at {position}"))
 }

@@ -14,9 +14,9 @@ pub(crate) enum FrameKind {
     /// A part of the caller's note.
     Note = 1,
     /// A part of the snapshot metadata, encoded by the caller.
-    Covered = 2,
+    SnapshotMeta = 2,
     /// A part of the snapshot.
-    Image = 3,
+    Snapshot = 3,
     /// The head of the ledger before the first row.
     Base = 4,
     /// Complete rows.
@@ -27,16 +27,16 @@ pub(crate) enum FrameKind {
 
 impl FrameKind {
     fn from_number(number: u8) -> Option<Self> {
-        [Self::Note, Self::Covered, Self::Image, Self::Base, Self::Rows, Self::End]
+        [Self::Note, Self::SnapshotMeta, Self::Snapshot, Self::Base, Self::Rows, Self::End]
             .into_iter()
-            .find(|part| *part as u8 == number)
+            .find(|kind| *kind as u8 == number)
     }
 }
 
 /// Returns the header of a frame with this payload. Its checksum covers everything but itself.
-pub(crate) fn header(part: FrameKind, payload: &[u8]) -> [u8; HEADER] {
+pub(crate) fn header(kind: FrameKind, payload: &[u8]) -> [u8; HEADER] {
     let mut bytes = [0; HEADER];
-    bytes[0] = part as u8;
+    bytes[0] = kind as u8;
     let length = u32::try_from(payload.len()).expect("a payload is far below 4 GiB");
     bytes[1..5].copy_from_slice(&length.to_le_bytes());
     let crc = checksum(&bytes, payload);
@@ -54,7 +54,7 @@ pub(crate) fn length(header: &[u8; HEADER]) -> Result<usize, ArchiveErrorKind> {
 }
 
 /// Checks a frame and returns its kind. An unknown kind with a valid checksum was written by a later version.
-pub(crate) fn part(header: &[u8; HEADER], payload: &[u8]) -> Result<FrameKind, ArchiveErrorKind> {
+pub(crate) fn kind(header: &[u8; HEADER], payload: &[u8]) -> Result<FrameKind, ArchiveErrorKind> {
     if checksum(header, payload) != u32_at(header, 5) {
         return Err(ArchiveErrorKind::Checksum);
     }

@@ -23,10 +23,10 @@ use crate::{
 pub struct ArchiveReader<R: Read> {
     input: Input<R>,
     note: Bytes,
-    image: Option<(Bytes, Bytes)>,
+    snapshot: Option<(Bytes, Bytes)>,
     base: Head,
     head: Head,
-    weigher: RecordSizer,
+    sizer: RecordSizer,
     /// The unread rows of the current frame, and the offset of the frame.
     rows: (Bytes, u64),
     outcome: Option<Result<(), ArchiveError>>,
@@ -48,13 +48,13 @@ impl<R: Read> ArchiveReader<R> {
     /// Reads everything before the rows: note, snapshot and base. Fails if that part is damaged, if the file is not an
     /// archive, or if a newer version wrote it.
     pub fn open(input: R) -> Result<Self, ArchiveError> {
-        let (archive, image) = Self::open_with(input, |covered, image| {
+        let (archive, snapshot) = Self::open_with(input, |meta, snapshot| {
             let mut whole = Vec::new();
             // `open_with` reports why a read has failed.
-            let _read = image.read_to_end(&mut whole);
-            (covered, whole.into())
+            let _read = snapshot.read_to_end(&mut whole);
+            (meta, whole.into())
         })?;
-        Ok(Self { image, ..archive })
+        Ok(Self { snapshot, ..archive })
     }
 
     /// Like [`ArchiveReader::open`], but gives the metadata and the bytes of a snapshot to `read`, and returns its result.
@@ -65,8 +65,8 @@ impl<R: Read> ArchiveReader<R> {
         let mut input = Input::new(input);
         let front = input.open().and_then(|()| Self::read_front(&mut input, read));
         let (note, result, base) = front.map_err(|fault| input.error(fault, None))?;
-        let (weigher, rows) = (RecordSizer::default(), (Bytes::new(), input.at));
-        Ok((Self { note, image: None, base, head: base, weigher, rows, outcome: None, input }, result))
+        let (sizer, rows) = (RecordSizer::default(), (Bytes::new(), input.at));
+        Ok((Self { note, snapshot: None, base, head: base, sizer, rows, outcome: None, input }, result))
     }
 
     /// Returns the note of the writer.
@@ -76,7 +76,7 @@ impl<R: Read> ArchiveReader<R> {
 
     /// Returns the snapshot metadata and the snapshot, if there is one.
     pub fn snapshot(&self) -> Option<(Bytes, Bytes)> {
-        self.image.clone()
+        self.snapshot.clone()
     }
 
     /// Returns the head before the first row.
@@ -141,20 +141,20 @@ impl<R: Read> ArchiveReader<R> {
     ) -> Result<(Bytes, Option<T>, Head), ArchiveErrorKind> {
         let mut next = input.frame()?;
         let note = input.read_part(FrameKind::Note, &mut next, NOTE_LIMIT)?;
-        let mut image = None;
-        if next.0 == FrameKind::Covered {
-            let covered = input.read_part(FrameKind::Covered, &mut next, NOTE_LIMIT)?;
-            let mut part = Part::new(input, FrameKind::Image, &mut next, SNAPSHOT_LIMIT)?;
-            image = Some(read(covered, &mut part));
+        let mut snapshot = None;
+        if next.0 == FrameKind::SnapshotMeta {
+            let meta = input.read_part(FrameKind::SnapshotMeta, &mut next, NOTE_LIMIT)?;
+            let mut part = Part::new(input, FrameKind::Snapshot, &mut next, SNAPSHOT_LIMIT)?;
+            snapshot = Some(read(meta, &mut part));
             part.end()?;
         }
         let base = match next {
             (FrameKind::Base, payload) => {
                 <&[u8; Head::ENCODED]>::try_from(&payload[..]).ok().and_then(Head::from_bytes)
             }
-            _ => return Err(OUT_OF_PLACE),
+            _ => return Err(MISPLACED_FRAME),
         };
-        Ok((note, image, base.ok_or(ArchiveErrorKind::Malformed("its base is invalid"))?))
+        Ok((note, snapshot, base.ok_or(ArchiveErrorKind::Malformed("its base is invalid"))?))
     }
 
     /// Reads the next frame of rows. Returns `false` at a valid end.
@@ -166,7 +166,7 @@ impl<R: Read> ArchiveReader<R> {
                 Ok(true)
             }
             (FrameKind::End, payload) => self.check_end(&payload, sum).map(|()| false),
-            _ => Err(OUT_OF_PLACE),
+            _ => Err(MISPLACED_FRAME),
         }
     }
 
@@ -197,8 +197,8 @@ impl<R: Read> ArchiveReader<R> {
         } else {
             None
         };
-        let weight = self.weigher.weigh(row.position, row.body.len());
-        self.head = self.head.after_row(row.position, row.hash, weight);
+        let size = self.sizer.add_row(row.position, row.body.len());
+        self.head = self.head.after_row(row.position, row.hash, size);
         CheckedRow { row, offset, flaw }
     }
 
@@ -208,7 +208,7 @@ impl<R: Read> ArchiveReader<R> {
     }
 }
 
-const OUT_OF_PLACE: ArchiveErrorKind = ArchiveErrorKind::Malformed("a frame is in the wrong place");
+const MISPLACED_FRAME: ArchiveErrorKind = ArchiveErrorKind::Malformed("a frame is in the wrong place");
 
 /// Removes a row from the front of a frame.
 fn take_row(rows: &mut Bytes) -> Option<Row> {
@@ -229,7 +229,7 @@ struct Part<'a, R> {
     /// The rest of the current frame. At the end, the frame after the part.
     next: &'a mut (FrameKind, Bytes),
     /// The bytes that are left until its size limit.
-    room: usize,
+    remaining: usize,
     fault: Option<ArchiveErrorKind>,
 }
 
@@ -238,9 +238,9 @@ impl<'a, R: Read> Part<'a, R> {
         input: &'a mut Input<R>,
         kind: FrameKind,
         next: &'a mut (FrameKind, Bytes),
-        room: usize,
+        remaining: usize,
     ) -> Result<Self, ArchiveErrorKind> {
-        if next.0 == kind { Ok(Self { input, kind, next, room, fault: None }) } else { Err(OUT_OF_PLACE) }
+        if next.0 == kind { Ok(Self { input, kind, next, remaining, fault: None }) } else { Err(MISPLACED_FRAME) }
     }
 
     /// Skips what was not read, and returns the first error.
@@ -254,7 +254,7 @@ impl<'a, R: Read> Part<'a, R> {
             *self.next = self.input.frame()?;
         }
         let len = if self.next.0 == self.kind { bytes.len().min(self.next.1.len()) } else { 0 };
-        self.room = self.room.checked_sub(len).ok_or(ArchiveErrorKind::Malformed("a part is too long"))?;
+        self.remaining = self.remaining.checked_sub(len).ok_or(ArchiveErrorKind::Malformed("a part is too long"))?;
         bytes[..len].copy_from_slice(&self.next.1.split_to(len));
         Ok(len)
     }
@@ -310,18 +310,18 @@ impl<R: Read> Input<R> {
         self.exactly(&mut header)?;
         let mut payload = BytesMut::zeroed(frame::length(&header)?);
         self.exactly(&mut payload)?;
-        Ok((frame::part(&header, &payload)?, payload.freeze()))
+        Ok((frame::kind(&header, &payload)?, payload.freeze()))
     }
 
-    /// Joins the frames of kind `part`, of which the first is in `next`. Leaves the frame after them in
+    /// Joins the frames of this `kind`, of which the first is in `next`. Leaves the frame after them in
     /// `next`.
     fn read_part(
         &mut self,
-        part: FrameKind,
+        kind: FrameKind,
         next: &mut (FrameKind, Bytes),
         limit: usize,
     ) -> Result<Bytes, ArchiveErrorKind> {
-        let (mut part, mut whole) = (Part::new(self, part, next, limit)?, Vec::new());
+        let (mut part, mut whole) = (Part::new(self, kind, next, limit)?, Vec::new());
         // `end` reports why a read has failed.
         let _read = part.read_to_end(&mut whole);
         part.end().map(|()| whole.into())

@@ -21,7 +21,7 @@ pub struct ArchiveWriter<W: Write> {
     sum: Sha256,
     base: bool,
     end: Head,
-    weigher: RecordSizer,
+    sizer: RecordSizer,
     /// The rows that are not in a frame yet.
     pending: Vec<u8>,
 }
@@ -34,8 +34,8 @@ impl<W: Write> ArchiveWriter<W> {
     /// If the note is longer than `NOTE_LIMIT`, because readers would reject it.
     pub fn begin(out: W, note: &[u8]) -> Result<Self, StorageError> {
         assert!(note.len() <= NOTE_LIMIT, "the note has {} bytes, more than {NOTE_LIMIT}", note.len());
-        let (sum, end, weigher) = (Sha256::new(), Head::default(), RecordSizer::default());
-        let mut archive = Self { out, sum, base: false, end, weigher, pending: Vec::new() };
+        let (sum, end, sizer) = (Sha256::new(), Head::default(), RecordSizer::default());
+        let mut archive = Self { out, sum, base: false, end, sizer, pending: Vec::new() };
         archive.put(&MAGIC)?;
         archive.put(&VERSION.to_le_bytes())?;
         archive.write_part(FrameKind::Note, note)?;
@@ -46,9 +46,9 @@ impl<W: Write> ArchiveWriter<W> {
     ///
     /// # Panics
     /// If the base or rows were added before.
-    pub fn snapshot(&mut self, covered: &[u8], mut body: impl Read) -> Result<(), StorageError> {
+    pub fn snapshot(&mut self, meta: &[u8], mut body: impl Read) -> Result<(), StorageError> {
         assert!(!self.base, "the snapshot must be added before the rows");
-        self.write_part(FrameKind::Covered, covered)?;
+        self.write_part(FrameKind::SnapshotMeta, meta)?;
         let (mut chunk, mut is_first) = (Vec::with_capacity(FRAME_SIZE), true);
         loop {
             chunk.clear();
@@ -56,7 +56,7 @@ impl<W: Write> ArchiveWriter<W> {
             if read.map_err(|source| StorageError::io("reading a snapshot", source))? == 0 && !is_first {
                 return Ok(());
             }
-            self.frame(FrameKind::Image, &chunk)?;
+            self.frame(FrameKind::Snapshot, &chunk)?;
             is_first = false;
         }
     }
@@ -107,8 +107,8 @@ impl<W: Write> ArchiveWriter<W> {
         self.pending.extend_from_slice(&row.hash);
         varint::put(&mut self.pending, row.body.len() as u64);
         self.pending.extend_from_slice(&row.body);
-        let weight = self.weigher.weigh(row.position, row.body.len());
-        self.end = self.end.after_row(row.position, row.hash, weight);
+        let size = self.sizer.add_row(row.position, row.body.len());
+        self.end = self.end.after_row(row.position, row.hash, size);
         Ok(())
     }
 
@@ -123,16 +123,16 @@ impl<W: Write> ArchiveWriter<W> {
         Ok(())
     }
 
-    fn write_part(&mut self, part: FrameKind, bytes: &[u8]) -> Result<(), StorageError> {
+    fn write_part(&mut self, kind: FrameKind, bytes: &[u8]) -> Result<(), StorageError> {
         if bytes.is_empty() {
-            return self.frame(part, bytes);
+            return self.frame(kind, bytes);
         }
-        bytes.chunks(FRAME_SIZE).try_for_each(|chunk| self.frame(part, chunk))
+        bytes.chunks(FRAME_SIZE).try_for_each(|chunk| self.frame(kind, chunk))
     }
 
-    fn frame(&mut self, part: FrameKind, payload: &[u8]) -> Result<(), StorageError> {
+    fn frame(&mut self, kind: FrameKind, payload: &[u8]) -> Result<(), StorageError> {
         assert!(payload.len() <= FRAME_LIMIT, "the size of a ledger row is bounded");
-        self.put(&frame::header(part, payload))?;
+        self.put(&frame::header(kind, payload))?;
         self.put(payload)
     }
 

@@ -15,7 +15,7 @@ pub enum Kind {
     LogMeta = 3,
     Command = 4,
     Event = 5,
-    Image = 6,
+    Snapshot = 6,
     Wire = 7,
     /// A position in the ledger, as the history index stores it.
     History = 8,
@@ -35,7 +35,7 @@ impl Kind {
         Self::LogMeta,
         Self::Command,
         Self::Event,
-        Self::Image,
+        Self::Snapshot,
         Self::Wire,
         Self::History,
         Self::Work,
@@ -51,7 +51,7 @@ impl Kind {
     /// Returns the maximum body size of this kind, in bytes.
     pub const fn limit(self) -> usize {
         match self {
-            Self::Image => SNAPSHOT_LIMIT,
+            Self::Snapshot => SNAPSHOT_LIMIT,
             _ => BODY_LIMIT,
         }
     }
@@ -65,7 +65,7 @@ impl fmt::Display for Kind {
             Self::LogMeta => "log meta",
             Self::Command => "command",
             Self::Event => "event",
-            Self::Image => "snapshot",
+            Self::Snapshot => "snapshot",
             Self::Wire => "wire message",
             Self::History => "history position",
             Self::Work => "lease request",

@@ -108,8 +108,8 @@ fn an_encoded_value_decodes_to_the_same_value() {
 fn wrong_kinds_unknown_kinds_and_unknown_schemas_are_different_errors() {
     let mut bytes = encode(Kind::Vote, 1, &5_u64).unwrap();
     assert_eq!(
-        decode::<u64>(Kind::Image, 1, &bytes),
-        Err(CodecError::WrongKind { expected: Kind::Image, found: Kind::Vote })
+        decode::<u64>(Kind::Snapshot, 1, &bytes),
+        Err(CodecError::WrongKind { expected: Kind::Snapshot, found: Kind::Vote })
     );
     assert_eq!(
         decode::<u64>(Kind::Vote, 2, &bytes),

@@ -93,8 +93,8 @@ impl<S: Deref<Target = Segment>> Cursor<S> {
         let position = open.next;
         open.next.n = position.n.wrapping_add(1);
         open.hash = chain_hash(&open.hash, position, &body);
-        let place = RecordLocation { segment: self.segment.id, offset: open.offset };
-        Some((Row { position, hash: open.hash, body }, place))
+        let location = RecordLocation { segment: self.segment.id, offset: open.offset };
+        Some((Row { position, hash: open.hash, body }, location))
     }
 
     /// Returns the next row, of this record or the next one, or `None` at the end. Bodies share the memory of

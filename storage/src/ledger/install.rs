@@ -62,7 +62,7 @@ impl Install {
     pub fn begin(dir: &Path, options: Options, base: Head) -> Result<Self, StorageError> {
         let installing = dir.with_added_extension(INSTALLING);
         Self::discard(dir)?;
-        let options = Options { upkeep: MaintenanceMode::Inline, ..options };
+        let options = Options { maintenance: MaintenanceMode::Inline, ..options };
         Ok(Self { dir: dir.to_owned(), ledger: Ledger::start(&installing, options, base)?, prefix: None })
     }
 
@@ -101,7 +101,7 @@ impl Install {
         if let Some(mut interrupted) = Self::reopen(own, options, base)?
             && has_head(&interrupted.ledger.reader(), from).unwrap_or(false)
         {
-            interrupted.ledger.cut_to_head(&from)?;
+            interrupted.ledger.truncate_to_head(&from)?;
             return Ok(interrupted);
         }
         if !has_head(own, from)? {
@@ -125,7 +125,7 @@ impl Install {
         if prefix.is_some() && !has_head(own, start)? {
             return Ok(None);
         }
-        let options = Options { upkeep: MaintenanceMode::Inline, ..options };
+        let options = Options { maintenance: MaintenanceMode::Inline, ..options };
         let ledger = Ledger::with(&installing, options, None, found)?;
         Ok(Some(Self { dir: own.dir().to_owned(), ledger, prefix }))
     }
@@ -159,7 +159,7 @@ impl Install {
     /// saves the snapshot and calls `adopt`.
     pub fn stage(self) -> Result<Staged, StorageError> {
         let Self { dir, mut ledger, prefix } = self;
-        ledger.close_run();
+        ledger.close_record();
         ledger.flush()?;
         let head = ledger.sync()?;
         let start = ledger.reader().base();
@@ -198,8 +198,8 @@ impl Ledger {
     pub fn adopt(&mut self, staged: Staged) -> Result<Head, StorageError> {
         let Staged { dir, head } = staged;
         assert_eq!(dir, self.shared.dir, "the ledger was staged for another directory");
-        self.keeper.quiesce();
-        self.keeper.discard_reserved();
+        self.maintenance.quiesce();
+        self.maintenance.discard_reserved();
         swap(&dir)?;
         let found = recover(&dir)?;
         if found.head != head {
@@ -214,7 +214,7 @@ impl Ledger {
             view.generation += 1;
         });
         self.head = head;
-        self.keeper.submit(Job::Reserve);
+        self.maintenance.submit(Job::Reserve);
         remove_dir(&dir.with_added_extension(OLD))?;
         Ok(head)
     }
@@ -260,7 +260,7 @@ fn copy(segment: &Segment, len: u32, to: &Path) -> Result<(), StorageError> {
 
 /// Completes or removes an install that was interrupted after its last row. `head` is the head in the newest snapshot. Without it, only
 /// completes an install that had already started to replace the old ledger.
-pub(crate) fn settle_unfinished(dir: &Path, head: Option<&Head>) -> Result<(), StorageError> {
+pub(crate) fn recover_unfinished(dir: &Path, head: Option<&Head>) -> Result<(), StorageError> {
     remove_dir(&dir.with_added_extension(STAGING))?;
     let ready = dir.with_added_extension(READY);
     if ready.is_dir() {

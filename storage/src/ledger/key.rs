@@ -25,7 +25,7 @@ pub struct Key {
 pub struct Entry {
     pub key: Key,
     /// The location of its record. Pass it to `LedgerReader::fetch`, together with the position in the key.
-    pub place: RecordLocation,
+    pub location: RecordLocation,
 }
 
 /// Finds the keys of a row.

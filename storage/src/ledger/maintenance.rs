@@ -67,10 +67,10 @@ impl Maintenance {
     pub(crate) fn start(
         shared: Arc<Shared>,
         segment_bytes: u32,
-        upkeep: MaintenanceMode,
+        mode: MaintenanceMode,
     ) -> Result<Self, StorageError> {
         let work = Worker { shared, segment_bytes, preallocated: Arc::default() };
-        if upkeep == MaintenanceMode::Inline {
+        if mode == MaintenanceMode::Inline {
             return Ok(Self { jobs: None, thread: None, work });
         }
         let (jobs, queue) = sync_channel(QUEUE);

@@ -79,7 +79,7 @@ impl LedgerReader {
         limit: usize,
         max_bytes: usize,
     ) -> Result<Vec<(Row, RecordLocation)>, StorageError> {
-        self.with_stable_view(|view| rows_behind(view, visible(view, after), limit, max_bytes))
+        self.with_stable_view(|view| rows_after(view, visible(view, after), limit, max_bytes))
     }
 
     /// Like `read`, but includes rows that retention has dropped while their segment still exists. For
@@ -90,7 +90,7 @@ impl LedgerReader {
         limit: usize,
         max_bytes: usize,
     ) -> Result<Vec<Row>, StorageError> {
-        let rows = self.with_stable_view(|view| rows_behind(view, after, limit, max_bytes))?;
+        let rows = self.with_stable_view(|view| rows_after(view, after, limit, max_bytes))?;
         Ok(rows.into_iter().map(|(row, _)| row).collect())
     }
 
@@ -100,19 +100,19 @@ impl LedgerReader {
         Scan::new(Arc::clone(&self.shared))
     }
 
-    /// Returns the body of the row at `position` if its record is at `place`, and `None` otherwise.
-    pub fn get(&self, position: Position, place: RecordLocation) -> Result<Option<Bytes>, StorageError> {
-        self.with_stable_view(|view| match view.segment(place.segment) {
-            Some(segment) => segment.read_at(place.offset, position),
+    /// Returns the body of the row at `position` if its record is at `location`, and `None` otherwise.
+    pub fn get(&self, position: Position, location: RecordLocation) -> Result<Option<Bytes>, StorageError> {
+        self.with_stable_view(|view| match view.segment(location.segment) {
+            Some(segment) => segment.read_at(location.offset, position),
             None => Ok(None),
         })
     }
 
     /// Lets the system read these records from the disk, all at once and without waiting for them.
-    pub(crate) fn prefetch(&self, places: impl Iterator<Item = RecordLocation>) {
+    pub(crate) fn prefetch(&self, locations: impl Iterator<Item = RecordLocation>) {
         let view = self.shared.view();
-        for place in places {
-            view.segment(place.segment).inspect(|segment| segment.prefetch(place.offset));
+        for location in locations {
+            view.segment(location.segment).inspect(|segment| segment.prefetch(location.offset));
         }
     }
 
@@ -121,10 +121,10 @@ impl LedgerReader {
         Ok(self.read(before(position), 1, 0)?.pop().filter(|row| row.position == position))
     }
 
-    /// Returns the body of the row at `position`. Tries `place` first. An outdated `place`, from before a
+    /// Returns the body of the row at `position`. Tries `location` first. An outdated `location`, from before a
     /// truncation or an install, only makes the read slower.
-    pub fn fetch(&self, position: Position, place: RecordLocation) -> Result<Option<Bytes>, StorageError> {
-        match self.get(position, place)? {
+    pub fn fetch(&self, position: Position, location: RecordLocation) -> Result<Option<Bytes>, StorageError> {
+        match self.get(position, location)? {
             Some(body) if position.index >= self.shared.view().floor => Ok(Some(body)),
             Some(_) => Ok(None),
             None => Ok(self.find(position)?.map(|row| row.body)),
@@ -143,7 +143,7 @@ impl LedgerReader {
             if view.segments[0].before.position > after {
                 return Ok(false);
             }
-            let next = rows_behind(view, after, 1, 0)?;
+            let next = rows_after(view, after, 1, 0)?;
             Ok(next.first().is_none_or(|(row, _)| row.position.index >= view.floor))
         })
     }
@@ -190,7 +190,7 @@ impl LedgerReader {
             let result = read(&view);
             let Err(error) = &result else { return result };
             if self.generation() == view.generation {
-                self.shared.found.notify(error);
+                self.shared.corruption.notify(error);
                 return result;
             }
         }
@@ -210,7 +210,7 @@ fn visible(view: &LedgerView, after: Option<Position>) -> Option<Position> {
     after.max(view.floor.checked_sub(1).map(Position::end_of))
 }
 
-fn rows_behind(
+fn rows_after(
     view: &LedgerView,
     after: Option<Position>,
     limit: usize,
@@ -225,7 +225,7 @@ fn rows_behind(
         let mut cursor = Cursor::new(&**segment, segment.start_for(after)?);
         let skipped = cursor.skip(after)?;
         skipped.map_err(|flaw| segment.damaged(cursor.offset(), &flaw))?;
-        while let Some((row, place)) = next(segment, &mut cursor)? {
+        while let Some((row, location)) = next(segment, &mut cursor)? {
             if Some(row.position) <= after {
                 continue;
             }
@@ -233,7 +233,7 @@ fn rows_behind(
             if !rows.is_empty() && bytes > max_bytes {
                 return Ok(rows);
             }
-            rows.push((row, place));
+            rows.push((row, location));
             if rows.len() == limit {
                 return Ok(rows);
             }

@@ -29,7 +29,7 @@ impl RecordSizer {
     }
 
     /// Returns the number of bytes that this row adds.
-    pub(crate) fn weigh(&mut self, position: Position, body: usize) -> usize {
+    pub(crate) fn add_row(&mut self, position: Position, body: usize) -> usize {
         let mut before = 0;
         if self.joins(position, body) {
             before = record::len(self.first, self.bytes);
@@ -45,7 +45,7 @@ impl RecordSizer {
 /// Collects the rows of a record.
 #[derive(Debug, Default)]
 pub(crate) struct RecordBuilder {
-    weigher: RecordSizer,
+    sizer: RecordSizer,
     before: Hash,
     rows: Vec<u8>,
 }
@@ -57,7 +57,7 @@ impl RecordBuilder {
 
     /// Returns true if the row can be added. Otherwise call `finish` first.
     pub(crate) fn fits(&self, position: Position, body: &[u8]) -> bool {
-        self.is_empty() || self.weigher.joins(position, body.len())
+        self.is_empty() || self.sizer.joins(position, body.len())
     }
 
     /// Adds the row after `head`, and returns the head after it.
@@ -67,12 +67,12 @@ impl RecordBuilder {
         }
         record::put_row(&mut self.rows, body);
         let hash = chain_hash(&head.hash, position, body);
-        head.after_row(position, hash, self.weigher.weigh(position, body.len()))
+        head.after_row(position, hash, self.sizer.add_row(position, body.len()))
     }
 
     /// Appends the record to `out`, and starts a new one. Returns the position of its first row.
     pub(crate) fn finish(&mut self, out: &mut Vec<u8>) -> Position {
-        let first = self.weigher.first;
+        let first = self.sizer.first;
         record::put(out, &self.before, first, &self.rows);
         self.clear();
         first
@@ -80,7 +80,7 @@ impl RecordBuilder {
 
     pub(crate) fn clear(&mut self) {
         self.rows.clear();
-        self.weigher = RecordSizer::default();
+        self.sizer = RecordSizer::default();
     }
 }
 
@@ -91,15 +91,15 @@ mod tests {
     /// Returns the number of rows in each record of one entry with these bodies, the written size, and the
     /// computed size.
     fn records(bodies: &[Vec<u8>]) -> (Vec<u32>, usize, u64) {
-        let (mut run, mut out, mut head) = (RecordBuilder::default(), Vec::new(), Head::default());
+        let (mut builder, mut out, mut head) = (RecordBuilder::default(), Vec::new(), Head::default());
         for (n, body) in (0..).zip(bodies) {
             let position = Position::new(300, n);
-            if !run.fits(position, body) {
-                run.finish(&mut out);
+            if !builder.fits(position, body) {
+                builder.finish(&mut out);
             }
-            head = run.add(&head, position, body);
+            head = builder.add(&head, position, body);
         }
-        run.finish(&mut out);
+        builder.finish(&mut out);
         let (mut rest, mut counts) = (&out[..], Vec::new());
         while let Ok(raw) = record::parse(rest) {
             counts.push(raw.count());
@@ -111,11 +111,11 @@ mod tests {
 
     #[test]
     fn a_record_holds_64_small_rows_or_one_large_row() {
-        let (counts, written, weighed) = records(&vec![vec![1; 40]; 150]);
-        assert_eq!((counts, written as u64), (vec![64, 64, 22], weighed));
-        let (counts, written, weighed) = records(&[vec![1; 20 << 10], vec![2; 9 << 10], vec![3; 8 << 10]]);
-        assert_eq!((counts, written as u64), (vec![1, 1, 1], weighed));
-        let (counts, written, weighed) = records(&[vec![1; 8 << 10], vec![2; 8 << 9], vec![3; 8 << 10]]);
-        assert_eq!((counts, written as u64), (vec![2, 1], weighed));
+        let (counts, written, computed) = records(&vec![vec![1; 40]; 150]);
+        assert_eq!((counts, written as u64), (vec![64, 64, 22], computed));
+        let (counts, written, computed) = records(&[vec![1; 20 << 10], vec![2; 9 << 10], vec![3; 8 << 10]]);
+        assert_eq!((counts, written as u64), (vec![1, 1, 1], computed));
+        let (counts, written, computed) = records(&[vec![1; 8 << 10], vec![2; 8 << 9], vec![3; 8 << 10]]);
+        assert_eq!((counts, written as u64), (vec![2, 1], computed));
     }
 }

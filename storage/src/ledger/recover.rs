@@ -42,7 +42,7 @@ pub(crate) struct Recovered {
 /// Opens the segments in `dir`, or creates a ledger there if there is none.
 pub(crate) fn recover(dir: &Path) -> Result<Recovered, StorageError> {
     make_dir(dir)?;
-    remove_if_there(&dir.join(RESERVED))?;
+    remove_if_exists(&dir.join(RESERVED))?;
     let (file, noted) = SyncedFile::open(dir)?;
     let (mut segments, headless) = open_segments(dir, noted)?;
     if segments.is_empty() {
@@ -95,17 +95,17 @@ fn open_segments(
             }
             Err(flaw) => flaw,
         };
-        let promised = match noted {
+        let is_synced = match noted {
             Some(noted) => *id <= noted.segment,
             // The file `synced` is older than the first row. Without it, this can only be an interrupted
             // creation.
             None => at + 1 < names.len() || holds_rows(path)?,
         };
-        if promised {
+        if is_synced {
             return Err(StorageError::corrupt(path, format!("at byte 0: {flaw}")));
         }
         for (_, path) in names[at..].iter().rev() {
-            remove_if_there(path)?;
+            remove_if_exists(path)?;
         }
         return Ok((segments, Some(TornTail { segment: *id, offset: 0, flaw })));
     }
@@ -118,7 +118,7 @@ fn remove_stray_indexes(dir: &Path, segments: &[Arc<Segment>]) -> Result<(), Sto
     let is_stray = |id: &u64| segments.binary_search_by_key(id, |segment| segment.id).is_err();
     let stray = finished.into_iter().filter(|(id, _)| is_stray(id));
     let unfinished = segment::list(dir, index::file::UNFINISHED)?;
-    stray.chain(unfinished).try_for_each(|(_, path)| remove_if_there(&path))
+    stray.chain(unfinished).try_for_each(|(_, path)| remove_if_exists(&path))
 }
 
 fn holds_rows(path: &Path) -> Result<bool, StorageError> {
@@ -177,13 +177,13 @@ fn check_tail(
 /// part.
 fn check_segment(segment: &Segment, synced: Synced) -> Result<(Head, Option<TornTail>), StorageError> {
     let walk = segment.walk(None)?;
-    let promised = if synced.segment == segment.id { synced.offset } else { HEADER };
-    let flaw = walk.flaw.clone().or((walk.len < promised).then_some(RecordError::Short));
+    let synced_len = if synced.segment == segment.id { synced.offset } else { HEADER };
+    let flaw = walk.flaw.clone().or((walk.len < synced_len).then_some(RecordError::Short));
     segment.adopt(&walk);
     let Some(flaw) = flaw else { return Ok((walk.head, None)) };
     // A record of a newer version is valid. Removing it would lose data that the newer version has
     // acknowledged.
-    if walk.len < promised || matches!(flaw, RecordError::Schema(_)) {
+    if walk.len < synced_len || matches!(flaw, RecordError::Schema(_)) {
         return Err(segment.damaged(walk.len, &flaw));
     }
     shorten(segment, walk.len)?;
@@ -192,7 +192,7 @@ fn check_segment(segment: &Segment, synced: Synced) -> Result<(Head, Option<Torn
 
 /// Removes the segments from `at` on, newest first, so that a crash in between leaves no gap.
 fn remove_from(segments: &mut Vec<Arc<Segment>>, at: usize) -> Result<(), StorageError> {
-    segments.drain(at..).rev().try_for_each(|surplus| remove_if_there(&surplus.path))
+    segments.drain(at..).rev().try_for_each(|surplus| remove_if_exists(&surplus.path))
 }
 
 /// Truncates the file of a segment durably.
@@ -201,7 +201,7 @@ pub(crate) fn shorten(segment: &Segment, len: u32) -> Result<(), StorageError> {
     cut.map_err(|source| StorageError::io("truncating the ledger", source))
 }
 
-pub(crate) fn remove_if_there(path: &Path) -> Result<(), StorageError> {
+pub(crate) fn remove_if_exists(path: &Path) -> Result<(), StorageError> {
     files::remove_if_exists(path).map_err(|error| StorageError::open(path, error))
 }
 

@@ -28,11 +28,11 @@ pub struct Scan {
     base: Head,
     end: Head,
     head: Head,
-    weigher: RecordSizer,
+    sizer: RecordSizer,
     floor: u64,
     /// The error of the current record, until its first row is returned.
     flaw: Option<RecordError>,
-    over: bool,
+    is_done: bool,
 }
 
 /// A row, and whether it continues the previous one.
@@ -82,10 +82,10 @@ impl Scan {
             base,
             end: view.head,
             head: base,
-            weigher: RecordSizer::default(),
+            sizer: RecordSizer::default(),
             floor: view.floor,
             flaw: None,
-            over: false,
+            is_done: false,
         }
     }
 
@@ -118,11 +118,11 @@ impl Scan {
     /// Returns the next row, or `None` after the last one. Fails if the scan cannot continue: a record is unreadable,
     /// or the end is not the end of the ledger when the scan started. Later calls return `None`.
     pub fn next_row(&mut self) -> Result<Option<ScannedRow>, ChainError> {
-        if self.over {
+        if self.is_done {
             return Ok(None);
         }
         let next = self.advance();
-        self.over = !matches!(next, Ok(Some(_)));
+        self.is_done = !matches!(next, Ok(Some(_)));
         if let Err(broken) = &next {
             self.report(broken);
         }
@@ -132,8 +132,8 @@ impl Scan {
     fn advance(&mut self) -> Result<Option<ScannedRow>, ChainError> {
         loop {
             if let Some((row, _)) = self.cursor.as_mut().and_then(Cursor::row) {
-                let weight = self.weigher.weigh(row.position, row.body.len());
-                self.head = self.head.after_row(row.position, row.hash, weight);
+                let size = self.sizer.add_row(row.position, row.body.len());
+                self.head = self.head.after_row(row.position, row.hash, size);
                 return Ok(Some(ScannedRow { row, flaw: self.flaw.take() }));
             }
             if self.head.position >= self.end.position {
@@ -193,7 +193,7 @@ impl Scan {
         if let (ChainErrorKind::Record(flaw), Some(cursor)) = (&broken.why, &self.cursor)
             && self.shared.view().generation == self.generation
         {
-            self.shared.found.notify(&cursor.segment().damaged(broken.offset, flaw));
+            self.shared.corruption.notify(&cursor.segment().damaged(broken.offset, flaw));
         }
     }
 

@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     /// Finds the keys under which rows are indexed.
     pub(crate) keys: KeyExtractor,
     /// Reports corruption that a reader finds.
-    pub(crate) found: CorruptionListener,
+    pub(crate) corruption: CorruptionListener,
 }
 
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl Shared {
             view: RwLock::new(view),
             syncing,
             keys,
-            found: CorruptionListener::default(),
+            corruption: CorruptionListener::default(),
         }
     }
 
@@ -139,7 +139,7 @@ impl Shared {
     }
 
     /// Moves the synced position back to `to`, durably, before later rows are truncated.
-    pub(crate) fn withdraw(&self, to: Synced) -> Result<(), StorageError> {
+    pub(crate) fn rewind_synced(&self, to: Synced) -> Result<(), StorageError> {
         let mut syncing = self.syncing();
         if to < syncing.synced {
             syncing.file.rewind(to)?;

@@ -27,8 +27,8 @@ impl SparseIndex {
 
     /// Returns an offset at or before the first row after `after`. Returns `None` if the index is empty.
     pub(crate) fn start_for(&self, after: Option<Position>) -> Option<u32> {
-        let behind = self.steps.partition_point(|(position, _)| Some(*position) <= after);
-        self.steps.get(behind.saturating_sub(1)).map(|(_, offset)| *offset)
+        let later = self.steps.partition_point(|(position, _)| Some(*position) <= after);
+        self.steps.get(later.saturating_sub(1)).map(|(_, offset)| *offset)
     }
 }
 

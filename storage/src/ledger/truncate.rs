@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     Ledger,
     position::{Head, Position},
-    recover::{remove_if_there, shorten},
+    recover::{remove_if_exists, shorten},
     segment::Segment,
     shared::sync_dir,
     synced::Synced,
@@ -16,8 +16,8 @@ impl Ledger {
     /// Removes the rows after `head`, and checks that the ledger then ends in exactly that head. Must be called before
     /// there are readers. Fails with `Corrupt` if retention has already dropped rows after `head`, or if the remaining
     /// ledger has another end.
-    pub(super) fn cut_to_head(&mut self, head: &Head) -> Result<(), StorageError> {
-        let left = self.cut_behind(head.position.map(|last| Position::end_of(last.index)))?;
+    pub(super) fn truncate_to_head(&mut self, head: &Head) -> Result<(), StorageError> {
+        let left = self.truncate_after(head.position.map(|last| Position::end_of(last.index)))?;
         if left == *head {
             return Ok(());
         }
@@ -32,7 +32,7 @@ impl Ledger {
     }
 
     /// Removes every row after `limit`: deletes later segments, and shortens the segment that contains it.
-    fn cut_behind(&mut self, limit: Option<Position>) -> Result<Head, StorageError> {
+    fn truncate_after(&mut self, limit: Option<Position>) -> Result<Head, StorageError> {
         if self.head.position <= limit {
             return Ok(self.head);
         }
@@ -44,9 +44,9 @@ impl Ledger {
                 format!("rows up to {} are needed, but were already dropped", shown(segment.before.position));
             return Err(StorageError::corrupt(&self.shared.dir, what));
         }
-        let kept = Arc::new(self.cut_segment(segment, limit)?);
+        let kept = Arc::new(self.truncate_segment(segment, limit)?);
         for surplus in view.segments[at + 1..].iter().rev() {
-            remove_if_there(&surplus.path)?;
+            remove_if_exists(&surplus.path)?;
         }
         shorten(&kept, kept.len())?;
         sync_dir(&self.shared.dir)?;
@@ -61,7 +61,7 @@ impl Ledger {
 
     /// Returns the shortened segment. Moves the synced position back, but does not change the segment file
     /// yet.
-    fn cut_segment(&mut self, segment: &Segment, limit: Option<Position>) -> Result<Segment, StorageError> {
+    fn truncate_segment(&mut self, segment: &Segment, limit: Option<Position>) -> Result<Segment, StorageError> {
         let walk = match limit {
             Some(limit) => segment.walk(Some(limit))?,
             None => segment.walk_nothing(),
@@ -69,7 +69,7 @@ impl Ledger {
         if let Some(flaw) = &walk.flaw {
             return Err(segment.damaged(walk.len, flaw));
         }
-        self.shared.withdraw(Synced { segment: segment.id, offset: walk.len })?;
+        self.shared.rewind_synced(Synced { segment: segment.id, offset: walk.len })?;
         let kept = Segment::open(&segment.path)?.map_err(|flaw| segment.damaged(0, &flaw))?;
         kept.adopt(&walk);
         self.head = walk.head;

@@ -81,46 +81,46 @@ mod tests {
 
     use super::*;
 
-    fn window(indexes: Range<u64>) -> EntryCache {
-        let mut window = EntryCache::default();
-        window.append(&indexes.map(|index| (index, Bytes::from(vec![0; 10]))).collect::<Vec<_>>());
-        window
+    fn cache(indexes: Range<u64>) -> EntryCache {
+        let mut cache = EntryCache::default();
+        cache.append(&indexes.map(|index| (index, Bytes::from(vec![0; 10]))).collect::<Vec<_>>());
+        cache
     }
 
-    fn read(window: &EntryCache, range: Range<u64>, max_bytes: usize) -> Vec<u64> {
+    fn read(cache: &EntryCache, range: Range<u64>, max_bytes: usize) -> Vec<u64> {
         let mut entries = Vec::new();
-        window.copy(range, max_bytes, &mut entries);
+        cache.copy(range, max_bytes, &mut entries);
         entries.into_iter().map(|(index, _)| index).collect()
     }
 
     #[test]
     fn a_read_stops_at_the_range_end_or_byte_limit_but_returns_at_least_one_entry() {
-        let window = window(5..10);
-        assert_eq!(read(&window, 6..8, 100), [6, 7]);
-        assert_eq!(read(&window, 6..20, 30), [6, 7, 8]);
-        assert_eq!(read(&window, 6..20, 1), [6]);
-        assert_eq!(read(&window, 10..20, 100), [0_u64; 0]);
-        assert_eq!(read(&window, 4..20, 100), [0_u64; 0]);
+        let cache = cache(5..10);
+        assert_eq!(read(&cache, 6..8, 100), [6, 7]);
+        assert_eq!(read(&cache, 6..20, 30), [6, 7, 8]);
+        assert_eq!(read(&cache, 6..20, 1), [6]);
+        assert_eq!(read(&cache, 10..20, 100), [0_u64; 0]);
+        assert_eq!(read(&cache, 4..20, 100), [0_u64; 0]);
     }
 
     #[test]
     fn eviction_removes_old_entries_but_never_entries_that_are_not_durable() {
-        let mut window = window(5..10);
-        window.evict(Some(6), 0);
-        assert_eq!((window.first(), window.bytes()), (Some(7), 30));
-        window.evict(Some(9), 20);
-        assert_eq!((window.first(), window.bytes()), (Some(8), 20));
-        window.evict(None, 0);
-        assert_eq!(window.first(), Some(8));
+        let mut cache = cache(5..10);
+        cache.evict(Some(6), 0);
+        assert_eq!((cache.first(), cache.bytes()), (Some(7), 30));
+        cache.evict(Some(9), 20);
+        assert_eq!((cache.first(), cache.bytes()), (Some(8), 20));
+        cache.evict(None, 0);
+        assert_eq!(cache.first(), Some(8));
     }
 
     #[test]
     fn truncate_and_purge_remove_entries_at_both_ends() {
-        let mut window = window(5..10);
-        window.truncate(8);
-        window.purge(5);
-        assert_eq!(read(&window, 6..20, 100), [6, 7]);
-        window.truncate(0);
-        assert_eq!((window.first(), window.bytes()), (None, 0));
+        let mut cache = cache(5..10);
+        cache.truncate(8);
+        cache.purge(5);
+        assert_eq!(read(&cache, 6..20, 100), [6, 7]);
+        cache.truncate(0);
+        assert_eq!((cache.first(), cache.bytes()), (None, 0));
     }
 }

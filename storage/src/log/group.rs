@@ -99,11 +99,11 @@ impl Log {
         Ok(())
     }
 
-    /// Calls `room` when [`Log::append`] would accept entries: immediately, or later on the writer's thread.
+    /// Calls `waiter` when [`Log::append`] would accept entries: immediately, or later on the writer's thread.
     /// Also calls it when the log fails or closes, so that no caller waits in vain.
-    pub fn on_capacity(&self, room: Box<dyn FnOnce() + Send>) {
-        if let Some(room) = self.shared.lock().wait_for_capacity(room) {
-            room();
+    pub fn on_capacity(&self, waiter: Box<dyn FnOnce() + Send>) {
+        if let Some(waiter) = self.shared.lock().wait_for_capacity(waiter) {
+            waiter();
         }
     }
 

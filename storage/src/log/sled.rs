@@ -56,10 +56,10 @@ pub struct SledLog {
     file: File,
     /// The number of successful syncs, and the file that stores it.
     syncs: u64,
-    promise: SyncCounter,
+    sync_counter: SyncCounter,
     keyring: Keyring,
     /// The keys of the entries that will be written next, so that each append derives few.
-    ahead: Keys,
+    next_keys: Keys,
     bounds: Bounds,
     runs: Runs,
     purged_meta: Option<Bytes>,
@@ -177,9 +177,9 @@ impl LogStore for SledLog {
         self.bounds.check(entries)?;
         let salt = keys::random().map_err(|error| StorageError::io(WRITING, error))?;
         for chunk in entries.chunks(BATCH_ENTRIES) {
-            let ahead = &mut self.ahead;
+            let next_keys = &mut self.next_keys;
             let sealed = chunk.iter().map(|(index, bytes)| {
-                let key = ahead.take(*index).expect("only purged entries have no key");
+                let key = next_keys.take(*index).expect("only purged entries have no key");
                 (*index, key.seal(salt, bytes))
             });
             let runs = pack(sealed);
@@ -209,7 +209,7 @@ impl LogStore for SledLog {
 
     fn truncate_from(&mut self, index: u64) -> Result<(), StorageError> {
         self.bounds.truncate(index)?;
-        self.ahead = self.keyring.keys().copy();
+        self.next_keys = self.keyring.keys().copy();
         // Readers wait meanwhile.
         let mut runs = self.runs.lock();
         let left = runs.partition_point(|last| *last < index);
@@ -262,7 +262,7 @@ impl LogStore for SledLog {
         self.fdatasync()?;
         self.refuse_blobs()?;
         self.syncs = syncs;
-        self.promise.note(syncs).map_err(|error| StorageError::io(SYNCING, error))?;
+        self.sync_counter.note(syncs).map_err(|error| StorageError::io(SYNCING, error))?;
         // Only after the purge is durable: an existing entry without a key would be corruption.
         match self.bounds.purged {
             Some(purged) => self.keyring.destroy(purged).map_err(|error| StorageError::io(SYNCING, error)),

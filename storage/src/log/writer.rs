@@ -66,7 +66,7 @@ impl Writer {
 
     /// Returns true if the log is closed and everything is written.
     pub fn is_finished(&self) -> bool {
-        !self.purging && self.shared.is_over()
+        !self.purging && self.shared.is_finished()
     }
 
     /// Sets a callback that is called when there may be work. For callers that drive the writer without a
@@ -128,8 +128,8 @@ impl Writer {
     /// Runs until the log is closed and everything that it accepted is written.
     pub(super) fn run(mut self) {
         while self.shared.wait(self.purging.then_some(PURGE_PAUSE)) {
-            let turn = catch_unwind(AssertUnwindSafe(|| self.run_once()));
-            if turn.is_err() {
+            let result = catch_unwind(AssertUnwindSafe(|| self.run_once()));
+            if result.is_err() {
                 // Only callbacks can panic here, which is a bug of a caller. Poisons the log, so that the
                 // other callers get an error instead of waiting.
                 self.shared.poison(&panicked("a callback of the log panicked"));

@@ -41,7 +41,7 @@ fn equal_rows_give_equal_heads_for_any_batches_and_segment_sizes() {
     let dir = tempfile::tempdir().unwrap();
     let mut one = open(&dir.path().join("one"));
     fill(&mut one, 1..200);
-    let options = Options { segment_bytes: 300, upkeep: MaintenanceMode::Inline, ..Options::default() };
+    let options = Options { segment_bytes: 300, maintenance: MaintenanceMode::Inline, ..Options::default() };
     let mut other = Ledger::open(&dir.path().join("other"), options).unwrap();
     let entries: Vec<_> = (1..200).map(|index| (index, entry(index))).collect();
     for batch in entries.chunks(17) {

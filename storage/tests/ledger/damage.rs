@@ -13,13 +13,13 @@ use super::*;
 /// and head.
 fn closed(dir: &Path, synced: u64) -> (PathBuf, Head) {
     let path = dir.join("ledger");
-    let mut ledger = Ledger::open(&path, Options { upkeep: MaintenanceMode::Inline, ..SMALL }).unwrap();
+    let mut ledger = Ledger::open(&path, Options { maintenance: MaintenanceMode::Inline, ..SMALL }).unwrap();
     fill(&mut ledger, 1..synced);
     if synced > 1 {
         ledger.sync().unwrap();
     }
     let options =
-        Options { segment_bytes: u32::MAX / 2, upkeep: MaintenanceMode::Inline, ..Options::default() };
+        Options { segment_bytes: u32::MAX / 2, maintenance: MaintenanceMode::Inline, ..Options::default() };
     let promised = ledger.head();
     drop(ledger);
     // Do not finish a segment after the sync, because that would sync it.
@@ -100,7 +100,7 @@ fn a_flipped_byte_before_the_last_sync_is_refused_with_file_and_byte() {
     drop(ledger);
     let file = newest(&path);
     let clean = std::fs::read(&file).unwrap();
-    let options = Options { upkeep: MaintenanceMode::Inline, ..SMALL };
+    let options = Options { maintenance: MaintenanceMode::Inline, ..SMALL };
     for at in (0..clean.len()).step_by(7) {
         change(&file, |bytes| bytes[at] ^= 0x10);
         match Ledger::open(&path, options) {
@@ -205,7 +205,7 @@ fn a_missing_segment_is_refused() {
 fn unsynced_segments_after_a_power_cut_are_cut_from_the_first_hole_on() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ledger");
-    let options = Options { upkeep: MaintenanceMode::Inline, ..SMALL };
+    let options = Options { maintenance: MaintenanceMode::Inline, ..SMALL };
     let mut ledger = Ledger::open(&path, options).unwrap();
     fill(&mut ledger, 1..100);
     let promised = ledger.sync().unwrap();

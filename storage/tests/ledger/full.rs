@@ -15,7 +15,7 @@ const BLOCKS: u32 = 64;
 fn child_that_appends_until_the_disk_is_full() {
     let Some(dir) = std::env::var_os(DIR).map(std::path::PathBuf::from) else { return };
     let options =
-        Options { segment_bytes: u32::MAX / 2, upkeep: MaintenanceMode::Inline, ..Options::default() };
+        Options { segment_bytes: u32::MAX / 2, maintenance: MaintenanceMode::Inline, ..Options::default() };
     let mut ledger = Ledger::open(&dir.join("ledger"), options).unwrap();
     let mut index = 1;
     let refused = loop {

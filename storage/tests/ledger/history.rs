@@ -15,7 +15,7 @@ const KEYS: KeyExtractor =
     KeyExtractor { version: 1, extract: |at, body, keys| keys.extend(extract(at, body)) };
 
 /// Small segments, so that a search covers many of them.
-const SMALL: Options = Options { segment_bytes: 4 << 10, upkeep: MaintenanceMode::Background, keys: KEYS };
+const SMALL: Options = Options { segment_bytes: 4 << 10, maintenance: MaintenanceMode::Background, keys: KEYS };
 
 /// Parses a row of these tests: `uid scheduled_at run`, or a word that has no key.
 fn extract(position: Position, body: &[u8]) -> Option<Key> {
@@ -72,7 +72,7 @@ fn assert_whole(ledger: &Ledger, from: i64, end: i64) {
     let found = scan(ledger, 1, Window::default(), usize::MAX, Order::Ascending);
     assert_eq!(scheduled_times(&found), (from..end).map(|index| index - 50).collect::<Vec<_>>());
     for entry in found {
-        let body = ledger.reader().get(entry.key.position, entry.place).unwrap().unwrap();
+        let body = ledger.reader().get(entry.key.position, entry.location).unwrap().unwrap();
         assert_eq!(extract(entry.key.position, &body), Some(entry.key));
     }
 }

@@ -25,7 +25,7 @@ use campanile_storage::{
 
 /// Small segments, so that a few hundred rows fill many of them.
 const SMALL: Options =
-    Options { segment_bytes: 4 << 10, upkeep: MaintenanceMode::Background, keys: KeyExtractor::NONE };
+    Options { segment_bytes: 4 << 10, maintenance: MaintenanceMode::Background, keys: KeyExtractor::NONE };
 
 fn open(dir: &Path) -> Ledger {
     Ledger::open(dir, SMALL).unwrap()

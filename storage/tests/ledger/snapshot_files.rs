@@ -31,10 +31,10 @@ fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 fn the_newest_image_is_read_and_the_newest_two_are_kept() {
     let dir = tempfile::tempdir().unwrap();
     let images = SnapshotDir::open(&dir.path().join("snapshots")).unwrap();
-    assert_eq!(loaded(images.latest().unwrap().image), None);
+    assert_eq!(loaded(images.latest().unwrap().snapshot), None);
     for index in [9, 10, 200, 1000] {
         save(&images, index);
-        assert_eq!(loaded(images.latest().unwrap().image), Some(image(index)));
+        assert_eq!(loaded(images.latest().unwrap().snapshot), Some(image(index)));
     }
     assert_eq!(images.indexes().unwrap(), [200, 1000]);
     assert!(images.path(1000).is_file());
@@ -57,11 +57,11 @@ fn an_image_may_be_empty_or_saved_again() {
     let images = SnapshotDir::open(dir.path()).unwrap();
     images.save(0, &[], &[]).unwrap();
     assert_eq!(
-        loaded(images.latest().unwrap().image),
+        loaded(images.latest().unwrap().snapshot),
         Some(SnapshotFile { index: 0, meta: vec![], body: vec![] })
     );
     save(&images, 0);
-    assert_eq!(loaded(images.latest().unwrap().image), Some(image(0)));
+    assert_eq!(loaded(images.latest().unwrap().snapshot), Some(image(0)));
     assert_eq!(images.indexes().unwrap(), [0]);
 }
 
@@ -77,7 +77,7 @@ fn a_damaged_image_is_reported_and_the_older_one_is_read() {
         change(&newest, |bytes| bytes[at] ^= 0x04);
         match images.latest() {
             Ok(found) => {
-                assert_eq!(loaded(found.image), Some(image(1)), "byte {at}");
+                assert_eq!(loaded(found.snapshot), Some(image(1)), "byte {at}");
                 assert!(
                     matches!(&found.damaged[..], [StorageError::Corrupt { path, .. }] if *path == newest)
                 );
@@ -90,11 +90,11 @@ fn a_damaged_image_is_reported_and_the_older_one_is_read() {
     }
     for len in 0..clean.len() {
         change(&newest, |bytes| bytes.truncate(len));
-        assert_eq!(loaded(images.latest().unwrap().image), Some(image(1)), "{len} bytes");
+        assert_eq!(loaded(images.latest().unwrap().snapshot), Some(image(1)), "{len} bytes");
         std::fs::write(&newest, &clean).unwrap();
     }
     std::fs::rename(images.path(2), images.path(3)).unwrap();
-    assert_eq!(loaded(images.latest().unwrap().image), Some(image(1)), "under another name");
+    assert_eq!(loaded(images.latest().unwrap().snapshot), Some(image(1)), "under another name");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn all_damage_is_reported_if_no_image_is_readable() {
         change(&images.path(index), |bytes| bytes.truncate(20));
     }
     let found = images.latest().unwrap();
-    assert_eq!((loaded(found.image), found.damaged.len()), (None, 2));
+    assert_eq!((loaded(found.snapshot), found.damaged.len()), (None, 2));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn an_interrupted_save_is_neither_read_nor_left_behind() {
     save(&images, 5);
     let unfinished = dir.path().join("snapshot-00000000000000000009.snap.tmp");
     std::fs::write(&unfinished, b"half").unwrap();
-    assert_eq!(loaded(images.latest().unwrap().image), Some(image(5)));
+    assert_eq!(loaded(images.latest().unwrap().snapshot), Some(image(5)));
     let images = SnapshotDir::open(dir.path()).unwrap();
     assert!(!unfinished.exists());
     assert_eq!(images.indexes().unwrap(), [5]);
@@ -160,7 +160,7 @@ fn a_body_that_cannot_be_encoded_leaves_no_file() {
     );
     assert!(format!("{:?}", saved.unwrap_err()).contains("too large"));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
-    assert_eq!(loaded(images.latest().unwrap().image), Some(image(1)));
+    assert_eq!(loaded(images.latest().unwrap().snapshot), Some(image(1)));
 }
 
 #[test]
@@ -175,10 +175,10 @@ fn a_body_that_fails_its_check_replaces_no_snapshot() {
         |out| std::io::Write::write_all(out, b"the body"),
         |body| {
             let why = std::io::read_to_string(body)?;
-            Err(std::io::Error::other(CodecError::Malformed { kind: Kind::Image, why }))
+            Err(std::io::Error::other(CodecError::Malformed { kind: Kind::Snapshot, why }))
         },
     );
-    let expected = CodecError::Malformed { kind: Kind::Image, why: "the body".into() };
+    let expected = CodecError::Malformed { kind: Kind::Snapshot, why: "the body".into() };
     assert!(matches!(&saved, Err(StorageError::Codec(error)) if *error == expected), "{saved:?}");
     assert_eq!(images.indexes().unwrap(), [1, 2]);
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
@@ -195,7 +195,7 @@ fn a_received_image_counts_only_once_it_is_persisted() {
     assert_eq!(std::io::read_to_string(staged.body().unwrap()).unwrap().as_bytes(), body);
     assert!(images.indexes().unwrap().is_empty());
     staged.persist().unwrap();
-    assert_eq!(loaded(images.latest().unwrap().image), Some(image(3)));
+    assert_eq!(loaded(images.latest().unwrap().snapshot), Some(image(3)));
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn an_open_image_stays_readable_when_newer_ones_replace_it() {
     let dir = tempfile::tempdir().unwrap();
     let images = SnapshotDir::open(dir.path()).unwrap();
     save(&images, 1);
-    let open = images.latest().unwrap().image;
+    let open = images.latest().unwrap().snapshot;
     (2..=4).for_each(|index| save(&images, index));
     assert_eq!(loaded(open), Some(image(1)));
 }

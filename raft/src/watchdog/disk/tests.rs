@@ -9,10 +9,10 @@ use campanile_storage::log::{Limits as LogLimits, MemoryDisk, MemoryLog, Writer}
 
 use super::*;
 
-fn limits(hand_over: Option<u64>, stop: Option<u64>) -> WatchdogLimits {
+fn limits(step_down: Option<u64>, stop: Option<u64>) -> WatchdogLimits {
     let seconds = |limit: Option<u64>| limit.map(Duration::from_secs);
     WatchdogLimits {
-        disk_step_down: seconds(hand_over),
+        disk_step_down: seconds(step_down),
         disk_stop: seconds(stop),
         ..WatchdogLimits::default()
     }
@@ -68,7 +68,7 @@ struct Watched {
     log: Log,
     writer: Writer,
     disk: MemoryDisk,
-    alarms: Arc<WatchdogState>,
+    watchdogs: Arc<WatchdogState>,
     fatal: Fatal,
     transfer_requests: Arc<AtomicUsize>,
 }
@@ -79,12 +79,12 @@ impl Watched {
         let disk = MemoryDisk::default();
         let store = Box::new(MemoryLog::open(&disk));
         let (log, writer) = Log::without_thread(store, LogLimits::default()).unwrap();
-        let (alarms, fatal, transfer_requests) =
+        let (watchdogs, fatal, transfer_requests) =
             (WatchdogState::new(), Fatal::default(), Arc::<AtomicUsize>::default());
         let requests = Arc::clone(&transfer_requests);
         let transfer = move || std::future::ready(requests.fetch_add(1, Ordering::Relaxed) > 0);
-        crate::runtime::spawn(serve(log.clone(), limits, Arc::clone(&alarms), fatal.clone(), transfer));
-        Self { log, writer, disk, alarms, fatal, transfer_requests }
+        crate::runtime::spawn(serve(log.clone(), limits, Arc::clone(&watchdogs), fatal.clone(), transfer));
+        Self { log, writer, disk, watchdogs, fatal, transfer_requests }
     }
 
     async fn pass(&self, seconds: u64) {
@@ -96,15 +96,15 @@ impl Watched {
 async fn an_unsynced_vote_triggers_one_leadership_transfer_and_then_stops_the_node() {
     let watched = Watched::new(limits(Some(5), Some(30)));
     watched.pass(100).await;
-    assert_eq!(watched.alarms.stats(), super::super::WatchdogStats::default(), "the disk is idle");
+    assert_eq!(watched.watchdogs.stats(), super::super::WatchdogStats::default(), "the disk is idle");
     watched.log.save_vote(Bytes::from("vote"), Box::new(|_| ()));
     watched.pass(4).await;
-    assert!(!watched.alarms.disk_hangs());
+    assert!(!watched.watchdogs.disk_hangs());
     watched.pass(2).await;
-    assert!(watched.alarms.disk_hangs());
+    assert!(watched.watchdogs.disk_hangs());
     watched.pass(20).await;
     assert_eq!(watched.transfer_requests.load(Ordering::Relaxed), 2, "one failed and one successful request");
-    assert_eq!((watched.alarms.stats().disk_hangs, watched.alarms.stats().disk_leadership_transfers), (1, 1));
+    assert_eq!((watched.watchdogs.stats().disk_hangs, watched.watchdogs.stats().disk_leadership_transfers), (1, 1));
     assert_eq!(watched.fatal.reason(), None);
     watched.pass(6).await;
     let reason = "the disk hangs: a write to the log has not completed for 30 s";
@@ -117,11 +117,11 @@ async fn a_disk_that_works_again_lets_its_node_lead_again() {
     for hangs in 1..=3 {
         watched.log.append(vec![(hangs, Bytes::from("entry"))], Box::new(|_| ())).unwrap();
         watched.pass(10).await;
-        assert!(watched.alarms.disk_hangs());
+        assert!(watched.watchdogs.disk_hangs());
         watched.writer.run_once();
         watched.pass(1).await;
-        assert!(!watched.alarms.disk_hangs());
-        assert_eq!(watched.alarms.stats().disk_hangs, hangs);
+        assert!(!watched.watchdogs.disk_hangs());
+        assert_eq!(watched.watchdogs.stats().disk_hangs, hangs);
     }
     assert_eq!(watched.fatal.reason(), None);
 }

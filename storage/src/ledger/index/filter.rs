@@ -12,10 +12,10 @@ pub(crate) struct Filter(Vec<u64>);
 
 impl Filter {
     /// Returns a filter that contains these uids.
-    pub(crate) fn of(uids: &[u64]) -> Self {
+    pub(crate) fn from_uids(uids: &[u64]) -> Self {
         let mut words = vec![0; (uids.len() * BITS).div_ceil(64)];
         for uid in uids {
-            let (word, mask) = place(*uid, words.len());
+            let (word, mask) = word_and_mask(*uid, words.len());
             words[word] |= mask;
         }
         Self(words)
@@ -26,13 +26,13 @@ impl Filter {
         if self.0.is_empty() {
             return false;
         }
-        let (word, mask) = place(uid, self.0.len());
+        let (word, mask) = word_and_mask(uid, self.0.len());
         self.0[word] & mask == mask
     }
 }
 
 /// Returns the word of a uid, and its bits in that word.
-fn place(uid: u64, words: usize) -> (usize, u64) {
+fn word_and_mask(uid: u64, words: usize) -> (usize, u64) {
     // The finalizer of SplitMix64: every bit of the uid changes half of the hash.
     let mut hash = uid.wrapping_add(0x9e37_79b9_7f4a_7c15);
     hash = (hash ^ hash >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -49,10 +49,10 @@ mod tests {
     #[test]
     fn the_filter_contains_every_uid_and_few_absent_ones() {
         let uids: Vec<u64> = (0..10_000).map(|n| n * 64).collect();
-        let filter = Filter::of(&uids);
+        let filter = Filter::from_uids(&uids);
         assert!(uids.iter().all(|uid| filter.may_contain(*uid)));
         let wrong = uids.iter().filter(|uid| filter.may_contain(**uid + 1)).count();
         assert!(wrong < 500, "{wrong} of 10,000 absent uids");
-        assert!(!Filter::of(&[]).may_contain(0));
+        assert!(!Filter::from_uids(&[]).may_contain(0));
     }
 }

@@ -88,7 +88,7 @@ impl Directory {
 
 impl Table {
     /// Returns a table in memory with these sorted rows.
-    pub(crate) fn of(items: &[Item]) -> Self {
+    pub(crate) fn in_memory(items: &[Item]) -> Self {
         let mut builder = TableBuilder::new(Vec::new());
         let written = items.iter().try_for_each(|item| builder.push(item)).and_then(|()| builder.finish());
         let (mut blocks, directory) = written.expect("writing to a vector cannot fail");
@@ -212,7 +212,7 @@ impl<W: Write> TableBuilder<W> {
     pub(crate) fn finish(mut self) -> io::Result<(W, Directory)> {
         self.end_block()?;
         let Self { out, blocks, bytes, bounds, uids, .. } = self;
-        Ok((out, Directory { blocks, bytes, bounds, uids: Filter::of(&uids) }))
+        Ok((out, Directory { blocks, bytes, bounds, uids: Filter::from_uids(&uids) }))
     }
 
     fn end_block(&mut self) -> io::Result<()> {

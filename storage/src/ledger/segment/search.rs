@@ -164,7 +164,7 @@ impl State {
             self.through = cursor.pass(len);
             if self.recent.len() >= RUN_ROWS {
                 self.recent.sort();
-                self.tables.push(Arc::new(Table::of(&self.recent)));
+                self.tables.push(Arc::new(Table::in_memory(&self.recent)));
                 self.recent.clear();
             }
         }

@@ -42,7 +42,7 @@ impl Shared {
         let _ = self.waker.set(wake);
     }
 
-    pub(in crate::log) fn is_over(&self) -> bool {
+    pub(in crate::log) fn is_finished(&self) -> bool {
         let state = self.lock();
         state.is_closed() && !state.has_work()
     }
@@ -71,21 +71,21 @@ impl Shared {
     ) {
         let mut state = self.lock();
         state.complete(&batch.jobs, result.is_ok(), took);
-        let (late, rooms) = match result {
+        let (late, waiters) = match result {
             Ok(()) => (VecDeque::new(), state.take_waiters()),
             Err(error) => state.poison(error),
         };
         drop(state);
         batch.jobs.into_iter().chain(late).for_each(|job| job.finish(result));
-        rooms.into_iter().for_each(|room| room());
+        waiters.into_iter().for_each(|waiter| waiter());
     }
 
     /// Rejects everything from now on, including queued operations.
     pub(in crate::log) fn poison(&self, error: &StorageError) {
-        let (jobs, rooms) = self.lock().poison(error);
+        let (jobs, waiters) = self.lock().poison(error);
         let result = Err(error.clone());
         jobs.into_iter().for_each(|job| job.finish(&result));
-        rooms.into_iter().for_each(|room| room());
+        waiters.into_iter().for_each(|waiter| waiter());
     }
 
     /// Rejects new operations, and lets the writer end when the queue is written.
@@ -104,16 +104,16 @@ impl Shared {
         let state = self.lock();
         let reader = state.reader()?;
         let range = state.clamp(range);
-        let (window, cuts) = (state.window_start().min(range.end), state.truncations());
+        let (cache_start, truncations) = (state.cache_start().min(range.end), state.truncations());
         let mut entries = Vec::new();
-        if range.start >= window {
+        if range.start >= cache_start {
             state.copy(range, max_bytes, &mut entries);
             return Ok(Some(entries));
         }
         drop(state);
-        entries = reader.read_range(range.start..window, max_bytes)?;
+        entries = reader.read_range(range.start..cache_start, max_bytes)?;
         let state = self.lock();
-        if state.truncations() != cuts || !state.bounds().contains(range.start) {
+        if state.truncations() != truncations || !state.bounds().contains(range.start) {
             return Ok(None);
         }
         let Some((last, _)) = entries.last() else {
@@ -122,8 +122,8 @@ impl Shared {
                 format!("entry {} is missing", range.start),
             ));
         };
-        if last + 1 == window {
-            state.copy(window..range.end, max_bytes, &mut entries);
+        if last + 1 == cache_start {
+            state.copy(cache_start..range.end, max_bytes, &mut entries);
         }
         Ok(Some(entries))
     }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// A callback for free capacity in the queue.
-type Room = Box<dyn FnOnce() + Send>;
+type CapacityWaiter = Box<dyn FnOnce() + Send>;
 
 pub(in crate::log) enum LogOp {
     Append(Vec<Entry>),
@@ -56,7 +56,7 @@ pub(in crate::log) struct PendingOp {
     done: Option<OnDurable>,
     /// The number of truncations when it was queued. After a later truncation, its entries may be removed
     /// again.
-    cuts: u64,
+    truncations: u64,
 }
 
 impl PendingOp {
@@ -84,7 +84,7 @@ impl WriteBatch {
 pub(in crate::log) struct State {
     limits: Limits,
     queue: VecDeque<PendingOp>,
-    window: EntryCache,
+    cache: EntryCache,
     /// The range of indexes, as if the queue were written already.
     bounds: Bounds,
     purged_meta: Option<Bytes>,
@@ -92,11 +92,11 @@ pub(in crate::log) struct State {
     committed: Option<Bytes>,
     committed_waits: bool,
     /// The number of truncations. A read during a truncation starts again.
-    cuts: u64,
+    truncations: u64,
     /// `None` after the log was closed, because a reader would keep the files open.
     reader: Option<Arc<dyn LogReader>>,
     error: Option<StorageError>,
-    rooms: Vec<Room>,
+    waiters: Vec<CapacityWaiter>,
     write_started: Option<Instant>,
     stats: LogStats,
 }
@@ -107,16 +107,16 @@ impl State {
         Ok(Self {
             limits,
             queue: VecDeque::new(),
-            window: EntryCache::default(),
+            cache: EntryCache::default(),
             bounds,
             purged_meta: store.purged_meta(),
             vote: store.vote()?,
             committed: store.committed()?,
             committed_waits: false,
-            cuts: 0,
+            truncations: 0,
             reader: Some(store.reader()),
             error: None,
-            rooms: Vec::new(),
+            waiters: Vec::new(),
             write_started: None,
             stats: LogStats { durable: bounds.tip(), ..LogStats::default() },
         })
@@ -129,7 +129,7 @@ impl State {
         self.error.clone().map_or(Ok(()), Err)?;
         self.bounds.check(entries)?;
         self.bounds.append(entries);
-        self.window.append(entries);
+        self.cache.append(entries);
         Ok(())
     }
 
@@ -141,14 +141,14 @@ impl State {
             LogOp::Vote(vote) => self.vote = Some(vote.clone()),
             LogOp::Truncate(index) => {
                 self.bounds.truncate(*index)?;
-                self.window.truncate(*index);
+                self.cache.truncate(*index);
                 self.stats.durable = self.stats.durable.min(index.checked_sub(1));
-                self.cuts += 1;
+                self.truncations += 1;
             }
             LogOp::Purge(index, meta) => {
                 if self.bounds.purge(*index) {
                     self.purged_meta = Some(meta.clone());
-                    self.window.purge(*index);
+                    self.cache.purge(*index);
                 }
             }
             LogOp::Barrier => {}
@@ -160,7 +160,7 @@ impl State {
         let (entries, bytes) = work.size();
         self.stats.waiting_entries += entries;
         self.stats.waiting_bytes += bytes;
-        self.queue.push_back(PendingOp { work, done, cuts: self.cuts });
+        self.queue.push_back(PendingOp { work, done, truncations: self.truncations });
     }
 
     pub(in crate::log) fn set_committed(&mut self, committed: Bytes) {
@@ -184,11 +184,11 @@ impl State {
     }
 
     /// Stores a callback until there is capacity. Returns it if there is capacity now, or never will be.
-    pub(in crate::log) fn wait_for_capacity(&mut self, room: Room) -> Option<Room> {
+    pub(in crate::log) fn wait_for_capacity(&mut self, waiter: CapacityWaiter) -> Option<CapacityWaiter> {
         if self.error.is_some() || self.has_capacity() {
-            return Some(room);
+            return Some(waiter);
         }
-        self.rooms.push(room);
+        self.waiters.push(waiter);
         None
     }
 
@@ -244,24 +244,24 @@ impl State {
         self.stats.sync_times.record(took);
         self.stats.slowest_sync = self.stats.slowest_sync.max(took);
         // Entries that were queued before the last truncation may be replaced by now.
-        let current = jobs.iter().filter(|job| job.cuts == self.cuts);
+        let current = jobs.iter().filter(|job| job.truncations == self.truncations);
         if let Some(last) = current.filter_map(|job| job.work.last()).next_back() {
             self.stats.durable = Some(last);
         }
-        self.window.evict(self.stats.durable, self.limits.window_bytes);
+        self.cache.evict(self.stats.durable, self.limits.window_bytes);
     }
 
-    pub(in crate::log) fn take_waiters(&mut self) -> Vec<Room> {
-        if self.has_capacity() { mem::take(&mut self.rooms) } else { Vec::new() }
+    pub(in crate::log) fn take_waiters(&mut self) -> Vec<CapacityWaiter> {
+        if self.has_capacity() { mem::take(&mut self.waiters) } else { Vec::new() }
     }
 
     /// Rejects everything from now on. Returns the callbacks that must get the error.
-    pub(in crate::log) fn poison(&mut self, error: &StorageError) -> (VecDeque<PendingOp>, Vec<Room>) {
+    pub(in crate::log) fn poison(&mut self, error: &StorageError) -> (VecDeque<PendingOp>, Vec<CapacityWaiter>) {
         self.error = Some(error.clone());
         self.stats.poisoned = true;
         (self.stats.waiting_entries, self.stats.waiting_bytes) = (0, 0);
         self.committed_waits = false;
-        (mem::take(&mut self.queue), mem::take(&mut self.rooms))
+        (mem::take(&mut self.queue), mem::take(&mut self.waiters))
     }
 
     // Reads.
@@ -289,11 +289,11 @@ impl State {
     pub(in crate::log) fn stats(&self) -> LogStats {
         let in_flight = self.write_started.map(|write_started| write_started.elapsed());
         let is_busy = self.write_started.is_some() || self.has_work();
-        LogStats { window_bytes: self.window.bytes(), in_flight, is_busy, ..self.stats.clone() }
+        LogStats { window_bytes: self.cache.bytes(), in_flight, is_busy, ..self.stats.clone() }
     }
 
     pub(in crate::log) fn truncations(&self) -> u64 {
-        self.cuts
+        self.truncations
     }
 
     pub(in crate::log) fn reader(&self) -> Result<Arc<dyn LogReader>, StorageError> {
@@ -312,11 +312,11 @@ impl State {
         }
     }
 
-    pub(in crate::log) fn window_start(&self) -> u64 {
-        self.window.first().unwrap_or(u64::MAX)
+    pub(in crate::log) fn cache_start(&self) -> u64 {
+        self.cache.first().unwrap_or(u64::MAX)
     }
 
     pub(in crate::log) fn copy(&self, range: Range<u64>, max_bytes: usize, into: &mut Vec<Entry>) {
-        self.window.copy(range, max_bytes, into);
+        self.cache.copy(range, max_bytes, into);
     }
 }

@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_a_slot_never_change() {
-        let slot = encode(&Keys::of([7; 32]));
+        let slot = encode(&Keys::from_root([7; 32]));
         let used = slot.iter().rposition(|byte| *byte != 0).unwrap() + 1;
         let hex: String = slot[..used].iter().map(|byte| format!("{byte:02x}")).collect();
         // Length, checksum, kind, schema 1. Then one node: its first and last entry, and its key.

@@ -46,11 +46,11 @@ pub(super) struct Key([u8; 32]);
 impl Keys {
     /// Returns new keys for all entries.
     pub(super) fn random() -> io::Result<Self> {
-        random().map(Self::of)
+        random().map(Self::from_root)
     }
 
     /// Returns the keys that follow from the key of the root.
-    pub(super) fn of(root: [u8; 32]) -> Self {
+    pub(super) fn from_root(root: [u8; 32]) -> Self {
         Self(vec![Node { first: 0, last: u64::MAX, key: root }])
     }
 
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     fn keys() -> Keys {
-        Keys::of([7; 32])
+        Keys::from_root([7; 32])
     }
 
     fn key(keys: &Keys, index: u64) -> Option<[u8; 32]> {

@@ -94,7 +94,7 @@ fn create(dir: &Path) -> Result<(), StorageError> {
     db.insert(FORMAT, format)
         .and_then(|_| db.flush())
         .map_err(|error| sled_error(dir, "creating the log", error))?;
-    settle(&aside)?;
+    sync_all_files(&aside)?;
     drop(db);
     fs::rename(&aside, dir).and_then(|()| files::sync_dir(parent)).map_err(failed)
 }
@@ -110,9 +110,9 @@ fn attach(dir: &Path) -> Result<SledLog, StorageError> {
         .map_err(|error| StorageError::open(dir, error))?;
     db.flush().map_err(|error| sled_error(dir, "opening the log", error))?;
     check_format(dir, &db)?;
-    let (syncs, promise) = syncs(dir, &db)?;
+    let (syncs, sync_counter) = syncs(dir, &db)?;
     let keyring = Keyring::open(dir)?;
-    settle(dir)?;
+    sync_all_files(dir)?;
     let purged = purged_up_to(dir, &db)?;
     let (bounds, runs) = read_bounds(dir, &db, purged.as_ref().map(|(index, _)| *index))?;
     let mut log = SledLog {
@@ -120,8 +120,8 @@ fn attach(dir: &Path) -> Result<SledLog, StorageError> {
         db,
         file,
         syncs,
-        promise,
-        ahead: keyring.keys().copy(),
+        sync_counter,
+        next_keys: keyring.keys().copy(),
         keyring,
         bounds,
         runs,
@@ -166,7 +166,7 @@ fn is_lock(error: &::sled::Error) -> bool {
 }
 
 /// Syncs every file and directory of the database, and its parent directory.
-fn settle(dir: &Path) -> Result<(), StorageError> {
+fn sync_all_files(dir: &Path) -> Result<(), StorageError> {
     let sync = |path: &Path| File::open(path)?.sync_all();
     let mut paths = entries(dir)?;
     paths.push(dir.to_owned());
@@ -201,17 +201,17 @@ fn purged_up_to(dir: &Path, db: &Db) -> Result<Option<(u64, Bytes)>, StorageErro
 
 /// Returns the number of syncs in this log. Fails if it is lower than the number of successful syncs.
 fn syncs(dir: &Path, db: &Db) -> Result<(u64, SyncCounter), StorageError> {
-    let (promise, promised) = SyncCounter::open(dir).map_err(|error| StorageError::open(dir, error))?;
+    let (sync_counter, acknowledged) = SyncCounter::open(dir).map_err(|error| StorageError::open(dir, error))?;
     let held = match read(dir, db, SYNCS)? {
         None => 0,
         Some(bytes) => codec::decode(Kind::LogMeta, SYNCS_SCHEMA, &bytes)
             .map_err(|error| StorageError::corrupt(dir, error.to_string()))?,
     };
-    if held < promised {
-        let what = format!("it lacks the last {} of {promised} syncs", promised - held);
+    if held < acknowledged {
+        let what = format!("it lacks the last {} of {acknowledged} syncs", acknowledged - held);
         return Err(StorageError::corrupt(dir, what));
     }
-    Ok((held, promise))
+    Ok((held, sync_counter))
 }
 
 /// Returns the indexes after the last purged one, and their runs. Fails if they are not consecutive.

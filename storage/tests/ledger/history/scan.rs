@@ -103,8 +103,8 @@ proptest! {
         thread: bool,
     ) {
         let dir = tempfile::tempdir().unwrap();
-        let upkeep = if thread { MaintenanceMode::Background } else { MaintenanceMode::Inline };
-        let options = Options { segment_bytes, upkeep, ..SMALL };
+        let maintenance = if thread { MaintenanceMode::Background } else { MaintenanceMode::Inline };
+        let options = Options { segment_bytes, maintenance, ..SMALL };
         let mut ledger = Ledger::open(&dir.path().join("ledger"), options).unwrap();
         let mut model = BTreeSet::new();
         for (index, (uid, scheduled_at, run)) in (1..).zip(rows) {

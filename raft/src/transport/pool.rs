@@ -23,7 +23,7 @@ use crate::runtime;
 /// The connections of a node to its peers.
 pub struct HttpPool {
     credentials: Credentials,
-    lanes: Mutex<HashMap<(String, Purpose), Arc<PeerConnection>>>,
+    connections: Mutex<HashMap<(String, Purpose), Arc<PeerConnection>>>,
 }
 
 /// A connection that is opened again after it has ended.
@@ -43,16 +43,16 @@ struct OpenConnection {
 impl HttpPool {
     /// Returns a pool for a node with these credentials.
     pub fn new(credentials: Credentials) -> Self {
-        Self { credentials, lanes: Mutex::default() }
+        Self { credentials, connections: Mutex::default() }
     }
 
-    fn to(&self, address: &str, purpose: Purpose) -> Arc<PeerConnection> {
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
-        let lane = lanes.entry((address.to_owned(), purpose)).or_insert_with(|| {
+    fn connection(&self, address: &str, purpose: Purpose) -> Arc<PeerConnection> {
+        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = connections.entry((address.to_owned(), purpose)).or_insert_with(|| {
             let (credentials, address) = (self.credentials.clone(), address.to_owned());
             Arc::new(PeerConnection { credentials, address, purpose, open: Arc::default() })
         });
-        Arc::clone(lane)
+        Arc::clone(connection)
     }
 }
 
@@ -63,8 +63,8 @@ impl Network for HttpPool {
         purpose: Purpose,
         request: Request<Body>,
     ) -> BoxFuture<'static, Result<Response<Body>, RequestFailed>> {
-        let lane = self.to(address, purpose);
-        Box::pin(async move { lane.send(request).await })
+        let connection = self.connection(address, purpose);
+        Box::pin(async move { connection.send(request).await })
     }
 }
 
@@ -102,9 +102,9 @@ impl PeerConnection {
         if let Some(open) = open.as_ref().filter(is_usable) {
             return Ok(open.sender.clone());
         }
-        let lane = Arc::clone(self);
+        let this = Arc::clone(self);
         let connecting = runtime::spawn(async move {
-            let sender = lane.connect().await?;
+            let sender = this.connect().await?;
             *open = Some(OpenConnection { sender: sender.clone(), generation });
             Ok(sender)
         });

@@ -75,23 +75,23 @@ impl CallError {
 /// Sends requests to peers. Cheap to share.
 pub struct PeerClient {
     network: Arc<dyn Network>,
-    guard: Arc<PeerAuth>,
+    auth: Arc<PeerAuth>,
     peers: Arc<Peers>,
 }
 
 impl PeerClient {
-    /// Returns a client for the node of `guard`. Records the reports in responses in `peers`.
-    pub fn new(network: Arc<dyn Network>, guard: Arc<PeerAuth>, peers: Arc<Peers>) -> Self {
-        Self { network, guard, peers }
+    /// Returns a client for the node of `auth`. Records the reports in responses in `peers`.
+    pub fn new(network: Arc<dyn Network>, auth: Arc<PeerAuth>, peers: Arc<Peers>) -> Self {
+        Self { network, auth, peers }
     }
 
     pub(crate) fn misdirected_by(&self) -> Option<String> {
-        self.guard.misdirected_by()
+        self.auth.misdirected_by()
     }
 
     /// Returns the random ids that this node knows.
     pub(crate) fn ids(&self) -> &KnownIds {
-        self.guard.ids()
+        self.auth.ids()
     }
 
     pub(crate) fn peers(&self) -> &Peers {
@@ -125,7 +125,7 @@ impl PeerClient {
         let address = &target.address;
         let broken = |why: String| CallError::Broken { address: address.clone(), why };
         let request = self
-            .guard
+            .auth
             .add_headers(
                 Request::builder().method(Method::POST).uri(format!("http://{address}{path}")),
                 target.node,
@@ -180,8 +180,8 @@ impl PeerClient {
         }
         let expires_at = auth::number(headers, &auth::CERTIFICATE_EXPIRES_AT).map(Timestamp::from_millis);
         self.peers.record_certificate_expiry(node, expires_at);
-        if let Some(speaks) = auth::number(headers, &auth::MAX_FORMAT_VERSION) {
-            self.peers.record_max_format_version(node, FormatVersion(speaks), received);
+        if let Some(max_format) = auth::number(headers, &auth::MAX_FORMAT_VERSION) {
+            self.peers.record_max_format_version(node, FormatVersion(max_format), received);
         }
         if let Some(level) = auth::number(headers, &auth::FORMAT_VERSION) {
             self.peers.record_cluster_format_version(FormatVersion(level));
@@ -192,6 +192,6 @@ impl PeerClient {
 
 impl std::fmt::Debug for PeerClient {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("PeerClient").field("guard", &self.guard).finish_non_exhaustive()
+        out.debug_struct("PeerClient").field("auth", &self.auth).finish_non_exhaustive()
     }
 }
