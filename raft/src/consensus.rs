@@ -2,23 +2,22 @@
 //!
 //! It hides openraft, the transport and the stores. It never repeats a request whose outcome is unknown.
 
-pub(crate) mod backup;
-pub(crate) mod change;
-mod forward;
 pub(crate) mod identities;
+pub(crate) mod membership;
 pub(crate) mod monitor;
 pub(crate) mod status;
-pub(crate) mod transfer;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_storage::ledger::LedgerReader;
 use campanile_storage::log::Log;
 use openraft::async_runtime::WatchReceiver;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -27,16 +26,24 @@ use crate::peer_service::{self, ForwardHandler, PeerService};
 use crate::proposer::{Proposer, ProposerContext};
 use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
-use crate::snapshot::SnapshotStore;
+use crate::snapshot::{LocalSnapshot, SnapshotHeader, SnapshotStore};
 use crate::state_machine::Node;
 use crate::steps::{Step, StepTimes};
-use crate::transport::Purpose;
 use crate::transport::client::{PeerClient, Target};
 use crate::transport::message::ReadIndexResponse;
 use crate::transport::peer_info::{PeerClock, Peers};
+use crate::transport::{Purpose, path};
 use crate::types::Peer;
 use crate::view::AppliedState;
 use crate::watchdog::WatchdogState;
+
+/// The maximum time for a shutdown: as long as a snapshot of a large machine takes.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The maximum time for a snapshot. A snapshot of a million schedules takes a second.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
+/// openraft makes one snapshot at a time and ignores requests meanwhile, so the request is repeated.
+const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a linearizable read is not possible now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -77,8 +84,10 @@ pub enum MembershipError {
     Unknown(String),
 }
 
-/// The maximum time for a shutdown: as long as a snapshot of a large machine takes.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+/// No snapshot was made, because this node stops, because it took too long, or because of a bug.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot make a snapshot of this node: {0}")]
+pub struct SnapshotUnavailable(String);
 
 #[derive(Clone)]
 pub struct Consensus(pub(crate) Arc<Inner>);
@@ -243,7 +252,7 @@ impl Consensus {
             ReadIndexResponse::NotLeader => self.leaders_read_index(timeout).await?,
         };
         if index < applied {
-            peer_service::history::stop_ahead_of_leader(&self.0.fatal, applied.0);
+            peer_service::stop_ahead_of_leader(&self.0.fatal, applied.0);
             return Err(ReadError::NoQuorum("the leader lacks entries that this node has applied".into()));
         }
         let Some(before) = index.0.checked_sub(1) else { return Ok(index) };
@@ -285,6 +294,88 @@ impl Consensus {
         let log = inner.log.clone();
         // Waits for the disk. The log itself reports a panic.
         let _ = runtime::blocking(move || log.close()).await;
+    }
+
+    /// Forwards a request to the leader and returns the response of its handler. Waits for a leader to be known. The
+    /// whole call takes at most `within`. Fails at once if this node leads: the caller must then process the request
+    /// here.
+    pub async fn forward(&self, request: Bytes, within: Duration) -> Result<Bytes, ForwardError> {
+        let started = Instant::now();
+        let leader = tokio::time::timeout(within, self.wait_for_leader()).await;
+        let target = leader.map_err(|_| ForwardError::NotSent("no node is known to lead".into()))?;
+        if target.node == self.0.node.0 {
+            return Err(ForwardError::NotSent("this node is the leader".into()));
+        }
+        self.forward_to(&target, request, within.saturating_sub(started.elapsed())).await
+    }
+
+    /// Sends a request to one member and returns the response of its handler for forwarded requests.
+    pub async fn send_to(
+        &self,
+        node: NodeId,
+        request: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, ForwardError> {
+        let address = self.0.peer_service.address_of(node.0);
+        let address = address.ok_or_else(|| ForwardError::NotSent(format!("there is no node {node}")))?;
+        self.forward_to(&Target { address, node: node.0 }, request, within).await
+    }
+
+    async fn forward_to(
+        &self,
+        target: &Target,
+        request: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, ForwardError> {
+        let response = self.0.client.request(target, Purpose::Forward, path::FORWARD, request, within).await;
+        response.map_err(|error| match error.is_unhandled() {
+            true => ForwardError::NotSent(error.to_string()),
+            false => ForwardError::Unknown(error.to_string()),
+        })
+    }
+
+    async fn wait_for_leader(&self) -> Target {
+        let mut metrics = self.0.raft.server_metrics();
+        loop {
+            if let Some((leader, peer)) = self.leader() {
+                return Target { address: peer.peer_address, node: leader.0 };
+            }
+            if metrics.changed().await.is_err() {
+                // openraft has stopped, so this node never learns of a new leader. The caller's timeout ends this wait.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Returns why the last snapshot of this node was discarded as unloadable. The log is not purged until a later one
+    /// succeeds.
+    pub fn unsound_snapshot(&self) -> Option<String> {
+        self.0.snapshots.unsound.borrow().clone().map(|(_, why)| why)
+    }
+
+    /// Makes a snapshot of everything that this node has applied, and syncs it to disk. It is built on another thread,
+    /// like the snapshots for peers, so a backup does not delay firings. Fails if this node stops, if the snapshot
+    /// could not be loaded, or after 60 seconds.
+    pub async fn snapshot_now(&self) -> Result<LocalSnapshot, SnapshotUnavailable> {
+        let (index, snapshots) = (self.applied().0, &self.0.snapshots);
+        let mut newest = snapshots.newest.subscribe();
+        let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
+        while Instant::now() < deadline {
+            let requested = self.0.raft.trigger().snapshot().await;
+            requested.map_err(|error| SnapshotUnavailable(error.to_string()))?;
+            let reaches = |header: &Option<SnapshotHeader>| {
+                header.as_ref().is_some_and(|header| header.index() >= index)
+            };
+            let made = timeout_at(Instant::now() + SNAPSHOT_RETRY_INTERVAL, newest.wait_for(reaches)).await;
+            if let Ok(Ok(Some(header))) = made.map(|made| made.map(|header| header.clone())) {
+                return Ok(LocalSnapshot { header, store: snapshots.clone() });
+            }
+            if let Some((_, why)) = snapshots.unsound.borrow().clone().filter(|(failed, _)| *failed >= index)
+            {
+                return Err(SnapshotUnavailable(why));
+            }
+        }
+        Err(SnapshotUnavailable("it took too long".into()))
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   metrics report "leader of term t" (a hint) -> read index: a quorum agrees, everything committed is applied
-//!     -> commit LeaderEpoch { node, incarnation, term, ledger, leaderless_since } -> its reply is the proof -> Some(proposer)
+//!     -> commit LeaderEpoch { node, incarnation, term, ledger, leaderless_since }
+//!     -> its reply is the proof -> Some(proposer)
 //!   metrics report anything else, or the disk hangs -> None at once
 //! ```
 //! A borrow of the metrics is never held across an await: openraft could not publish meanwhile, and would block.

@@ -44,8 +44,8 @@ impl LogAdapter {
     }
 }
 
-/// Part of the mutant in which a restarted leader continues its term. openraft always campaigns for the next term, so the
-/// stored vote is moved back by one. [`crate::transport::link`] then grants the votes.
+/// Part of the mutant in which a restarted leader continues its term. openraft always campaigns for the next term, so
+/// the stored vote is moved back by one. [`crate::transport::link`] then grants the votes.
 pub(crate) fn forget_own_term(log: &Log, node: u64) {
     let vote = log.vote().and_then(|bytes| encoding::decode_vote(&bytes).ok());
     if let Some(led) = vote.filter(|vote| vote.committed && vote.leader_id.voted_for == node) {

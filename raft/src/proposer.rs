@@ -1,7 +1,8 @@
 //! Proposes commands on behalf of the leader of one term.
 //!
 //! ```text
-//!   propose(now, plan):  under one lock { at = max(bounded now, last timestamp, log's time); plan(at, view); submit }  then wait
+//!   propose(now, plan):  under one lock { at = max(limited now, last timestamp, log's time); plan(at, view); submit }
+//!                        then wait for the reply
 //! ```
 //! Timestamps are assigned under a lock, so they never decrease in log order. Each proposal carries its term: openraft
 //! rejects it if the leadership has changed, and the state machine checks its epoch again. Nothing is retried here: an
@@ -55,9 +56,7 @@ pub enum ProposeError {
     Busy,
     /// The command is larger than a log entry may be. It was never appended. Split it.
     #[error("the command has {bytes} bytes, more than {COMMAND_LIMIT}")]
-    TooLarge {
-        bytes: usize,
-    },
+    TooLarge { bytes: usize },
     /// Not all nodes can read the command. It was never appended.
     #[error(transparent)]
     NeedsUpgrade(NeedsUpgrade),
@@ -89,8 +88,9 @@ impl ProposerContext {
     pub(crate) fn submit(&self, term: Term, command: &Command) -> Result<PendingProposal, ProposeError> {
         let is_tick = matches!(command.body, Operation::Tick(_));
         let mut semaphores = is_tick.then_some(&self.tick_permits).into_iter().chain([&self.in_flight]);
-        let permit =
-            semaphores.find_map(|semaphore| Arc::clone(semaphore).try_acquire_owned().ok()).ok_or(ProposeError::Busy)?;
+        let permit = semaphores
+            .find_map(|semaphore| Arc::clone(semaphore).try_acquire_owned().ok())
+            .ok_or(ProposeError::Busy)?;
         let proposal = Proposal::encode(self.view.machine().format_level(), command).map_err(not_encoded)?;
         if proposal.bytes().len() > COMMAND_LIMIT {
             return Err(ProposeError::TooLarge { bytes: proposal.bytes().len() });
@@ -152,7 +152,12 @@ impl std::fmt::Debug for Proposer {
 }
 
 impl Proposer {
-    pub(crate) fn new(context: Arc<ProposerContext>, epoch: Epoch, term: Term, last_timestamp: Timestamp) -> Self {
+    pub(crate) fn new(
+        context: Arc<ProposerContext>,
+        epoch: Epoch,
+        term: Term,
+        last_timestamp: Timestamp,
+    ) -> Self {
         Self { context, epoch, term, last_timestamp: Arc::new(Mutex::new(last_timestamp)) }
     }
 
@@ -268,8 +273,8 @@ impl Proposer {
         )
     }
 
-    /// `timestamp` returns the timestamp of the command for the log's time. If the log's time is later, the command carries
-    /// that.
+    /// `timestamp` returns the timestamp of the command for the log's time. If the log's time is later, the command
+    /// carries that.
     fn submit_at(
         &self,
         timestamp: impl FnOnce(Timestamp) -> Timestamp,

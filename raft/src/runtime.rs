@@ -5,46 +5,47 @@
 //!   real node        tokio               per thread        on a thread       in FIFO order
 //!   simulated node   tokio, and a list   from a seed       inline            in FIFO order
 //! ```
-//! The same code runs in both. In a simulation, each task belongs to the [`SimProcess`] that spawned it. Code
-//! in this crate must take tasks, random numbers, blocking calls and watched values from this module. Then a
-//! simulation is reproducible from its seed, and a simulated process can be killed at once (`docs/development/decisions.md`).
+//! The same code runs in both. In a simulation, each task belongs to the [`SimProcess`] that spawned it. Code in this
+//! crate must take tasks, random numbers, blocking calls and watched values from this module. Then a simulation is
+//! reproducible from its seed, and a simulated process can be killed at once (`docs/development/decisions.md`).
 //!
 //! Time comes from tokio in both. A simulation pauses it, and [`Pace`] can slow it for openraft.
 
-mod essential;
 mod pace;
 mod process;
-mod random;
 pub mod watch;
 
+use std::any::Any;
+use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::Either;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
+use rand::rngs::ThreadRng;
+use rand::{Rng, TryRng};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use essential::{CurrentNode, enter_node, in_node};
-pub use essential::{essential, guarded, panic_text};
-pub use pace::{Pace, PacedInstant};
-pub use process::SimProcess;
-pub use random::{Random, fill};
+pub use self::pace::{Pace, PacedInstant};
+pub use self::process::SimProcess;
+use crate::fatal::Fatal;
 
 /// A yield that returns faster than this found no other task to run.
 const IDLE_YIELD: Duration = Duration::from_micros(20);
 /// The time after which [`yield_while_busy`] starts no further yield.
 const MAX_YIELD: Duration = Duration::from_millis(3);
-
-/// The runtime type for openraft.
-#[derive(Debug)]
-pub struct Runtime(TokioRuntime);
 
 /// Starts a task. It belongs to the process and the node of its caller.
 pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
@@ -52,7 +53,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let future = essential::inherit(future);
+    let future = inherit(future);
     match SimProcess::current() {
         None => tokio::spawn(future),
         Some(process) => process.spawn(future),
@@ -74,7 +75,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let future = essential::inherit(future);
+    let future = inherit(future);
     match SimProcess::current() {
         None => drop(tasks.spawn(future)),
         Some(process) => process.keep(tasks.spawn(process.within(future))),
@@ -153,13 +154,136 @@ pub fn poll_interval(wait: Duration) -> Duration {
     SimProcess::current().map_or(wait, |process| wait * process.poll_slowdown())
 }
 
+tokio::task_local! {
+    static NODE: Arc<CurrentNode>;
+}
+
+/// What the tasks of a node share. It is a task-local value that [`spawn`] passes on, because openraft starts tasks by
+/// itself.
+#[derive(Debug)]
+pub(crate) struct CurrentNode {
+    pub(crate) fatal: Fatal,
+    pub(crate) pace: Pace,
+}
+
+/// Runs a future, and every task that it starts, as part of a node.
+pub(crate) fn in_node<F: Future>(node: CurrentNode, future: F) -> impl Future<Output = F::Output> {
+    NODE.scope(Arc::new(node), future)
+}
+
+/// Runs a function, and every task that it starts, as part of a node.
+pub(crate) fn enter_node<T>(node: CurrentNode, run: impl FnOnce() -> T) -> T {
+    NODE.sync_scope(Arc::new(node), run)
+}
+
+/// Reads the pace of the current task's node. Returns `None` outside of a node.
+fn with_pace<T>(read: impl FnOnce(&Pace) -> T) -> Option<T> {
+    NODE.try_with(|node| read(&node.pace)).ok()
+}
+
+/// Makes a future part of the current task's node, if there is one.
+fn inherit<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    match NODE.try_with(Clone::clone) {
+        Ok(node) => Either::Left(NODE.scope(node, future)),
+        Err(_) => Either::Right(future),
+    }
+}
+
+/// Stops the node if `task` panics. The task may end at any time.
+pub fn guarded<F: Future>(name: &'static str, task: F) -> impl Future<Output = F::Output> {
+    AssertUnwindSafe(task).catch_unwind().map(move |ended| {
+        ended.unwrap_or_else(|panic| {
+            stop_node(|| format!("{name} panicked: {}", panic_text(&*panic)));
+            resume_unwind(panic)
+        })
+    })
+}
+
+/// Stops the node if `task` panics, or ends before `stop` is cancelled.
+///
+/// Without this, the node would still respond, but a part of it would no longer work. Its supervisor restarts it, and
+/// the log contains the reason. A task for a single request or delivery is not essential, because its caller notices
+/// the failure and retries.
+pub fn essential<F: Future>(
+    name: &'static str,
+    stop: &CancellationToken,
+    task: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    let stop = stop.clone();
+    guarded(name, task).inspect(move |_| {
+        if !stop.is_cancelled() {
+            stop_node(|| format!("{name} has ended"));
+        }
+    })
+}
+
+pub fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "no message".into())
+}
+
+/// Stops the current node. Does nothing outside of a node, for example in a unit test.
+fn stop_node(reason: impl FnOnce() -> String) {
+    let _ = NODE.try_with(|node| node.fatal.stop(reason()));
+}
+
+/// Random numbers: from the thread's generator, or from the simulated process of the current task.
+#[derive(Debug)]
+pub enum Random {
+    /// Seeded by the operating system.
+    Thread(ThreadRng),
+    /// Seeded by a simulation.
+    Process(SimProcess),
+}
+
+impl Random {
+    pub fn current() -> Self {
+        SimProcess::current().map_or_else(|| Self::Thread(rand::rng()), Self::Process)
+    }
+}
+
+/// Fills `bytes` with random bytes. Suitable for keys, except in a simulation.
+pub fn fill(bytes: &mut [u8]) {
+    Random::current().fill_bytes(bytes);
+}
+
+impl TryRng for Random {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(match self {
+            Self::Thread(random) => random.next_u32(),
+            Self::Process(process) => process.with_random(|random| random.next_u32()),
+        })
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(match self {
+            Self::Thread(random) => random.next_u64(),
+            Self::Process(process) => process.with_random(|random| random.next_u64()),
+        })
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+        match self {
+            Self::Thread(random) => random.fill_bytes(bytes),
+            Self::Process(process) => process.with_random(|random| random.fill_bytes(bytes)),
+        }
+        Ok(())
+    }
+}
+
 fn stretched(duration: Duration) -> Duration {
-    essential::with_pace(|pace| pace.stretch(duration)).unwrap_or(duration)
+    with_pace(|pace| pace.stretch(duration)).unwrap_or(duration)
 }
 
 fn real(deadline: PacedInstant) -> Instant {
-    essential::with_pace(|pace| pace.real(deadline)).unwrap_or(deadline.real)
+    with_pace(|pace| pace.real(deadline)).unwrap_or(deadline.real)
 }
+
+/// The runtime type for openraft.
+#[derive(Debug)]
+pub struct Runtime(TokioRuntime);
 
 impl AsyncRuntime for Runtime {
     type JoinError = JoinError;
@@ -234,6 +358,8 @@ impl AsyncRuntime for Runtime {
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
     use openraft::testing::runtime::Suite;
 
     use super::*;
@@ -241,5 +367,46 @@ mod tests {
     #[test]
     fn the_runtime_passes_the_test_suite_of_openraft() {
         Suite::<Runtime>::test_all();
+    }
+
+    /// Starts a task that starts `task`, and returns the reason why the node stops.
+    async fn reason<F>(task: impl FnOnce(CancellationToken) -> F + Send + 'static) -> Option<String>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let node = Fatal::default();
+        let stop = CancellationToken::new();
+        let pace = Pace::new(Duration::from_secs(6), false);
+        let outer = in_node(CurrentNode { fatal: node.clone(), pace }, async move {
+            spawn(async move { spawn(task(stop)).await }).await
+        });
+        // The caller of `spawn` also gets the panic as a join error.
+        let _ = outer.await;
+        node.reason()
+    }
+
+    #[tokio::test]
+    async fn a_panic_or_an_early_end_stops_the_node_that_started_the_task() {
+        let panics = || async { panic!("out of {}", "order") };
+        assert_eq!(
+            reason(move |_| guarded("the ticker", panics())).await.as_deref(),
+            Some("the ticker panicked: out of order")
+        );
+        assert_eq!(reason(|_| guarded("the ticker", ready(()))).await, None);
+        let ends = |stop| async move { essential("the accept loop", &stop, ready(())).await };
+        assert_eq!(reason(ends).await.as_deref(), Some("the accept loop has ended"));
+        let stopped = |stop: CancellationToken| async move {
+            stop.cancel();
+            essential("the accept loop", &stop, ready(())).await;
+        };
+        assert_eq!(reason(stopped).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_panic_outside_of_a_node_only_fails_its_task() {
+        let task = spawn(guarded("a part of a test", async {
+            panic!("alone");
+        }));
+        assert!(task.await.is_err_and(|error| error.is_panic()));
     }
 }

@@ -98,7 +98,8 @@ pub struct Options {
     pub max_held_log_bytes: u64,
     /// How often this node checks whether its disk still holds the text of a removed secret.
     pub erase_every: Duration,
-    /// The maximum number of proposals in flight, apart from those of ticks. Further ones fail with [`crate::ProposeError::Busy`].
+    /// The maximum number of proposals in flight, apart from those of ticks. Further ones fail with
+    /// [`crate::ProposeError::Busy`].
     pub in_flight: usize,
     /// The options of the ledger files.
     pub ledger: LedgerOptions,
@@ -211,9 +212,11 @@ impl Options {
             max_append_entries: Some(4_096),
             // `SnapshotTrigger` requests snapshots, because it also counts bytes.
             snapshot_policy: SnapshotPolicy::Never,
-            // openraft purges nothing by itself, because it would ignore a snapshot in transit. See `crate::purge`.
+            // openraft purges nothing by itself, because it would ignore a snapshot in transit. See
+            // `crate::compaction`.
             max_in_snapshot_log_to_keep: u64::MAX,
-            // The time that a snapshot may make no progress, which includes its install. A lost peer is noticed earlier.
+            // The time that a snapshot may make no progress, which includes its install. A lost peer is noticed
+            // earlier.
             install_snapshot_timeout: 3_600_000,
             // These queues can hold all proposals in flight and for the requests of peers.
             api_channel_size: Some(4_096),

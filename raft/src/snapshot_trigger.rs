@@ -82,9 +82,9 @@ impl SnapshotTrigger {
         self.is_requested.store(false, Ordering::Relaxed);
     }
 
-    /// Waits after a request: longer with more schedules and timers, because each snapshot writes all of them. Ends early
-    /// when the limit of bytes is reached, and the log has grown by a quarter of the size of the timers. A restart holds
-    /// that part of the log in memory.
+    /// Waits after a request: longer with more schedules and timers, because each snapshot writes all of them. Ends
+    /// early when the limit of bytes is reached, and the log has grown by a quarter of the size of the timers. A
+    /// restart holds that part of the log in memory.
     ///
     /// The next entry then signals again if a snapshot is still due. openraft may have ignored the last request.
     pub(crate) async fn pause(&self, schedules: usize, timer_bytes: u64) {

@@ -14,62 +14,99 @@
 //! the node starts like a wiped one. A node that was removed stops and does not start again.
 
 mod bootstrap;
-mod copy;
-mod data_dir;
-mod error;
 mod join;
 mod member;
-mod restore;
-mod wait;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
+use bytes::Bytes;
 use campanile_core::id::NodeId;
+use campanile_core::machine::Machine;
 use campanile_core::mutant::{self, Mutant};
+use campanile_storage::StorageError;
 use futures_util::future::BoxFuture;
 use openraft::Raft;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use self::error::{REMOVED, StartError};
-use crate::consensus::{Consensus, Inner, change, identities, monitor, transfer};
-use crate::erase;
+use crate::consensus::{Consensus, Inner, identities, membership, monitor};
 use crate::fatal::Fatal;
-use crate::identity::disk_ids::{DiskIds, random_id};
-use crate::identity::{Identity, Origin};
+use crate::identity::{DiskIds, Identity, Origin, random_id};
 use crate::leader_contact::LeaderContact;
 use crate::leadership::LeadershipTask;
 use crate::ledger_check::LedgerChecker;
 use crate::local::Local;
 use crate::log::{LogAdapter, forget_own_term};
 use crate::peer_service::{PeerService, Services};
-use crate::prerelease;
+use crate::prerelease::{self, MIGRATION_HINT, WRITTEN_BEFORE_RELEASE};
 use crate::proposer::{ProposerContext, TICK_PERMITS};
-use crate::purge;
-use crate::quarantine;
+use crate::restore::{self, RestoreError};
 use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
 use crate::snapshot_trigger::SnapshotTrigger;
-use crate::snapshot_turns;
 use crate::state_machine::StateMachine;
-use crate::stores::NodeStorage;
+use crate::stores::{self, NodeStorage};
 use crate::timestamp_limit::TimestampLimiter;
-use crate::tls;
-use crate::transport::auth::PeerAuth;
-use crate::transport::client::PeerClient;
-use crate::transport::digest;
+use crate::transport::auth::{ANY_NODE, PeerAuth};
+use crate::transport::client::{PeerClient, Target};
 use crate::transport::handshake::Credentials;
-use crate::transport::pool::HttpPool;
 use crate::transport::link::PeerNetworkFactory;
+use crate::transport::message::{self, ReadIndexResponse};
 use crate::transport::network::{Handler, Listener};
 use crate::transport::peer_info::Peers;
+use crate::transport::pool::HttpPool;
 use crate::transport::tls::check_own;
-use crate::trim;
-use crate::versioned;
+use crate::transport::{Purpose, digest, hello, path};
+use crate::types::{Peer, StoredMembership};
 use crate::view::AppliedState;
 use crate::watchdog::{self, WatchdogState};
+use crate::{compaction, quarantine, tls, versioned};
+
+/// The message of a node that was removed.
+pub const REMOVED: &str =
+    "this node was removed from the cluster: to join it again, start it with an empty data directory";
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// A wait during the start is reported after this time, and then again at this interval. A join usually takes less.
+const REPORT_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval between two log lines with the same reason.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("the configuration cannot work: {0}")]
+    Configuration(String),
+    #[error(
+        "the data directory belongs to the cluster {found:?}, not to {wanted:?}: choose another directory"
+    )]
+    OtherCluster {
+        /// The cluster on the disk.
+        found: String,
+        /// The one in the configuration.
+        wanted: String,
+    },
+    #[error("{} {WRITTEN_BEFORE_RELEASE}. Nothing in it was changed: {MIGRATION_HINT}", .0.display())]
+    Prerelease(PathBuf),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error("the backup in the data directory cannot be restored: {0}")]
+    Restore(String),
+    /// This version is too old for the cluster that it would join.
+    #[error("this node cannot join")]
+    Format(#[from] versioned::FormatError),
+    /// This node was removed from its cluster, and its id never comes back.
+    #[error("{REMOVED}")]
+    Removed,
+    #[error("consensus does not start: {0}")]
+    Consensus(String),
+}
 
 /// What exists before openraft runs.
 struct Startup {
@@ -194,9 +231,9 @@ fn start_peer_server(
 
 /// Reads or requests the id of this node, and opens its storage.
 async fn load_or_join(startup: &Startup, index: usize) -> Result<(Identity, NodeStorage), StartError> {
-    restore::restore_staged(&startup.client, &startup.options).await?;
-    copy::wait_while_needed(&startup.client, &startup.options).await;
-    if let Some(known) = data_dir::open_existing(&startup.options).await? {
+    restore_staged(&startup.client, &startup.options).await?;
+    wait_if_reverted(&startup.client, &startup.options).await;
+    if let Some(known) = open_existing(&startup.options).await? {
         return Ok(known);
     }
     if startup.options.peers.len() > 1 {
@@ -217,7 +254,7 @@ async fn load_or_join(startup: &Startup, index: usize) -> Result<(Identity, Node
     DiskIds { node, disk: random_id(), cluster }.write(&startup.options.data)?;
     identity.write(&startup.options.data)?;
     tracing::info!(node, ?origin, "this node has an id");
-    data_dir::open_and_count(identity, &startup.options).await
+    open_next_incarnation(identity, &startup.options).await
 }
 
 /// Runs openraft over the storage, and all tasks that belong to it.
@@ -241,12 +278,14 @@ async fn run(
         ids
     };
     let stored_ids = DiskIds::read(&options.data, node)?.map(identify);
-    let trigger = Arc::new(SnapshotTrigger::new(options.snapshot_every_entries, options.snapshot_every_bytes));
+    let trigger =
+        Arc::new(SnapshotTrigger::new(options.snapshot_every_entries, options.snapshot_every_bytes));
     let watchdogs = WatchdogState::new();
     let leader_contact = Arc::new(LeaderContact::new(Arc::clone(&view)));
     quarantine::stop_on_corruption(&ledger, &options, &fatal);
     let fetch = digest::fetcher(Arc::clone(&client));
-    let ledger_checker = || LedgerChecker::new(node, options.data.clone(), snapshots.reader(), Arc::clone(&fetch));
+    let ledger_checker =
+        || LedgerChecker::new(node, options.data.clone(), snapshots.reader(), Arc::clone(&fetch));
     let links = PeerNetworkFactory {
         client: Arc::clone(&client),
         node,
@@ -275,12 +314,12 @@ async fn run(
     let raft = Box::pin(Raft::new(node, Arc::new(config), links, log_adapter, state_machine))
         .await
         .map_err(|error| StartError::Consensus(error.to_string()))?;
-    // openraft publishes the membership before it handles the first request. Until then, this node would tell a peer with
-    // an empty disk that there is no cluster, and the peer would become a founder.
+    // openraft publishes the membership before it handles the first request. Until then, this node would tell a peer
+    // with an empty disk that there is no cluster, and the peer would become a founder.
     raft.is_initialized().await.map_err(|error| StartError::Consensus(error.to_string()))?;
     let ids = match stored_ids {
         Some(ids) => ids,
-        None => identify(data_dir::create_ids(node, &view.machine(), &options)?),
+        None => identify(create_ids(node, &view.machine(), &options)?),
     };
     let context = Arc::new(ProposerContext {
         raft: raft.clone(),
@@ -355,20 +394,20 @@ async fn run(
     spawn(&tasks, &stop, "the peer monitor", monitor::run(Arc::downgrade(&inner)));
     spawn(&tasks, &stop, "the heartbeat task", monitor::keep_heartbeats(Arc::downgrade(&inner)));
     spawn(&tasks, &stop, "the task that records ids", identities::run(Arc::downgrade(&inner), ids));
-    let membership = member::run(Arc::downgrade(&inner), identity.origin);
-    spawn(&tasks, &stop, "the membership task", membership);
-    let changes = change::finish_abandoned_change(Arc::downgrade(&inner), proposers.subscribe());
+    let member = member::run(Arc::downgrade(&inner), identity.origin);
+    spawn(&tasks, &stop, "the membership task", member);
+    let changes = membership::finish_abandoned_change(Arc::downgrade(&inner), proposers.subscribe());
     spawn(&tasks, &stop, "the task that completes membership changes", changes);
     spawn(&tasks, &stop, "the leadership task", leadership.run(proposers));
-    let disk = watchdog::disk::serve(
+    let disk = watchdog::watch_disk(
         inner.log.clone(),
         inner.options.watchdog,
         Arc::clone(&inner.watchdogs),
         fatal.clone(),
-        transfer::disk_watchdog_transfer(&inner),
+        membership::disk_watchdog_transfer(&inner),
     );
     spawn(&tasks, &stop, "the disk watchdog", disk);
-    let quorum = watchdog::quorum::Watched {
+    let quorum = watchdog::QuorumWatchdog {
         raft: raft.clone(),
         log: inner.log.clone(),
         peer_service,
@@ -378,14 +417,19 @@ async fn run(
         watchdogs: Arc::clone(&inner.watchdogs),
         fatal: fatal.clone(),
     };
-    spawn(&tasks, &stop, "the quorum watchdog", quorum.serve());
-    spawn(&tasks, &stop, "the task that erases replaced secrets", erase::serve(Arc::downgrade(&inner)));
-    let purging = purge::serve(Arc::downgrade(&inner), Arc::clone(&trigger));
+    spawn(&tasks, &stop, "the quorum watchdog", quorum.run());
+    spawn(
+        &tasks,
+        &stop,
+        "the task that erases replaced secrets",
+        compaction::erase_removed_secrets(Arc::downgrade(&inner)),
+    );
+    let purging = compaction::purge_log(Arc::downgrade(&inner), Arc::clone(&trigger));
     spawn(&tasks, &stop, "the task that purges the log", purging);
-    let trimming = trim::serve(Arc::downgrade(&inner), Arc::clone(&trigger));
+    let trimming = compaction::trim_after_bursts(Arc::downgrade(&inner), Arc::clone(&trigger));
     spawn(&tasks, &stop, "the task that shortens the log", trimming);
-    spawn(&tasks, &stop, "the snapshot task", snapshot_turns::serve(Arc::downgrade(&inner), trigger));
-    let core = watchdog::core::serve(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
+    spawn(&tasks, &stop, "the snapshot task", compaction::take_snapshots(Arc::downgrade(&inner), trigger));
+    let core = watchdog::watch_core(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
     spawn(&tasks, &stop, "the consensus watchdog", core);
     Ok(Consensus::new(inner))
 }
@@ -399,4 +443,185 @@ fn spawn(
 ) {
     let task = stop.clone().run_until_cancelled_owned(runtime::guarded(name, task));
     runtime::spawn_on(tasks, task);
+}
+
+/// Creates the data of this node from the staged backup, if there is one ([`crate::restore`]). It asks its peers first,
+/// because if one belonged to a cluster, two clusters would run the same schedules. It does not wait for them: they
+/// join it later with empty disks, because it answers their `hello` only when its data is complete.
+async fn restore_staged(client: &PeerClient, options: &Options) -> Result<(), StartError> {
+    let Some(staged) = restore::staged(&options.data) else { return Ok(()) };
+    if let Some(peer) = bootstrap::find_cluster(client, options).await {
+        return Err(StartError::Restore(format!(
+            "{peer} belongs to a running cluster: stop that one and empty its disks, or remove {}",
+            staged.display()
+        )));
+    }
+    tracing::info!(file = %staged.display(), "restoring the cluster from a backup");
+    let options = options.clone();
+    let restored = runtime::blocking(move || restore::restore(&options, &staged)).await;
+    let restored = restored
+        .map_err(|error| StartError::Consensus(error.to_string()))?
+        .map_err(|error| restore_failed(&error))?;
+    tracing::info!(
+        backup = %restored.backup, log_begins_behind = %restored.index, node = %restored.node,
+        "the backup is restored; the other nodes may join with empty disks"
+    );
+    Ok(())
+}
+
+/// Never reports the error as corruption, because the data directory would then be moved aside together with the
+/// backup.
+fn restore_failed(error: &RestoreError) -> StartError {
+    StartError::Restore(error.to_string())
+}
+
+/// Stops this node if the cluster knows its id at another address, and another process answers there under this id.
+async fn stop_if_duplicate(inner: &Inner, members: &StoredMembership) {
+    let (node, own) = (inner.node.0, &inner.options.peer_address);
+    let Some(known) = members.get_node(&node).filter(|known| known.peer_address != *own) else { return };
+    // The only member may be a copy for a test. It must not contact the original.
+    if members.nodes().count() == 1 {
+        return;
+    }
+    let target = Target { address: known.peer_address.clone(), node };
+    let response = hello::request(&inner.client, &target, PROBE_TIMEOUT).await;
+    if response.is_ok_and(|hello| Peer::from(hello.peer).peer_address != *own) {
+        inner.fatal.stop_for_operator(format!(
+            "the data directory is a copy of that of node {node}, which runs at {}: start this node with an empty one",
+            target.address
+        ));
+    }
+}
+
+/// If this node was started from an old copy of its data, waits until a quorum works without it, and only then lets its
+/// data be moved aside. If most nodes have old copies, this one may be the best that is left.
+async fn wait_if_reverted(client: &PeerClient, options: &Options) {
+    let mut wait = Wait::begin(options);
+    while options.data.join(quarantine::REVERTED).exists() && !has_majority(client, options).await {
+        wait.pause(format!(
+            "this node was started from an old copy of its data, and joins under a new id when a majority of the others \
+             runs: start them; if most nodes have old copies, restore the cluster from a backup of the newest node, or \
+             delete the file {} to continue with this copy",
+            quarantine::REVERTED
+        ))
+        .await;
+    }
+}
+
+/// Returns true if one of the peers is a leader that a majority confirms.
+async fn has_majority(client: &PeerClient, options: &Options) -> bool {
+    for address in bootstrap::others(client, options) {
+        let target = Target { address, node: ANY_NODE };
+        let response =
+            client.request(&target, Purpose::Forward, path::READ_INDEX, Bytes::new(), PROBE_TIMEOUT).await;
+        if response.is_ok_and(|response| matches!(message::decode(&response), Ok(ReadIndexResponse::At(_)))) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Opens the storage and then increments the incarnation. Because of that order, a node with an incarnation above 0 has
+/// had all its directories, and a missing one means lost data.
+async fn open_next_incarnation(
+    mut identity: Identity,
+    options: &Options,
+) -> Result<(Identity, NodeStorage), StartError> {
+    if identity.incarnation > 0 && !stores::has_all_stores(&options.data) {
+        return Err(StorageError::corrupt(&options.data, "a part of the data is missing").into());
+    }
+    let stores = open_storage(options).await?;
+    identity.incarnation += 1;
+    identity.write(&options.data)?;
+    Ok((identity, stores))
+}
+
+/// Returns the identity and the storage in the data directory. Returns `None` if the directory is empty, or if it was
+/// damaged and has been moved aside. Such a directory is never written again, because a node must not start with less
+/// than it has acknowledged.
+async fn open_existing(options: &Options) -> Result<Option<(Identity, NodeStorage)>, StartError> {
+    match load_data_dir(options).await {
+        Err(StartError::Storage(error @ StorageError::Corrupt { .. })) if options.peers.len() > 1 => {
+            let aside = set_aside(options)?;
+            tracing::error!(
+                %error, moved_to = %aside.display(),
+                "the data directory is damaged: this node starts empty and joins again under a new id"
+            );
+            stores::make_directory(&options.data)?;
+            Ok(None)
+        }
+        loaded => loaded,
+    }
+}
+
+/// Gives ids to a data directory without any: those in its log, or a new one for the disk.
+fn create_ids(node: u64, machine: &Machine, options: &Options) -> Result<DiskIds, StorageError> {
+    let known = machine.identities();
+    let disk = known.disks.get(&NodeId(node)).copied().unwrap_or_else(random_id);
+    let ids = DiskIds { node, disk, cluster: known.cluster };
+    ids.write(&options.data).map(|()| ids)
+}
+
+async fn load_data_dir(options: &Options) -> Result<Option<(Identity, NodeStorage)>, StartError> {
+    stores::make_directory(&options.data)?;
+    let Some(identity) = Identity::read(&options.data)? else {
+        return match stores::has_any_store(&options.data) {
+            true => Err(StorageError::corrupt(&options.data, "there is data but no identity").into()),
+            false => Ok(None),
+        };
+    };
+    if identity.cluster != options.cluster {
+        let (found, wanted) = (identity.cluster, options.cluster.clone());
+        return Err(StartError::OtherCluster { found, wanted });
+    }
+    if options.data.join(quarantine::REMOVED).exists() {
+        return Err(StartError::Removed);
+    }
+    quarantine::check(&options.data)?;
+    open_next_incarnation(identity, options).await.map(Some)
+}
+
+async fn open_storage(options: &Options) -> Result<NodeStorage, StartError> {
+    let options = options.clone();
+    let opened = runtime::blocking(move || NodeStorage::open(&options)).await;
+    Ok(opened.map_err(|error| StartError::Consensus(error.to_string()))??)
+}
+
+/// Moves the data directory aside, to the first free name.
+fn set_aside(options: &Options) -> Result<PathBuf, StorageError> {
+    let name = options.data.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let aside = stores::first_free(&options.data.with_file_name(format!("{name}.damaged")));
+    std::fs::rename(&options.data, &aside)
+        .map_err(|error| StorageError::io("moving the damaged data directory aside", error))?;
+    Ok(aside)
+}
+
+/// A retry loop during the start, which reports why it waits: in the log, and to the callers of the API.
+struct Wait<'a> {
+    options: &'a Options,
+    reported_at: Instant,
+    logged: Option<(String, Instant)>,
+}
+
+impl<'a> Wait<'a> {
+    fn begin(options: &'a Options) -> Self {
+        Self { options, reported_at: Instant::now(), logged: None }
+    }
+
+    /// Pauses until the next attempt, after one has failed for this reason.
+    async fn pause(&mut self, reason: String) {
+        if self.reported_at.elapsed() >= REPORT_INTERVAL {
+            self.reported_at = Instant::now();
+            (self.options.on_wait)(&reason);
+            if self
+                .logged
+                .as_ref()
+                .is_none_or(|(logged, at)| *logged != reason || at.elapsed() >= LOG_INTERVAL)
+            {
+                tracing::warn!(reason, "this node cannot start yet");
+                self.logged = Some((reason, Instant::now()));
+            }
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
 }

@@ -121,7 +121,7 @@ impl StateMachine {
     /// Rejects everything of a newer format version than this.
     #[must_use]
     pub fn with_max_format(self, max_format: FormatVersion) -> Self {
-        Self { max_format: max_format, ..self }
+        Self { max_format, ..self }
     }
 
     fn header(&self) -> SnapshotHeader {
@@ -258,7 +258,8 @@ impl StateMachine {
     async fn install(&mut self, meta: &RaftSnapshotMeta, data: SnapshotData) -> Result<(), io::Error> {
         let snapshots = self.snapshots.clone();
         let saved = TypeConfig::spawn_blocking(move || {
-            let ReceivedSnapshot { header, machine, file, staged, install_lock } = data.into_incoming(&snapshots)?;
+            let ReceivedSnapshot { header, machine, file, staged, install_lock } =
+                data.into_incoming(&snapshots)?;
             snapshots.persist(&header, file).map_err(io::Error::other)?;
             Ok::<_, io::Error>((header, machine, staged, install_lock))
         });

@@ -1,7 +1,7 @@
 //! Measures the time that the latest log entries took in each step.
 //!
 //! ```text
-//!   proposed ─ queue ─ given to the log ─ append ─ accepted ─ sync ─ durable here ─ replicate ─ committed ─ apply ─ answered
+//!   proposed ─ queue ─ submitted ─ append ─ accepted ─ sync ─ durable here ─ replicate ─ committed ─ apply ─ answered
 //! ```
 //! The entries of one append share their timestamps, so the cost does not grow with the number of entries.
 

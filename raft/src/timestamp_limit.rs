@@ -1,7 +1,7 @@
 //! Limits the timestamps of log entries.
 //!
 //! ```text
-//!   new epoch, proposal:  at = max( min(now, limit(now, log's time, the other voters' clocks)), last timestamp, log's time )
+//!   at = max( min(now, limit(now, log's time, the other voters' clocks)), last timestamp, log's time )
 //! ```
 //! The log's time never goes back: one entry with a timestamp an hour ahead would stop every schedule for an hour. So
 //! every timestamp is limited here, also that of a new epoch. The node decides what is too far ahead, from the clock

@@ -208,8 +208,8 @@ fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
     }
 }
 
-/// Returns the start of the last sixth of a validity, at most 30 days before its end. cert-manager and ACME clients renew
-/// when a third is left.
+/// Returns the start of the last sixth of a validity, at most 30 days before its end. cert-manager and ACME clients
+/// renew when a third is left.
 fn renewal_deadline(validity: Range<Timestamp>) -> Timestamp {
     let sixth = Span::from_millis(validity.end.since(validity.start).as_millis() / 6);
     validity.end - sixth.min(Span::from_secs(30 * 86_400))

@@ -11,24 +11,20 @@
 //! Every request contains its wire version, its cluster, its sender and its receiver; see [`auth`]. Every response
 //! reports the wall clock, the tz data and the format versions of its sender; see [`peer_info`].
 
-mod append_size;
 pub mod auth;
 pub(crate) mod certificate;
-pub mod contact;
 pub mod client;
 pub mod digest;
 pub mod handshake;
 pub mod hello;
-pub mod ids;
-pub mod pool;
 pub mod link;
 pub mod message;
 pub mod network;
 pub mod peer_info;
+pub mod pool;
 pub mod server;
 pub mod snapshot_stream;
 pub(crate) mod tls;
-pub mod transfer_progress;
 
 use std::time::Duration;
 
@@ -71,7 +67,8 @@ pub(crate) const WINDOW: u32 = 1 << 20;
 /// The slowest link for which the timeouts allow, in bytes per second.
 const SLOWEST_LINK: u32 = 32 << 10;
 
-/// The timeout of a ping on a connection that may carry a snapshot. The ping or its response waits behind a whole window.
+/// The timeout of a ping on a connection that may carry a snapshot. The ping or its response waits behind a whole
+/// window.
 const SNAPSHOT_PING_TIMEOUT: Duration = Duration::from_secs((WINDOW / SLOWEST_LINK) as u64);
 
 pub mod path {

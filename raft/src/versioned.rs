@@ -23,10 +23,7 @@ pub enum FormatError {
     },
     /// The writer used a version that the log does not allow yet: a bug.
     #[error("written at format version {level} while the log allows only {allowed}: this node must stop")]
-    NotAllowedYet {
-        level: FormatVersion,
-        allowed: FormatVersion,
-    },
+    NotAllowedYet { level: FormatVersion, allowed: FormatVersion },
 }
 
 /// Checks that this program can read the format version of a cluster.

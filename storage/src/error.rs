@@ -20,9 +20,7 @@ use crate::codec::CodecError;
 pub enum StorageError {
     /// Another process uses this directory. Remedy: stop that process, or use another directory.
     #[error("{} is in use by another process: stop that process or choose another directory", path.display())]
-    Locked {
-        path: PathBuf,
-    },
+    Locked { path: PathBuf },
     /// The operating system refuses access (permissions, a file in place of a directory, a missing disk).
     #[error("cannot open {}: check that it is a directory this user may write to", path.display())]
     Open {
@@ -41,17 +39,11 @@ pub enum StorageError {
     /// Data that was durable is missing or changed. Remedy: move the directory aside and let the node join
     /// again, with an empty directory and a new id. Never start with less data than was durable.
     #[error("{} is damaged ({what}): move it aside and let this node join again under a new id", path.display())]
-    Corrupt {
-        path: PathBuf,
-        what: String,
-    },
-    /// Data has its right checksum, and still cannot be loaded: a bug, not a damaged disk. Other nodes can have the same
-    /// data, so nothing is moved aside. Remedy: start a version that can load it.
+    Corrupt { path: PathBuf, what: String },
+    /// Data has its right checksum, and still cannot be loaded: a bug, not a damaged disk. Other nodes can have the
+    /// same data, so nothing is moved aside. Remedy: start a version that can load it.
     #[error("{} is intact, but this version cannot load it ({why}): keep the directory as it is, start the previous version, and report this bug", path.display())]
-    Unloadable {
-        path: PathBuf,
-        why: String,
-    },
+    Unloadable { path: PathBuf, why: String },
 
     /// No space is left. The node stops. Remedy: free space and start it again.
     #[error("no space left while {doing}: free space, then start the node again")]
@@ -70,11 +62,7 @@ pub enum StorageError {
     },
     /// An entry is larger than the limit of the log. Nothing was written. Remedy: split it.
     #[error("entry {index} has {bytes} bytes, more than {limit}")]
-    TooLarge {
-        index: u64,
-        bytes: usize,
-        limit: usize,
-    },
+    TooLarge { index: u64, bytes: usize, limit: usize },
     /// The caller broke the order of the log. This is a bug, and the node stops. Nothing was written.
     #[error("index {found} where {expected} belongs: the order of the log is broken")]
     OutOfOrder {

@@ -100,7 +100,9 @@ impl History {
                     continue;
                 }
                 let location = |offset| RecordLocation { segment: segment.id, offset };
-                found.extend(items.drain(..).map(|item| Entry { key: item.key, location: location(item.offset) }));
+                found.extend(
+                    items.drain(..).map(|item| Entry { key: item.key, location: location(item.offset) }),
+                );
                 match order {
                     Order::Ascending => found.sort_unstable_by_key(|entry| entry.key),
                     Order::Descending => found.sort_unstable_by_key(|entry| Reverse(entry.key)),

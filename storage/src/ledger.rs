@@ -17,48 +17,44 @@
 //!
 //! This module does not depend on the content of rows.
 
-pub(crate) mod corruption;
 pub(crate) mod cursor;
-pub(crate) mod digest;
 pub(crate) mod index;
 pub(crate) mod install;
 pub(crate) mod key;
-pub(crate) mod lock;
 pub(crate) mod maintenance;
 pub(crate) mod position;
 pub(crate) mod reader;
 pub(crate) mod record;
-pub(crate) mod record_builder;
 pub(crate) mod recover;
 pub(crate) mod scan;
 pub(crate) mod segment;
 pub(crate) mod shared;
 pub(crate) mod sparse;
 pub(crate) mod synced;
-pub(crate) mod truncate;
 
-use std::{path::Path, sync::Arc};
+use std::{fs::File, path::Path, sync::Arc};
+
+use rustix::fs::{FlockOperation, flock};
 
 pub use self::{
-    digest::Digest,
     install::{Install, Staged},
     maintenance::MaintenanceMode,
     position::{Hash, Head, Position, RecordLocation, Row, chain_hash},
-    reader::{LedgerReader, SegmentInfo},
+    reader::{Digest, LedgerReader, SegmentInfo},
     record::{MAX_BODY, RecordError},
     recover::TornTail,
     scan::{ChainError, ChainErrorKind, Scan, ScannedRow},
 };
 use self::{
     key::KeyExtractor,
-    lock::DirLock,
     maintenance::{Job, Maintenance},
-    record_builder::RecordBuilder,
-    recover::Recovered,
+    record::RecordBuilder,
+    recover::{Recovered, remove_if_exists, shorten},
     segment::Segment,
-    shared::{LedgerView, Shared},
+    shared::{LedgerView, Shared, sync_dir},
+    synced::Synced,
 };
-use crate::StorageError;
+use crate::{StorageError, files::parent};
 
 /// Rows are indexed ahead of reads after this many bytes, so that a read has at most 5 ms of indexing left.
 const INDEX_BYTES: usize = 1 << 20;
@@ -156,10 +152,21 @@ impl Ledger {
         let active = Arc::clone(segments.last().expect("a ledger has at least one segment"));
         let view = LedgerView { segments: segments.into(), head, floor: 0, generation: 0 };
         let shared = Arc::new(Shared::new(dir, view, options.keys, synced, file));
-        let maintenance = Maintenance::start(Arc::clone(&shared), options.segment_bytes, options.maintenance)?;
+        let maintenance =
+            Maintenance::start(Arc::clone(&shared), options.segment_bytes, options.maintenance)?;
         maintenance.submit(Job::Reserve);
         let pending = Pending::default();
-        Ok(Self { maintenance, shared, options, active, head, pending, cut, unindexed: INDEX_BYTES, _lock: lock })
+        Ok(Self {
+            maintenance,
+            shared,
+            options,
+            active,
+            head,
+            pending,
+            cut,
+            unindexed: INDEX_BYTES,
+            _lock: lock,
+        })
     }
 
     /// Appends the rows of the entry at `index` and returns the new head. Readers see the rows at once; they are
@@ -318,4 +325,107 @@ impl Ledger {
         }
         written
     }
+
+    /// Removes the rows after `head`, and checks that the ledger then ends in exactly that head. Must be called before
+    /// there are readers. Fails with `Corrupt` if retention has already dropped rows after `head`, or if the remaining
+    /// ledger has another end.
+    fn truncate_to_head(&mut self, head: &Head) -> Result<(), StorageError> {
+        let left = self.truncate_after(head.position.map(|last| Position::end_of(last.index)))?;
+        if left == *head {
+            return Ok(());
+        }
+        let what = format!(
+            "it ends at {} after {} rows, but the snapshot needs {} after {} rows, or the hash differs",
+            describe_position(left.position),
+            left.rows,
+            describe_position(head.position),
+            head.rows
+        );
+        Err(StorageError::corrupt(&self.shared.dir, what))
+    }
+
+    /// Removes every row after `limit`: deletes later segments, and shortens the segment that contains it.
+    fn truncate_after(&mut self, limit: Option<Position>) -> Result<Head, StorageError> {
+        if self.head.position <= limit {
+            return Ok(self.head);
+        }
+        let view = self.shared.view();
+        let at = view.segment_after(limit);
+        let segment = &view.segments[at];
+        if segment.before.position > limit {
+            let what = format!(
+                "rows up to {} are needed, but were already dropped",
+                describe_position(segment.before.position)
+            );
+            return Err(StorageError::corrupt(&self.shared.dir, what));
+        }
+        let kept = Arc::new(self.truncate_segment(segment, limit)?);
+        for surplus in view.segments[at + 1..].iter().rev() {
+            remove_if_exists(&surplus.path)?;
+        }
+        shorten(&kept, kept.len())?;
+        sync_dir(&self.shared.dir)?;
+        let head = self.head;
+        self.active = Arc::clone(&kept);
+        self.shared.change(|view| {
+            view.segments = view.segments[..at].iter().cloned().chain([kept]).collect();
+            view.head = head;
+        });
+        Ok(head)
+    }
+
+    /// Returns the shortened segment. Moves the synced position back, but does not change the segment file
+    /// yet.
+    fn truncate_segment(
+        &mut self,
+        segment: &Segment,
+        limit: Option<Position>,
+    ) -> Result<Segment, StorageError> {
+        let walk = match limit {
+            Some(limit) => segment.walk(Some(limit))?,
+            None => segment.walk_nothing(),
+        };
+        if let Some(flaw) = &walk.flaw {
+            return Err(segment.damaged(walk.len, flaw));
+        }
+        self.shared.rewind_synced(Synced { segment: segment.id, offset: walk.len })?;
+        let kept = Segment::open(&segment.path)?.map_err(|flaw| segment.damaged(0, &flaw))?;
+        kept.adopt(&walk);
+        self.head = walk.head;
+        Ok(kept)
+    }
+}
+
+/// Allows only one process per ledger. The lock file is next to the directory, because an install replaces the
+/// directory. It is released when this is dropped, and by the kernel when the process dies.
+#[derive(Debug)]
+struct DirLock {
+    file: File,
+}
+
+impl DirLock {
+    fn take(dir: &Path) -> Result<Self, StorageError> {
+        let path = dir.with_added_extension("lock");
+        std::fs::create_dir_all(parent(dir)).map_err(|source| StorageError::open(parent(dir), source))?;
+        let file = File::create(&path).map_err(|source| StorageError::open(&path, source))?;
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Self { file }),
+            Err(rustix::io::Errno::WOULDBLOCK) => Err(StorageError::Locked { path: dir.to_owned() }),
+            Err(error) => Err(StorageError::open(&path, error.into())),
+        }
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Unlocks explicitly. A forked child that has not called exec yet also holds the file, so closing it
+        // may not unlock it.
+        if let Err(error) = flock(&self.file, FlockOperation::Unlock) {
+            tracing::warn!(%error, "cannot release the lock of a ledger before closing its file");
+        }
+    }
+}
+
+fn describe_position(position: Option<Position>) -> String {
+    position.map_or("the start".to_owned(), |position| position.to_string())
 }

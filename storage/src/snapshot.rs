@@ -15,7 +15,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{CodecError, StorageError, files};
+use crate::{
+    CodecError, StorageError, files,
+    ledger::position::{u32_at, u64_at},
+};
 
 const MAGIC: [u8; 8] = *b"CMPIMAG\n";
 /// The only snapshot format so far.
@@ -108,7 +111,8 @@ pub struct BodyWriter<'a> {
     file: &'a mut File,
     len: u64,
     crc: u32,
-    /// Keeps the first error and ignores later writes. An encoder would hide the kind of the error, such as a full disk.
+    /// Keeps the first error and ignores later writes. An encoder would hide the kind of the error, such as a full
+    /// disk.
     written: io::Result<()>,
     /// When the current step began. `None` if the writer does not pause between steps.
     step_began: Option<Instant>,
@@ -290,8 +294,8 @@ fn read(path: &Path, index: u64) -> Result<SnapshotFile, StorageError> {
     if version > VERSION {
         return Err(StorageError::TooNew { path: path.to_owned(), found: version, known: VERSION });
     }
-    let meta_len = crate::ledger::position::u32_at(&head, 18) as usize;
-    let (start, len) = ((HEADER + meta_len) as u64, crate::ledger::position::u64_at(&head, 22));
+    let meta_len = u32_at(&head, 18) as usize;
+    let (start, len) = ((HEADER + meta_len) as u64, u64_at(&head, 22));
     if size < start.saturating_add(len) {
         return Err(short());
     }

@@ -12,7 +12,7 @@ use campanile_core::machine::Machine;
 use openraft::async_runtime::WatchReceiver;
 
 use super::Inner;
-use crate::identity::disk_ids::{DiskIds, random_id};
+use crate::identity::{DiskIds, random_id};
 use crate::runtime;
 
 /// The pause between two checks. It is short because a new cluster has no id until the first one.
@@ -51,7 +51,8 @@ fn due(inner: &Inner, machine: &Machine) -> Option<Operation> {
     let known = machine.identities();
     let members = inner.raft.server_metrics().borrow_watched().membership_config.clone();
     let disk_of = |node: NodeId| {
-        let reported = if node == inner.node { inner.client.ids().disk() } else { inner.peers.get(node).disk };
+        let reported =
+            if node == inner.node { inner.client.ids().disk() } else { inner.peers.get(node).disk };
         Some((node, known.disks.get(&node).copied().or(reported)?))
     };
     let disks: BTreeMap<_, _> = members.nodes().filter_map(|(node, _)| disk_of(NodeId(*node))).collect();

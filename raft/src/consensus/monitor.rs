@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 use super::Inner;
 use super::status::{self, ClusterStatus};
 use crate::runtime::poll_interval;
-use crate::transport::contact::Absence;
 use crate::transport::client::{CallError, Target};
+use crate::transport::peer_info::Absence;
 use crate::transport::{Purpose, path};
 
 /// The pause between two rounds of probes.

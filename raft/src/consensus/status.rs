@@ -13,8 +13,7 @@ use openraft::metrics::RaftMetrics;
 
 use super::{Consensus, Inner};
 use crate::catch_up::AwaitedSnapshot;
-use crate::transport::contact::Absence;
-use crate::transport::transfer_progress::TransferProgress;
+use crate::transport::peer_info::{Absence, TransferProgress};
 use crate::types::{Peer, TypeConfig};
 use crate::watchdog::WatchdogStats;
 
@@ -24,7 +23,8 @@ const SILENCE: Duration = Duration::from_secs(1);
 /// A leader counts as having no quorum if no majority has answered it for this long, and for at least four heartbeats.
 /// With the default settings, an election on a healthy network takes a third of it.
 const NO_QUORUM: Duration = Duration::from_secs(2);
-/// A node has caught up if it has all that the leader had committed this long ago, or 40 heartbeats ago if that is longer.
+/// A node has caught up if it has all that the leader had committed this long ago, or 40 heartbeats ago if that is
+/// longer.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(10);
 
 /// The cluster as one node sees it.
@@ -219,7 +219,8 @@ pub(super) fn collect(inner: &Inner) -> ClusterStatus {
             },
         }
     };
-    let Leadership { leader, leader_with_quorum, quorum_age, leader_age } = Leadership::from_metrics(inner, &metrics);
+    let Leadership { leader, leader_with_quorum, quorum_age, leader_age } =
+        Leadership::from_metrics(inner, &metrics);
     let (catch_up, applied) = (&inner.peer_service.catch_up, inner.view.applied());
     // A leader that has applied its epoch has all committed entries, as long as a majority follows it.
     let has_epoch = leads && inner.view.machine().current_leader().term == Term(metrics.current_term);

@@ -1,8 +1,8 @@
 //! Slows the clock of openraft while the nodes are far apart.
 //!
 //! openraft reads its timeouts once, at its start. But it takes all time from its runtime. So if that time runs at a
-//! third of the speed, its leases, election timeouts and pauses are all three times as long (`docs/development/decisions.md`). Raft is safe
-//! with any clock, because no read relies on a lease.
+//! third of the speed, its leases, election timeouts and pauses are all three times as long
+//! (`docs/development/decisions.md`). Raft is safe with any clock, because no read relies on a lease.
 
 use std::cmp::Ordering;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::essential;
+use super::with_pace;
 
 /// How many round trips two leases must last. The newest answer to a heartbeat is up to two round trips old.
 const ROUND_TRIPS_PER_TWO_LEASES: u32 = 7;
@@ -131,7 +131,7 @@ impl PacedInstant {
 
 impl openraft::Instant for PacedInstant {
     fn now() -> Self {
-        essential::with_pace(|pace| pace.lock().now()).unwrap_or_else(Self::unpaced)
+        with_pace(|pace| pace.lock().now()).unwrap_or_else(Self::unpaced)
     }
 
     fn checked_add(&self, span: Duration) -> Option<Self> {

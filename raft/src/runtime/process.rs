@@ -47,8 +47,15 @@ impl SimProcess {
     /// Returns a process whose random numbers come from `seed`.
     pub fn seeded(seed: u64) -> Self {
         let random = StdRng::seed_from_u64(seed);
-        let inner =
-            Inner { random, tasks: Vec::new(), prune_at: 64, dead: false, frozen: None, panic: None, poll_slowdown: 1 };
+        let inner = Inner {
+            random,
+            tasks: Vec::new(),
+            prune_at: 64,
+            dead: false,
+            frozen: None,
+            panic: None,
+            poll_slowdown: 1,
+        };
         Self(Arc::new(Mutex::new(inner)))
     }
 

@@ -151,8 +151,8 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits for a value that satisfies `predicate`. Also accepts the current one. Fails if all senders are gone and the
-    /// last value does not satisfy it.
+    /// Waits for a value that satisfies `predicate`. Also accepts the current one. Fails if all senders are gone and
+    /// the last value does not satisfy it.
     pub async fn wait_for(&mut self, mut predicate: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, Closed> {
         loop {
             let done = predicate(&*self.borrow_and_update());

@@ -10,14 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
-
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::wait::RETRY_INTERVAL;
+use super::RETRY_INTERVAL;
 use crate::fatal::Fatal;
 use crate::settings::Options;
 use crate::state_machine::Node;
@@ -58,7 +57,8 @@ pub(super) async fn hello(client: &PeerClient, address: &str) -> Result<Hello, S
     hello::request(client, &target, RETRY_INTERVAL * 5).await
 }
 
-/// Returns the addresses to ask about the cluster: the other configured peers, and a member that has contacted this one.
+/// Returns the addresses to ask about the cluster: the other configured peers, and a member that has contacted this
+/// one.
 pub(super) fn others(client: &PeerClient, options: &Options) -> Vec<String> {
     let unlisted = client.misdirected_by().filter(|address| !options.peers.contains(address));
     options.peers.iter().cloned().chain(unlisted).filter(|address| *address != options.peer_address).collect()

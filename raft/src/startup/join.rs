@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   newcomer                                leader
-//!     join(address)          ----------->   commit AdmitNode          -> Admitted(id)   (written down before it is used)
+//!     join(address)          ----------->   commit AdmitNode          -> Admitted(id)   (stored before it is used)
 //!     join(address, id)      ----------->   add as learner            -> Learning       (repeated until caught up)
 //!     join(address, id)      ----------->   caught up: replaces the old voter at its address -> Member
 //! ```
@@ -18,9 +18,9 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 
-use super::bootstrap;
-use super::wait::Wait;
-use crate::consensus::{Inner, change};
+use super::{Wait, bootstrap};
+use crate::consensus::Inner;
+use crate::consensus::membership::change_membership;
 use crate::peer_service::JoinHandler;
 use crate::runtime;
 use crate::settings::Options;
@@ -173,7 +173,7 @@ async fn step(
         }
         (Some(_), _) if !caught_up(&metrics, node) => Ok(JoinResponse::Learner),
         (Some(_), _) => {
-            let changed = change::change(inner, replace_voter_at_address(membership, node, &peer)).await;
+            let changed = change_membership(inner, replace_voter_at_address(membership, node, &peer)).await;
             changed.map(|()| JoinResponse::Voter).map_err(|error| error.to_string())
         }
         (None, Some(known)) => was_removed(inner, &metrics, node, known).await,

@@ -1,7 +1,8 @@
 //! The membership of this node, from its first request as a learner to its removal.
 //!
 //! ```text
-//!   learner ── asks the leader ──> voter ── a later committed membership without it ──> file `removed` ──> 503 for 1 s ──> stop
+//!   learner ── asks the leader ──> voter ── a later committed membership without it
+//!           ──> file `removed` ──> 503 for 1 s ──> stop
 //! ```
 //! A removed node finds the entry of its removal in its own log, or the leader reports the removal. The leader stops
 //! replicating to a node that it removes, often before that entry arrives. So a member that receives nothing from a
@@ -16,15 +17,12 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 use tokio::time::Instant;
 
-use super::error::REMOVED;
-use super::wait::RETRY_INTERVAL;
-use super::{bootstrap, copy, join};
+use super::{REMOVED, RETRY_INTERVAL, bootstrap, join, stop_if_duplicate};
 use crate::consensus::Inner;
 use crate::identity::Origin;
-use crate::quarantine;
-use crate::runtime;
 use crate::transport::message::{JoinRequest, JoinResponse, KnownMember};
 use crate::types::{StoredMembership, TypeConfig};
+use crate::{quarantine, runtime};
 
 /// The interval between two checks of the membership.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,7 +42,7 @@ pub(super) async fn run(inner: Weak<Inner>, origin: Origin) {
             );
         }
         reported = missing;
-        copy::stop_if_duplicate(&inner, &membership).await;
+        stop_if_duplicate(&inner, &membership).await;
         let silence = inner.peer_service.time_since_leader().unwrap_or_else(|| started.elapsed());
         // This is longer than an election: 2.4 s with the default settings.
         let is_silent = silence >= 2 * inner.quorum_timeout();

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 use bytes::Bytes;
 use campanile_core::format::FormatVersion;
@@ -13,9 +12,9 @@ use campanile_core::id::NodeId;
 use campanile_core::time::Timestamp;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, Response, StatusCode};
+use tokio::time::Instant;
 
-use super::auth::{self, PeerAuth};
-use super::ids::{KnownIds, Mismatch};
+use super::auth::{self, KnownIds, Mismatch, PeerAuth};
 use super::network::{Body, Network};
 use super::peer_info::Peers;
 use super::{Purpose, body_limit};
@@ -33,35 +32,19 @@ pub struct Target {
 pub enum CallError {
     /// There is no connection. The request was never sent.
     #[error("cannot connect to {address}: {why}")]
-    Unreachable {
-        address: String,
-        why: String,
-    },
+    Unreachable { address: String, why: String },
     /// The peer rejected the request or is not ready. The request was not handled.
     #[error("{address} refused with {status}: {why}")]
-    Refused {
-        address: String,
-        status: StatusCode,
-        why: String,
-    },
+    Refused { address: String, status: StatusCode, why: String },
     /// The node at this address does not belong to this cluster.
     #[error("{address} is rejected: {why}")]
-    Foreign {
-        address: String,
-        why: String,
-    },
+    Foreign { address: String, why: String },
     /// There was no response in time. The request may have been handled.
     #[error("no answer from {address} within {ttl:?}")]
-    Timeout {
-        address: String,
-        ttl: Duration,
-    },
+    Timeout { address: String, ttl: Duration },
     /// The connection failed or the response was invalid. The request may have been handled.
     #[error("the request to {address} failed: {why}")]
-    Broken {
-        address: String,
-        why: String,
-    },
+    Broken { address: String, why: String },
 }
 
 impl CallError {

@@ -3,15 +3,16 @@
 //! Errors are chosen by openraft's reaction to them: it backs off after *unreachable*, and retries at once
 //! after *timeout* and *network*.
 //!
-//! openraft relies on a peer to keep what it has acknowledged. A peer that was started from an old copy of its data does
-//! not. So openraft gets none of its answers, and the peer is told to stop.
+//! openraft relies on a peer to keep what it has acknowledged. A peer that was started from an old copy of its data
+//! does not. So openraft gets none of its answers, and the peer is told to stop.
 //!
-//! A new leader first assumes that each peer has its whole log. After a conflict, openraft needs a hint where the log of the
-//! peer ends, or it searches by bisection, which takes a dozen round trips. The response to an append has no such hint, so it is
-//! taken from the vote of the peer.
+//! A new leader first assumes that each peer has its whole log. After a conflict, openraft needs a hint where the log
+//! of the peer ends, or it searches by bisection, which takes a dozen round trips. The response to an append has no
+//! such hint, so it is taken from the vote of the peer.
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use campanile_core::id::NodeId;
@@ -28,17 +29,22 @@ use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::Instant;
 
-use super::append_size::AppendSize;
-use super::contact::Contact;
 use super::client::{CallError, PeerClient, Target};
-use super::transfer_progress::Transfer;
+use super::peer_info::{Contact, Transfer};
 use super::{Purpose, SLOWEST_LINK, message, path, snapshot_stream};
+use crate::encoding::ENTRY_HEADER;
+use crate::log::APPEND_BYTES;
 use crate::runtime::Pace;
 use crate::snapshot::SnapshotData;
-use crate::types::{Peer, TypeConfig, Vote};
+use crate::types::{Entry, Payload, Peer, TypeConfig, Vote};
+
+/// Half a second at 64 KiB per second, so that a ping behind it is still answered in time.
+const MIN_APPEND_BYTES: usize = 32 << 10;
 
 /// The responses to a stream of appends.
 type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+
+type Append = AppendEntriesRequest<TypeConfig>;
 
 /// Creates the network clients for openraft.
 #[derive(Debug, Clone)]
@@ -265,8 +271,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let SnapshotData::Outgoing(snapshot) = snapshot.snapshot else {
             return Err(ReplicationClosed::new("a snapshot that is being installed cannot be sent").into());
         };
-        // From here on the log after the snapshot is kept (`crate::purge`). If a newer snapshot has allowed a purge before,
-        // this one cannot be opened any more.
+        // From here on the log after the snapshot is kept (`crate::compaction`). If a newer snapshot has allowed a
+        // purge before, this one cannot be opened any more.
         let transfer = Arc::new(Transfer::new(snapshot.index().0));
         self.contact(|contact| contact.transfer = Arc::downgrade(&transfer));
         let (client, ttl) = (&self.links.client, option.hard_ttl());
@@ -284,5 +290,58 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         }
         let response = response.map_err(|error| self.failed(&error, RPCTypes::InstallSnapshot))?;
         message::snapshot_response(&response).map_err(|error| unread(&error).into())
+    }
+}
+
+/// The maximum bytes of entries in an append to one peer. A larger entry is sent alone. Clones share it.
+///
+/// openraft reads up to 1 MiB for an append. On a slow link that takes longer than any timeout that also detects a lost
+/// peer, and the same entries would be sent again and again. So an append is split into parts, whose size follows the
+/// time that the previous ones took.
+#[derive(Debug, Clone)]
+struct AppendSize(Arc<AtomicUsize>);
+
+impl AppendSize {
+    /// Starts small, because an append that is too large blocks a slow link even after it has timed out.
+    fn new() -> Self {
+        Self(Arc::new(AtomicUsize::new(MIN_APPEND_BYTES)))
+    }
+
+    /// Returns the parts of an append. Each is cut when it is needed, with the size at that time.
+    fn split(&self, whole: Append) -> impl Iterator<Item = Append> + use<> {
+        let (size, mut rest) = (self.clone(), Some(whole));
+        std::iter::from_fn(move || {
+            let (mut part, limit, mut bytes) = (rest.take()?, size.0.load(Ordering::Relaxed), 0);
+            let fits = |entry: &&Entry| {
+                bytes += size_of_entry(entry);
+                bytes <= limit
+            };
+            let count = part.entries.iter().take_while(fits).count().max(1);
+            if count < part.entries.len() {
+                let entries = part.entries.split_off(count);
+                let (vote, leader_commit) = (part.vote, part.leader_commit);
+                rest = Some(Append { vote, prev_log_id: part.last_log_id(), entries, leader_commit });
+            }
+            Some(part)
+        })
+    }
+
+    /// Adapts the size after an append of `bytes`. `took` is `None` if it has failed. An append should take between
+    /// half of `target` and all of it.
+    fn adapt(&self, bytes: usize, took: Option<Duration>, target: Duration) {
+        let size = self.0.load(Ordering::Relaxed);
+        let next = match took {
+            Some(took) if took < target / 2 => size.max(2 * bytes),
+            Some(took) if took <= target => size,
+            _ => size / 2,
+        };
+        self.0.store(next.clamp(MIN_APPEND_BYTES, APPEND_BYTES), Ordering::Relaxed);
+    }
+}
+
+fn size_of_entry(entry: &Entry) -> usize {
+    match &entry.payload {
+        Payload::Normal(proposal) => ENTRY_HEADER + proposal.bytes().len(),
+        Payload::Blank | Payload::Membership(_) => ENTRY_HEADER,
     }
 }

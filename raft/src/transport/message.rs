@@ -241,8 +241,8 @@ pub fn vote_bytes(request: &VoteRequest<TypeConfig>) -> Bytes {
 
 /// Decodes the result of [`vote_bytes`], on a node whose vote is `own`.
 ///
-/// The bytes say that a leader has transferred its leadership to the candidate, but not which one. It is the leader of the
-/// term before that of the candidate, so the transfer overrides only the lease of that leader.
+/// The bytes say that a leader has transferred its leadership to the candidate, but not which one. It is the leader of
+/// the term before that of the candidate, so the transfer overrides only the lease of that leader.
 pub fn vote(bytes: &[u8], own: &Vote) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let VoteCall { vote, last_log, transfer } = decode(bytes)?;
     let vote = Vote::from(vote);
@@ -302,7 +302,8 @@ pub fn transfer_response(bytes: &[u8]) -> Result<TransferLeaderResponse<TypeConf
     })
 }
 
-/// Encodes heads of a ledger: the base and the end in the offer of a snapshot, and those that the receiver has in the response.
+/// Encodes heads of a ledger: the base and the end in the offer of a snapshot, and those that the receiver has in the
+/// response.
 pub fn heads_bytes(heads: &[Head]) -> Bytes {
     encode(&LedgerHeads(heads.iter().map(|head| head.to_bytes().to_vec()).collect()))
 }

@@ -1,12 +1,12 @@
-//! Collects the reports that peers add to every response: their wall clock, their tz data, the format versions that
-//! they can read, their disk, and when their certificate expires.
+//! What this node knows about its peers: their reports, its own observations, and the progress of snapshots for them.
 //!
-//! The node compares clocks and tz data, and its leader
-//! raises the format version. Each clock reading is tied to the monotonic clock. So if this node's wall clock
-//! is changed, it differs at once from every earlier reading.
+//! Peers add a report to every response: their wall clock, their tz data, the format versions that they can read, their
+//! disk, and when their certificate expires. The node compares clocks and tz data, and its leader raises the format
+//! version. Each clock reading is tied to the monotonic clock, so if this node's wall clock is changed, it immediately
+//! differs from every earlier reading.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use campanile_core::format::FormatVersion;
@@ -15,15 +15,18 @@ use campanile_core::identities::RandomId;
 use campanile_core::time::{Span, Timestamp};
 use tokio::time::Instant;
 
-use super::contact::Contact;
-
-/// A source of wall time. The node provides it, because this crate reads no wall clock.
-pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+use super::WINDOW;
+use crate::types::LogId;
 
 /// The maximum age of a recent report. A leader receives a report from each member many times a second.
 const FRESH: Duration = Duration::from_secs(5);
 /// The maximum length of a recorded tz data version. Versions of the tz database have five characters.
 const MAX_TZ_VERSION_LEN: usize = 64;
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// A source of wall time. The node provides it, because this crate reads no wall clock.
+pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// The latest report of a peer. Each field is `None` until the peer has reported it.
 #[derive(Debug, Clone, Default)]
@@ -71,12 +74,6 @@ impl PeerClock {
         let slack = (self.round_trip + later.round_trip) / 2 + 2 * MILLISECOND;
         u128::from(apart) <= slack.as_millis()
     }
-}
-
-const MILLISECOND: Duration = Duration::from_millis(1);
-
-fn span(duration: Duration) -> Span {
-    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The latest reports of all peers.
@@ -170,9 +167,177 @@ impl Peers {
     }
 }
 
+/// Why a member does not take part in the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Absence {
+    /// Nothing answers at its address, for this reason.
+    Down(String),
+    /// It runs, but has not started yet.
+    Starting,
+    /// The node at its address has no id, or another one: its data is gone.
+    Empty,
+    /// The node at its address does not belong to this cluster, for this reason.
+    Foreign(String),
+    /// Its log lacks entries that it has acknowledged.
+    Reverted,
+}
+
+impl std::fmt::Display for Absence {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(match self {
+            Self::Down(why) | Self::Foreign(why) => why,
+            Self::Starting => "it is starting",
+            Self::Empty => "it has lost its data",
+            Self::Reverted => "it was started from an old copy of its data",
+        })
+    }
+}
+
+/// What this node has observed of one peer: whether it responds, how fast, and how far its log reaches.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Contact {
+    /// Why the last probe failed, and when the current series of failures began.
+    pub(crate) absence: Option<(Absence, Instant)>,
+    /// The round trips of the last probes that succeeded, the newest last.
+    round_trips: [Option<Duration>; 3],
+    /// The longest round trip of a heartbeat since it was last read.
+    pub(crate) slowest_heartbeat: Duration,
+    /// The term in which it last acknowledged entries to this node, and the index of the last one.
+    pub(crate) acknowledged: Option<(u64, u64)>,
+    /// The last entry that it has reported as committed and on its disk. No leader can make it remove that.
+    pub(crate) kept: Option<u64>,
+    /// An entry that it had acknowledged or kept, and no longer has.
+    pub(crate) lost: Option<u64>,
+    /// The term in which it last voted for this node, and the last entry of its log then.
+    pub(crate) voted: Option<(u64, Option<LogId>)>,
+    /// True if the last snapshot for it has failed.
+    pub(crate) lacks_snapshot: bool,
+    /// The snapshot that is being sent to it.
+    pub(crate) transfer: Weak<Transfer>,
+    /// The last entry of the snapshot that it has installed, until it has caught up with the log after that.
+    pub(crate) installed: Option<u64>,
+    /// True if it is too far behind for the log. The next append then fails, so that openraft releases the entries.
+    pub(crate) is_too_far_behind: bool,
+    /// When this node last asked it for a pre-vote, and with which last entry.
+    pub(crate) pre_vote: Option<(Instant, Option<LogId>)>,
+}
+
+impl Contact {
+    /// Records the result of a probe that began at `sent`.
+    pub(crate) fn probed(&mut self, sent: Instant, result: Result<(), Absence>) {
+        let since = self.absence.take().map_or(sent, |(_, since)| since);
+        match result {
+            Ok(()) => self.round_trips = [self.round_trips[1], self.round_trips[2], Some(sent.elapsed())],
+            Err(absence) => self.absence = Some((absence, since)),
+        }
+    }
+
+    /// Returns the round trip of the network. It is the shortest of the last three, because load only adds time.
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        self.round_trips.iter().flatten().min().copied()
+    }
+
+    /// Records the report of its log in a response. `kept_before` was known when the request was sent. The first
+    /// release reports nothing.
+    pub(crate) fn reported(
+        &mut self,
+        node: NodeId,
+        end: Option<u64>,
+        kept: Option<u64>,
+        kept_before: Option<u64>,
+    ) {
+        self.kept = self.kept.max(kept);
+        match (end, kept_before) {
+            (Some(end), Some(index)) if end < index => self.lose(node, index),
+            // If its log reaches the lost entry again, the operator has put the right data back.
+            _ => self.lost = self.lost.filter(|lost| end.is_some_and(|end| end < *lost)),
+        }
+    }
+
+    /// Records that its log lacks the entry at `index`.
+    pub(crate) fn lose(&mut self, node: NodeId, index: u64) {
+        if self.lost.is_none() {
+            self.lost = Some(index);
+            tracing::error!(%node, index, "the log of a node went back: it no longer counts, and must join again under a new id");
+        }
+    }
+}
+
+/// The progress of a snapshot that the leader sends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TransferProgress {
+    /// The bytes that were handed to the connection. The last megabyte may not have arrived yet.
+    pub sent_bytes: u64,
+    /// An estimate of all bytes. It leaves out the rows that the receiver had before.
+    pub total_bytes: u64,
+    /// The average rate. `None` until it can be measured.
+    pub bytes_per_second: Option<u64>,
+}
+
+impl TransferProgress {
+    /// Returns how long the rest takes at the average rate.
+    pub fn remaining(&self) -> Option<Duration> {
+        (self.total_bytes - self.sent_bytes).checked_div(self.bytes_per_second?).map(Duration::from_secs)
+    }
+}
+
+/// Counts the bytes of a snapshot that is being sent, for the status of the cluster.
+#[derive(Debug)]
+pub(crate) struct Transfer {
+    /// The last entry in the snapshot.
+    pub(crate) index: u64,
+    counts: Mutex<Option<Counts>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Counts {
+    sent: u64,
+    total: u64,
+    /// When the HTTP/2 window first filled up, and the bytes sent until then. The rate leaves them out, because they
+    /// are accepted immediately and say nothing about the link.
+    window_full: Option<(Instant, u64)>,
+}
+
+impl Transfer {
+    pub(crate) const fn new(index: u64) -> Self {
+        Self { index, counts: Mutex::new(None) }
+    }
+
+    /// Records that about `total` bytes will be sent.
+    pub(crate) fn begin(&self, total: u64) {
+        *self.counts.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Counts { sent: 0, total, window_full: None });
+    }
+
+    /// Counts bytes that were handed to the connection.
+    pub(crate) fn count(&self, bytes: usize) {
+        if let Some(counts) = &mut *self.counts.lock().unwrap_or_else(PoisonError::into_inner) {
+            counts.sent += bytes as u64;
+            if counts.sent > u64::from(WINDOW) {
+                counts.window_full.get_or_insert((Instant::now(), counts.sent));
+            }
+        }
+    }
+
+    /// Returns the progress, or `None` before the receiver has answered the offer.
+    pub(crate) fn progress(&self) -> Option<TransferProgress> {
+        let Counts { sent, total, window_full } =
+            (*self.counts.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let rate = window_full.filter(|(_, before)| sent > *before).and_then(|(since, before)| {
+            ((sent - before) * 1_000).checked_div(u64::try_from(since.elapsed().as_millis()).ok()?)
+        });
+        Some(TransferProgress { sent_bytes: sent, total_bytes: total.max(sent), bytes_per_second: rate })
+    }
+}
+
+fn span(duration: Duration) -> Span {
+    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     const PEER: NodeId = NodeId(2);

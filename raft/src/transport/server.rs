@@ -140,8 +140,8 @@ impl Server {
 }
 
 /// Serves requests until the client disconnects. When `renewed` ends, this node has new certificates: the client then
-/// gets the responses to its open requests, and must connect again. Otherwise a client could stay connected after its CA
-/// was removed.
+/// gets the responses to its open requests, and must connect again. Otherwise a client could stay connected after its
+/// CA was removed.
 async fn serve_connection(
     stream: PeerStream,
     certificate: Option<Arc<PeerCertificate>>,
@@ -162,7 +162,8 @@ async fn serve_connection(
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(u32::try_from(2 * BODY_LIMIT).unwrap_or(u32::MAX))
         .keep_alive_interval(Some(KEEP_ALIVE))
-        // The purpose is not known here. This only frees a dead connection; it is the client that must notice one quickly.
+        // The purpose is not known here. This only frees a dead connection; it is the client that must notice one
+        // quickly.
         .keep_alive_timeout(SNAPSHOT_PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);

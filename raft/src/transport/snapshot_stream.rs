@@ -7,7 +7,8 @@
 //!                                          <──    I have these heads: in my ledger, and from an interrupted transfer
 //!     the snapshot, and the rows after the furthest head that is also mine   ──>
 //! ```
-//! A follower of an older release does not know the offer, and a leader of one does not make it. All rows are sent then.
+//! A follower of an older release does not know the offer, and a leader of one does not make it. All rows are sent
+//! then.
 //!
 //! Files are read and written on blocking threads, with at most 4 chunks of 256 KiB in flight. So neither side holds
 //! the encoded snapshot in memory. A simulated process has no threads, so there all chunks wait in the channel until
@@ -16,9 +17,7 @@
 //! The archive has checksums for its frames, a running hash for its rows, and an end frame. The receiver
 //! checks all of them before it changes anything that it uses.
 
-mod chunks;
-
-use std::io::{self, BufWriter, Read};
+use std::io::{self, BufWriter, Read, Write};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -29,12 +28,11 @@ use futures_util::stream::{self, StreamExt};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::StatusCode;
 use hyper::body::Frame;
-use tokio::sync::{OwnedMutexGuard, mpsc};
+use tokio::sync::{OwnedMutexGuard, Semaphore, mpsc};
 
-use self::chunks::{CHUNK_SIZE, ChannelReader, ChannelWriter, Chunk, in_flight, send_chunk};
 use super::client::{CallError, PeerClient, Target};
 use super::network::Body;
-use super::transfer_progress::Transfer;
+use super::peer_info::Transfer;
 use super::{Purpose, message, path};
 use crate::runtime::{self, SimProcess};
 use crate::snapshot::{LocalSnapshot, OpenSnapshot, ReceivedSnapshot, SnapshotHeader, SnapshotStore};
@@ -48,8 +46,12 @@ const PAGE_BYTES: usize = 256 << 10;
 /// The timeout of an offer. The follower scans a few segments.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sends a snapshot with the rows that the peer lacks, and returns the response. It may take any time, but fails if it makes
-/// no progress for `stall_timeout`.
+const CHUNK_SIZE: usize = 256 << 10;
+/// The maximum number of chunks that wait between disk and socket.
+const IN_FLIGHT: usize = 4;
+
+/// Sends a snapshot with the rows that the peer lacks, and returns the response. It may take any time, but fails if it
+/// makes no progress for `stall_timeout`.
 pub(super) async fn send(
     client: &PeerClient,
     target: &Target,
@@ -90,8 +92,8 @@ pub(super) async fn send(
     }
 }
 
-/// Returns a body that contains a snapshot and its rows. It fails once `transfer` is dropped: otherwise a deposed leader
-/// could continue to send, and keep its successor from doing so.
+/// Returns a body that contains a snapshot and its rows. It fails once `transfer` is dropped: otherwise a deposed
+/// leader could continue to send, and keep its successor from doing so.
 pub(crate) fn body(note: Bytes, snapshot: OpenSnapshot, transfer: Weak<Transfer>) -> Body {
     let (chunks, received) = mpsc::channel(in_flight());
     runtime::blocking(move || {
@@ -167,8 +169,9 @@ fn read(source: &mut impl Read, snapshots: &SnapshotStore) -> io::Result<(Vote, 
     let (vote, base) = message::snapshot_note(archive.note()).map_err(io::Error::other)?;
     let (header, file) = snapshot.ok_or_else(|| io::Error::other("it contains no snapshot"))??;
     let from = archive.base();
-    let incoming =
-        ReceivedSnapshot::assemble(snapshots, header, file, base.unwrap_or(from), from, |_| page(&mut archive))?;
+    let incoming = ReceivedSnapshot::assemble(snapshots, header, file, base.unwrap_or(from), from, |_| {
+        page(&mut archive)
+    })?;
     Ok((vote, incoming))
 }
 
@@ -181,4 +184,68 @@ fn page(archive: &mut ArchiveReader<impl Read>) -> io::Result<Vec<Row>> {
         rows.push(row);
     }
     Ok(rows)
+}
+
+/// A chunk, or the error that ends the stream.
+type Chunk = Result<Bytes, io::Error>;
+
+/// Returns the maximum number of waiting chunks. Unlimited in a simulated process, which has no concurrent
+/// reader.
+fn in_flight() -> usize {
+    if SimProcess::is_simulated() { Semaphore::MAX_PERMITS } else { IN_FLIGHT }
+}
+
+/// Sends a chunk. Blocks until there is capacity, except in a simulated process.
+fn send_chunk(chunks: &mpsc::Sender<Chunk>, chunk: Chunk) -> io::Result<()> {
+    let closed = || io::Error::from(io::ErrorKind::BrokenPipe);
+    match SimProcess::is_simulated() {
+        true => chunks.try_send(chunk).map_err(|_| closed()),
+        false => chunks.blocking_send(chunk).map_err(|_| closed()),
+    }
+}
+
+/// Writes chunks to a channel. Only for blocking threads.
+struct ChannelWriter(mpsc::Sender<Chunk>);
+
+impl Write for ChannelWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = Bytes::copy_from_slice(&bytes[..bytes.len().min(CHUNK_SIZE)]);
+        let length = chunk.len();
+        send_chunk(&self.0, Ok(chunk))?;
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Reads chunks from a channel. Only for blocking threads.
+struct ChannelReader {
+    chunks: mpsc::Receiver<Chunk>,
+    chunk: Bytes,
+}
+
+impl ChannelReader {
+    const fn new(chunks: mpsc::Receiver<Chunk>) -> Self {
+        Self { chunks, chunk: Bytes::new() }
+    }
+}
+
+impl Read for ChannelReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.is_empty() {
+            let chunk = match SimProcess::is_simulated() {
+                true => self.chunks.try_recv().ok(),
+                false => self.chunks.blocking_recv(),
+            };
+            match chunk {
+                Some(chunk) => self.chunk = chunk?,
+                None => return Ok(0),
+            }
+        }
+        let length = buffer.len().min(self.chunk.len());
+        buffer[..length].copy_from_slice(&self.chunk.split_to(length));
+        Ok(length)
+    }
 }

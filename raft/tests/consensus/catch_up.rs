@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_raft::transport::handshake::Credentials;
-use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::network::{Body, Network, Request, RequestFailed, Response, full_body};
+use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{ClusterSecret, Consensus, Options, TransferProgress};
 use campanile_storage::ledger::Head;

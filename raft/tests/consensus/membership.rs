@@ -140,7 +140,8 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
     let now = rows(&cluster, 3).await;
     cluster.agreed(now).await;
     // It has caught up by a snapshot, which the status shows a moment after the state has it.
-    poll(|| std::future::ready((cluster.nodes[&away].status().log.snapshot > Some(last)).then_some(()))).await;
+    poll(|| std::future::ready((cluster.nodes[&away].status().log.snapshot > Some(last)).then_some(())))
+        .await;
     // The node received a complete ledger and has it on disk.
     let head = cluster.nodes[&away].ledger().head();
     cluster.stop(away).await;

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use campanile_raft::ClusterSecret;
 use campanile_raft::transport::handshake::Credentials;
-use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::network::{
     Body, Network, Request, RequestFailed, Response, full_body, read_body,
 };
+use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, message, path};
 use futures_util::future::{BoxFuture, join_all};
 

@@ -66,9 +66,9 @@ impl Install {
         Ok(Self { dir: dir.to_owned(), ledger: Ledger::start(&installing, options, base)?, prefix: None })
     }
 
-    /// Returns the heads after which a peer could continue to send its rows from `base` to `end`, the furthest first: one
-    /// in what an interrupted install has received, and one in `own`, the ledger in use. The peer must check that its own
-    /// ledger has the same head, which proves that all earlier rows are equal. No install may run meanwhile.
+    /// Returns the heads after which a peer could continue to send its rows from `base` to `end`, the furthest first:
+    /// one in what an interrupted install has received, and one in `own`, the ledger in use. The peer must check that
+    /// its own ledger has the same head, which proves that all earlier rows are equal. No install may run meanwhile.
     pub fn resume_points(
         own: &LedgerReader,
         options: Options,
@@ -115,8 +115,8 @@ impl Install {
         remove_dir(&dir.with_added_extension(INSTALLING))
     }
 
-    /// Opens an interrupted install. Returns `None` if there is none, if it is damaged, or if neither it nor `own` has the
-    /// rows from `base` on.
+    /// Opens an interrupted install. Returns `None` if there is none, if it is damaged, or if neither it nor `own` has
+    /// the rows from `base` on.
     fn reopen(own: &LedgerReader, options: Options, base: Head) -> Result<Option<Self>, StorageError> {
         let installing = own.dir().with_added_extension(INSTALLING);
         let Some(Ok(found)) = installing.is_dir().then(|| recover(&installing)) else { return Ok(None) };
@@ -225,8 +225,8 @@ fn has_head(ledger: &LedgerReader, head: Head) -> Result<bool, StorageError> {
     Ok(ledger.head_before(head.next_index())? == head)
 }
 
-/// Adds the rows of `own` up to `end` to the directory `to`, durably. Complete segments are linked, so that they take neither
-/// time nor space. The last one is copied, because it may still grow.
+/// Adds the rows of `own` up to `end` to the directory `to`, durably. Complete segments are linked, so that they take
+/// neither time nor space. The last one is copied, because it may still grow.
 fn add_prefix(own: &LedgerReader, end: Head, to: &Path) -> Result<(), StorageError> {
     let segments = own.with_stable_view(|view| Ok(view.segments.clone()))?;
     let count = segments.iter().take_while(|segment| segment.before.position < end.position).count();
@@ -258,8 +258,8 @@ fn copy(segment: &Segment, len: u32, to: &Path) -> Result<(), StorageError> {
     file.sync_all().map_err(failed)
 }
 
-/// Completes or removes an install that was interrupted after its last row. `head` is the head in the newest snapshot. Without it, only
-/// completes an install that had already started to replace the old ledger.
+/// Completes or removes an install that was interrupted after its last row. `head` is the head in the newest snapshot.
+/// Without it, only completes an install that had already started to replace the old ledger.
 pub(crate) fn recover_unfinished(dir: &Path, head: Option<&Head>) -> Result<(), StorageError> {
     remove_dir(&dir.with_added_extension(STAGING))?;
     let ready = dir.with_added_extension(READY);

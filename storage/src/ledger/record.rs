@@ -11,7 +11,9 @@
 //! and the next record contains the result. A run of zeros is never a record, because its length would be
 //! zero. So reserved space that was not written yet reads as the end.
 //!
-//! This module reads no files, and does not decide which rows share a record (see `record_builder`).
+//! The rows of one entry share a record, up to 64 rows and 16 KiB. The split depends only on those rows, so replicas
+//! with the same rows have the same `Head::bytes`, whether they applied the entry or received its rows from a peer in
+//! pages.
 
 use super::position::{Hash, Head, Position, chain_hash, u32_at};
 use crate::varint;
@@ -28,6 +30,12 @@ pub(crate) const SCHEMA: u8 = 2;
 /// The maximum size of a body, in bytes. A row contains at most a definition with its payload (256 KiB), so a
 /// larger length is a torn record.
 pub const MAX_BODY: usize = 4 << 20;
+
+/// The maximum number of rows in a record. A reader of one row must hash all rows before it, which takes at
+/// most about 10 µs.
+const MAX_ROWS: u32 = 64;
+/// The maximum size of the rows in a record that has more than one, in bytes.
+const MAX_SHARED_BYTES: usize = 16 << 10;
 
 /// The reason why bytes are not the expected record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -121,6 +129,78 @@ impl<'a> Record<'a> {
     }
 }
 
+/// Computes how much each row adds to `Head::bytes`. Rows must be passed in the order of the ledger.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RecordSizer {
+    first: Position,
+    rows: u32,
+    bytes: usize,
+}
+
+impl RecordSizer {
+    /// Returns true if the row shares the record of the previous row.
+    fn joins(&self, position: Position, body: usize) -> bool {
+        position.n != 0
+            && (1..MAX_ROWS).contains(&self.rows)
+            && self.bytes + row_len(body) <= MAX_SHARED_BYTES
+    }
+
+    /// Returns the number of bytes that this row adds.
+    pub(crate) fn add_row(&mut self, position: Position, body: usize) -> usize {
+        let mut before = 0;
+        if self.joins(position, body) {
+            before = len(self.first, self.bytes);
+        } else {
+            *self = Self { first: position, rows: 0, bytes: 0 };
+        }
+        self.rows += 1;
+        self.bytes += row_len(body);
+        len(self.first, self.bytes) - before
+    }
+}
+
+/// Collects the rows of a record.
+#[derive(Debug, Default)]
+pub(crate) struct RecordBuilder {
+    sizer: RecordSizer,
+    before: Hash,
+    rows: Vec<u8>,
+}
+
+impl RecordBuilder {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Returns true if the row can be added. Otherwise call `finish` first.
+    pub(crate) fn fits(&self, position: Position, body: &[u8]) -> bool {
+        self.is_empty() || self.sizer.joins(position, body.len())
+    }
+
+    /// Adds the row after `head`, and returns the head after it.
+    pub(crate) fn add(&mut self, head: &Head, position: Position, body: &[u8]) -> Head {
+        if self.is_empty() {
+            self.before = head.hash;
+        }
+        put_row(&mut self.rows, body);
+        let hash = chain_hash(&head.hash, position, body);
+        head.after_row(position, hash, self.sizer.add_row(position, body.len()))
+    }
+
+    /// Appends the record to `out`, and starts a new one. Returns the position of its first row.
+    pub(crate) fn finish(&mut self, out: &mut Vec<u8>) -> Position {
+        let first = self.sizer.first;
+        put(out, &self.before, first, &self.rows);
+        self.clear();
+        first
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.rows.clear();
+        self.sizer = RecordSizer::default();
+    }
+}
+
 /// Appends a record to `out`. `rows` are encoded by `put_row`.
 pub(crate) fn put(out: &mut Vec<u8>, before: &Hash, first: Position, rows: &[u8]) {
     let start = out.len();
@@ -138,14 +218,14 @@ pub(crate) fn put(out: &mut Vec<u8>, before: &Hash, first: Position, rows: &[u8]
     out[start..start + CHECKSUM].copy_from_slice(&crc.to_le_bytes());
 }
 
-pub(crate) fn put_row(rows: &mut Vec<u8>, body: &[u8]) {
+fn put_row(rows: &mut Vec<u8>, body: &[u8]) {
     assert!(body.len() <= MAX_BODY, "a ledger row has {} bytes, more than {MAX_BODY}", body.len());
     varint::put(rows, body.len() as u64);
     rows.extend_from_slice(body);
 }
 
 /// Returns the size of a row in its record, in bytes.
-pub(crate) fn row_len(body: usize) -> usize {
+fn row_len(body: usize) -> usize {
     varint::len(body as u64) + body
 }
 
@@ -217,6 +297,7 @@ pub(crate) fn take_body<'a>(rows: &mut &'a [u8]) -> Option<&'a [u8]> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     fn record(before: Hash, first: Position, bodies: &[&[u8]]) -> Vec<u8> {
@@ -284,5 +365,36 @@ mod tests {
     fn a_record_with_one_row_has_less_than_30_bytes_of_overhead() {
         let bytes = record([1; 16], Position::new(1 << 27, 0), &[&[0; 60]]);
         assert!(bytes.len() - 60 < 30, "{} bytes around it", bytes.len() - 60);
+    }
+
+    /// Returns the number of rows in each record of one entry with these bodies, the written size, and the
+    /// computed size.
+    fn records(bodies: &[Vec<u8>]) -> (Vec<u32>, usize, u64) {
+        let (mut builder, mut out, mut head) = (RecordBuilder::default(), Vec::new(), Head::default());
+        for (n, body) in (0..).zip(bodies) {
+            let position = Position::new(300, n);
+            if !builder.fits(position, body) {
+                builder.finish(&mut out);
+            }
+            head = builder.add(&head, position, body);
+        }
+        builder.finish(&mut out);
+        let (mut rest, mut counts) = (&out[..], Vec::new());
+        while let Ok(raw) = parse(rest) {
+            counts.push(raw.count());
+            rest = &rest[raw.len..];
+        }
+        assert!(rest.is_empty());
+        (counts, out.len(), head.bytes)
+    }
+
+    #[test]
+    fn a_record_holds_64_small_rows_or_one_large_row() {
+        let (counts, written, computed) = records(&vec![vec![1; 40]; 150]);
+        assert_eq!((counts, written as u64), (vec![64, 64, 22], computed));
+        let (counts, written, computed) = records(&[vec![1; 20 << 10], vec![2; 9 << 10], vec![3; 8 << 10]]);
+        assert_eq!((counts, written as u64), (vec![1, 1, 1], computed));
+        let (counts, written, computed) = records(&[vec![1; 8 << 10], vec![2; 8 << 9], vec![3; 8 << 10]]);
+        assert_eq!((counts, written as u64), (vec![2, 1], computed));
     }
 }

@@ -8,8 +8,7 @@ use std::{collections::VecDeque, path::PathBuf, sync::Arc};
 use super::{
     cursor::Cursor,
     position::{Head, Position, Row},
-    record::RecordError,
-    record_builder::RecordSizer,
+    record::{RecordError, RecordSizer},
     segment::{HEADER, Segment},
     shared::Shared,
 };

@@ -23,7 +23,7 @@ use bytes::Bytes;
 
 use super::{
     cursor::Cursor,
-    index::state::SegmentIndex,
+    index::SegmentIndex,
     position::{Head, Position, u32_at},
     record::{self, RecordError},
     sparse::SparseIndex,

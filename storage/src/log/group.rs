@@ -13,26 +13,42 @@
 //! **If a write or a sync fails**, the log is poisoned: this call and all later ones fail with the same
 //! error. [`Log::error`] returns it, so that the node can stop. Nothing is retried.
 
-mod queue;
-mod state;
-mod stats;
-
 use std::{
+    collections::VecDeque,
+    mem,
     ops::Range,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
     thread::{self, JoinHandle},
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 
-use self::state::State;
-pub use self::stats::{LogStats, SyncTimes};
-pub(super) use self::{
-    queue::Shared,
-    state::{LogOp, PendingOp, WriteBatch},
+use super::{
+    BATCH_BYTES, BATCH_ENTRIES, Bounds, Entry, Limits, LogReader, LogStore, OnDurable, Writer,
+    entry_cache::EntryCache,
 };
-use super::{BATCH_BYTES, BATCH_ENTRIES, Bounds, Entry, Limits, LogStore, OnDurable, Writer};
 use crate::error::StorageError;
+
+/// The upper bounds of the buckets, from 0.1 ms to 10 s. A fast SSD needs 0.1 ms, a slow disk 50 ms.
+const BUCKET_BOUNDS: [Duration; 16] = [
+    Duration::from_micros(100),
+    Duration::from_micros(250),
+    Duration::from_micros(500),
+    Duration::from_millis(1),
+    Duration::from_micros(2_500),
+    Duration::from_millis(5),
+    Duration::from_millis(10),
+    Duration::from_millis(25),
+    Duration::from_millis(50),
+    Duration::from_millis(100),
+    Duration::from_millis(250),
+    Duration::from_millis(500),
+    Duration::from_secs(1),
+    Duration::from_millis(2_500),
+    Duration::from_secs(5),
+    Duration::from_secs(10),
+];
 
 /// The queue is full. Contains the arguments of the rejected call, which changed nothing.
 pub struct QueueFull {
@@ -219,6 +235,468 @@ impl Drop for Thread {
     }
 }
 
+/// Statistics of a log. Counters start when it is opened.
+#[derive(Debug, Clone, Default)]
+pub struct LogStats {
+    /// Entries that are not durable yet.
+    pub waiting_entries: usize,
+    /// The size of those entries, in bytes.
+    pub waiting_bytes: usize,
+    /// The size of all entries in memory, in bytes. Includes the waiting ones.
+    pub window_bytes: usize,
+    /// The last durable index.
+    pub durable: Option<u64>,
+    /// Batches that are durable.
+    pub batches: u64,
+    /// True while anything is being written or waits to be written, including votes. If a log stays busy
+    /// while [`LogStats::batches`] does not change, the disk hangs. The observer measures the duration with
+    /// its own clock.
+    pub is_busy: bool,
+    /// Entries that are durable.
+    pub entries: u64,
+    /// The number of entries in the last batch.
+    pub last_batch: usize,
+    /// How long the batches took: write and sync.
+    pub sync_times: SyncTimes,
+    /// The duration of the slowest batch.
+    pub slowest_sync: Duration,
+    /// The time since the current batch started. The only field that shows a hanging disk.
+    pub in_flight: Option<Duration>,
+    /// The number of appends that were rejected because the queue was full.
+    pub refused: u64,
+    /// True after a failed write. The log then rejects everything.
+    pub poisoned: bool,
+}
+
+/// A histogram of durations.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SyncTimes {
+    /// The number of durations up to each bound and above the previous one. The last one has no bound.
+    counts: [u64; BUCKET_BOUNDS.len() + 1],
+    pub total: Duration,
+}
+
+impl SyncTimes {
+    fn record(&mut self, took: Duration) {
+        self.counts[BUCKET_BOUNDS.partition_point(|bound| *bound < took)] += 1;
+        self.total += took;
+    }
+
+    /// Returns the upper bound of each bucket and the number of durations in it. The last bucket has no
+    /// bound.
+    pub fn buckets(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
+        BUCKET_BOUNDS.into_iter().map(Some).chain([None]).zip(self.counts)
+    }
+}
+
+/// The state that the handles and the writer share, under one mutex. It is never held during disk access or callbacks.
+pub(super) struct Shared {
+    state: Mutex<State>,
+    work: Condvar,
+    /// Also called when there is work, for writers without a thread.
+    waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+impl Shared {
+    fn new(state: State) -> Self {
+        Self { state: Mutex::new(state), work: Condvar::new(), waker: OnceLock::new() }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Releases the lock and wakes the writer.
+    fn notify(&self, state: MutexGuard<'_, State>) {
+        drop(state);
+        self.work.notify_one();
+        if let Some(wake) = self.waker.get() {
+            wake();
+        }
+    }
+
+    pub(super) fn set_waker(&self, wake: Box<dyn Fn() + Send + Sync>) {
+        // Only the first waker is used.
+        let _ = self.waker.set(wake);
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        let state = self.lock();
+        state.is_closed() && !state.has_work()
+    }
+
+    /// Waits until there is something to write, but no longer than `timeout`. Returns false when the log is closed and
+    /// everything is written.
+    pub(super) fn wait(&self, timeout: Option<Duration>) -> bool {
+        let is_idle = |state: &mut State| !state.has_work() && !state.is_closed();
+        let state = match timeout {
+            None => self.work.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner),
+            Some(timeout) => {
+                let waited = self.work.wait_timeout_while(self.lock(), timeout, is_idle);
+                waited.unwrap_or_else(PoisonError::into_inner).0
+            }
+        };
+        state.has_work() || !state.is_closed()
+    }
+
+    /// Updates the state after a batch and runs the callbacks. If the batch failed, poisons the log first, so
+    /// that the callbacks find it poisoned.
+    pub(super) fn finish(&self, batch: WriteBatch, result: &Result<(), StorageError>, took: Duration) {
+        let mut state = self.lock();
+        state.complete(&batch.jobs, result.is_ok(), took);
+        let (late, waiters) = match result {
+            Ok(()) => (VecDeque::new(), state.take_waiters()),
+            Err(error) => state.poison(error),
+        };
+        drop(state);
+        batch.jobs.into_iter().chain(late).for_each(|job| job.finish(result));
+        waiters.into_iter().for_each(|waiter| waiter());
+    }
+
+    /// Rejects everything from now on, including queued operations.
+    pub(super) fn poison(&self, error: &StorageError) {
+        let (jobs, waiters) = self.lock().poison(error);
+        let result = Err(error.clone());
+        jobs.into_iter().for_each(|job| job.finish(&result));
+        waiters.into_iter().for_each(|waiter| waiter());
+    }
+
+    /// Rejects new operations, and lets the writer end when the queue is written.
+    fn close(&self) {
+        let mut state = self.lock();
+        state.close();
+        self.notify(state);
+    }
+
+    /// Reads once. Returns `None` if a truncation happened meanwhile and the read must start again.
+    fn try_read(&self, range: Range<u64>, max_bytes: usize) -> Result<Option<Vec<Entry>>, StorageError> {
+        let state = self.lock();
+        let reader = state.reader()?;
+        let range = state.clamp(range);
+        let (cache_start, truncations) = (state.cache_start().min(range.end), state.truncations());
+        let mut entries = Vec::new();
+        if range.start >= cache_start {
+            state.copy(range, max_bytes, &mut entries);
+            return Ok(Some(entries));
+        }
+        drop(state);
+        entries = reader.read_range(range.start..cache_start, max_bytes)?;
+        let state = self.lock();
+        if state.truncations() != truncations || !state.bounds().contains(range.start) {
+            return Ok(None);
+        }
+        let Some((last, _)) = entries.last() else {
+            return Err(StorageError::corrupt(
+                "the log".as_ref(),
+                format!("entry {} is missing", range.start),
+            ));
+        };
+        if last + 1 == cache_start {
+            state.copy(cache_start..range.end, max_bytes, &mut entries);
+        }
+        Ok(Some(entries))
+    }
+}
+
+/// A callback for free capacity in the queue.
+type CapacityWaiter = Box<dyn FnOnce() + Send>;
+
+pub(super) enum LogOp {
+    Append(Vec<Entry>),
+    Vote(Bytes),
+    Truncate(u64),
+    Purge(u64, Bytes),
+    Barrier,
+}
+
+impl LogOp {
+    /// Returns the number of entries and their size in bytes.
+    pub(super) fn size(&self) -> (usize, usize) {
+        match self {
+            Self::Append(entries) => (entries.len(), entries.iter().map(|(_, bytes)| bytes.len()).sum()),
+            _ => (0, 0),
+        }
+    }
+
+    fn last(&self) -> Option<u64> {
+        match self {
+            Self::Append(entries) => entries.last().map(|(index, _)| *index),
+            _ => None,
+        }
+    }
+}
+
+/// An operation to write, and its callback.
+pub(super) struct PendingOp {
+    pub(super) work: LogOp,
+    done: Option<OnDurable>,
+    /// The number of truncations when it was queued. After a later truncation, its entries may be removed
+    /// again.
+    truncations: u64,
+}
+
+impl PendingOp {
+    pub(super) fn finish(self, result: &Result<(), StorageError>) {
+        if let Some(done) = self.done {
+            done(result.clone());
+        }
+    }
+}
+
+/// The operations that the writer takes at once.
+pub(super) struct WriteBatch {
+    pub(super) jobs: Vec<PendingOp>,
+    pub(super) committed: Option<Bytes>,
+}
+
+impl WriteBatch {
+    pub(super) fn is_empty(&self) -> bool {
+        self.jobs.is_empty() && self.committed.is_none()
+    }
+}
+
+/// The queue, and the state of the log as if the queue were written already. Its methods run under the mutex of
+/// [`Shared`], so they are short, work in memory, and call no callbacks.
+pub(super) struct State {
+    limits: Limits,
+    queue: VecDeque<PendingOp>,
+    cache: EntryCache,
+    /// The range of indexes, as if the queue were written already.
+    bounds: Bounds,
+    purged_meta: Option<Bytes>,
+    vote: Option<Bytes>,
+    committed: Option<Bytes>,
+    committed_waits: bool,
+    /// The number of truncations. A read during a truncation starts again.
+    truncations: u64,
+    /// `None` after the log was closed, because a reader would keep the files open.
+    reader: Option<Arc<dyn LogReader>>,
+    error: Option<StorageError>,
+    waiters: Vec<CapacityWaiter>,
+    write_started: Option<Instant>,
+    stats: LogStats,
+}
+
+impl State {
+    fn new(store: &dyn LogStore, limits: Limits) -> Result<Self, StorageError> {
+        let bounds = store.bounds();
+        Ok(Self {
+            limits,
+            queue: VecDeque::new(),
+            cache: EntryCache::default(),
+            bounds,
+            purged_meta: store.purged_meta(),
+            vote: store.vote()?,
+            committed: store.committed()?,
+            committed_waits: false,
+            truncations: 0,
+            reader: Some(store.reader()),
+            error: None,
+            waiters: Vec::new(),
+            write_started: None,
+            stats: LogStats { durable: bounds.tip(), ..LogStats::default() },
+        })
+    }
+
+    // Changes by the handles.
+
+    /// Makes entries visible to readers. Changes nothing if it rejects them.
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StorageError> {
+        self.error.clone().map_or(Ok(()), Err)?;
+        self.bounds.check(entries)?;
+        self.bounds.append(entries);
+        self.cache.append(entries);
+        Ok(())
+    }
+
+    /// Makes a write visible to readers. Changes nothing if it rejects the write.
+    fn accept(&mut self, work: &LogOp) -> Result<(), StorageError> {
+        self.error.clone().map_or(Ok(()), Err)?;
+        match work {
+            LogOp::Append(entries) => self.append(entries)?,
+            LogOp::Vote(vote) => self.vote = Some(vote.clone()),
+            LogOp::Truncate(index) => {
+                self.bounds.truncate(*index)?;
+                self.cache.truncate(*index);
+                self.stats.durable = self.stats.durable.min(index.checked_sub(1));
+                self.truncations += 1;
+            }
+            LogOp::Purge(index, meta) => {
+                if self.bounds.purge(*index) {
+                    self.purged_meta = Some(meta.clone());
+                    self.cache.purge(*index);
+                }
+            }
+            LogOp::Barrier => {}
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, work: LogOp, done: Option<OnDurable>) {
+        let (entries, bytes) = work.size();
+        self.stats.waiting_entries += entries;
+        self.stats.waiting_bytes += bytes;
+        self.queue.push_back(PendingOp { work, done, truncations: self.truncations });
+    }
+
+    fn set_committed(&mut self, committed: Bytes) {
+        if self.error.is_none() {
+            self.committed = Some(committed);
+            self.committed_waits = true;
+        }
+    }
+
+    fn has_capacity(&self) -> bool {
+        self.stats.waiting_entries < self.limits.queue_entries
+            && self.stats.waiting_bytes < self.limits.queue_bytes
+    }
+
+    /// Returns true if an append must be rejected, and counts it. A poisoned log is never full: it returns
+    /// its error instead.
+    fn is_full(&mut self) -> bool {
+        let full = self.error.is_none() && !self.has_capacity();
+        self.stats.refused += u64::from(full);
+        full
+    }
+
+    /// Stores a callback until there is capacity. Returns it if there is capacity now, or never will be.
+    fn wait_for_capacity(&mut self, waiter: CapacityWaiter) -> Option<CapacityWaiter> {
+        if self.error.is_some() || self.has_capacity() {
+            return Some(waiter);
+        }
+        self.waiters.push(waiter);
+        None
+    }
+
+    fn close(&mut self) {
+        self.error.get_or_insert(StorageError::Closed);
+        self.reader = None;
+    }
+
+    // Changes by the writer.
+
+    fn is_closed(&self) -> bool {
+        self.reader.is_none()
+    }
+
+    /// Returns true if there is anything to write. The commit position alone is only written when the log
+    /// closes.
+    pub(super) fn has_work(&self) -> bool {
+        !self.queue.is_empty() || (self.is_closed() && self.committed_waits)
+    }
+
+    /// Removes one batch from the front of the queue: at least one operation, if there is one.
+    pub(super) fn take(&mut self) -> WriteBatch {
+        let (mut entries, mut bytes, mut count) = (0, 0, 0);
+        for job in &self.queue {
+            let size = job.work.size();
+            (entries, bytes) = (entries + size.0, bytes + size.1);
+            if count > 0 && (entries > BATCH_ENTRIES || bytes > BATCH_BYTES) {
+                break;
+            }
+            count += 1;
+        }
+        let carried = self.committed_waits && self.has_work();
+        let committed = if carried { self.committed.clone() } else { None };
+        self.committed_waits &= !carried;
+        let taken = WriteBatch { jobs: self.queue.drain(..count).collect(), committed };
+        self.write_started = (!taken.is_empty()).then(Instant::now);
+        taken
+    }
+
+    /// Updates the statistics and the cache after a batch.
+    fn complete(&mut self, jobs: &[PendingOp], written: bool, took: Duration) {
+        self.write_started = None;
+        let sizes = jobs.iter().map(|job| job.work.size());
+        let (entries, bytes) = sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1));
+        self.stats.waiting_entries -= entries;
+        self.stats.waiting_bytes -= bytes;
+        if !written {
+            return;
+        }
+        self.stats.batches += 1;
+        self.stats.entries += entries as u64;
+        self.stats.last_batch = entries;
+        self.stats.sync_times.record(took);
+        self.stats.slowest_sync = self.stats.slowest_sync.max(took);
+        // Entries that were queued before the last truncation may be replaced by now.
+        let current = jobs.iter().filter(|job| job.truncations == self.truncations);
+        if let Some(last) = current.filter_map(|job| job.work.last()).next_back() {
+            self.stats.durable = Some(last);
+        }
+        self.cache.evict(self.stats.durable, self.limits.window_bytes);
+    }
+
+    fn take_waiters(&mut self) -> Vec<CapacityWaiter> {
+        if self.has_capacity() { mem::take(&mut self.waiters) } else { Vec::new() }
+    }
+
+    /// Rejects everything from now on. Returns the callbacks that must get the error.
+    fn poison(&mut self, error: &StorageError) -> (VecDeque<PendingOp>, Vec<CapacityWaiter>) {
+        self.error = Some(error.clone());
+        self.stats.poisoned = true;
+        (self.stats.waiting_entries, self.stats.waiting_bytes) = (0, 0);
+        self.committed_waits = false;
+        (mem::take(&mut self.queue), mem::take(&mut self.waiters))
+    }
+
+    // Reads.
+
+    fn bounds(&self) -> Bounds {
+        self.bounds
+    }
+
+    fn purged(&self) -> Option<(u64, Bytes)> {
+        Some((self.bounds.purged?, self.purged_meta.clone()?))
+    }
+
+    fn vote(&self) -> Option<Bytes> {
+        self.vote.clone()
+    }
+
+    fn committed(&self) -> Option<Bytes> {
+        self.committed.clone()
+    }
+
+    fn error(&self) -> Option<StorageError> {
+        self.error.clone()
+    }
+
+    fn stats(&self) -> LogStats {
+        let in_flight = self.write_started.map(|write_started| write_started.elapsed());
+        let is_busy = self.write_started.is_some() || self.has_work();
+        LogStats { window_bytes: self.cache.bytes(), in_flight, is_busy, ..self.stats.clone() }
+    }
+
+    fn truncations(&self) -> u64 {
+        self.truncations
+    }
+
+    fn reader(&self) -> Result<Arc<dyn LogReader>, StorageError> {
+        match (&self.error, &self.reader) {
+            (Some(error), _) => Err(error.clone()),
+            (None, Some(reader)) => Ok(Arc::clone(reader)),
+            (None, None) => Err(StorageError::Closed),
+        }
+    }
+
+    /// Returns the part of `range` that is stored.
+    fn clamp(&self, range: Range<u64>) -> Range<u64> {
+        match (self.bounds.first, self.bounds.last) {
+            (Some(first), Some(last)) => range.start.max(first)..range.end.min(last + 1),
+            _ => 0..0,
+        }
+    }
+
+    fn cache_start(&self) -> u64 {
+        self.cache.first().unwrap_or(u64::MAX)
+    }
+
+    fn copy(&self, range: Range<u64>, max_bytes: usize, into: &mut Vec<Entry>) {
+        self.cache.copy(range, max_bytes, into);
+    }
+}
+
 /// Splits entries into chunks that each fit one batch of the writer. Returns the last chunk separately.
 fn split(entries: Vec<Entry>) -> (Vec<Vec<Entry>>, Vec<Entry>) {
     let mut chunks = Vec::new();
@@ -226,11 +704,28 @@ fn split(entries: Vec<Entry>) -> (Vec<Vec<Entry>>, Vec<Entry>) {
     let mut bytes = 0;
     for entry in entries {
         if chunk.len() == BATCH_ENTRIES || (bytes + entry.1.len() > BATCH_BYTES && !chunk.is_empty()) {
-            chunks.push(std::mem::take(&mut chunk));
+            chunks.push(mem::take(&mut chunk));
             bytes = 0;
         }
         bytes += entry.1.len();
         chunk.push(entry);
     }
     (chunks, chunk)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_counts_in_the_first_bucket_that_includes_it() {
+        let mut times = SyncTimes::default();
+        let millis = Duration::from_millis;
+        for took in [millis(1), Duration::from_micros(1_001), millis(10_001)] {
+            times.record(took);
+        }
+        let filled: Vec<_> = times.buckets().filter(|(_, count)| *count > 0).collect();
+        assert_eq!(filled, [(Some(millis(1)), 1), (Some(Duration::from_micros(2_500)), 1), (None, 1)]);
+        assert_eq!(times.total, Duration::from_micros(10_003_001));
+    }
 }

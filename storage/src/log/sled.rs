@@ -9,33 +9,36 @@
 //!
 //! This module does not read entries, votes and commit positions. Entries are encrypted, so that purging
 //! destroys them ([`keys`]).
+//!
+//! In the sled tree, the keys `m/…` contain the vote, the commit position, the last purged index, the format and the
+//! number of syncs. `r` and an index (big endian, so that keys sort by index) contain the [run](runs) of entries that
+//! ends there.
+//!
+//! With this order of keys, new runs and `m/…` are in different pages of sled. That matters because every sync changes
+//! some of `m/…`, and sled rewrites a whole page after ten changes.
 
 mod keyring;
 mod keys;
-mod layout;
 mod open;
-mod reader;
 mod runs;
 mod sync_counter;
 
 use std::{
     fmt,
     fs::{self, File},
+    ops::Range,
+    panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::Arc,
     time::SystemTime,
 };
 
-use ::sled::{Batch, Db, IVec};
+use ::sled::{Batch, Db, IVec, Tree};
 use bytes::Bytes;
 
 use self::{
-    keyring::Keyring,
+    keyring::{Keyring, Shared},
     keys::Keys,
-    layout::{
-        COMMITTED, PURGED, PURGED_SCHEMA, READING, SYNCS, SYNCS_SCHEMA, VOTE, damaged, key, sled_error,
-    },
-    reader::SledReader,
     runs::{LENGTH_BYTES, Runs, pack, unpack},
     sync_counter::SyncCounter,
 };
@@ -45,8 +48,23 @@ use crate::{
     error::StorageError,
 };
 
+const READING: &str = "reading the log";
 const WRITING: &str = "writing the log";
 const SYNCING: &str = "syncing the log";
+
+const VOTE: &[u8] = b"m/vote";
+const COMMITTED: &[u8] = b"m/committed";
+const PURGED: &[u8] = b"m/purged";
+const FORMAT: &[u8] = b"m/format";
+const SYNCS: &[u8] = b"m/syncs";
+
+/// The format that this version writes: the keys above, and values with the schemas below.
+const FORMAT_NUMBER: u16 = 1;
+
+/// The schemas of the values under `m/…`. That of `PURGED` is `(index, meta)`.
+const PURGED_SCHEMA: u16 = 1;
+const FORMAT_SCHEMA: u16 = 1;
+const SYNCS_SCHEMA: u16 = 1;
 
 /// A log in its own sled database.
 pub struct SledLog {
@@ -268,5 +286,90 @@ impl LogStore for SledLog {
             Some(purged) => self.keyring.destroy(purged).map_err(|error| StorageError::io(SYNCING, error)),
             None => Ok(()),
         }
+    }
+}
+
+/// Reads old entries concurrently with the writer.
+struct SledReader {
+    dir: PathBuf,
+    tree: Tree,
+    runs: Runs,
+    keys: Shared,
+}
+
+impl SledReader {
+    fn new(dir: PathBuf, db: &Db, runs: Runs, keys: Shared) -> Self {
+        let tree: &Tree = db;
+        Self { dir, tree: tree.clone(), runs, keys }
+    }
+
+    fn scan(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+        let mut entries: Vec<Entry> = Vec::new();
+        let mut size = 0;
+        let mut keys = self.keys.copy();
+        let (mut next, mut tried) = (range.start, None);
+        while next < range.end
+            && let Some(last) = self.runs.containing(next)
+            && tried != Some((next, last))
+        {
+            // The writer can purge or truncate the run after it was found here. Then the next iteration finds another
+            // one, or none.
+            tried = Some((next, last));
+            let run = self.tree.get(key(last)).map_err(|error| sled_error(&self.dir, READING, error))?;
+            let Some(run) = run else { continue };
+            let run = unpack(last, &run).ok_or_else(|| damaged(&self.dir, last))?;
+            if run.first().is_some_and(|(first, _)| *first > next) {
+                continue;
+            }
+            for (index, sealed) in run.into_iter().filter(|(index, _)| range.contains(index)) {
+                // An entry without a key was purged meanwhile.
+                let Some(key) = keys.take(index) else { return Ok(entries) };
+                let entry = key.open(sealed).ok_or_else(|| damaged(&self.dir, index))?;
+                if !entries.is_empty() && size + entry.len() > max_bytes {
+                    return Ok(entries);
+                }
+                size += entry.len();
+                entries.push((index, entry));
+            }
+            next = last + 1;
+        }
+        Ok(entries)
+    }
+}
+
+impl LogReader for SledReader {
+    fn read_range(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        // sled panics on some kinds of damage. Without this, the panic would silently end the caller's task.
+        catch_unwind(AssertUnwindSafe(|| self.scan(range, max_bytes)))
+            .unwrap_or_else(|_| Err(StorageError::corrupt(&self.dir, "sled panicked while reading")))
+    }
+}
+
+/// Returns the key of the run that ends at `index`.
+fn key(index: u64) -> [u8; 9] {
+    let mut key = *b"r\0\0\0\0\0\0\0\0";
+    key[1..].copy_from_slice(&index.to_be_bytes());
+    key
+}
+
+/// Returns the index in the key of a run.
+fn index_of(key: &IVec) -> Option<u64> {
+    let (prefix, index) = key.split_first()?;
+    (*prefix == b'r').then(|| index.try_into().ok().map(u64::from_be_bytes)).flatten()
+}
+
+/// Returns the error for an entry that cannot be read, or for the run that ends with it.
+fn damaged(dir: &Path, index: u64) -> StorageError {
+    StorageError::corrupt(dir, format!("entry {index} is damaged"))
+}
+
+/// Converts an error of sled while the log is in use.
+fn sled_error(dir: &Path, doing: &'static str, error: ::sled::Error) -> StorageError {
+    match error {
+        ::sled::Error::Io(error) => StorageError::io(doing, error),
+        other => StorageError::corrupt(dir, format!("{doing}: {other}")),
     }
 }

@@ -12,7 +12,8 @@ const HEADER: usize = 59;
 /// all rows.
 fn one_segment(dir: &Path) -> (std::path::PathBuf, Vec<Row>) {
     let path = dir.join("ledger");
-    let options = Options { segment_bytes: 1 << 20, maintenance: MaintenanceMode::Inline, ..Options::default() };
+    let options =
+        Options { segment_bytes: 1 << 20, maintenance: MaintenanceMode::Inline, ..Options::default() };
     let mut ledger = Ledger::open(&path, options).unwrap();
     fill(&mut ledger, 1..20);
     ledger.append(20, &(0..70).map(|n| body(20, n)).collect::<Vec<_>>()).unwrap();
@@ -59,7 +60,8 @@ fn every_cut_of_a_tail_leaves_only_whole_records() {
     let dir = tempfile::tempdir().unwrap();
     let (file, rows) = one_segment(dir.path());
     let clean = std::fs::read(&file).unwrap();
-    let options = Options { segment_bytes: 1 << 20, maintenance: MaintenanceMode::Inline, ..Options::default() };
+    let options =
+        Options { segment_bytes: 1 << 20, maintenance: MaintenanceMode::Inline, ..Options::default() };
     let mut lengths = std::collections::BTreeSet::new();
     for len in (HEADER..clean.len()).rev().step_by(7) {
         std::fs::write(&file, &clean[..len]).unwrap();

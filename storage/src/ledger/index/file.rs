@@ -19,7 +19,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    query::Item,
+    Item,
     table::{Directory, Table, TableBuilder},
 };
 use crate::{

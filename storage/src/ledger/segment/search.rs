@@ -7,21 +7,20 @@ use std::{
     sync::{Arc, MutexGuard},
 };
 
-use super::{
-    super::{
+use super::{HEADER, Segment};
+use crate::{
+    StorageError,
+    ledger::{
         cursor::Cursor,
         index::{
-            Item, Query,
+            Item, Query, Stage, State,
             file::{self, Origin},
-            state::{Stage, State},
             table::Table,
         },
         key::KeyExtractor,
         position::Head,
     },
-    HEADER, Segment,
 };
-use crate::StorageError;
 
 /// The number of rows that become one table in memory.
 const RUN_ROWS: usize = 16 << 10;
@@ -49,7 +48,8 @@ impl Segment {
         result?.map_err(|source| StorageError::io("reading the history index", source))
     }
 
-    /// Lets the system read what a search will need first, without waiting for it. Does nothing while the index is built.
+    /// Lets the system read what a search will need first, without waiting for it. Does nothing while the index is
+    /// built.
     pub(crate) fn prefetch_index(&self, query: &Query) {
         if let Some(state) = self.index.try_lock() {
             state.tables.iter().for_each(|table| table.prefetch(query));

@@ -26,13 +26,11 @@ use ::sled::{Config, Db};
 use bytes::Bytes;
 
 use super::{
-    SledLog,
+    FORMAT, FORMAT_NUMBER, FORMAT_SCHEMA, PURGED, PURGED_SCHEMA, READING, SYNCS, SYNCS_SCHEMA, SledLog,
+    damaged, index_of, key,
     keyring::Keyring,
-    layout::{
-        FORMAT, FORMAT_NUMBER, FORMAT_SCHEMA, PURGED, PURGED_SCHEMA, READING, SYNCS, SYNCS_SCHEMA, damaged,
-        index_of, key, sled_error,
-    },
     runs::{Runs, unpack},
+    sled_error,
     sync_counter::SyncCounter,
 };
 use crate::{
@@ -201,7 +199,8 @@ fn purged_up_to(dir: &Path, db: &Db) -> Result<Option<(u64, Bytes)>, StorageErro
 
 /// Returns the number of syncs in this log. Fails if it is lower than the number of successful syncs.
 fn syncs(dir: &Path, db: &Db) -> Result<(u64, SyncCounter), StorageError> {
-    let (sync_counter, acknowledged) = SyncCounter::open(dir).map_err(|error| StorageError::open(dir, error))?;
+    let (sync_counter, acknowledged) =
+        SyncCounter::open(dir).map_err(|error| StorageError::open(dir, error))?;
     let held = match read(dir, db, SYNCS)? {
         None => 0,
         Some(bytes) => codec::decode(Kind::LogMeta, SYNCS_SCHEMA, &bytes)

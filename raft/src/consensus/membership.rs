@@ -1,4 +1,4 @@
-//! Membership changes. They complete even if the caller or the leader goes away.
+//! Membership changes and leadership transfers. A change completes even if its caller or the leader goes away.
 //!
 //! ```text
 //!   {1,2,3}  ── first entry ──>  {1,2,3} and {1,2,1000}  ── second entry ──>  {1,2,1000}
@@ -7,12 +7,16 @@
 //! openraft proposes the second entry in the call that requested the first. If that call ends early, both sets of
 //! voters remain. Then a lost node still counts as a voter, and the next loss can cost the majority. So each change is
 //! a task of the node, not of its caller. A new leader completes the changes of earlier ones.
+//!
+//! openraft stops proposing as soon as a leadership transfer is requested, and the leader never proposes again in that
+//! term. If the successor does not take over in time, the voters elect a leader, which may be the old one.
 
 use std::collections::BTreeSet;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use campanile_core::id::{NodeId, Term};
+use futures_util::future::BoxFuture;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ChangeMembershipError::InProgress;
@@ -30,12 +34,57 @@ use crate::types::{Peer, TypeConfig};
 /// The pause before a change is requested again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// The maximum time for openraft to accept a transfer that the disk watchdog requests.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
 type Changed = Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
+
+impl Consensus {
+    /// Removes a node permanently: its id is never used again. Fails unless a quorum of the remaining voters is
+    /// responding, because the change could not be committed and would block all later entries.
+    pub async fn remove_node(&self, node: NodeId) -> Result<(), MembershipError> {
+        let status = self.status();
+        let member = status.members.iter().find(|member| member.node == node);
+        let is_voter = member.ok_or(MembershipError::NoSuchNode(node))?.voter;
+        if status.leader != Some(status.node) {
+            return Err(MembershipError::NotLeader);
+        }
+        if is_voter && !status.has_quorum_without(node) {
+            let why = "no majority of the remaining voters answers, so the cluster could not commit anything: \
+                       start them, or first remove one that does not answer";
+            return Err(MembershipError::Failed(why.into()));
+        }
+        let wanted = match is_voter {
+            true => ChangeMembers::RemoveVoters([node.0].into()),
+            false => ChangeMembers::RemoveNodes([node.0].into()),
+        };
+        change_membership(&self.0, wanted).await
+    }
+
+    /// Transfers the leadership to another voter. Returns when the transfer is requested. It is complete when this node
+    /// has lost its [`crate::Proposer`]. Fails with [`MembershipError::Failed`] if `to` leads already, does not vote,
+    /// or does not respond.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), MembershipError> {
+        let status = self.status();
+        if status.leader != Some(self.0.node) {
+            return Err(MembershipError::NotLeader);
+        }
+        let refused = |why: &str| Err(MembershipError::Failed(format!("node {to} {why}")));
+        match status.members.iter().find(|member| member.node == to) {
+            None => return Err(MembershipError::NoSuchNode(to)),
+            Some(_) if to == self.0.node => return refused("is the leader already"),
+            Some(member) if !member.voter => return refused("does not vote yet: only a voter can lead"),
+            Some(member) if member.answers() == Some(false) => return refused("does not answer the leader"),
+            Some(_) => {}
+        }
+        request_transfer(&self.0, to).await
+    }
+}
 
 /// Changes the membership, after the change that is in progress. Once polled, the change continues even if the caller
 /// stops waiting. Fails with [`MembershipError::NotLeader`] if nothing was started, [`MembershipError::Failed`] if
 /// openraft rejects the change, otherwise [`MembershipError::Unknown`].
-pub(crate) fn change(
+pub(crate) fn change_membership(
     inner: &Inner,
     wanted: ChangeMembers<u64, Peer>,
 ) -> impl Future<Output = Result<(), MembershipError>> + Send + use<> {
@@ -46,9 +95,8 @@ pub(crate) fn change(
         if !leads {
             return Err(MembershipError::NotLeader);
         }
-        let work = async move {
-            stop.run_until_cancelled_owned(change_when_possible(&raft, wanted, timeout)).await
-        };
+        let work =
+            async move { stop.run_until_cancelled_owned(change_when_possible(&raft, wanted, timeout)).await };
         match runtime::spawn_on(&tasks, work).await {
             Ok(Some(Ok(_))) => Ok(()),
             Ok(Some(Err(error))) if error.forward_to_leader().is_none() => {
@@ -75,29 +123,6 @@ async fn change_when_possible(raft: &Node, wanted: ChangeMembers<u64, Peer>, tim
     }
 }
 
-impl Consensus {
-    /// Removes a node permanently: its id is never used again. Fails unless a quorum of the remaining voters is
-    /// responding, because the change could not be committed and would block all later entries.
-    pub async fn remove_node(&self, node: NodeId) -> Result<(), MembershipError> {
-        let status = self.status();
-        let member = status.members.iter().find(|member| member.node == node);
-        let is_voter = member.ok_or(MembershipError::NoSuchNode(node))?.voter;
-        if status.leader != Some(status.node) {
-            return Err(MembershipError::NotLeader);
-        }
-        if is_voter && !status.has_quorum_without(node) {
-            let why = "no majority of the remaining voters answers, so the cluster could not commit anything: \
-                       start them, or first remove one that does not answer";
-            return Err(MembershipError::Failed(why.into()));
-        }
-        let wanted = match is_voter {
-            true => ChangeMembers::RemoveVoters([node.0].into()),
-            false => ChangeMembers::RemoveNodes([node.0].into()),
-        };
-        change(&self.0, wanted).await
-    }
-}
-
 /// Whenever this node becomes the leader, completes the change that an earlier leader started.
 pub(crate) async fn finish_abandoned_change(
     inner: Weak<Inner>,
@@ -109,7 +134,7 @@ pub(crate) async fn finish_abandoned_change(
             (_, None) => return,
             (Some(term), Some(inner)) if is_abandoned(&inner.raft.metrics().borrow_watched(), term) => {
                 tracing::info!(node = %inner.node, %term, "completing the membership change of an earlier leader");
-                Some(change(&inner, empty_change()))
+                Some(change_membership(&inner, empty_change()))
             }
             _ => None,
         };
@@ -137,13 +162,59 @@ fn is_abandoned(metrics: &RaftMetrics<TypeConfig>, term: Term) -> bool {
         && change_term.is_some_and(|change_term| change_term < term.0)
 }
 
+async fn request_transfer(inner: &Inner, to: NodeId) -> Result<(), MembershipError> {
+    let requested = inner.raft.trigger().transfer_leader(to.0).await;
+    requested.map_err(|error| MembershipError::Failed(error.to_string()))
+}
+
+/// Returns the function that the disk watchdog calls to transfer the leadership of this node.
+pub(crate) fn disk_watchdog_transfer(
+    inner: &Arc<Inner>,
+) -> impl FnMut() -> BoxFuture<'static, bool> + Send + use<> {
+    let inner = Arc::downgrade(inner);
+    move || {
+        let inner = inner.upgrade();
+        Box::pin(async move {
+            match inner {
+                Some(inner) => transfer_leadership(&Consensus::new(inner)).await,
+                None => false,
+            }
+        })
+    }
+}
+
+/// Transfers the leadership to the voter that answers and lags least. Returns whether the transfer was requested.
+async fn transfer_leadership(consensus: &Consensus) -> bool {
+    let status = consensus.status();
+    if status.leader != Some(status.node) {
+        return false;
+    }
+    let Some(to) = status.successor(|_| true) else { return false };
+    match tokio::time::timeout(TRANSFER_TIMEOUT, consensus.transfer(to)).await {
+        Ok(Ok(())) => {
+            tracing::warn!(to = to.0, "leadership transferred because the disk hangs");
+            true
+        }
+        Ok(Err(error)) => {
+            tracing::debug!(%error, "cannot transfer the leadership yet");
+            false
+        }
+        Err(_) => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
     use std::collections::BTreeMap;
-    use std::sync::Arc;
+
+    use campanile_core::time::Timestamp;
+    use tokio::net::TcpListener;
+    use tokio::time::timeout;
 
     use super::*;
+    use crate::Options;
     use crate::types::{Membership, StoredMembership, log_id};
 
     #[test]
@@ -162,5 +233,24 @@ mod tests {
         assert!(is_completed_by_leader(4, &[before, after]));
         assert!(!is_completed_by_leader(5, &[before, after]), "it is in progress");
         assert!(!is_completed_by_leader(4, &[after]), "it is complete");
+    }
+
+    /// This happens if the successor is removed at the same moment.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_leader_without_a_successor_leads_again() {
+        let (dir, listener) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let address = listener.local_addr().unwrap().to_string();
+        let clock = Arc::new(|| Timestamp::from_millis(1_000));
+        let consensus =
+            Consensus::start(Options::new("alpha", dir.path(), &address, clock), listener).await.unwrap();
+        let mut proposers = consensus.proposer();
+        let within = Duration::from_secs(30);
+        let proposer =
+            timeout(within, proposers.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+        request_transfer(&consensus.0, NodeId(2)).await.unwrap();
+        let later =
+            proposers.wait_for(|next| next.as_ref().is_some_and(|next| next.epoch() > proposer.epoch()));
+        assert!(timeout(within, later).await.is_ok());
+        consensus.stop().await;
     }
 }
