@@ -156,12 +156,12 @@ pub(super) async fn run(args: RemoteArgs<DeadLetterCommand>, io: &mut Io<'_>) ->
             print_list(&client, list(&filter), Some(limit), &LETTERS, format, io).await
         }
         DeadLetterCommand::Rerun { chosen, max, overlap, yes } if chosen.firings.is_empty() => {
-            if !chosen.filter.failing {
-                warn_of_recovered(&client, &chosen.filter, yes, io).await?;
-            }
+            let letters = preview(&client, &chosen.filter).await?;
+            warn_of_recovered(&letters, yes, io)?;
+            let named = if chosen.filter.failing { letters.as_slice() } else { &[] };
             let mut body = body_of(&chosen);
             (body["max"], body["overlap"]) = (max.into(), overlap.into());
-            rerun_many(&client, given(body), format, io).await
+            rerun_many(&client, given(body), named, format, io).await
         }
         DeadLetterCommand::Rerun { chosen, overlap, .. } => {
             rerun_each(&client, &chosen.firings, overlap.as_deref(), format, io).await
@@ -192,18 +192,18 @@ fn list(filter: &DeadLetterFilterArgs) -> ApiRequest {
     call.query_if("failing", filter.failing.then_some(true))
 }
 
-/// Warns if a re-run includes schedules that have recovered, whose later runs may have done the work. A terminal asks.
-async fn warn_of_recovered(
-    client: &Client,
-    filter: &DeadLetterFilterArgs,
-    is_confirmed: bool,
-    io: &mut Io<'_>,
-) -> Result<(), CliError> {
-    let (mut pages, mut letters) = (client.pages(list(filter), None), Vec::<DeadLetter>::new());
+/// Returns the dead letters that a re-run selects.
+async fn preview(client: &Client, filter: &DeadLetterFilterArgs) -> Result<Vec<DeadLetter>, CliError> {
+    let (mut pages, mut letters) = (client.pages(list(filter), None), Vec::new());
     // A token can be allowed to run what it cannot list.
     while let Ok(Some(page)) = pages.next().await {
         letters.extend(typed::<Vec<DeadLetter>>(page.into())?);
     }
+    Ok(letters)
+}
+
+/// Warns if a re-run includes schedules that have recovered, whose later runs may have done the work. A terminal asks.
+fn warn_of_recovered(letters: &[DeadLetter], is_confirmed: bool, io: &mut Io<'_>) -> Result<(), CliError> {
     let recovered: Vec<&str> =
         letters.iter().filter(|it| it.succeeded_since).map(|it| &*it.schedule).collect();
     let Some(example) = recovered.first() else { return Ok(()) };
@@ -229,10 +229,16 @@ fn body_of(chosen: &DeadLetterSelection) -> Value {
     given(body)
 }
 
-async fn rerun_many(client: &Client, body: Value, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+async fn rerun_many(
+    client: &Client,
+    body: Value,
+    named: &[DeadLetter],
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
     let call = ApiRequest::post(format!("{PATH}/rerun"), body).attempt_timeout(PATIENCE);
     let done = client.send(&call).await?.body;
-    print_rerun(io, format, &done)?;
+    print_rerun(io, format, &done, named)?;
     let RerunDeadLettersResponse { refused, notifications, waiting, remaining, .. } = typed(done)?;
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for letter in &refused {
@@ -291,18 +297,21 @@ async fn rerun_each(
         }
     }
     let left = firings.len() - rerun.len() - refused.len();
-    print_rerun(io, format, &json!({ "rerun": rerun, "refused": refused, "remaining": left }))?;
+    print_rerun(io, format, &json!({ "rerun": rerun, "refused": refused, "remaining": left }), &[])?;
     first.map_or(Ok(()), |exit| Err(CliError::AlreadyReported(exit)))
 }
 
 /// Prints which firings run again and their new ids. `-o name` prints only the new ids, so that a script
-/// can wait for them.
-fn print_rerun(io: &mut Io<'_>, format: Format, done: &Value) -> Result<(), CliError> {
+/// can wait for them. The line of a firing in `named` starts with its schedule.
+fn print_rerun(io: &mut Io<'_>, format: Format, done: &Value, named: &[DeadLetter]) -> Result<(), CliError> {
     let rerun = read_as::<RerunDeadLettersResponse>(done)?.rerun;
     match format {
         Format::Name => rerun.iter().try_for_each(|one| writeln!(io.out, "{}", shown(&one.as_firing)))?,
         _ => print_one(io, format, done, "", |io, _| {
             for one in &rerun {
+                if let Some(letter) = named.iter().find(|letter| letter.firing == one.firing) {
+                    write!(io.out, "{}: ", shown(&letter.schedule))?;
+                }
                 writeln!(io.out, "{} runs again as {}", shown(&one.firing), shown(&one.as_firing))?;
             }
             Ok(())

@@ -224,6 +224,14 @@ fn grouped(items: &[Item]) -> Vec<Vec<&Item>> {
     groups
 }
 
+/// Moves the largest group to the last line of the screen, if newer problems would push it off: it may be an outage.
+fn keep_largest_on_screen<T>(groups: &mut [Vec<T>]) {
+    let largest = (0..groups.len()).min_by_key(|index| Reverse(groups[*index].len()));
+    if let Some(index) = largest.filter(|index| *index >= SHOWN) {
+        groups[SHOWN - 1..=index].rotate_right(1);
+    }
+}
+
 /// Returns `a, b, c and 4 more`.
 fn names(all: &[String]) -> String {
     let more = all.len().checked_sub(NAMED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
@@ -249,7 +257,8 @@ fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
     } else {
         writeln!(io.out, "  $ campanile cluster status\n")?;
     }
-    let groups = grouped(&status.attention);
+    let mut groups = grouped(&status.attention);
+    keep_largest_on_screen(&mut groups);
     groups.iter().take(SHOWN).try_for_each(|group| print_group(io, group))?;
     if groups.len() > SHOWN {
         let more: usize = groups[SHOWN..].iter().map(Vec::len).sum();
@@ -312,6 +321,14 @@ mod tests {
                 "z/dump [a/load a/report] campanile schedule get z/dump",
             ]
         );
+    }
+
+    #[test]
+    fn newer_problems_do_not_push_an_outage_off_the_screen() {
+        let mut groups: Vec<Vec<usize>> =
+            (0..9).map(|age| vec![age; if age == 7 { 71 } else { 1 }]).collect();
+        keep_largest_on_screen(&mut groups);
+        assert_eq!(groups.iter().map(|group| group[0]).collect::<Vec<_>>(), [0, 1, 2, 3, 4, 7, 5, 6, 8]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use campanile_core::cron::local_text;
 use campanile_core::time::Timestamp;
 
+use super::refusals;
 use crate::text::{printable, shortened};
 
 /// Maximum number of sections with details, and of events with their runs.
@@ -19,12 +20,13 @@ const OUTPUT_LINES: usize = 20;
 const NAMED: usize = 3;
 
 /// The kinds of events, the worst first. The cluster and its machines can be the cause of everything else.
-const RANKS: [&str; 14] = [
+const RANKS: [&str; 15] = [
     "cluster_problem",
     "worker_away",
     "failed",
     "waiting",
     "missing",
+    REFUSED,
     "skipped",
     "slow",
     FLAPPING,
@@ -36,6 +38,8 @@ const RANKS: [&str; 14] = [
     "caught_up",
 ];
 const FLAPPING: &str = "flapping";
+/// A notification channel that refuses alerts is a problem of the cluster, but stops no job.
+const REFUSED: &str = "refused";
 
 /// One event, or several with the same cause. Each channel has its own markup for the parts.
 #[derive(Debug, Default)]
@@ -217,7 +221,12 @@ fn resolves(end: &NotifyEvent, start: &NotifyEvent) -> bool {
 }
 
 fn class(event: &NotifyEvent) -> &str {
-    if event.flapping { FLAPPING } else { &event.kind }
+    let is_refusal = || event.reason.as_ref().is_some_and(|text| text.starts_with(refusals::PREFIX));
+    match event.kind.as_str() {
+        _ if event.flapping => FLAPPING,
+        "cluster_problem" if is_refusal() => REFUSED,
+        kind => kind,
+    }
 }
 
 fn is_about_workers(event: &NotifyEvent) -> bool {
@@ -257,6 +266,7 @@ fn verb(event: &NotifyEvent) -> &'static str {
     match class(event) {
         "cluster_problem" => "with the cluster",
         "cluster_recovered" => "resolved in the cluster",
+        REFUSED => "with notifications",
         "failed" => "failed",
         "waiting" | "worker_away" => "waiting for a worker",
         "missing" => "unhealthy",

@@ -12,6 +12,8 @@ use sha2::{Digest, Sha256};
 use super::{Notifier, Recipient};
 use crate::text::{printable, shortened};
 
+/// The start of the text of such a problem, by which a message ranks it.
+pub(super) const PREFIX: &str = "notifications by";
 /// The most recipients that are remembered.
 const MAX_RECIPIENTS: usize = 20;
 /// The most characters of an error.
@@ -48,7 +50,7 @@ impl Notifier {
             _ => "`campanile notify test`".to_owned(),
         };
         let detail = format!(
-            "notifications by {} to {recipient} fail ({}): correct that, and run {test}",
+            "{PREFIX} {} to {recipient} fail ({}): correct that, and run {test}",
             recipient.channel(),
             shortened(&printable(error), MAX_ERROR),
         );

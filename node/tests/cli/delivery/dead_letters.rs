@@ -76,7 +76,8 @@ fn dead_letters_are_rerun_by_filter_and_rejections_are_reported() {
     let all = run(&node, &["dead-letter", "rerun", "--all", "-o", "name"]);
     assert_eq!(all.out, "frg_2\nfrg_4\n");
     assert_eq!(reruns()[2].body, json!({"all": true, "max": 100}));
-    output(&node, &["dead-letter", "rerun", "--failing", "-q", "calm"]);
+    let failing = output(&node, &["dead-letter", "rerun", "--failing", "-q", "calm"]);
+    assert_eq!(failing, "shop/x: frg_1 runs again as frg_2\n");
     assert_eq!(reruns()[3].body, json!({"queue": "calm", "failing": true, "max": 100}));
     assert!(reruns().iter().all(|request| request.header("idempotency-key").is_some()));
 }

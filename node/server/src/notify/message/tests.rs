@@ -143,6 +143,12 @@ fn the_subject_starts_with_the_worst_news() {
         message([away("a/x"), away("a/y"), stop]).subject,
         "Cluster: no jobs run (and 1 more); worker db-2 is away"
     );
+    let refusal =
+        of_cluster(NoticeKind::ClusterProblem(Needs), &["notifications by slack to #ops fail (404)"]);
+    assert_eq!(
+        message([refusal, away("a/x"), away("a/y")]).subject,
+        "worker db-2 is away; 1 with notifications"
+    );
     let both =
         message([of(&unsent("a/x", NoticeKind::Failed, 500)), of(&unsent("a/x", NoticeKind::Recovered, 1))]);
     assert_eq!(both.subject, "a/x failed 500 times; recovered");
