@@ -143,6 +143,20 @@ fn killed_idle_supervisors_cost_no_attempt() {
 }
 
 #[test]
+fn a_worker_keeps_a_few_idle_supervisors_or_as_many_as_were_busy() {
+    let (queue, folder) = (Queue::default(), tempfile::tempdir().unwrap());
+    let node = Node::start(&queue);
+    // Each command waits until all nine run.
+    let meet =
+        format!("cd {}; touch $$; until [ $(ls | wc -l) = 9 ]; do sleep 0.1; done", folder.path().display());
+    let process = Process::start(worker(&[&node], &["--concurrency", "94"], &["sh", "-c", &meet]));
+    assert!(wait_for(|| process.all().len() == 1 + 4));
+    (0..9).for_each(|number| queue.push(json!(number)));
+    queue.settled(9);
+    assert!(wait_for(|| process.all().len() == 1 + 9));
+}
+
+#[test]
 fn the_token_is_in_no_command_line_environment_or_spool_file() {
     let held = Held::new();
     let (token, spool) = (held.file("token"), held.file("spool"));

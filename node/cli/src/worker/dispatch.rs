@@ -48,7 +48,7 @@ impl Dispatcher {
                 () = self.gives_up(grant.ttl) => return JobResult::Lost,
             }
         }
-        let _place = self.pool.occupy();
+        let _slot = self.pool.occupy();
         let (left, id) = match self.pool.assign(&grant).await {
             Ok(supervisor) => {
                 let id = supervisor.traces.id.clone();

@@ -7,12 +7,12 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::messages::{ALLOW_HUGE_PAGES, Assignment, Channel, Event, SUPERVISE, Settings, Setup};
 use super::tree::Traces;
@@ -21,8 +21,11 @@ use campanile_api::ledger::hex;
 use campanile_client::Client;
 use campanile_client::worker::parts::{ClientSettings, Grant};
 
-/// Maximum number of idle supervisors.
+/// Number of idle supervisors of a worker that has had little to do. Each takes a few megabytes.
+const MIN_IDLE: usize = 4;
 const MAX_IDLE: usize = 200;
+/// The supervisors of a burst are kept for one to two of these, so that jobs that run every few minutes find them.
+const DEMAND_WINDOW: Duration = Duration::from_mins(6);
 /// Time without a new command before idle supervisors are started. They would compete with commands that start.
 const QUIET: Duration = Duration::from_millis(300);
 
@@ -40,33 +43,40 @@ pub(super) struct Pool {
     pub(super) settings: Settings,
     /// The start of the id of each supervisor.
     pub(super) prefix: String,
-    places: usize,
     cgroup: Option<PathBuf>,
     boot_id: String,
     started: AtomicU64,
-    busy: AtomicUsize,
+    demand: Mutex<Demand>,
     idle: Mutex<Vec<Supervisor>>,
     changed: Notify,
 }
 
-/// A place that a command uses until this is dropped.
+/// Counts a command as running until this is dropped.
 #[derive(Debug)]
-pub(super) struct Place<'a>(&'a Pool);
+pub(super) struct Slot<'a>(&'a Pool);
+
+/// How many commands run, and how many have recently run at the same time.
+#[derive(Debug, Default)]
+struct Demand {
+    concurrency: usize,
+    running: usize,
+    peak: usize,
+    previous_peak: usize,
+}
 
 impl Pool {
-    /// Creates the pool of a worker that runs at most `places` commands.
-    pub(super) fn new(client: &Client, settings: Settings, places: usize) -> io::Result<Self> {
+    /// Creates the pool of a worker that runs at most `concurrency` commands.
+    pub(super) fn new(client: &Client, settings: Settings, concurrency: usize) -> io::Result<Self> {
         let mut random = [0; 8];
         getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
         Ok(Self {
             client: client.with_timeout(client.timeout()).into(),
             settings,
             prefix: format!("{}-", hex(&random)),
-            places,
             cgroup: platform::IS_LINUX.then(cgroup::delegated).flatten(),
             boot_id: platform::boot_id(),
             started: AtomicU64::new(0),
-            busy: AtomicUsize::new(0),
+            demand: Mutex::new(Demand { concurrency, ..Demand::default() }),
             idle: Mutex::default(),
             changed: Notify::new(),
         })
@@ -77,11 +87,10 @@ impl Pool {
         self.cgroup.is_some()
     }
 
-    /// Takes a place.
-    pub(super) fn occupy(&self) -> Place<'_> {
-        self.busy.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn occupy(&self) -> Slot<'_> {
+        self.demand().start();
         self.changed.notify_one();
-        Place(self)
+        Slot(self)
     }
 
     /// Passes a lease to an idle supervisor, or to a new one.
@@ -100,8 +109,24 @@ impl Pool {
         Ok(new)
     }
 
-    /// Keeps an idle supervisor for each free place.
-    pub(super) async fn fill(&self) -> Infallible {
+    /// Keeps as many idle supervisors as the recent demand suggests.
+    pub(super) async fn maintain(&self) -> Infallible {
+        tokio::select! {
+            never = self.fill() => never,
+            never = self.shrink() => never,
+        }
+    }
+
+    async fn shrink(&self) -> Infallible {
+        loop {
+            sleep(DEMAND_WINDOW).await;
+            self.demand().start_window();
+            let wanted = self.demand().wanted_idle();
+            self.idle().truncate(wanted);
+        }
+    }
+
+    async fn fill(&self) -> Infallible {
         loop {
             while timeout(QUIET, self.changed.notified()).await.is_ok() {}
             let filled = async {
@@ -126,7 +151,7 @@ impl Pool {
     }
 
     fn lacks_one(&self) -> bool {
-        self.idle().len() < self.places.saturating_sub(self.busy.load(Ordering::Relaxed)).min(MAX_IDLE)
+        self.idle().len() < self.demand().wanted_idle()
     }
 
     /// Starts a supervisor and waits until it is ready. An error shows again when a command needs one.
@@ -157,11 +182,31 @@ impl Pool {
     fn idle(&self) -> MutexGuard<'_, Vec<Supervisor>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn demand(&self) -> MutexGuard<'_, Demand> {
+        self.demand.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-impl Drop for Place<'_> {
+impl Demand {
+    fn start(&mut self) {
+        self.running += 1;
+        self.peak = self.peak.max(self.running);
+    }
+
+    fn start_window(&mut self) {
+        self.previous_peak = std::mem::replace(&mut self.peak, self.running);
+    }
+
+    fn wanted_idle(&self) -> usize {
+        let for_next_burst = self.peak.max(self.previous_peak) - self.running;
+        for_next_burst.clamp(MIN_IDLE, MAX_IDLE).min(self.concurrency.saturating_sub(self.running))
+    }
+}
+
+impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        self.0.busy.fetch_sub(1, Ordering::Relaxed);
+        self.0.demand().running -= 1;
         self.0.changed.notify_one();
     }
 }
@@ -174,4 +219,23 @@ fn spawn(socket: UnixStream, without_huge_pages: bool) -> io::Result<i32> {
         command.env(ALLOW_HUGE_PAGES, "0");
     }
     Ok(command.spawn()?.id().cast_signed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_supervisors_of_a_burst_are_kept_until_a_whole_window_has_passed_without_one() {
+        let mut demand = Demand { concurrency: 94, ..Demand::default() };
+        assert_eq!(demand.wanted_idle(), 4);
+        (0..92).for_each(|_| demand.start());
+        assert_eq!(demand.wanted_idle(), 2, "only two more commands can run");
+        demand.running = 0;
+        let next_window = |_| {
+            demand.start_window();
+            demand.wanted_idle()
+        };
+        assert_eq!([(); 3].map(next_window), [92, 4, 4]);
+    }
 }

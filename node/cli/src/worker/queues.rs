@@ -54,11 +54,11 @@ pub(super) async fn work(plan: Plan, ends: &ShutdownSignals) -> Result<(), CliEr
         let spool = directory.display();
         tracing::warn!(%spool, %error, "results are kept only in memory: set --spool to a writable directory");
     }
-    let places = plan.queues.iter().map(|options| options.concurrency).sum();
-    let pool = Arc::new(Pool::new(&plan.client, plan.settings.clone(), places)?);
+    let slots = plan.queues.iter().map(|options| options.concurrency).sum();
+    let pool = Arc::new(Pool::new(&plan.client, plan.settings.clone(), slots)?);
     let (reaper, signals) = (Reaper::new()?, obey_signals(&plan, ends)?);
     let queues: Vec<&str> = plan.queues.iter().map(|options| options.queue.as_str()).collect();
-    let concurrency = places / queues.len();
+    let concurrency = slots / queues.len();
     tracing::info!(queues = queues.join(", "), concurrency, cgroups = pool.has_cgroups(), "worker started");
     let running = async {
         let done =
@@ -164,7 +164,7 @@ async fn prepare_and_drain(
     tokio::select! {
         biased;
         () = ends.stop.cancelled() => pool.close(),
-        never = pool.fill() => match never {},
+        never = pool.maintain() => match never {},
     }
     if let Some(limit) = drain_within {
         sleep(limit).await;
