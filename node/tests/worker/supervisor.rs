@@ -100,8 +100,9 @@ fn the_processes_of_a_killed_supervisor_are_stopped_by_its_worker_or_the_next_on
         let held = Held::new();
         let (spool, escaped) = (held.file("spool"), held.file("escaped"));
         let flags = ["--spool", spool.to_str().unwrap()];
-        let line =
-            format!("trap '' TERM; (setsid sleep 600 & echo $! > {}); {}", escaped.display(), held.line());
+        // Only the worker for Linux finds an orphan in another session.
+        let orphan = if cfg!(feature = "portable") { "sleep 600" } else { "setsid sleep 600" };
+        let line = format!("trap '' TERM; ({orphan} & echo $! > {}); {}", escaped.display(), held.line());
         let (queue, node, mut first) = run_one(&flags, json!({"command": {"run": line}}));
         let (command, supervisor) = held.started(1);
         wait_for_file(&spool, "lse_1");
