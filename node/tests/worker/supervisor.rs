@@ -100,8 +100,9 @@ fn the_processes_of_a_killed_supervisor_are_stopped_by_its_worker_or_the_next_on
         let held = Held::new();
         let (spool, escaped) = (held.file("spool"), held.file("escaped"));
         let flags = ["--spool", spool.to_str().unwrap()];
-        let line =
-            format!("trap '' TERM; (setsid sleep 600 & echo $! > {}); {}", escaped.display(), held.line());
+        // Only the worker for Linux finds an orphan in another session.
+        let orphan = if cfg!(feature = "portable") { "sleep 600" } else { "setsid sleep 600" };
+        let line = format!("trap '' TERM; ({orphan} & echo $! > {}); {}", escaped.display(), held.line());
         let (queue, node, mut first) = run_one(&flags, json!({"command": {"run": line}}));
         let (command, supervisor) = held.started(1);
         wait_for_file(&spool, "lse_1");
@@ -140,6 +141,20 @@ fn killed_idle_supervisors_cost_no_attempt() {
     }
     queue.push(json!(null));
     assert_eq!(queue.settled(1)[0].result().0, "succeeded");
+}
+
+#[test]
+fn a_worker_keeps_a_few_idle_supervisors_or_as_many_as_were_busy() {
+    let (queue, folder) = (Queue::default(), tempfile::tempdir().unwrap());
+    let node = Node::start(&queue);
+    // Each command waits until all nine run.
+    let meet =
+        format!("cd {}; touch $$; until [ $(ls | wc -l) = 9 ]; do sleep 0.1; done", folder.path().display());
+    let process = Process::start(worker(&[&node], &["--concurrency", "94"], &["sh", "-c", &meet]));
+    assert!(wait_for(|| process.all().len() == 1 + 4));
+    (0..9).for_each(|number| queue.push(json!(number)));
+    queue.settled(9);
+    assert!(wait_for(|| process.all().len() == 1 + 9));
 }
 
 #[test]
