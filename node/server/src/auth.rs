@@ -42,13 +42,11 @@ pub struct Principal {
 
 impl Principal {
     /// Returns a user with this access.
-    #[must_use]
     pub const fn new(name: String, access: Arc<Access>) -> Self {
         Self { name, access, session: None }
     }
 
     /// Returns the user of all requests to a node without a token.
-    #[must_use]
     pub fn anonymous() -> Self {
         Self::new(ANONYMOUS.into(), Arc::new(Access::admin()))
     }
@@ -110,7 +108,6 @@ impl From<AuthError> for Problem {
 }
 
 /// Returns an authenticator for the API of a node.
-#[must_use]
 pub fn authenticator(options: AuthOptions) -> Authenticator {
     let checks = Arc::new((RateLimiter::new(options.rate_limit), options));
     Arc::new(move |headers: HeaderMap| {

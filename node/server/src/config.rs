@@ -267,7 +267,6 @@ impl std::error::Error for ConfigErrors {}
 
 /// Reads the configuration that `serve` starts with.
 ///
-/// # Errors
 /// Returns all errors that were found.
 pub fn load(args: &ServeArgs) -> Result<LoadedConfig, ConfigErrors> {
     load_from(source::environment(), args)
@@ -275,7 +274,6 @@ pub fn load(args: &ServeArgs) -> Result<LoadedConfig, ConfigErrors> {
 
 /// Reads the configuration from the file and the flags of `args`, and from the given environment variables.
 ///
-/// # Errors
 /// Returns all errors that were found.
 pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result<LoadedConfig, ConfigErrors> {
     let mut settings = Settings::merge(environment, args);
@@ -298,7 +296,6 @@ pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result
 
 impl Config {
     /// Returns an equivalent configuration file. It contains all defaults, but no secrets.
-    #[must_use]
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("a configuration can be written as TOML")
     }

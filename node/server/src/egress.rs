@@ -86,7 +86,6 @@ const METADATA_NAMES: [&str; 6] = [
 
 impl EgressRules {
     /// Allows this machine and private networks, for `serve --dev` and `demo`.
-    #[must_use]
     pub fn allow_private() -> Self {
         let nets = ["127.0.0.0/8", "::1", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
         let allow =
@@ -95,7 +94,6 @@ impl EgressRules {
     }
 
     /// Returns true if requests to this URL go through the proxy.
-    #[must_use]
     pub fn uses_proxy(&self, url: &Url) -> bool {
         let is_direct = |entry: &EgressRule| match url.host() {
             Some(Host::Domain(name)) => entry.matches_host(&normalize_host(name)),
@@ -109,21 +107,16 @@ impl EgressRules {
 
 impl EgressPolicy {
     /// Creates a policy. `members` returns the addresses of the cluster's nodes.
-    #[must_use]
     pub fn new(rules: EgressRules, members: MemberAddresses) -> Self {
         Self::with_lookup(rules, members, resolver::system())
     }
 
     /// Creates a policy with another resolver than that of the system.
-    #[must_use]
     pub fn with_lookup(rules: EgressRules, members: MemberAddresses, lookup: DnsLookup) -> Self {
         Self { rules, endpoints: ClusterEndpoints::of(members), lookup }
     }
 
     /// Checks a URL by its text, without a DNS lookup.
-    ///
-    /// # Errors
-    /// Fails if the URL is denied.
     pub fn check_url(&self, url: &Url) -> Result<(), EgressDenied> {
         let (Some(host), Some(port)) = (url.host(), url.port_or_known_default()) else {
             return Err(refused(format!("{url} has no host"), "add the host to the URL".into()));
@@ -140,9 +133,6 @@ impl EgressPolicy {
 
     /// Checks a URL before a request: [`EgressPolicy::check_url`], and whether an IP address belongs to a node of the
     /// cluster.
-    ///
-    /// # Errors
-    /// Fails if the URL is denied.
     pub(crate) async fn check_request(&self, url: &Url) -> Result<ClientKind, EgressDenied> {
         self.check_url(url)?;
         let port = url.port_or_known_default().unwrap_or_default();
@@ -190,8 +180,7 @@ impl EgressPolicy {
 
     /// Resolves a name and returns its allowed addresses.
     ///
-    /// # Errors
-    /// [`ResolveError`]. If all addresses are denied, it has the reason for the first one.
+    /// Fails with [`ResolveError`]. If all addresses are denied, it has the reason for the first one.
     pub(crate) async fn resolve(&self, host: &str, way: ClientKind) -> Result<Vec<IpAddr>, ResolveError> {
         let checked = self.check_each(host, way).await?;
         let passed: Vec<IpAddr> = checked.iter().flatten().copied().collect();

@@ -98,7 +98,6 @@ pub struct ClientAddress(pub IpAddr);
 
 impl ClientAddress {
     /// Returns the origin of a request to `node`, for the audit log.
-    #[must_use]
     pub fn origin(self, node: NodeId) -> Origin {
         Origin { address: self.0.to_canonical().to_string().into(), node }
     }
@@ -182,7 +181,6 @@ pub fn router(app: App) -> Router {
 }
 
 /// Returns the handler for requests that other nodes forward to this one.
-#[must_use]
 pub fn forwarded_request_handler(app: &App) -> ForwardHandler {
     let handlers = handlers(app).layer(from_fn_with_state(app.clone(), middleware::run_forwarded));
     forward_server::forward_handler(handlers, app.service.clone())

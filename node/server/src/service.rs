@@ -164,7 +164,6 @@ pub struct Service {
 
 impl Service {
     /// Creates a service for a cluster, with its history and a clock. Starts tasks in the current runtime.
-    #[must_use]
     pub fn new(
         cluster: Arc<dyn ClusterHandle>,
         history: HistoryStore,
@@ -224,37 +223,31 @@ impl Service {
     }
 
     /// The cluster.
-    #[must_use]
     pub fn cluster_handle(&self) -> &Arc<dyn ClusterHandle> {
         &self.cluster
     }
 
     /// Cancelled when this node stops. Requests that wait on this node then end, and the client asks another node.
-    #[must_use]
     pub fn stopping(&self) -> &CancellationToken {
         &self.replica.stopping
     }
 
     /// The ledger and its index.
-    #[must_use]
     pub fn history_store(&self) -> &HistoryStore {
         &self.history
     }
 
     /// The reports on the history of this node.
-    #[must_use]
     pub fn reports(&self) -> Reports<'_> {
         Reports { history: &self.history, planners: &self.planners, clock: &self.replica.clock }
     }
 
     /// The options.
-    #[must_use]
     pub fn options(&self) -> &ServiceOptions {
         &self.replica.options
     }
 
     /// Returns the time of this node's wall clock.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         (self.replica.clock)()
     }
@@ -262,8 +255,7 @@ impl Service {
     /// Runs a long read, such as a search for scheduled times, on a blocking thread. At most 2 run at once, so that
     /// they leave processors for other work. If the caller is dropped, the next search or read of the ledger ends the work.
     ///
-    /// # Errors
-    /// Those of `work`; `internal` if it panics.
+    /// Those of `work`, or `internal` if it panics.
     pub async fn run_blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
@@ -275,9 +267,6 @@ impl Service {
 
     /// Like [`Service::run_blocking`], for reads that take milliseconds, such as a page of schedules. Does not queue
     /// behind long reads.
-    ///
-    /// # Errors
-    /// As [`Service::run_blocking`].
     pub async fn run_short_read<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
@@ -286,9 +275,6 @@ impl Service {
     }
 
     /// Like [`Service::run_blocking`], for work that a write waits for, such as its plan. Does not queue behind reads.
-    ///
-    /// # Errors
-    /// As [`Service::run_blocking`].
     pub async fn run_blocking_for_write<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
@@ -323,7 +309,6 @@ impl Service {
     }
 
     /// Returns true if this node leads without a majority: it can append entries, but not commit them.
-    #[must_use]
     pub fn has_no_quorum(&self) -> bool {
         !self.cluster.has_majority()
     }

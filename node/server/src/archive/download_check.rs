@@ -46,9 +46,6 @@ struct CheckProgress {
 
 impl ArchiveChecker {
     /// Starts the checker thread.
-    ///
-    /// # Errors
-    /// Fails if no thread can be started.
     pub fn start() -> std::io::Result<Self> {
         let (chunks, receiver) = sync_channel(WAITING);
         let progress = Arc::new(CheckProgress::default());
@@ -60,13 +57,11 @@ impl ArchiveChecker {
     }
 
     /// Adds the next chunk. Returns `false` if the export is invalid; [`ArchiveChecker::end`] then returns the reason.
-    #[must_use]
     pub fn feed(&self, chunk: Bytes) -> bool {
         self.chunks.send(chunk).is_ok()
     }
 
     /// Returns the share of the rows that were checked, between 0 and 1, and their number.
-    #[must_use]
     pub fn progress(&self) -> (f64, u64) {
         let (rows, total) =
             (self.progress.rows.load(Ordering::Relaxed), self.progress.total.load(Ordering::Relaxed));
@@ -75,7 +70,6 @@ impl ArchiveChecker {
 
     /// Ends the input and returns the result.
     ///
-    /// # Errors
     /// Returns what is wrong with the file, and at which byte.
     pub fn end(self) -> Result<ArchiveSummary, String> {
         drop(self.chunks);

@@ -98,7 +98,6 @@ pub struct VerifyResult {
 
 impl VerifyResult {
     /// Returns true if no problem was found.
-    #[must_use]
     pub fn is_clean(&self) -> bool {
         self.report.is_clean() && self.chain.is_whole()
     }
@@ -123,7 +122,6 @@ pub enum VerifyAborted {
 /// Verifies everything that a source contains. Calls `watch` with the progress from time to time, and aborts if it
 /// returns `false`. Blocks, and uses two threads: the current one and a new one.
 ///
-/// # Errors
 /// Fails if the pass was aborted. That does not mean that the ledger has a problem.
 pub fn verify(
     source: impl Source,

@@ -118,22 +118,19 @@ struct PublishedKeys {
 
 impl Oidc {
     /// Returns an authenticator. It asks the issuer when the first token arrives.
-    #[must_use]
     pub fn new(options: OidcOptions, fetch: Fetch) -> Self {
         Self { options, fetch, keys: RwLock::default(), tried: Mutex::default() }
     }
 
     /// Returns true if a credential has the form of a JWT.
-    #[must_use]
     pub fn is_jwt(credential: &str) -> bool {
         credential.starts_with("eyJ") && credential.bytes().filter(|byte| *byte == b'.').count() == 2
     }
 
     /// Returns the user of a JWT.
     ///
-    /// # Errors
-    /// `unauthenticated` if the token is not valid, `forbidden` if no role matches, and `not_ready` if the issuer does
-    /// not respond.
+    /// Fails with `unauthenticated` if the token is not valid, `forbidden` if no role matches, and `not_ready` if the
+    /// issuer does not respond.
     pub async fn authenticate(&self, token: &str) -> Result<Principal, Problem> {
         let header = decode_header(token).map_err(|error| invalid(&error))?;
         if session::is_session(&header) {

@@ -97,7 +97,6 @@ pub struct NotifyRule {
 impl NotifyRule {
     /// Returns the recipients, with the texts from files.
     ///
-    /// # Errors
     /// Returns a line for each invalid key.
     pub fn settings(&self) -> Result<NotifySettings, Vec<String>> {
         let text = |secret: &Option<Secret>, text: &Option<String>| {

@@ -20,7 +20,6 @@ impl fmt::Debug for Secret {
 impl Secret {
     /// Creates a secret from a text, without the white space around it.
     ///
-    /// # Errors
     /// Fails if the text is too short, or cannot be sent in an HTTP header. The error says how to create a secret.
     pub fn new(text: &str) -> Result<Self, String> {
         let text = text.trim();
@@ -39,7 +38,6 @@ impl Secret {
     }
 
     /// Returns the secret, to send or compare it.
-    #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
     }

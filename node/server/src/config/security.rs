@@ -137,7 +137,6 @@ pub struct OidcRole {
 impl Config {
     /// Returns the files of the certificate for the other nodes. `None` if `[tls]` is not set, or if the node has no peer
     /// port.
-    #[must_use]
     pub fn peer_certificate(&self) -> Option<CertificateFiles> {
         self.peer.listen.as_ref()?;
         let Tls { cert_file, key_file, ca_file, .. } = &self.tls;
@@ -145,7 +144,6 @@ impl Config {
     }
 
     /// Returns the files of the certificate of the API. `None` if the API does not use TLS.
-    #[must_use]
     pub fn api_certificate(&self) -> Option<CertificateFiles> {
         let cert = self.api.cert_file.as_ref().or(self.tls.cert_file.as_ref())?.clone();
         let key = self.api.key_file.as_ref().or(self.tls.key_file.as_ref())?.clone();

@@ -8,7 +8,6 @@ use crate::fitness::SharedSettings;
 
 impl Config {
     /// Returns the hashes of these settings. A file counts by its content, and the order of a list does not count.
-    #[must_use]
     pub fn shared_settings(&self) -> SharedSettings {
         let Self { api, cluster, egress, ledger, smtp, timers, .. } = self;
         let rules = |rules: &[EgressRule]| sorted(rules.iter().map(ToString::to_string));

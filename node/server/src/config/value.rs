@@ -18,26 +18,22 @@ pub struct ListenAddress {
 
 impl ListenAddress {
     /// Returns the host, without brackets.
-    #[must_use]
     pub fn host(&self) -> &str {
         &self.host
     }
 
     /// Returns the port. With 0, the system chooses one.
-    #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
     /// Returns true if only this machine can connect. Returns false for names other than `localhost`, which can mean
     /// anything.
-    #[must_use]
     pub fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.ip().is_some_and(|ip| ip.is_loopback())
     }
 
     /// Returns true if it means all addresses of the machine. Other nodes cannot connect to such an address.
-    #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }

@@ -47,7 +47,6 @@ impl EgressRule {
     }
 
     /// Returns true if the entry is the whole IPv4 or IPv6 address space.
-    #[must_use]
     pub fn is_everything(&self) -> bool {
         matches!(&self.0, Kind::Net(net) if net.prefix_len() == 0)
     }

@@ -197,8 +197,7 @@ impl Needs {
 
 /// Returns a request if its user has the scope and the namespace for it.
 ///
-/// # Errors
-/// `forbidden` if not; `unauthenticated` if the request has no user and needs one.
+/// Fails with `forbidden` if not, or `unauthenticated` if the request has no user and needs one.
 pub(crate) async fn authorize(app: &App, request: Request) -> Result<Request, Problem> {
     // Paths and methods that do not exist have no rule. The router answers them with 404 and 405.
     let Some((needs, area)) = rule_of(&request) else { return Ok(request) };

@@ -9,9 +9,6 @@ use crate::auth::Principal;
 use campanile_api::problem::Problem;
 
 /// Adds the authenticated user to a request. Returns a guard that keeps the connection busy.
-///
-/// # Errors
-/// As [`principal`] and [`serve::begin`].
 pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Option<InProgress>, Problem> {
     if access::is_public(request) {
         return Ok(None);
@@ -23,9 +20,8 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
 
 /// Returns the user of a request with these headers.
 ///
-/// # Errors
-/// `unauthenticated` if the node has a token, and the headers have no valid one; `rate_limited` if the user sends too
-/// many requests.
+/// Fails with `unauthenticated` if the node has a token, and the headers have no valid one, or `rate_limited` if the
+/// user sends too many requests.
 pub(crate) async fn principal(app: &App, headers: &HeaderMap) -> Result<Principal, Problem> {
     match &app.authenticator {
         None => Ok(Principal::anonymous()),

@@ -22,8 +22,7 @@ const PUBLIC: [&str; 3] = ["/", "/livez", "/readyz"];
 
 /// Checks that a request does not come from a foreign web page.
 ///
-/// # Errors
-/// `forbidden` if it does.
+/// Fails with `forbidden` if it does.
 pub(crate) fn refuse_foreign_pages(app: &App, request: &Request) -> Result<(), Problem> {
     if app.authenticator.is_none() {
         check_host(request)?;

@@ -50,7 +50,6 @@ pub(crate) fn skeleton() -> utoipa::openapi::OpenApi {
 }
 
 /// Returns the complete document.
-#[must_use]
 pub fn document() -> Value {
     let (_, mut document) = super::documented_routes().split_for_parts();
     parameters::add_to_writes(&mut document.paths);

@@ -43,8 +43,7 @@ fn media_types(body: Option<RefOr<RequestBody>>) -> MediaTypes {
 /// Checks that the operation supports the media type of the body. This protects against foreign web pages: without
 /// permission of the browser they can send only a few media types, and JSON is not one of them.
 ///
-/// # Errors
-/// `unsupported_media_type`, with the supported types.
+/// Fails with `unsupported_media_type`, with the supported types.
 pub(crate) fn check_media_type(accepted: &[String], request: &Request) -> Result<(), Problem> {
     if accepted.is_empty() || request.body().is_end_stream() {
         return Ok(());

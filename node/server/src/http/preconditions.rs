@@ -64,8 +64,7 @@ pub(crate) fn single_header<'a>(
 
 /// Returns the preconditions of a write, the media type of its body and its trace context.
 ///
-/// # Errors
-/// `bad_request` if one of them is repeated or not ASCII.
+/// Fails with `bad_request` if one of them is repeated or not ASCII.
 pub(crate) fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap, Problem> {
     let mut given = HeaderMap::new();
     for name in CONDITIONS {

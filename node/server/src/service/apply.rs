@@ -56,8 +56,7 @@ impl Service {
     /// Puts a set of schedules and removes those to prune, all or nothing. Removes only schedules in the given
     /// namespaces, which must include those of the set.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `invalid_schedule` with the errors of every schedule.
+    /// Fails with `invalid_schedule` with the errors of every schedule.
     pub async fn apply(
         self: &Arc<Self>,
         caller: &Caller,

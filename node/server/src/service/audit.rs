@@ -30,7 +30,6 @@ pub(crate) const RESTORE: &str = "restore";
 impl Service {
     /// Records an action before it happens. `target` is its object, such as a node; it can be empty.
     ///
-    /// # Errors
     /// Fails if the action was not recorded, such as without a majority.
     pub(crate) async fn record_action(
         &self,

@@ -52,9 +52,8 @@ impl Service {
     /// Creates a backfill. Returns `None` instead of its view if it has ended and was removed since. This happens if a
     /// request is repeated long after its reply was lost.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `conflict` or `invalid_schedule` if the backfill is not possible, for example because
-    /// another one of the schedule is running.
+    /// Fails with `conflict` or `invalid_schedule` if the backfill is not possible, for example because another one of
+    /// the schedule is running.
     pub async fn create_backfill(
         self: &Arc<Self>,
         caller: &Caller,
@@ -81,9 +80,6 @@ impl Service {
     }
 
     /// Counts the runs of a backfill without creating it.
-    ///
-    /// # Errors
-    /// As [`Service::create_backfill`].
     pub async fn dry_run_backfill(
         self: &Arc<Self>,
         order: BackfillRequest,
@@ -107,9 +103,6 @@ impl Service {
     }
 
     /// Cancels a backfill. One that has ended does not change. Returns `None` as in [`Service::create_backfill`].
-    ///
-    /// # Errors
-    /// As [`Service::write`]; `not_found` if the backfill does not exist.
     pub async fn cancel_backfill(
         self: &Arc<Self>,
         caller: &Caller,
@@ -130,17 +123,11 @@ impl Service {
     }
 
     /// Returns a backfill.
-    ///
-    /// # Errors
-    /// `not_found` if the backfill does not exist.
     pub fn backfill(&self, machine: &Machine, id: BackfillId) -> Result<Shown, Problem> {
         find_backfill(machine, id).map(|backfill| (&**backfill).into())
     }
 
     /// Returns a page of backfills, newest first. The state keeps only a few, so all of them can be checked.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub fn backfills(&self, machine: &Machine, filter: &BackfillFilter) -> Result<Page<Shown>, Problem> {
         let mut before = filter.page_token.as_deref().map(read_token).transpose()?;
         let mut found: Vec<Arc<Backfill>> = Vec::new();

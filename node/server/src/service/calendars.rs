@@ -32,9 +32,6 @@ const MAX_CHECKED_SCHEDULES: usize = 100;
 
 impl Service {
     /// Returns a page of calendars.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub fn calendars(
         &self,
         machine: &Machine,
@@ -48,9 +45,6 @@ impl Service {
     }
 
     /// Creates or replaces a calendar.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn put_calendar(
         self: &Arc<Self>,
         caller: &Caller,
@@ -73,8 +67,7 @@ impl Service {
 
     /// Deletes a calendar that no schedule uses.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `in_use` with the first schedules that use it.
+    /// Fails with `in_use` with the first schedules that use it.
     pub async fn delete_calendar(
         self: &Arc<Self>,
         caller: &Caller,
@@ -90,8 +83,7 @@ impl Service {
 
     /// Returns what [`Service::put_calendar`] would do to the schedules that use the calendar.
     ///
-    /// # Errors
-    /// As [`Service::put_calendar`], except for conflicts with later writes.
+    /// Fails like [`Service::put_calendar`], except for conflicts with later writes.
     pub async fn dry_run_put_calendar(
         self: &Arc<Self>,
         name: String,
@@ -201,7 +193,6 @@ impl CalendarLookup for CalendarOverride<'_> {
 }
 
 /// Returns the problem that a calendar does not exist.
-#[must_use]
 pub fn no_such_calendar(name: &str) -> Problem {
     Problem::not_found(format!("there is no calendar {name}"))
 }

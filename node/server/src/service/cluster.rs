@@ -141,9 +141,6 @@ impl Service {
     }
 
     /// Transfers the leadership.
-    ///
-    /// # Errors
-    /// Fails if the leadership was not transferred.
     pub async fn transfer(
         &self,
         caller: &Caller,
@@ -162,8 +159,7 @@ impl Service {
 
     /// Accepts the clock of this node, the leader, although it moves the log's time far ahead.
     ///
-    /// # Errors
-    /// `conflict` if the clock differs from the time that the operator saw.
+    /// Fails with `conflict` if the clock differs from the time that the operator saw.
     pub async fn accept_clock(
         &self,
         caller: &Caller,
@@ -201,9 +197,6 @@ impl Service {
     }
 
     /// Removes a node.
-    ///
-    /// # Errors
-    /// Fails if the node was not removed.
     pub async fn remove_node(&self, caller: &Caller, node: NodeId) -> Result<(), WriteError> {
         if !self.cluster_handle().status().nodes.iter().any(|member| member.id == node.0) {
             // An earlier try of this request may have removed the node, although its response was lost.

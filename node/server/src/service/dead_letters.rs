@@ -64,9 +64,6 @@ impl DeadLetterSelection {
 
 impl Service {
     /// Returns a page of dead letters, newest first.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub fn dead_letters(
         &self,
         machine: &Machine,
@@ -97,9 +94,6 @@ impl Service {
     }
 
     /// Discards the dead letter of a run. Returns `false` if it has none.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn discard_dead_letter(
         self: &Arc<Self>,
         caller: &Caller,
@@ -114,9 +108,6 @@ impl Service {
     }
 
     /// Discards the dead letters that match the filter. Returns how many were discarded and how many remain.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn discard_dead_letters(
         self: &Arc<Self>,
         caller: &Caller,
@@ -151,8 +142,7 @@ impl Service {
     /// Re-runs dead letters of these namespaces, oldest first and 4 at once, until the maximum or the time limit is
     /// reached. Rejected re-runs do not count towards the maximum.
     ///
-    /// # Errors
-    /// As [`Service::write`]. Rejected re-runs are in the response.
+    /// Rejected re-runs are in the response.
     pub async fn rerun_dead_letters(
         self: &Arc<Self>,
         caller: &Caller,

@@ -34,7 +34,6 @@ struct DiskWatcher {
 
 impl Service {
     /// Returns the guard of this node's disk.
-    #[must_use]
     pub fn disk_guard(&self) -> &DiskGuard {
         &self.disk
     }

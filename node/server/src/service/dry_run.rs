@@ -29,8 +29,7 @@ use campanile_api::schedule::Warning;
 impl Service {
     /// Returns what [`Service::put`] would do.
     ///
-    /// # Errors
-    /// As [`Service::put`], except for conflicts with later writes.
+    /// Fails like [`Service::put`], except for conflicts with later writes.
     pub async fn dry_run_put(
         self: &Arc<Self>,
         name: ScheduleName,

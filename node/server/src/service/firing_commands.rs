@@ -39,8 +39,7 @@ pub struct RerunOrder {
 impl Service {
     /// Returns what [`Service::rerun`] would do, without the schedules of other namespaces. Slow.
     ///
-    /// # Errors
-    /// `not_found`; `internal` if the ledger cannot be read.
+    /// Fails with `not_found`, or `internal` if the ledger cannot be read.
     pub fn rerun_plan(
         &self,
         machine: &Machine,
@@ -67,9 +66,7 @@ impl Service {
     /// Runs the scheduled time of a firing again, with the current definition. If it has only reported a failure upstream,
     /// the failed firings run in its place, and the first of them is returned.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `not_found`; `conflict` if the run cannot be repeated; `overlap` if another run is
-    /// active.
+    /// Fails with `not_found`, `conflict` if the run cannot be repeated, `overlap` if another run is active.
     pub async fn rerun(
         self: &Arc<Self>,
         caller: &Caller,
@@ -145,9 +142,7 @@ impl Service {
 
     /// Starts a run now for a scheduled time that is not in the future.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `conflict` if the schedule will decide that time itself; `overlap` if another run is
-    /// active.
+    /// Fails with `conflict` if the schedule will decide that time itself, or `overlap` if another run is active.
     pub(super) async fn trigger_at(
         self: &Arc<Self>,
         caller: &Caller,
@@ -167,8 +162,7 @@ impl Service {
 
     /// Cancels a run. It ends at once.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `conflict` if the run has already ended; `not_found`.
+    /// Fails with `conflict` if the run has already ended; `not_found`.
     pub async fn cancel_firing(
         self: &Arc<Self>,
         caller: &Caller,
@@ -216,7 +210,6 @@ impl Service {
 }
 
 /// Returns the problem that a run does not exist.
-#[must_use]
 pub(crate) fn no_such_firing(id: FiringId) -> Problem {
     Problem::not_found(format!("there is no firing {id}, or it is older than the ledger's retention"))
 }

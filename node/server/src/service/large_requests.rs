@@ -27,8 +27,7 @@ impl Default for LargeRequests {
 impl LargeRequests {
     /// Waits for a permit, at most for 10 seconds. The caller keeps it until the response.
     ///
-    /// # Errors
-    /// `not_ready` if other large requests take longer.
+    /// Fails with `not_ready` if other large requests take longer.
     pub(crate) async fn permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
         match timeout(WAIT, self.0.clone().acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),

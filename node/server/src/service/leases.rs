@@ -86,10 +86,9 @@ impl Leases {
 
     /// Leases runs of a queue for a worker. Waits as long as the worker asks if there are none.
     ///
-    /// # Errors
-    /// `rate_limited` if too many requests wait on this node; `no_quorum` without a majority; `unknown_outcome` if
-    /// leases may have been granted. A repeated request with the same key then gets the same leases. `not_ready` if this
-    /// node lacks a key for secrets.
+    /// Fails with `rate_limited` if too many requests wait on this node, `no_quorum` without a majority,
+    /// `unknown_outcome` if leases may have been granted. A repeated request with the same key then gets the same
+    /// leases. `not_ready` if this node lacks a key for secrets.
     pub async fn lease(
         &self,
         caller: &Caller,

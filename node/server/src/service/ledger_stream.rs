@@ -94,9 +94,8 @@ impl LedgerStreams {
 
     /// Opens a stream.
     ///
-    /// # Errors
-    /// `watch_expired` if retention has deleted the start; `rate_limited` if too many streams are open; `not_ready` if
-    /// this node stops.
+    /// Fails with `watch_expired` if retention has deleted the start, `rate_limited` if too many streams are open,
+    /// `not_ready` if this node stops.
     pub async fn open(&self, start: StreamStart, event_filter: EventFilter) -> Result<LedgerStream, Problem> {
         if self.replica.stopping.is_cancelled() {
             return Err(stopping());

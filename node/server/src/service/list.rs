@@ -25,9 +25,6 @@ const LOOKED_AT: usize = 20_000;
 
 impl Service {
     /// Returns a page of schedules. Slow.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub fn list(&self, machine: &Machine, filter: &ScheduleFilter) -> Result<Page<Shown>, Problem> {
         let judge = self.judge(machine);
         let matches = |schedule: &Schedule| {

@@ -36,8 +36,7 @@ impl<'a> NamespaceCheck<'a> {
 
     /// Checks a definition that replaces `current`.
     ///
-    /// # Errors
-    /// `invalid_schedule` with the parts that act in other namespaces.
+    /// Fails with `invalid_schedule` with the parts that act in other namespaces.
     pub(super) fn check(
         &self,
         name: &ScheduleName,

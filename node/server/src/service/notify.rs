@@ -27,8 +27,7 @@ use crate::schedule_lookup::schedule_not_found;
 impl Service {
     /// Sends a test message to the recipients of a schedule, a namespace or the cluster.
     ///
-    /// # Errors
-    /// `not_found` if the schedule does not exist; `not_ready` if this node sends no messages.
+    /// Fails with `not_found` if the schedule does not exist, or `not_ready` if this node sends no messages.
     pub async fn test_notification(
         &self,
         request: &NotifyTestRequest,

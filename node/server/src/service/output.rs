@@ -92,8 +92,7 @@ impl Outputs {
     /// Stores output of an attempt on this node. Accepts it from the holder of the lease, and from a worker
     /// whose lease has ended before it reported.
     ///
-    /// # Errors
-    /// `lease_lost` if the attempt has ended with a report; `internal` if the disk fails.
+    /// Fails with `lease_lost` if the attempt has ended with a report, or `internal` if the disk fails.
     pub async fn write(
         &self,
         lease: LeaseId,
@@ -154,9 +153,8 @@ impl Outputs {
 
     /// Returns the output of an attempt, from any node that has it. Waits for more if there is none yet.
     ///
-    /// # Errors
-    /// `not_found` if there is no such attempt, its output was deleted, or the node that may have it does not
-    /// respond; `rate_limited` if too many requests wait.
+    /// Fails with `not_found` if there is no such attempt, its output was deleted, or the node that may have it does
+    /// not respond, or `rate_limited` if too many requests wait.
     pub async fn read(&self, query: OutputQuery) -> Result<AttemptOutput, Problem> {
         let _permit = match query.wait.is_zero() {
             true => None,

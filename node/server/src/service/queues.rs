@@ -16,9 +16,6 @@ use campanile_api::queue::{Queue, QueueUpdate};
 impl Service {
     /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it. A user of some
     /// namespaces sees the queues that name one of them.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub fn queues(
         &self,
         machine: &Machine,
@@ -36,9 +33,6 @@ impl Service {
     }
 
     /// Sets the limits of a queue.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn put_queue(
         self: &Arc<Self>,
         caller: &Caller,
@@ -52,9 +46,6 @@ impl Service {
     }
 
     /// Pauses a queue. Workers get no leases from it.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn pause_queue(
         self: &Arc<Self>,
         caller: &Caller,
@@ -66,9 +57,6 @@ impl Service {
     }
 
     /// Resumes a queue.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn resume_queue(
         self: &Arc<Self>,
         caller: &Caller,
@@ -79,9 +67,6 @@ impl Service {
     }
 
     /// Deletes the limits and the pause of a queue. Its runs stay.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn delete_queue(
         self: &Arc<Self>,
         caller: &Caller,

@@ -34,8 +34,7 @@ impl Replica {
 
     /// Returns the state for a read.
     ///
-    /// # Errors
-    /// `no_quorum` if a linearizable state is not available within the read timeout.
+    /// Fails with `no_quorum` if a linearizable state is not available within the read timeout.
     pub async fn read(&self, consistency: Consistency) -> Result<Arc<Machine>, Problem> {
         if consistency == Consistency::Linearizable {
             self.wait_linearizable().await?;
@@ -60,8 +59,7 @@ impl Replica {
 
     /// Waits for `wait`, at most until `until`. Returns `None` if the time is up.
     ///
-    /// # Errors
-    /// `not_ready` if this node stops. The worker should then ask another node.
+    /// Fails with `not_ready` if this node stops. The worker should then ask another node.
     pub(super) async fn wait_until<T>(
         &self,
         until: Instant,

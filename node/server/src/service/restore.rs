@@ -35,8 +35,7 @@ type Closed = bool;
 impl WriteGate {
     /// Admits a write. A restore waits until the guard is dropped.
     ///
-    /// # Errors
-    /// [`NotCommitted::Closed`] if a backup is staged.
+    /// Fails with [`NotCommitted::Closed`] if a backup is staged.
     pub async fn enter(&self) -> Result<OwnedRwLockReadGuard<Closed>, NotCommitted> {
         let closed = self.0.clone().read_owned().await;
         match *closed {
@@ -58,21 +57,19 @@ pub struct RestoreService {
 
 impl RestoreService {
     /// Creates the service for the node with this data directory.
-    #[must_use]
     pub fn new(data: PathBuf) -> Self {
         Self { data, writes: WriteGate::default(), place: Arc::new(Semaphore::new(1)) }
     }
 
     /// The gate that all writes of this node must pass.
-    #[must_use]
     pub fn writes(&self) -> &WriteGate {
         &self.writes
     }
 
     /// Receives a backup, verifies it and stages it.
     ///
-    /// # Errors
-    /// `conflict` if the cluster is not empty or has other nodes; `bad_request` if the file is not a complete backup.
+    /// Fails with `conflict` if the cluster is not empty or has other nodes, or `bad_request` if the file is not a
+    /// complete backup.
     pub async fn stage<E: std::error::Error>(
         &self,
         service: &Arc<Service>,

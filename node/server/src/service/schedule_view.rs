@@ -57,7 +57,6 @@ pub enum Detail {
 
 impl Service {
     /// Returns a schedule with its status.
-    #[must_use]
     pub fn view(&self, machine: &Machine, schedule: &Schedule, depth: Detail) -> Shown {
         let text = self.planners.english(&schedule.definition);
         // A definition that cannot be evaluated has the state `errored`, with a note that gives the reason.
@@ -159,8 +158,7 @@ impl Service {
 
     /// Returns the occurrences of a definition with the current calendars.
     ///
-    /// # Errors
-    /// `invalid_schedule` if this node's time zone data cannot evaluate it.
+    /// Fails with `invalid_schedule` if this node's time zone data cannot evaluate it.
     pub(super) fn series(&self, machine: &Machine, definition: &Definition) -> Result<Occurrences, Problem> {
         self.planners
             .with(|planner| planner.series(machine, definition))
@@ -182,8 +180,7 @@ impl Service {
 
     /// Returns the next scheduled times after `after`, with their daylight saving shifts and holds. Slow.
     ///
-    /// # Errors
-    /// `invalid_schedule` if this node's time zone data cannot evaluate it.
+    /// Fails with `invalid_schedule` if this node's time zone data cannot evaluate it.
     pub fn next(
         &self,
         machine: &Machine,
@@ -205,9 +202,6 @@ impl Service {
     }
 
     /// Previews specs with the current calendars. Slow.
-    ///
-    /// # Errors
-    /// `invalid_schedule` if a spec cannot be evaluated.
     pub fn preview(&self, machine: &Machine, query: &PreviewParams) -> Result<Preview, Problem> {
         let now = self.now();
         // Use a separate cache, so that previews do not evict the patterns of real schedules.

@@ -46,8 +46,7 @@ pub struct WrittenSchedule {
 impl Service {
     /// Creates or replaces a schedule. The definition may act only in the given namespaces.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `invalid_schedule` if the definition is not valid.
+    /// Fails with `invalid_schedule` if the definition is not valid.
     pub async fn put(
         self: &Arc<Self>,
         caller: &Caller,
@@ -91,8 +90,7 @@ impl Service {
     /// Changes the fields of a JSON merge patch. If another request changes the schedule meanwhile, the patch is merged
     /// again, unless the caller has given a version.
     ///
-    /// # Errors
-    /// As [`Service::put`]; `not_found` if the schedule does not exist.
+    /// Fails like [`Service::put`], or with `not_found` if the schedule does not exist.
     pub async fn patch(
         self: &Arc<Self>,
         caller: &Caller,
@@ -131,9 +129,6 @@ impl Service {
     }
 
     /// Deletes a schedule. Returns `false` if it did not exist.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn delete(
         self: &Arc<Self>,
         caller: &Caller,
@@ -150,9 +145,6 @@ impl Service {
     }
 
     /// Pauses a schedule.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn pause(
         self: &Arc<Self>,
         caller: &Caller,
@@ -169,9 +161,6 @@ impl Service {
     }
 
     /// Resumes a schedule. Without `from`, the catch-up policy decides about the runs that were missed in the pause.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn resume(
         self: &Arc<Self>,
         caller: &Caller,
@@ -203,8 +192,7 @@ impl Service {
 
     /// Starts a run now, or for a given scheduled time.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `overlap` if another run is active and the overlap policy is `skip`.
+    /// Fails with `overlap` if another run is active and the overlap policy is `skip`.
     pub async fn trigger(
         self: &Arc<Self>,
         caller: &Caller,
@@ -227,7 +215,6 @@ impl Service {
     }
 
     /// Returns false while the format has no traces. A request then loses its trace, which is better than a failure.
-    #[must_use]
     pub fn stores_traces(&self) -> bool {
         self.cluster_handle().state().format_level().0 >= 7
     }
@@ -248,7 +235,6 @@ impl Service {
     }
 
     /// Returns a run that was just decided, as far as the state knows it.
-    #[must_use]
     pub fn decided(&self, firing: &DecidedFiring) -> Firing {
         history::decided(firing, &self.cluster_handle().state())
     }

@@ -24,9 +24,6 @@ use campanile_api::sign::SigningKey;
 
 impl Service {
     /// Returns a page of secrets, without their texts.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub fn secrets(
         &self,
         machine: &Machine,
@@ -41,7 +38,6 @@ impl Service {
     }
 
     /// Returns a secret without its text, and its entity tag.
-    #[must_use]
     pub fn secret(&self, machine: &Machine, name: &str) -> Option<(Secret, LogIndex)> {
         let known = machine.secret(name)?;
         let now = self.now().max(machine.clock());
@@ -121,8 +117,7 @@ impl Service {
 
     /// Creates or replaces a secret.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `not_ready` if the nodes have different keys.
+    /// Fails with `not_ready` if the nodes have different keys.
     pub async fn put_secret(
         self: &Arc<Self>,
         caller: &Caller,
@@ -145,8 +140,7 @@ impl Service {
 
     /// Deletes a secret that no schedule uses.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `in_use` with the first schedules that use it.
+    /// Fails with `in_use` with the first schedules that use it.
     pub async fn delete_secret(
         self: &Arc<Self>,
         caller: &Caller,
@@ -163,7 +157,6 @@ impl Service {
 }
 
 /// Returns the problem that a secret does not exist.
-#[must_use]
 pub fn no_such_secret(name: &str) -> Problem {
     Problem::not_found(format!("there is no secret {name}"))
 }

@@ -49,8 +49,7 @@ pub enum TimerSelection {
 impl Service {
     /// Sets and cancels timers of a schedule, all or none.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `not_found` without the schedule; `too_many_timers` at a limit.
+    /// Fails with `not_found` without the schedule, or `too_many_timers` at a limit.
     pub async fn change_timers(
         self: &Arc<Self>,
         caller: &Caller,
@@ -150,9 +149,6 @@ fn refusal(name: &ScheduleName, rejection: Rejection) -> WriteError {
 }
 
 /// Returns the timer that waits under a key.
-///
-/// # Errors
-/// `not_found` without the schedule or the timer.
 pub(crate) fn timer(machine: &Machine, name: &ScheduleName, key: &str) -> Result<Timer, Problem> {
     let uid = machine.named_now_or_before(name).ok_or_else(|| schedule_not_found(name))?.uid;
     machine
@@ -168,9 +164,6 @@ pub(crate) fn no_such_timer(name: &ScheduleName, key: &str) -> Problem {
 }
 
 /// Returns a page of the timers of a schedule.
-///
-/// # Errors
-/// `not_found` without the schedule; `bad_request` if the page token does not belong to this list.
 pub(crate) fn page(
     machine: &Machine,
     name: &ScheduleName,

@@ -27,9 +27,6 @@ const PREFIX: &str = "cmp_";
 
 impl Service {
     /// Returns a page of tokens, without their texts.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub fn tokens(
         &self,
         machine: &Machine,
@@ -46,7 +43,6 @@ impl Service {
     }
 
     /// Returns a token without its text.
-    #[must_use]
     pub fn token(&self, machine: &Machine, name: &str) -> Option<Token> {
         let now = self.now().max(machine.clock());
         machine.token(name).map(|token| Token::of(name, token, now))
@@ -54,8 +50,7 @@ impl Service {
 
     /// Creates a token, and returns it with its text.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `already_exists` if the name is taken.
+    /// Fails with `already_exists` if the name is taken.
     pub async fn create_token(
         self: &Arc<Self>,
         caller: &Caller,
@@ -86,9 +81,6 @@ impl Service {
     }
 
     /// Replaces the text of a token, and returns the token with the new text.
-    ///
-    /// # Errors
-    /// As [`Service::write`]; `not_found` if there is no such token.
     pub async fn rotate_token(
         self: &Arc<Self>,
         caller: &Caller,
@@ -107,9 +99,6 @@ impl Service {
     }
 
     /// Deletes a token. Succeeds if it does not exist.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn delete_token(self: &Arc<Self>, caller: &Caller, name: &str) -> Result<(), WriteError> {
         let operation = Operation::DeleteToken(DeleteToken { name: name.into(), request: caller.request() });
         match self.propose_token(caller, name, operation).await? {
@@ -154,7 +143,6 @@ fn refused(name: &str, rejection: Rejection) -> WriteError {
 }
 
 /// Returns the problem that a token does not exist.
-#[must_use]
 pub fn no_such_token(name: &str) -> Problem {
     Problem::not_found(format!("there is no token {name}"))
 }

@@ -120,8 +120,7 @@ impl Service {
 
     /// Like [`Service::validate`], as one problem.
     ///
-    /// # Errors
-    /// `invalid_schedule` with every reason.
+    /// Fails with `invalid_schedule` with every reason.
     pub(super) fn validate_definition(
         &self,
         machine: &Machine,

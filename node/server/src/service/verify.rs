@@ -44,8 +44,7 @@ impl Service {
     /// Starts to verify the ledger of this node. The range ends now, or with the scope if that is earlier. First waits,
     /// at most for `wait`, until all scheduled times up to there are decided.
     ///
-    /// # Errors
-    /// `rate_limited` if another verification is running.
+    /// Fails with `rate_limited` if another verification is running.
     pub async fn verify(&self, mut request: VerifyRequest, wait: Duration) -> Result<Verification, Problem> {
         // Wait before taking the permit, so that other verifications can run meanwhile.
         let (until, is_up_to_date) = self.wait_for_decisions(request.scope.until, wait).await;
@@ -149,8 +148,8 @@ impl Verification {
 
     /// Waits for the result.
     ///
-    /// # Errors
-    /// `not_ready` if the node stops, or if the ledger was replaced in every pass; `internal` if the work panicked.
+    /// Fails with `not_ready` if the node stops, or if the ledger was replaced in every pass, or `internal` if the work
+    /// panicked.
     pub async fn verdict(mut self) -> Result<VerifyReport, Problem> {
         let found = (&mut self.pass).await;
         self.report(found)

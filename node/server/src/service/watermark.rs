@@ -24,8 +24,7 @@ const PLACES: FieldPointers = FieldPointers { from: "/to", to: "/to" };
 impl Service {
     /// Moves the watermark forward, or starts a backfill from `to` if that is in the past of the watermark.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `conflict` or `invalid_schedule` if the watermark cannot be set.
+    /// Fails with `conflict` or `invalid_schedule` if the watermark cannot be set.
     pub async fn set_watermark(
         self: &Arc<Self>,
         caller: &Caller,
@@ -61,9 +60,6 @@ impl Service {
     }
 
     /// Counts the runs that a change of the watermark would start and skip.
-    ///
-    /// # Errors
-    /// As [`Service::set_watermark`].
     pub async fn dry_run_watermark(
         self: &Arc<Self>,
         name: ScheduleName,

@@ -89,9 +89,6 @@ impl Service {
     }
 
     /// Forgets a permanent worker.
-    ///
-    /// # Errors
-    /// As [`Service::write`]; `not_found` if there is none.
     pub async fn forget_worker(
         self: &Arc<Self>,
         caller: &Caller,
@@ -111,9 +108,6 @@ impl Service {
 
     /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away.
     /// A user of some namespaces sees the workers that name one of them, or whose queue does.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
     pub async fn list_workers(
         self: &Arc<Self>,
         queue: Option<String>,

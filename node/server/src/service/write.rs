@@ -75,16 +75,13 @@ pub(super) type PlanWithService =
 impl Service {
     /// Plans and proposes until the log accepts or rejects the write.
     ///
-    /// # Errors
-    /// The rejection as a problem, or [`WriteError::NotCommitted`] if the write was not committed or its outcome is unknown.
+    /// The rejection as a problem, or [`WriteError::NotCommitted`] if the write was not committed or its outcome is
+    /// unknown.
     pub async fn write(self: &Arc<Self>, caller: &Caller, plan: PlanWrite) -> Result<Reply, WriteError> {
         self.write_or(caller, plan, rejection_error).await
     }
 
     /// Like [`Service::write`], with `refused` to convert a rejection into an error.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub(super) async fn write_or(
         self: &Arc<Self>,
         caller: &Caller,
@@ -97,8 +94,7 @@ impl Service {
 
     /// Like [`Service::write_or`], for a plan that reads more than the state. A plan that `is_short` takes microseconds.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `not_ready` if planning does not end before the deadline.
+    /// Fails with `not_ready` if planning does not end before the deadline.
     pub(super) async fn write_planned(
         self: &Arc<Self>,
         caller: &Caller,

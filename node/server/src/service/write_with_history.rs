@@ -24,8 +24,7 @@ pub(super) type PlanWithHistory =
 impl Service {
     /// Like [`Service::write`], with access to past runs.
     ///
-    /// # Errors
-    /// As [`Service::write`]; `internal` if the ledger cannot be read.
+    /// Fails with `internal` if the ledger cannot be read.
     pub(super) async fn write_with_history(
         self: &Arc<Self>,
         caller: &Caller,
@@ -40,9 +39,6 @@ impl Service {
     }
 
     /// Runs `plan` on the current state and the past runs, for a dry run. Nothing is proposed.
-    ///
-    /// # Errors
-    /// As [`HistoryStore::with_past_firings`](crate::history::HistoryStore::with_past_firings).
     pub(super) async fn plan_with_history<T: Send + 'static>(
         self: &Arc<Self>,
         now: Timestamp,
@@ -123,7 +119,6 @@ pub(super) fn find_backfill(machine: &Machine, id: BackfillId) -> Result<&Arc<Ba
 }
 
 /// Returns the problem that a backfill does not exist.
-#[must_use]
 pub fn no_such_backfill(id: &str) -> Problem {
     Problem::not_found(format!("there is no backfill {id}, or it ended too long ago"))
 }

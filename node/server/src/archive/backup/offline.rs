@@ -46,9 +46,6 @@ pub struct BackupSummary {
 }
 
 /// Reads a whole backup and returns its content. Calls `report_progress` with the number of bytes that were read.
-///
-/// # Errors
-/// The first problem in the file.
 pub fn inspect(file: &Path, report_progress: impl FnMut(u64)) -> Result<BackupSummary, RestoreError> {
     inspect_at(file, None, report_progress)
 }
@@ -79,8 +76,8 @@ fn inspect_at(
 /// Copies a backup into an empty data directory and reads the copy to its end. The next start of that node creates a
 /// cluster from it. `now` is the time on this machine's clock. With `hold`, nothing starts until a user releases it.
 ///
-/// # Errors
-/// Like [`inspect`]; also [`RestoreError::NotEmpty`] and [`RestoreError::Future`]. The directory is empty again then.
+/// Fails like [`inspect`], or with [`RestoreError::NotEmpty`] and [`RestoreError::Future`]. The directory is empty
+/// again then.
 pub fn put(
     file: &Path,
     data: &Path,
@@ -96,8 +93,7 @@ pub fn put(
 
 /// Does the same, but the new cluster begins only with the definitions: calendars, secrets, queues and schedules.
 ///
-/// # Errors
-/// Like [`inspect`]; also [`RestoreError::NotEmpty`]. The time of the backup does not matter.
+/// Fails like [`inspect`], or with [`RestoreError::NotEmpty`]. The time of the backup does not matter.
 pub fn stage_definitions(
     file: &Path,
     data: &Path,

@@ -37,7 +37,6 @@ pub enum OpenArchiveError {
 impl<R: Read> ArchiveSource<PeekedReader<R>> {
     /// Opens an archive with this total number of bytes (0 if it is unknown).
     ///
-    /// # Errors
     /// Fails if the file is not an archive, or is damaged before its first row.
     pub fn open(mut input: R, bytes: u64) -> Result<Self, OpenArchiveError> {
         let mut first = Vec::with_capacity(1);
@@ -61,7 +60,6 @@ impl<R: Read> ArchiveSource<PeekedReader<R>> {
     }
 
     /// Returns the note of its writer.
-    #[must_use]
     pub fn note(&self) -> &[u8] {
         self.archive.note()
     }

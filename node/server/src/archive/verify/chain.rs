@@ -47,7 +47,6 @@ pub struct BrokenChain {
 
 impl ChainCheck {
     /// Returns true if the chain has no break.
-    #[must_use]
     pub fn is_whole(&self) -> bool {
         self.broken == 0
     }

@@ -25,7 +25,6 @@ pub struct LedgerSource {
 
 impl LedgerSource {
     /// Starts a pass over the current ledger.
-    #[must_use]
     pub fn now(ledger: LedgerReader) -> Self {
         let (generation, end) = (ledger.generation(), ledger.head());
         // If the ledger cannot be read, the first batch reports that.

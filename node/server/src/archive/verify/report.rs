@@ -10,7 +10,6 @@ use campanile_api::verify::{ChainBreak, ChainHead, ChainReport as ShownChain, Ve
 
 impl VerifyResult {
     /// Returns the report on a file. A node adds its id and whether it was up to date.
-    #[must_use]
     pub fn report(&self) -> VerifyReport {
         let CoreVerdict { counts, violations: offenders, until, retry_at, zones_differ } = &self.report;
         let Counts { schedules, rows, decided, fired, skipped, .. } = counts;

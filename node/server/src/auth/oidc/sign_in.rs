@@ -67,7 +67,6 @@ impl Grant {
 
 impl SignIn {
     /// Returns a sign-in. It asks the issuer when the first user arrives.
-    #[must_use]
     pub fn new(oidc: Arc<Oidc>, provider: Provider) -> Self {
         Self { oidc, provider, limiter: RateLimiter::new(RATE_LIMIT), renewals: Mutex::default() }
     }

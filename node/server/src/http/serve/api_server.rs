@@ -30,7 +30,6 @@ impl ApiServer {
     /// Starts the server. Until [`Self::open`], `/livez` returns 200, and all other requests get 503 with `reason`. At
     /// most `limit` connections are open. A new connection above the limit replaces an idle one. The certificate is read
     /// again when its files change.
-    #[must_use]
     pub fn start(listener: TcpListener, tls: Option<ApiTls>, limit: usize, reason: &str) -> Self {
         let stop = CancellationToken::new();
         if let Some(tls) = &tls {
@@ -53,7 +52,6 @@ impl ApiServer {
     }
 
     /// Returns a function that replaces the reason of the 503. It must not be called after [`Self::open`].
-    #[must_use]
     pub fn wait_listener(&self) -> WaitListener {
         let server = Arc::clone(&self.server);
         Arc::new(move |reason| {

@@ -211,8 +211,7 @@ impl Drop for InProgress {
 /// Marks the connection of an authenticated request as busy until the returned value is dropped. Calls within the process
 /// have no connection.
 ///
-/// # Errors
-/// `rate_limited` if too many connections are busy.
+/// Fails with `rate_limited` if too many connections are busy.
 pub(crate) fn begin(request: &Request) -> Result<Option<InProgress>, Problem> {
     let Some(connection) = request.extensions().get::<Arc<Connection>>() else { return Ok(None) };
     connection.begin().map(Some).ok_or_else(|| {

@@ -34,7 +34,6 @@ impl ApiTls {
     /// Uses the certificate of a store. If the store has CA certificates, clients must have a certificate of one of
     /// them. With `allow_plain`, clients without TLS are served too.
     ///
-    /// # Errors
     /// Fails if the certificates cannot be used. The error is one line.
     pub fn new(certificates: Arc<CertificateStore>, allow_plain: bool) -> Result<Self, String> {
         let generation = certificates.generation();

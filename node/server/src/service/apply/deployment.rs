@@ -19,9 +19,6 @@ use campanile_api::problem::{Code, Problem};
 
 impl Service {
     /// Claims that a deployment runs.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn claim_deployment(
         self: &Arc<Self>,
         caller: &Caller,
@@ -41,9 +38,6 @@ impl Service {
     }
 
     /// Gives up the claim of a process.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn end_claim(
         self: &Arc<Self>,
         caller: &Caller,

@@ -26,8 +26,7 @@ const NEXT_SHOWN: usize = 3;
 impl Service {
     /// Returns what [`Service::apply`] would do.
     ///
-    /// # Errors
-    /// `invalid_schedule` with the errors of every schedule.
+    /// Fails with `invalid_schedule` with the errors of every schedule.
     pub async fn dry_run_apply(
         self: &Arc<Self>,
         order: ApplyParams,

@@ -66,9 +66,6 @@ struct Differences {
 
 impl Service {
     /// Stages a set, and applies it with one entry.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub(super) async fn apply_staged(
         self: &Arc<Self>,
         caller: &Caller,

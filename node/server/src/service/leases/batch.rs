@@ -20,8 +20,7 @@ const KEPT_BEYOND_TTL: Span = Span::from_secs(30);
 impl Leases {
     /// Settles each lease as [`Leases::settle`] does, and leases firings of a queue without waiting.
     ///
-    /// # Errors
-    /// As [`Leases::lease`]. Lost leases are in the result.
+    /// Fails like [`Leases::lease`]. Lost leases are in the result.
     pub async fn settle_batch(
         &self,
         caller: &Caller,

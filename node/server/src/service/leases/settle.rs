@@ -28,8 +28,7 @@ use campanile_api::time::Rfc3339 as ShownInstant;
 impl Leases {
     /// Extends a lease until `ttl` from now, and stores its checkpoint. The default is the duration with which it was taken.
     ///
-    /// # Errors
-    /// `lease_lost` if the lease has ended; otherwise as [`Leases::lease`].
+    /// Fails with `lease_lost` if the lease has ended; otherwise as [`Leases::lease`].
     pub async fn heartbeat(
         &self,
         lease: LeaseId,
@@ -67,9 +66,6 @@ impl Leases {
 
     /// Settles the attempt of a lease. If the attempt has already ended without a report, the output is stored, and
     /// the state machine decides whether the result counts.
-    ///
-    /// # Errors
-    /// As [`Leases::heartbeat`].
     pub async fn settle(&self, lease: LeaseId, order: SettleRequest) -> Result<SettleResponse, WriteError> {
         let (verdict, item) = self.prepare_report(lease, order).await?;
         let deadline = self.replica.write_deadline();

@@ -27,8 +27,7 @@ impl Leases {
     /// Returns the views of leases after this node has applied them. Leaves out runs that have ended or were leased
     /// again since.
     ///
-    /// # Errors
-    /// `unknown_outcome` if this node does not apply them in time. A repeated request gets the same leases.
+    /// Fails with `unknown_outcome` if this node does not apply them in time. A repeated request gets the same leases.
     pub(super) async fn lease_views(
         &self,
         leased: &[LeasedFiring],

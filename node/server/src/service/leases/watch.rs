@@ -21,8 +21,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 impl Leases {
     /// Returns the state of a lease after `wait`, or as soon as its work must stop.
     ///
-    /// # Errors
-    /// `lease_lost` if the work cannot continue; `not_ready` if this node stops.
+    /// Fails with `lease_lost` if the work cannot continue, or `not_ready` if this node stops.
     pub async fn watch_lease(&self, lease: LeaseId, wait: Span) -> Result<HeartbeatResponse, Problem> {
         let until = Instant::now() + Duration::from_millis(wait.as_millis());
         loop {

@@ -35,8 +35,7 @@ pub struct LedgerExport {
 impl LedgerStreams {
     /// Starts to export all rows that are kept.
     ///
-    /// # Errors
-    /// `rate_limited` if 2 exports are running.
+    /// Fails with `rate_limited` if 2 exports are running.
     pub fn export(&self) -> Result<LedgerExport, Problem> {
         let place = self.exports.clone().try_acquire_owned().map_err(|_| {
             Problem::new(
@@ -77,7 +76,6 @@ impl LedgerStreams {
 impl LedgerExport {
     /// Returns the next chunk, or `None` at the end of the file.
     ///
-    /// # Errors
     /// Fails if the export fails or this node stops. The file is then incomplete.
     pub async fn next(&mut self) -> Option<IoResult<Bytes>> {
         tokio::select! {

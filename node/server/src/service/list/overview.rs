@@ -18,7 +18,6 @@ const LATE_AFTER_MS: u32 = 5_000;
 
 impl Service {
     /// Returns the number of schedules by status, and the next scheduled time. Reads each schedule once.
-    #[must_use]
     pub fn overview(&self, machine: &Machine, namespaces: &NamespaceFilter) -> Overview {
         let (judge, mut counts) = (self.judge(machine), ScheduleCounts::default());
         let mut next: Option<(Timestamp, &ScheduleName)> = None;

@@ -54,9 +54,6 @@ pub enum RequestKey {
 
 impl RequestKey {
     /// Validates the client's key, or generates one at `now` if there is none.
-    ///
-    /// # Errors
-    /// `bad_request` if the client's key is not valid.
     pub fn of(header: Option<&str>, now: Timestamp) -> Result<Self, Problem> {
         match header {
             None => Ok(Self::generate(now)),
@@ -95,7 +92,6 @@ impl Caller {
     }
 
     /// Returns the request data for the log.
-    #[must_use]
     pub fn request(&self) -> RequestMeta {
         let (text, keep) = self.key_text();
         let key = IdempotencyKey { text: text.into(), fingerprint: self.fingerprint, keep };
@@ -104,7 +100,6 @@ impl Caller {
 
     /// Like [`Caller::request`], for a request for leases. Before format version 6, a shorter time would make its key the
     /// first that a full table drops.
-    #[must_use]
     pub fn request_for_leases(&self, version: FormatVersion) -> RequestMeta {
         let mut request = self.request();
         if let Some(key) = request.key.as_mut().filter(|_| version.0 >= 6) {
@@ -114,13 +109,11 @@ impl Caller {
     }
 
     /// Returns the request data for an operation that identifies its retries by [`Caller::request_id`].
-    #[must_use]
     pub fn request_without_key(&self) -> RequestMeta {
         RequestMeta { by: self.principal.clone(), origin: self.origin.clone(), key: None }
     }
 
     /// Returns a number that all retries of this request have, and no other request.
-    #[must_use]
     pub fn request_id(&self) -> u128 {
         u128::from_be_bytes(fingerprint(&self.principal, &self.key_text().0, &self.fingerprint))
     }
@@ -143,13 +136,11 @@ impl Caller {
 
 /// Returns the time limit of a write with this body. `shortest` is that of an empty body. A set of 10,000
 /// schedules has about 3 MB, and gets 36 seconds more.
-#[must_use]
 pub fn time_limit(shortest: Duration, body: &[u8]) -> Duration {
     shortest + Duration::from_micros(12 * body.len() as u64)
 }
 
 /// Returns the first 16 bytes of a SHA-256 hash over method, path and body.
-#[must_use]
 pub fn fingerprint(method: &str, path: &str, body: &[u8]) -> Fingerprint {
     let mut hash = Sha256::new();
     // The largest body takes 100 ms.
