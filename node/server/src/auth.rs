@@ -6,42 +6,49 @@
 //! ```
 //! Tokens are compared in constant time and never logged. The cluster stores only their hashes.
 
-pub(crate) mod cookie;
 pub mod oidc;
-mod rate_limit;
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
+use campanile_api::problem::{Code, Problem};
+use campanile_api::time::Rfc3339;
+use campanile_api::token::{ADMIN, ANONYMOUS};
 use campanile_core::machine::Machine;
-use campanile_core::token::{Access, TokenHash};
+use campanile_core::token::{Access, MAX_TOKENS, TokenHash};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
+use tokio::time::Instant;
+use url::form_urlencoded;
 
+use self::oidc::Oidc;
 use crate::clock::Clock;
 use crate::config::Secret;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::time::Rfc3339;
-use campanile_api::token::{ADMIN, ANONYMOUS};
-use cookie::token_in_cookie;
-use oidc::Oidc;
-use rate_limit::RateLimiter;
+
+pub(crate) const SESSION_COOKIE: &str = "campanile_session";
+/// The name of the cookie with the refresh token.
+pub(crate) const REFRESH_COOKIE: &str = "campanile_refresh";
+/// The name of the cookie of a sign-in that is not complete.
+pub(crate) const PENDING_COOKIE: &str = "campanile_sign_in";
+
+/// How many requests can come at once: those of one second.
+const BURST: Duration = Duration::from_secs(1);
 
 /// The authenticated user of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {
     /// The name of the user. It is stored as `updated_by`.
     pub name: String,
-    /// The scopes and namespaces of the user.
     pub access: Arc<Access>,
-    /// A short token of the same user, if that of the request is too long for a cookie.
+    /// A short session token for the same user, if the request's own token is too long for a cookie.
     pub session: Option<String>,
 }
 
 impl Principal {
-    /// Returns a user with this access.
     pub const fn new(name: String, access: Arc<Access>) -> Self {
         Self { name, access, session: None }
     }
@@ -56,7 +63,7 @@ impl Principal {
 pub type Authenticator =
     Arc<dyn Fn(HeaderMap) -> BoxFuture<'static, Result<Principal, Problem>> + Send + Sync>;
 
-/// What an authenticator needs.
+/// The credentials that a node accepts, and its rate limit.
 pub struct AuthOptions {
     /// The admin token, from `api.token_file`. It has no rate limit.
     pub admin: Secret,
@@ -73,28 +80,19 @@ pub struct AuthOptions {
 /// The request has no valid token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
-    /// There is no token.
     #[error(
         "a bearer token is needed: send the header `Authorization: Bearer …` (on the command line: --token-file)"
     )]
     Missing,
-    /// The token is wrong.
     #[error("the bearer token is wrong")]
     Wrong,
-    /// The token has expired.
     #[error("the token {name} expired on {at}: create a new one")]
-    Expired {
-        /// The name of the token.
-        name: String,
-        /// When it expired.
-        at: Rfc3339,
-    },
+    Expired { name: String, at: Rfc3339 },
     /// The text of the token was replaced, and the old one is no longer accepted.
     #[error(
         "the text of the token {name} was replaced, and the old one was accepted until {until}: use the new one"
     )]
     Replaced {
-        /// The name of the token.
         name: String,
         /// Until when the old text was accepted.
         until: Rfc3339,
@@ -137,7 +135,7 @@ async fn authenticate(options: &AuthOptions, headers: &HeaderMap) -> Result<Prin
     if bool::from(token.as_bytes().ct_eq(options.admin.expose().as_bytes())) {
         return Ok(Principal::new(ADMIN.into(), Arc::new(Access::admin())));
     }
-    if let Some(found) = find(options, token_hash(&token)) {
+    if let Some(found) = find_token(options, token_hash(&token)) {
         return found.map_err(Problem::from);
     }
     match &options.oidc {
@@ -167,7 +165,7 @@ fn bearer(header: &str) -> Option<&str> {
 
 /// Finds the token with this hash among the tokens of the cluster. Compares all of them, so that the duration is the
 /// same for each token.
-fn find(options: &AuthOptions, given: TokenHash) -> Option<Result<Principal, AuthError>> {
+fn find_token(options: &AuthOptions, given: TokenHash) -> Option<Result<Principal, AuthError>> {
     let state = (options.state)();
     let now = options.clock.now().max(state.clock());
     let is_given = |hash: &TokenHash| bool::from(hash.ct_eq(&given));
@@ -185,6 +183,56 @@ fn find(options: &AuthOptions, given: TokenHash) -> Option<Result<Principal, Aut
         (None, Some(until)) => Err(AuthError::Replaced { name, until: Rfc3339(until) }),
         (None, None) => Ok(Principal::new(name, Arc::new(token.access.clone()))),
     })
+}
+
+fn token_in_cookie(headers: &HeaderMap) -> Option<String> {
+    cookie_value(headers, SESSION_COOKIE)
+}
+
+pub(crate) fn cookie_value(headers: &HeaderMap, name: &str) -> Option<String> {
+    let values = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
+    let mut pairs = values.flat_map(|value| value.split(';')).map(str::trim);
+    let pair = pairs.find(|pair| pair.strip_prefix(name).is_some_and(|rest| rest.starts_with('=')))?;
+    let (_, token) = form_urlencoded::parse(pair.as_bytes()).next()?;
+    Some(token.into_owned())
+}
+
+/// Counts the requests of each user.
+struct RateLimiter {
+    /// The time that each request costs. `None` if there is no limit.
+    cost: Option<Duration>,
+    /// The time up to which each user has spent its budget. Each request advances it by `cost`, and is refused if that
+    /// would put it more than [`BURST`] ahead. A time in the past is the same as no entry.
+    used_until: Mutex<HashMap<Box<str>, Instant>>,
+}
+
+impl RateLimiter {
+    /// Returns a limiter for this number of requests per second. 0 is no limit.
+    fn new(per_second: u32) -> Self {
+        Self { cost: BURST.checked_div(per_second), used_until: Mutex::default() }
+    }
+
+    /// Counts a request. Returns false if it exceeds the limit.
+    fn admits(&self, user: &str) -> bool {
+        let Some(cost) = self.cost else { return true };
+        let now = Instant::now();
+        let mut users = self.used_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let until = users.get(user).map_or(now, |until| now.max(*until)) + cost;
+        if until > now + BURST {
+            return false;
+        }
+        match users.get_mut(user) {
+            Some(known) => *known = until,
+            None => {
+                // Users of an OIDC issuer have no fixed number, so idle ones are removed.
+                if users.len() >= MAX_TOKENS {
+                    users.retain(|_, until| *until > now);
+                }
+                users.insert(user.into(), until);
+            }
+        }
+        true
+    }
 }
 
 #[cfg(test)]
@@ -222,5 +270,43 @@ mod tests {
         ] {
             assert_eq!(user(header).as_deref(), expected, "{header:?}");
         }
+    }
+
+    #[test]
+    fn the_token_is_found_among_other_cookies() {
+        for (cookie, token) in [
+            ("campanile_session=cmp_a-b", Some("cmp_a-b")),
+            ("a=b; campanile_session=a%2Bb%2F%3D%3B; c=d", Some("a+b/=;")),
+            ("campanile_session2=a; x=campanile_session=b", None),
+            ("", None),
+        ] {
+            let headers = HeaderMap::from_iter([(header::COOKIE, HeaderValue::from_static(cookie))]);
+            assert_eq!(token_in_cookie(&headers).as_deref(), token, "{cookie}");
+        }
+    }
+
+    fn admitted(limiter: &RateLimiter, user: &str) -> usize {
+        (0..100).filter(|_| limiter.admits(user)).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_user_has_the_requests_of_one_second_at_once() {
+        let limiter = RateLimiter::new(10);
+        assert_eq!((admitted(&limiter, "a"), admitted(&limiter, "b")), (10, 10));
+        tokio::time::advance(Duration::from_millis(300)).await;
+        assert_eq!(admitted(&limiter, "a"), 3);
+        tokio::time::advance(Duration::from_secs(60)).await;
+        assert_eq!(admitted(&limiter, "a"), 10);
+        assert_eq!(admitted(&RateLimiter::new(0), "a"), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_users_are_removed() {
+        let limiter = RateLimiter::new(10);
+        for user in 0..10 * MAX_TOKENS {
+            assert!(limiter.admits(&user.to_string()));
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+        assert!(limiter.used_until.lock().expect("no panic").len() <= MAX_TOKENS);
     }
 }

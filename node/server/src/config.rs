@@ -11,11 +11,9 @@
 //! and never printed. This module opens no port and no data directory.
 
 mod args;
-mod dev;
 mod notify;
 mod secret;
 mod security;
-mod shared;
 mod source;
 mod validate;
 mod value;
@@ -25,17 +23,19 @@ use std::process::ExitCode;
 
 use campanile_core::time::Span;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-pub use args::{ConfigCheckArgs, ServeArgs};
-pub use notify::{NotifyRule, PagerDuty, Smtp, SmtpTls};
-pub use secret::Secret;
-pub use security::{EncryptionKey, Oidc, OidcRole, Secrets, Tls};
-use source::Settings;
-pub use value::ListenAddress;
-
-use crate::egress::EgressRules;
+use self::source::Settings;
+use self::value::{duration, optional, size};
+use crate::egress::{EgressRule, EgressRules};
+use crate::fitness::SharedSettings;
 use crate::telemetry::Log;
-use value::{duration, optional, size};
+
+pub use self::args::{ConfigCheckArgs, ServeArgs};
+pub use self::notify::{NotifyRule, PagerDuty, Smtp, SmtpTls};
+pub use self::secret::Secret;
+pub use self::security::{EncryptionKey, Oidc, OidcRole, Secrets, Tls};
+pub use self::value::ListenAddress;
 
 /// The peer address of a node that listens to no peers. It is stored in the membership, so it must never change.
 const NO_ADDRESS: &str = "none";
@@ -131,8 +131,8 @@ pub struct Peer {
     /// File with the cluster secret, as configured.
     #[serde(deserialize_with = "optional")]
     pub secret_file: Option<PathBuf>,
-    /// The secret that all nodes share. It is not needed with [`Tls`]. Without both, every peer is trusted, and the node
-    /// may listen on loopback only.
+    /// The secret that all nodes share. It is not needed with [`Tls`]. Without both, every peer is trusted, and the
+    /// node may listen on loopback only.
     #[serde(skip)]
     pub secret: Option<Secret>,
 }
@@ -173,8 +173,8 @@ pub struct Raft {
     /// True if one of these three is set. They then do not follow the round trips.
     #[serde(skip)]
     pub has_fixed_timeouts: bool,
-    /// A snapshot is taken after this number of log entries. The next one waits a second per 1,000 schedules, at most 30 s,
-    /// and a second per 8 MiB of timers.
+    /// A snapshot is taken after this number of log entries. The next one waits a second per 1,000 schedules, at most
+    /// 30 s, and a second per 8 MiB of timers.
     pub snapshot_entries: u64,
     /// A snapshot is also taken after this number of bytes, without that wait. With timers, the log must also have
     /// grown by half their size.
@@ -221,7 +221,8 @@ pub struct Output {
     pub max_age: Span,
 }
 
-/// How many timers can wait. The leader's settings apply. A node needs about twice this memory while it writes a snapshot.
+/// How many timers can wait. The leader's settings apply. A node needs about twice this memory while it writes a
+/// snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Timers {
     /// Maximum size of all timers in bytes, at most 3 GiB. A timer takes 28 bytes, its payload, and twice its key.
@@ -247,7 +248,6 @@ pub struct Dispatch {
 /// A valid configuration with its warnings.
 #[derive(Debug, Clone)]
 pub struct LoadedConfig {
-    /// The configuration.
     pub config: Config,
     /// Warnings about settings that are valid but unusual. One line each.
     pub warnings: Vec<String>,
@@ -266,15 +266,11 @@ impl std::fmt::Display for ConfigErrors {
 impl std::error::Error for ConfigErrors {}
 
 /// Reads the configuration that `serve` starts with.
-///
-/// Returns all errors that were found.
 pub fn load(args: &ServeArgs) -> Result<LoadedConfig, ConfigErrors> {
     load_from(source::environment(), args)
 }
 
 /// Reads the configuration from the file and the flags of `args`, and from the given environment variables.
-///
-/// Returns all errors that were found.
 pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result<LoadedConfig, ConfigErrors> {
     let mut settings = Settings::merge(environment, args);
     if settings.lacks_file {
@@ -283,7 +279,7 @@ pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result
     }
     let mut config = settings.config();
     if args.dev && settings.errors.is_empty() {
-        dev::protect(&mut config, &mut settings);
+        security::protect_dev_node(&mut config, &mut settings);
     }
     config.complete(&mut settings);
     let warnings = validate::validate(&config, &mut settings);
@@ -327,6 +323,35 @@ impl Config {
         notify::read_secrets(self, settings);
         security::read_keys(self, settings);
     }
+
+    /// Returns the hashes of the settings that must be the same on all nodes, because those of the current leader
+    /// apply, or those of whichever node sends. A file is compared by its content, and the order of a list is ignored.
+    pub fn shared_settings(&self) -> SharedSettings {
+        let Self { api, cluster, egress, ledger, smtp, timers, .. } = self;
+        let rules = |rules: &[EgressRule]| sorted(rules.iter().map(ToString::to_string));
+        SharedSettings::of([
+            ("api.token_file", json!(api.token.as_ref().map(Secret::expose))),
+            ("cluster.failover_grace", json!(cluster.failover_grace.as_millis())),
+            ("cluster.max_clock_ahead", json!(cluster.max_clock_ahead.as_millis())),
+            ("cluster.max_clock_jump", json!(cluster.max_clock_jump.as_millis())),
+            ("egress.allow", rules(&egress.allow)),
+            ("egress.deny", rules(&egress.deny)),
+            ("egress.no_proxy", rules(&egress.no_proxy)),
+            ("egress.proxy", json!(egress.proxy)),
+            ("ledger.max_bytes", json!(ledger.max_bytes)),
+            ("ledger.retention", json!(ledger.retention.as_millis())),
+            ("notify", sorted(self.notify.iter().map(recipients))),
+            ("pagerduty.url", json!(self.pagerduty.url)),
+            ("smtp.from", json!(smtp.from)),
+            ("smtp.host", json!(smtp.host)),
+            ("smtp.password_file", json!(smtp.password.as_ref().map(Secret::expose))),
+            ("smtp.port", json!(smtp.port)),
+            ("smtp.tls", json!(smtp.tls)),
+            ("smtp.user", json!(smtp.user)),
+            ("timers.max_namespace_size", json!(timers.max_namespace_size)),
+            ("timers.max_size", json!(timers.max_size)),
+        ])
+    }
 }
 
 impl Settings {
@@ -365,4 +390,15 @@ pub fn check(args: &ConfigCheckArgs) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+fn recipients(rule: &NotifyRule) -> String {
+    let slack = rule.slack_secret.as_ref().map(Secret::expose).or(rule.slack.as_deref());
+    let pagerduty = rule.pagerduty_secret.as_ref().map(Secret::expose).or(rule.pagerduty.as_deref());
+    let (on, email) = (rule.on.clone().map(sorted), sorted(rule.email.clone()));
+    json!([rule.namespace, on, rule.after_failures, email, slack, pagerduty, rule.webhook]).to_string()
+}
+
+fn sorted(texts: impl IntoIterator<Item = String>) -> Value {
+    json!(texts.into_iter().collect::<std::collections::BTreeSet<_>>())
 }

@@ -26,8 +26,9 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use url::{Host, Url};
 
-use address_class::AllowBy;
-use cluster_endpoints::ClusterEndpoints;
+use self::address_class::AllowBy;
+use self::cluster_endpoints::ClusterEndpoints;
+
 pub use cluster_endpoints::MemberAddresses;
 pub use resolver::DnsLookup;
 pub(crate) use resolver::{ClientKind, FilteringResolver};
@@ -113,7 +114,7 @@ impl EgressPolicy {
 
     /// Creates a policy with another resolver than that of the system.
     pub fn with_lookup(rules: EgressRules, members: MemberAddresses, lookup: DnsLookup) -> Self {
-        Self { rules, endpoints: ClusterEndpoints::of(members), lookup }
+        Self { rules, endpoints: ClusterEndpoints::new(members), lookup }
     }
 
     /// Checks a URL by its text, without a DNS lookup.
@@ -160,11 +161,11 @@ impl EgressPolicy {
         self.rules.uses_proxy(url)
     }
 
-    /// Checks a name that the proxy resolves. It can choose any address, so all must be allowed. A name that this machine
-    /// cannot resolve must be in `egress.allow`.
-    pub(crate) async fn check_for_proxy(&self, url: &Url, way: ClientKind) -> Result<(), ResolveError> {
+    /// Checks a name that the proxy resolves. It can choose any address, so all must be allowed. A name that this
+    /// machine cannot resolve must be in `egress.allow`.
+    pub(crate) async fn check_for_proxy(&self, url: &Url, kind: ClientKind) -> Result<(), ResolveError> {
         let Some(host) = url.domain() else { return Ok(()) };
-        match self.check_each(host, way).await {
+        match self.check_each(host, kind).await {
             Ok(checked) => checked.into_iter().try_for_each(|address| Ok(address.map(drop)?)),
             Err(ResolveError::Refused(denied)) => Err(denied.into()),
             Err(_) if self.rules.allow.iter().any(|entry| entry.matches_host(&normalize_host(host))) => {
@@ -180,9 +181,9 @@ impl EgressPolicy {
 
     /// Resolves a name and returns its allowed addresses.
     ///
-    /// Fails with [`ResolveError`]. If all addresses are denied, it has the reason for the first one.
-    pub(crate) async fn resolve(&self, host: &str, way: ClientKind) -> Result<Vec<IpAddr>, ResolveError> {
-        let checked = self.check_each(host, way).await?;
+    /// If all addresses are denied, the error has the reason for the first one.
+    pub(crate) async fn resolve(&self, host: &str, kind: ClientKind) -> Result<Vec<IpAddr>, ResolveError> {
+        let checked = self.check_each(host, kind).await?;
         let passed: Vec<IpAddr> = checked.iter().flatten().copied().collect();
         match checked.into_iter().find_map(Result::err) {
             Some(denied) if passed.is_empty() => Err(denied.into()),
@@ -194,7 +195,7 @@ impl EgressPolicy {
     async fn check_each(
         &self,
         host: &str,
-        way: ClientKind,
+        kind: ClientKind,
     ) -> Result<Vec<Result<IpAddr, EgressDenied>>, ResolveError> {
         let name = normalize_host(host);
         self.check_name(&name)?;
@@ -204,11 +205,12 @@ impl EgressPolicy {
         if found.is_empty() {
             return Err(ResolveError::Empty { host: host.to_owned() });
         }
-        let own = match way {
+        let own = match kind {
             ClientKind::Default => Vec::new(),
             ClientKind::SharesClusterPort => self.endpoints.addresses(&self.lookup).await,
         };
-        let check = |ip| match way == ClientKind::SharesClusterPort && cluster_endpoints::is_among(ip, &own) {
+        let check = |ip| match kind == ClientKind::SharesClusterPort && cluster_endpoints::is_among(ip, &own)
+        {
             true => Err(own_address(host, ip)),
             false => self.check_address(Some(&name), ip).map(|()| ip),
         };
@@ -243,11 +245,11 @@ impl EgressPolicy {
         if let Some(entry) = self.denying(ip) {
             return Err(denied(&subject(name, ip), entry));
         }
-        let carried = address_class::embedded_ipv4(ip);
-        if carried.is_empty() {
+        let embedded = address_class::embedded_ipv4(ip);
+        if embedded.is_empty() {
             return self.check_plain(&subject(name, ip), name, ip);
         }
-        for inside in carried {
+        for inside in embedded {
             let inside = IpAddr::V4(inside);
             let subject = format!("{} contains {inside}, which", subject(name, ip));
             if let Some(entry) = self.denying(inside) {
@@ -259,12 +261,12 @@ impl EgressPolicy {
     }
 
     fn check_plain(&self, subject: &str, name: Option<&str>, ip: IpAddr) -> Result<(), EgressDenied> {
-        let Some(class) = address_class::class_of(ip) else { return Ok(()) };
+        let Some(class) = address_class::classify(ip) else { return Ok(()) };
         let allow = &self.rules.allow;
         let is_listed = || {
             allow.iter().any(|entry| entry.contains(ip) || name.is_some_and(|name| entry.matches_host(name)))
         };
-        match class.guard {
+        match class.allow_by {
             AllowBy::ExactAddress if allow.iter().any(|entry| entry.is_exactly(ip)) => Ok(()),
             AllowBy::ExactAddress => Err(guarded(&format!("{subject} is {}", class.what), &ip.to_string())),
             AllowBy::AnyRule if is_listed() => Ok(()),

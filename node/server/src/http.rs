@@ -8,11 +8,9 @@
 //! Each resource has its own file. Handlers parse requests with [`campanile_api`], call [`crate::service`] and return
 //! JSON. No other module uses axum for this API. Unknown paths, parameters and fields are errors.
 
-mod accept;
 mod access;
 mod apply;
 mod audit;
-mod authenticate;
 mod backfills;
 mod backup;
 mod body;
@@ -21,19 +19,13 @@ mod calendars;
 mod cluster;
 mod dashboard;
 mod dead_letters;
-mod explain;
-mod export;
+mod extract;
 mod firings;
 mod forward_server;
 mod forward_to_leader;
-mod headers;
 mod health;
-mod history;
-mod hosts;
-mod lanes;
 mod leases;
 mod ledger;
-mod ledger_stream;
 mod maintenance;
 mod middleware;
 mod namespaces;
@@ -41,27 +33,20 @@ mod not_found;
 mod notify;
 mod openapi;
 mod operations;
-mod outages;
 mod output;
-mod overview;
 mod pings;
-mod preconditions;
-mod preview;
 mod query;
 mod queues;
 mod quotas;
-pub(crate) mod release;
+mod reports;
 mod response;
 mod schedules;
 mod secrets;
 mod serve;
 mod session;
 mod sign_in;
-mod stats;
-mod timeline;
 mod timers;
 mod tokens;
-mod upcoming;
 mod verify;
 mod workers;
 
@@ -71,6 +56,8 @@ use std::sync::{Arc, LazyLock};
 use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
+use campanile_api::problem::Problem;
+use campanile_api::webhook_host::WebhookHost;
 use campanile_core::command::Origin;
 use campanile_core::id::NodeId;
 use futures_util::future::BoxFuture;
@@ -81,8 +68,6 @@ use crate::auth::Authenticator;
 use crate::auth::oidc::SignIn;
 use crate::metrics;
 use crate::service::Service;
-use campanile_api::problem::Problem;
-use campanile_api::webhook_host::WebhookHost;
 
 pub use backup::BackupServices;
 pub use forward_server::ForwardHandler;
@@ -114,8 +99,8 @@ pub type ReadinessCheck = Arc<dyn Fn(ReadyFor) -> Vec<String> + Send + Sync>;
 pub enum ReadyFor {
     /// Run schedules, and accept all writes.
     Everything,
-    /// Answer clients. A low disk and a wrong clock do not count: they can affect all nodes at once. A missing key counts
-    /// only if another node is fitter.
+    /// Serve clients. Low disk space and a wrong clock are ignored, because they can affect all nodes at once. A
+    /// missing key counts only if another node is fitter.
     Clients,
 }
 /// Returns the webhook hosts of this node, ordered by name.
@@ -130,7 +115,6 @@ pub struct RequestInfo<'a> {
     pub method: &'static str,
     /// The route, such as `/v1/schedules/{ns}/{name}`. `unknown` if none matches.
     pub route: &'a str,
-    /// The HTTP status.
     pub status: u16,
     /// The time from the end of the request headers to the response.
     pub took: std::time::Duration,
@@ -142,7 +126,6 @@ pub type App = Arc<AppState>;
 /// The services that the handlers use.
 #[derive(Clone)]
 pub struct AppState {
-    /// Executes the requests.
     pub service: Arc<Service>,
     /// Authenticates requests. `None` if the node has no token: then all local programs are `anonymous`.
     pub authenticator: Option<Authenticator>,
@@ -164,7 +147,7 @@ pub struct AppState {
 pub fn router(app: App) -> Router {
     let handlers = handlers(&app).layer(from_fn_with_state(app.clone(), middleware::run_for_user));
     let record = Router::new().route(pings::ROUTE, post(pings::record)).with_state(app.clone());
-    let record = record.layer(from_fn_with_state(app.clone(), middleware::run_own));
+    let record = record.layer(from_fn_with_state(app.clone(), middleware::run_internal));
     let ping = get(pings::receive).post(pings::receive).layer(Extension(pings::Recorder(record)));
     let open = Router::new()
         .route("/livez", get(health::livez))
@@ -186,10 +169,11 @@ pub fn forwarded_request_handler(app: &App) -> ForwardHandler {
     forward_server::forward_handler(handlers, app.service.clone())
 }
 
-/// Creating the OpenAPI document takes most of the time of a router, and tests run many nodes in one process.
+/// Built once per process, because creating the OpenAPI document is most of the cost of a router, and tests run many
+/// nodes in one process.
 static ROUTES: LazyLock<(Router<App>, operations::Writes)> = LazyLock::new(|| {
     let (router, document) = documented_routes().split_for_parts();
-    (router, operations::Writes::of(document.paths))
+    (router, operations::Writes::new(document.paths))
 });
 
 /// Returns the handlers without authentication, authorization and forwarding.
@@ -212,7 +196,7 @@ fn documented_routes() -> OpenApiRouter<App> {
 /// Returns all routes that are in the OpenAPI document.
 fn operations() -> Vec<UtoipaMethodRouter<App>> {
     vec![
-        routes!(schedules::list::list),
+        routes!(schedules::list),
         routes!(schedules::get, schedules::put, schedules::patch, schedules::delete),
         routes!(schedules::pause),
         routes!(schedules::resume),
@@ -223,30 +207,30 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(timers::get, timers::put, timers::cancel),
         routes!(timers::explain),
         routes!(timers::find),
-        routes!(history::set_watermark),
-        routes!(history::revisions),
+        routes!(schedules::set_watermark),
+        routes!(schedules::revisions),
         routes!(backfills::create, backfills::list),
         routes!(backfills::get, backfills::cancel),
-        routes!(firings::of_schedule),
+        routes!(firings::list_for_schedule),
         routes!(firings::list),
         routes!(firings::get),
         routes!(firings::plan_rerun, firings::rerun),
         routes!(firings::cancel),
         routes!(output::read),
-        routes!(explain::explain),
-        routes!(outages::list),
-        routes!(outages::get),
-        routes!(timeline::timeline),
-        routes!(lanes::lanes),
-        routes!(upcoming::upcoming),
-        routes!(overview::overview),
-        routes!(stats::stats),
+        routes!(reports::explain),
+        routes!(reports::list_outages),
+        routes!(reports::get_outage),
+        routes!(reports::timeline),
+        routes!(reports::lanes),
+        routes!(reports::upcoming),
+        routes!(reports::overview),
+        routes!(reports::stats),
         routes!(ledger::rows),
         routes!(audit::list),
         routes!(verify::verify),
-        routes!(ledger_stream::stream),
-        routes!(export::export),
-        routes!(preview::preview),
+        routes!(ledger::stream),
+        routes!(ledger::export),
+        routes!(schedules::preview),
         routes!(apply::apply),
         routes!(apply::claim, apply::end_claim),
         routes!(calendars::list),
@@ -288,11 +272,11 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(tokens::rotate),
         routes!(backup::take),
         routes!(backup::restore),
-        routes!(release::gap),
-        routes!(release::release),
-        routes!(hosts::list),
+        routes!(backup::gap),
+        routes!(backup::release),
+        routes!(cluster::list_hosts),
         routes!(notify::test),
-        routes!(notify::list, notify::put_of_cluster, notify::delete_of_cluster),
+        routes!(notify::list, notify::put_for_cluster, notify::delete_for_cluster),
         routes!(notify::put, notify::delete),
         routes!(maintenance::freezes::list),
         routes!(maintenance::freezes::put, maintenance::freezes::delete),

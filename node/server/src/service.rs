@@ -7,6 +7,9 @@
 //! Only the leader plans writes, before it proposes them. If another command comes first, the write is planned again. A
 //! write whose outcome is not known is reported as unknown, never as failed or done.
 //!
+//! A function whose comment says "Slow" scans the state, searches scheduled times or reads the ledger, so it belongs on
+//! a blocking thread (see [`Service::run_blocking`]).
+//!
 //! A resource without state on the node is a file with methods of [`Service`]. One with state is a type of its own:
 //! [`Leases`], [`Outputs`] and [`LedgerStreams`]. These use the [`Replica`], never the service.
 
@@ -17,14 +20,12 @@ mod blocking_queue;
 mod bulk;
 pub mod calendars;
 pub mod cluster;
-mod cluster_warnings;
 pub mod dead_letters;
 mod diff;
 mod disk_watch;
 mod dry_run;
 pub(crate) mod firing_commands;
 mod fitness_watch;
-mod large_requests;
 mod lease_lookup;
 pub mod leases;
 pub mod ledger_stream;
@@ -49,7 +50,6 @@ pub mod tokens;
 mod validate;
 pub mod verify;
 mod watermark;
-mod worker_identity;
 pub mod workers;
 pub mod write;
 pub mod write_with_history;
@@ -57,6 +57,7 @@ pub mod write_with_history;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::problem::Problem;
 use campanile_core::firing::FiringKind;
 use campanile_core::format::FormatVersion;
 use campanile_core::machine::Machine;
@@ -64,7 +65,14 @@ use campanile_core::plan;
 use campanile_core::time::Span;
 use campanile_core::time::Timestamp;
 use campanile_core::timer::TimerLimits;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
+use self::blocking_queue::BlockingQueue;
+use self::leases::Leases;
+use self::ledger_stream::LedgerStreams;
+use self::output::Outputs;
+use self::replica::Replica;
 use crate::cancellation;
 use crate::clock::Now;
 use crate::cluster_handle::ClusterHandle;
@@ -79,14 +87,6 @@ use crate::planners::Planners;
 use crate::reports::Reports;
 use crate::secret_cipher::SecretCipher;
 use crate::worker_registry::WorkerRegistry;
-use blocking_queue::BlockingQueue;
-use campanile_api::problem::Problem;
-use leases::Leases;
-use ledger_stream::LedgerStreams;
-use output::Outputs;
-use replica::Replica;
-use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 
 /// Timeouts of the service, and the options for planning.
 #[derive(Debug, Clone, Copy)]
@@ -99,7 +99,7 @@ pub struct ServiceOptions {
     pub keepalive_interval: Duration,
     /// Options for planning. Must equal those of the ticker.
     pub plan: plan::PlannerOptions,
-    /// How many bytes of timers can wait.
+    /// The size limits for pending timers.
     pub timer_limits: TimerLimits,
 }
 
@@ -125,23 +125,18 @@ pub struct ServiceParts {
     pub egress: Option<Arc<EgressPolicy>>,
     /// Stores outputs of workers on this node.
     pub outputs: Option<OutputStore>,
-    /// Sends test messages, and knows the recipients that it cannot reach.
+    /// Sends test alerts, and knows which notification channels it cannot reach.
     pub notifier: Option<Arc<Notifier>>,
     /// Limits writes and firings by the free space of the disk.
     pub disk: DiskGuard,
-    /// Encrypts secrets.
     pub secret_cipher: SecretCipher,
 }
 
 /// The operations that the HTTP handlers call.
 pub struct Service {
-    /// Reads the state.
     pub replica: Arc<Replica>,
-    /// The leases of workers.
     pub leases: Leases,
-    /// The outputs of attempts.
     pub outputs: Arc<Outputs>,
-    /// The streams and exports of the ledger.
     pub streams: LedgerStreams,
     cluster: Arc<dyn ClusterHandle>,
     history: HistoryStore,
@@ -156,7 +151,7 @@ pub struct Service {
     workers: Arc<WorkerRegistry>,
     egress: Option<Arc<EgressPolicy>>,
     verify_permit: verify::VerifyPermit,
-    pub(crate) large_requests: large_requests::LargeRequests,
+    pub(crate) large_requests: bulk::LargeRequests,
     notifier: Option<Arc<Notifier>>,
     disk: DiskGuard,
     secret_cipher: SecretCipher,
@@ -209,7 +204,7 @@ impl Service {
             workers,
             egress,
             verify_permit: verify::VerifyPermit::default(),
-            large_requests: large_requests::LargeRequests::default(),
+            large_requests: bulk::LargeRequests::default(),
             notifier,
             disk,
             secret_cipher,
@@ -222,7 +217,6 @@ impl Service {
         }
     }
 
-    /// The cluster.
     pub fn cluster_handle(&self) -> &Arc<dyn ClusterHandle> {
         &self.cluster
     }
@@ -242,7 +236,6 @@ impl Service {
         Reports { history: &self.history, planners: &self.planners, clock: &self.replica.clock }
     }
 
-    /// The options.
     pub fn options(&self) -> &ServiceOptions {
         &self.replica.options
     }
@@ -253,9 +246,10 @@ impl Service {
     }
 
     /// Runs a long read, such as a search for scheduled times, on a blocking thread. At most 2 run at once, so that
-    /// they leave processors for other work. If the caller is dropped, the next search or read of the ledger ends the work.
+    /// they leave CPU time for other work. If the caller is dropped, the next search or read of the ledger ends the
+    /// work.
     ///
-    /// Those of `work`, or `internal` if it panics.
+    /// Fails with `internal` if `work` panics.
     pub async fn run_blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
@@ -291,14 +285,15 @@ impl Service {
         queue.try_run(move || work(&service)).await
     }
 
-    /// Waits until a new cluster has raised its format version. It starts with the oldest one, in which a first write would be
-    /// refused. A cluster with older nodes never does, so only the first moments of a leader count.
+    /// Waits until a new cluster has raised its format version, because it starts with the oldest one, which could
+    /// refuse the first write. A cluster with older nodes never raises it, so the wait ends 2 seconds after the
+    /// election.
     pub(crate) async fn wait_for_first_format(&self) {
-        const WITHIN: Span = Span::from_secs(2);
+        const MAX_WAIT: Span = Span::from_secs(2);
         let is_raised = |machine: &Machine| machine.format_level() > FormatVersion::OLDEST;
         let machine = self.cluster.state();
         if !is_raised(&machine) && machine.schedule_count() == 0 && self.cluster.raises_format() {
-            let left = (machine.current_leader().since + WITHIN).since(self.now()).min(WITHIN);
+            let left = (machine.current_leader().since + MAX_WAIT).since(self.now()).min(MAX_WAIT);
             self.replica
                 .wait_for_state(
                     tokio::time::Instant::now() + Duration::from_millis(left.as_millis()),
@@ -314,9 +309,7 @@ impl Service {
     }
 }
 
-/// Maximum number of long reads at once.
 const MAX_LONG_READS: usize = 2;
-/// Maximum number of short reads at once.
 const MAX_SHORT_READS: usize = 4;
 /// Maximum number of writes that are validated or planned at once. Most take less than a millisecond.
 const MAX_WRITES: usize = 4;

@@ -13,10 +13,10 @@ use bytes::{Buf, Bytes};
 use campanile_storage::archive::ArchiveReader;
 use serde_json::Value;
 
-use crate::archive::verify::TrustedHead;
+use super::verify::TrustedHead;
 
 /// Maximum number of chunks that wait to be checked.
-const WAITING: usize = 8;
+const MAX_QUEUED_CHUNKS: usize = 8;
 
 /// Checks the chunks of an export on its own thread.
 #[derive(Debug)]
@@ -29,7 +29,6 @@ pub struct ArchiveChecker {
 /// The result for a complete and valid export.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveSummary {
-    /// The number of rows.
     pub rows: u64,
     /// The position of the last row, as `index.n`.
     pub end: Option<String>,
@@ -45,9 +44,8 @@ struct CheckProgress {
 }
 
 impl ArchiveChecker {
-    /// Starts the checker thread.
     pub fn start() -> std::io::Result<Self> {
-        let (chunks, receiver) = sync_channel(WAITING);
+        let (chunks, receiver) = sync_channel(MAX_QUEUED_CHUNKS);
         let progress = Arc::new(CheckProgress::default());
         let shared_progress = Arc::clone(&progress);
         let thread = Builder::new()
@@ -61,7 +59,7 @@ impl ArchiveChecker {
         self.chunks.send(chunk).is_ok()
     }
 
-    /// Returns the share of the rows that were checked, between 0 and 1, and their number.
+    /// Returns the fraction of the rows that were checked, between 0 and 1, and their number.
     pub fn progress(&self) -> (f64, u64) {
         let (rows, total) =
             (self.progress.rows.load(Ordering::Relaxed), self.progress.total.load(Ordering::Relaxed));
@@ -70,7 +68,7 @@ impl ArchiveChecker {
 
     /// Ends the input and returns the result.
     ///
-    /// Returns what is wrong with the file, and at which byte.
+    /// The error says what is wrong with the file, and at which byte.
     pub fn end(self) -> Result<ArchiveSummary, String> {
         drop(self.chunks);
         self.thread.join().unwrap_or_else(|_| Err("the check panicked".into()))

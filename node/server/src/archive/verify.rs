@@ -9,31 +9,36 @@
 //! Both threads cost about the same, so a pass takes about half the sum. This module does not depend on HTTP or the
 //! command line. It proposes nothing, and trusts only the rows, not the index or the machine.
 
-mod archive;
 mod chain;
-mod format_level;
-mod ledger;
-mod report;
-mod trusted_heads;
 
+use std::io::{BufReader, Cursor, Read};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use campanile_api::ledger::hex;
+use campanile_api::time::Rfc3339;
+use campanile_api::verify::{ChainBreak, ChainHead, ChainReport, VerifyFailure, VerifyReport};
 use campanile_core::event::EventRow as CoreRow;
 use campanile_core::id::LogIndex;
-use campanile_core::verify::{Report, RowPosition, Scope, Verifier};
+use campanile_core::verify::{Counts, Report, RowPosition, Scope, Verifier, Violation};
 use campanile_raft::prerelease::{self, WRITTEN_BEFORE_RELEASE};
 use campanile_raft::versioned as bytes;
 use campanile_storage::Kind;
-use campanile_storage::ledger::{Hash, Position, Row};
+use campanile_storage::archive::{ArchiveError, ArchiveErrorKind, ArchiveReader, CheckedRow};
+use campanile_storage::ledger::{Hash, Head, LedgerReader, Position, Row, chain_hash};
 
-pub use archive::{ArchiveSource, OpenArchiveError};
-pub use chain::{BrokenChain, ChainCheck};
-use format_level::FormatVersionCheck;
-pub use ledger::LedgerSource;
-pub use trusted_heads::{ParseHeadError, TrustedHead};
+use self::chain::FormatVersionCheck;
+
+pub use self::chain::{BrokenChain, ChainCheck, ParseHeadError, TrustedHead};
 
 /// The maximum number of batches that wait for the slower thread.
-const BATCHES: usize = 4;
+const MAX_QUEUED_BATCHES: usize = 4;
+
+/// The maximum number of rows in a batch.
+const BATCH_ROWS: usize = 4_096;
+/// The maximum size of the row bodies in a batch from a ledger.
+const BATCH_BYTES: usize = 4 << 20;
+
+const BUFFER_SIZE: usize = 1 << 20;
 
 /// A source of rows, in log order.
 pub trait Source: Send {
@@ -71,26 +76,21 @@ pub struct Batch {
     /// Each row, and why it does not continue the previous one, if it does not.
     pub rows: Vec<(Row, Option<String>)>,
     /// Why nothing after these rows can be read.
-    pub cut: Option<String>,
+    pub read_error: Option<String>,
     /// Whether the remaining rows were dropped or replaced legitimately. The pass must then start again.
-    pub overtaken: bool,
-    /// The progress of the source.
+    pub is_stale: bool,
     pub progress: Progress,
 }
 
 /// The progress of a pass, in a unit that the source defines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// The amount that is done.
     pub done: u64,
-    /// The total amount.
     pub total: u64,
 }
 
-/// The result of a pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifyResult {
-    /// The result for the scheduled times.
     pub report: Report,
     /// The result for the hash chain.
     pub chain: ChainCheck,
@@ -99,7 +99,45 @@ pub struct VerifyResult {
 impl VerifyResult {
     /// Returns true if no problem was found.
     pub fn is_clean(&self) -> bool {
-        self.report.is_clean() && self.chain.is_whole()
+        self.report.is_clean() && self.chain.is_intact()
+    }
+
+    /// Returns the report on a file. A node adds its id and whether it was up to date.
+    pub fn report(&self) -> VerifyReport {
+        let Report { counts, violations, until, retry_at, zones_differ } = &self.report;
+        let Counts { schedules, rows, decided, fired, skipped, .. } = counts;
+        VerifyReport {
+            clean: self.is_clean(),
+            node: None,
+            schedules: *schedules,
+            decided: *decided,
+            fired: *fired,
+            skipped: skipped.iter().map(|(reason, count)| (reason.as_str().to_owned(), *count)).collect(),
+            unscheduled: counts.on_demand,
+            timers_fired: Some(counts.timers).filter(|count| *count > 0),
+            timers_waiting: Some(counts.timers_waiting).filter(|count| *count > 0),
+            missing: counts.missing,
+            doubled: counts.doubled,
+            phantom: counts.phantom,
+            early: counts.early,
+            never_started: counts.never_started,
+            out_of_order: counts.out_of_order,
+            pending: counts.pending,
+            undelivered: counts.undelivered,
+            unverified: counts.unverified,
+            until: (*rows > 0).then_some(Rfc3339(*until)),
+            retry_at: retry_at.map(Rfc3339),
+            up_to_date: None,
+            chain: self.chain.report(),
+            violations: self
+                .chain
+                .breaks
+                .iter()
+                .map(break_report)
+                .chain(violations.iter().map(violation_report))
+                .collect(),
+            zones_differ: zones_differ.clone(),
+        }
     }
 }
 
@@ -119,30 +157,30 @@ pub enum VerifyAborted {
     Prerelease,
 }
 
-/// Verifies everything that a source contains. Calls `watch` with the progress from time to time, and aborts if it
-/// returns `false`. Blocks, and uses two threads: the current one and a new one.
+/// Verifies everything that a source contains. Calls `on_progress` with the progress from time to time, and aborts if
+/// it returns `false`. Blocks, and uses two threads: the current one and a new one.
 ///
 /// Fails if the pass was aborted. That does not mean that the ledger has a problem.
 pub fn verify(
     source: impl Source,
     request: impl Into<VerifyRequest>,
-    watch: impl FnMut(Progress) -> bool,
+    on_progress: impl FnMut(Progress) -> bool,
 ) -> Result<VerifyResult, VerifyAborted> {
     let VerifyRequest { scope, heads } = request.into();
     let mut verifier = Verifier::new(scope);
     if source.is_truncated() {
         verifier.begins_midway();
     }
-    let chain = ChainCheck::expecting(heads, source.base());
+    let chain = ChainCheck::new(heads, source.base());
     std::thread::scope(|threads| {
-        let (send, batches) = sync_channel(BATCHES);
-        threads.spawn(move || read(source, &send));
-        check_batches(&batches, verifier, chain, watch)
+        let (send, batches) = sync_channel(MAX_QUEUED_BATCHES);
+        threads.spawn(move || read_batches(source, &send));
+        check_batches(&batches, verifier, chain, on_progress)
     })
 }
 
 /// Reads until the end, or until the receiver is dropped.
-fn read(mut source: impl Source, to: &SyncSender<Batch>) {
+fn read_batches(mut source: impl Source, to: &SyncSender<Batch>) {
     while let Some(batch) = source.next() {
         if to.send(batch).is_err() {
             return;
@@ -154,37 +192,247 @@ fn check_batches(
     batches: &Receiver<Batch>,
     mut verifier: Verifier,
     mut chain: ChainCheck,
-    mut watch: impl FnMut(Progress) -> bool,
+    mut on_progress: impl FnMut(Progress) -> bool,
 ) -> Result<VerifyResult, VerifyAborted> {
-    let mut level = FormatVersionCheck::default();
+    let mut versions = FormatVersionCheck::default();
     while let Ok(batch) = batches.recv() {
         for (row, flaw) in &batch.rows {
             chain.add_row(row.position, row.hash, flaw.as_deref());
             match bytes::decode_with_version::<CoreRow>(Kind::Event, &row.body) {
-                Ok((at, read)) => {
-                    if let Some(why) = level.check_row(row.position, at, &read.event) {
+                Ok((version, decoded)) => {
+                    if let Some(why) = versions.check_row(row.position, version, &decoded.event) {
                         chain.add_problem(row.position, why);
                     }
-                    chain.check_event(row.position, &read.event);
-                    verifier
-                        .push(RowPosition { index: LogIndex(row.position.index), n: row.position.n }, &read);
+                    chain.check_event(row.position, &decoded.event);
+                    verifier.push(
+                        RowPosition { index: LogIndex(row.position.index), n: row.position.n },
+                        &decoded,
+                    );
                 }
-                Err(_) if chain.is_whole() && prerelease::is_row(&row.body) => {
+                Err(_) if chain.is_intact() && prerelease::is_row(&row.body) => {
                     return Err(VerifyAborted::Prerelease);
                 }
-                Err(error) => chain.unreadable(row.position, &error.to_string()),
+                Err(error) => chain.add_undecodable_row(row.position, &error.to_string()),
             }
         }
-        if let Some(why) = batch.cut {
-            chain.cut(why);
+        if let Some(why) = batch.read_error {
+            chain.add_read_error(why);
         }
-        if batch.overtaken {
+        if batch.is_stale {
             return Err(VerifyAborted::LedgerChanged);
         }
-        if !watch(batch.progress) {
+        if !on_progress(batch.progress) {
             return Err(VerifyAborted::Cancelled);
         }
     }
     chain.end();
     Ok(VerifyResult { report: verifier.finish(), chain })
+}
+
+/// A ledger that is read while its node writes to it.
+#[derive(Debug)]
+pub struct LedgerSource {
+    ledger: LedgerReader,
+    /// Where the pass ends. Later rows are left for the next pass.
+    end: Head,
+    /// The hash before the next row; `None` if the row before it was dropped.
+    before: Option<Hash>,
+    after: Option<Position>,
+    done: u64,
+    total: u64,
+    is_done: bool,
+    /// Changes when rows are cut off or replaced.
+    generation: u64,
+}
+
+impl LedgerSource {
+    /// Starts a pass over the current ledger.
+    pub fn now(ledger: LedgerReader) -> Self {
+        let (generation, end) = (ledger.generation(), ledger.head());
+        // If the ledger cannot be read, the first batch reports that.
+        let has_all_rows = ledger.has_rows_since(None).unwrap_or(false);
+        let total = end.rows.saturating_sub(if has_all_rows { 0 } else { ledger.base().rows });
+        let before = has_all_rows.then_some(Hash::default());
+        Self { ledger, end, before, after: None, done: 0, total, is_done: false, generation }
+    }
+
+    /// Returns true if the node has dropped or replaced rows after this one, as retention and snapshots do. What the
+    /// pass has read from there is then meaningless.
+    fn has_changed_after(&self, after: Option<Position>) -> bool {
+        let dropped = after.is_some() && !self.ledger.has_rows_since(after).unwrap_or(true);
+        dropped || self.ledger.generation() != self.generation
+    }
+
+    fn check(&mut self, row: Row) -> (Row, Option<String>) {
+        let expected = self.before.map(|before| chain_hash(&before, row.position, &row.body));
+        let flaw = expected.filter(|expected| *expected != row.hash);
+        self.before = Some(row.hash);
+        self.after = Some(row.position);
+        let problem = flaw.map(|_| "its hash does not follow from the row before it and its body".to_owned());
+        (row, problem)
+    }
+}
+
+impl Source for LedgerSource {
+    fn is_truncated(&self) -> bool {
+        self.before.is_none()
+    }
+
+    fn next(&mut self) -> Option<Batch> {
+        if self.is_done || self.after >= self.end.position {
+            return None;
+        }
+        let mut batch = Batch::default();
+        let start = self.after;
+        match self.ledger.read(self.after, BATCH_ROWS, BATCH_BYTES) {
+            Err(error) => batch.read_error = Some(format!("the ledger cannot be read further: {error}")),
+            Ok(rows) if rows.is_empty() => batch.read_error = Some("rows at its end are missing".to_owned()),
+            Ok(rows) => {
+                let until = self.end.position;
+                let inside = rows.into_iter().take_while(|row| Some(row.position) <= until);
+                batch.rows = inside.map(|row| self.check(row)).collect();
+                if batch.rows.is_empty() {
+                    batch.read_error = Some("its last row is missing".to_owned());
+                }
+            }
+        }
+        batch.is_stale = self.has_changed_after(start);
+        self.is_done = batch.read_error.is_some() || batch.is_stale;
+        self.done += batch.rows.len() as u64;
+        batch.progress = Progress { done: self.done.min(self.total), total: self.total };
+        Some(batch)
+    }
+}
+
+/// An archive that is being read.
+#[derive(Debug)]
+pub struct ArchiveSource<R: Read> {
+    archive: ArchiveReader<BufReader<R>>,
+    /// The total number of bytes; 0 if it is unknown.
+    bytes: u64,
+    is_done: bool,
+}
+
+/// Why a file cannot be verified.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenArchiveError {
+    /// It is an export in JSON lines.
+    #[error("this is an export in JSON lines, which has no hash chain to check")]
+    JsonLines,
+    /// It is another kind of file, or of a newer version.
+    #[error(transparent)]
+    Foreign(ArchiveError),
+    /// It is damaged before its first row.
+    #[error(transparent)]
+    Flawed(ArchiveError),
+}
+
+impl<R: Read> ArchiveSource<PeekedReader<R>> {
+    /// Opens an archive with this total number of bytes (0 if it is unknown).
+    pub fn open(mut input: R, bytes: u64) -> Result<Self, OpenArchiveError> {
+        let mut first = Vec::with_capacity(1);
+        // The reader of the archive reports read errors, with their position.
+        let _ = input.by_ref().take(1).read_to_end(&mut first);
+        let is_json = first == b"{";
+        let input = BufReader::with_capacity(BUFFER_SIZE, Cursor::new(first).chain(input));
+        match ArchiveReader::open(input) {
+            Ok(archive) => Ok(Self { archive, bytes, is_done: false }),
+            Err(ArchiveError {
+                fault: ArchiveErrorKind::NotAnArchive | ArchiveErrorKind::CutOff, ..
+            }) if is_json => Err(OpenArchiveError::JsonLines),
+            Err(
+                error @ ArchiveError {
+                    fault: ArchiveErrorKind::NotAnArchive | ArchiveErrorKind::TooNew { .. },
+                    ..
+                },
+            ) => Err(OpenArchiveError::Foreign(error)),
+            Err(error) => Err(OpenArchiveError::Flawed(error)),
+        }
+    }
+
+    /// Returns the header that the writer of the archive has stored.
+    pub fn note(&self) -> &[u8] {
+        self.archive.note()
+    }
+}
+
+/// An input whose first byte was read in advance.
+type PeekedReader<R> = std::io::Chain<Cursor<Vec<u8>>, R>;
+
+impl<R: Read + Send> Source for ArchiveSource<R> {
+    fn is_truncated(&self) -> bool {
+        self.base().is_some()
+    }
+
+    fn base(&self) -> Option<(Position, Hash)> {
+        let base = self.archive.base();
+        base.position.map(|position| (position, base.hash))
+    }
+
+    fn next(&mut self) -> Option<Batch> {
+        if self.is_done {
+            return None;
+        }
+        let mut batch = Batch::default();
+        while batch.rows.len() < BATCH_ROWS && !self.is_done {
+            match self.archive.next_checked_row() {
+                Ok(Some(CheckedRow { row, offset, flaw })) => {
+                    let problem = flaw.map(|flaw| format!("{flaw} (in the part at byte {offset})"));
+                    batch.rows.push((row, problem));
+                }
+                Ok(None) => self.is_done = true,
+                Err(error) => {
+                    batch.read_error = Some(error.to_string());
+                    self.is_done = true;
+                }
+            }
+        }
+        let read = self.archive.offset();
+        batch.progress = Progress { done: read, total: self.bytes.max(read) };
+        Some(batch)
+    }
+}
+
+impl ChainCheck {
+    fn report(&self) -> ChainReport {
+        let head = |(position, hash): (Position, Hash)| ChainHead {
+            position: position.to_string(),
+            hash: hex(&hash),
+        };
+        let broken = |broken: &BrokenChain| ChainBreak {
+            position: broken.position.map(|position| position.to_string()),
+            why: broken.why.clone(),
+        };
+        ChainReport {
+            ok: self.is_intact(),
+            head: self.head.map(head),
+            rows: self.rows,
+            compared: self.compared,
+            heads: self.matched_heads,
+            broken: self.breaks.first().map(broken),
+            breaks: self.broken,
+        }
+    }
+}
+
+fn violation_report(violation: &Violation) -> VerifyFailure {
+    VerifyFailure {
+        fault: violation.kind.as_str().into(),
+        position: violation.place.map(|RowPosition { index, n }| Position::new(index.0, n).to_string()),
+        schedule: violation.schedule.as_ref().map(ToString::to_string),
+        uid: violation.uid.map(|uid| uid.to_string()),
+        scheduled_at: violation.scheduled_at.map(Rfc3339),
+        detail: violation.detail.clone(),
+    }
+}
+
+fn break_report(broken: &BrokenChain) -> VerifyFailure {
+    VerifyFailure {
+        fault: "chain".into(),
+        position: broken.position.map(|position| position.to_string()),
+        schedule: None,
+        uid: None,
+        scheduled_at: None,
+        detail: broken.why.clone(),
+    }
 }

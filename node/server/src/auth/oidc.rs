@@ -1,4 +1,5 @@
-//! Authenticates users of an OpenID Connect issuer: checks the signature and the claims of a JWT, and maps them to scopes.
+//! Authenticates users of an OpenID Connect issuer: checks the signature and the claims of a JWT, and maps them to
+//! scopes.
 //!
 //! ```text
 //!   issuer ─> /.well-known/openid-configuration ─> jwks_uri ─> keys, kept for KEYS_MAX_AGE
@@ -10,7 +11,6 @@
 mod provider;
 mod session;
 mod sign_in;
-mod user_info;
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -26,10 +26,11 @@ use serde_json::{Map, Value};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use self::provider::Endpoints;
 use super::Principal;
 use crate::config::Secret;
+
 pub(crate) use provider::DeviceState;
-use provider::Endpoints;
 pub use provider::{HttpRequest, HttpResponse, Provider, Registration, Transport};
 pub(crate) use sign_in::Grant;
 pub use sign_in::SignIn;
@@ -82,7 +83,6 @@ pub struct Role {
     pub claim: String,
     /// The value: the claim itself, an element of a list, a key of an object, or a word of `scope` or `scp`.
     pub value: String,
-    /// The scopes and namespaces.
     pub access: Arc<Access>,
 }
 
@@ -92,7 +92,7 @@ pub struct Oidc {
     fetch: Fetch,
     keys: RwLock<Option<IssuerKeys>>,
     /// When the issuer was last asked. Locked during a request, so that there is one at a time.
-    tried: Mutex<Option<Instant>>,
+    last_fetch: Mutex<Option<Instant>>,
 }
 
 /// The keys and the endpoints of the issuer, and when they were read.
@@ -119,7 +119,7 @@ struct PublishedKeys {
 impl Oidc {
     /// Returns an authenticator. It asks the issuer when the first token arrives.
     pub fn new(options: OidcOptions, fetch: Fetch) -> Self {
-        Self { options, fetch, keys: RwLock::default(), tried: Mutex::default() }
+        Self { options, fetch, keys: RwLock::default(), last_fetch: Mutex::default() }
     }
 
     /// Returns true if a credential has the form of a JWT.
@@ -195,12 +195,13 @@ impl Oidc {
     async fn key(&self, id: Option<&str>) -> Result<DecodingKey, Problem> {
         let known = self.keys();
         let has_key = |keys: &&IssuerKeys| find(&keys.set, id).is_some();
-        // Users with a known key never wait for the issuer. Others can cause requests to it.
+        // Anyone can trigger a fetch with an unknown key id, so a token with a known key does not wait for a fetch that
+        // is already running.
         if !known.as_ref().is_some_and(|keys| has_key(&keys) && keys.read.elapsed() < KEYS_MAX_AGE) {
-            match self.tried.try_lock() {
-                Ok(tried) => self.renew(tried).await,
+            match self.last_fetch.try_lock() {
+                Ok(last_fetch) => self.renew(last_fetch).await,
                 Err(_) if known.as_ref().is_some_and(|keys| has_key(&keys)) => {}
-                Err(_) => drop(self.tried.lock().await),
+                Err(_) => drop(self.last_fetch.lock().await),
             }
         }
         let keys = self.usable_keys()?;
@@ -208,10 +209,11 @@ impl Oidc {
         DecodingKey::from_jwk(key).map_err(|error| invalid(&error))
     }
 
-    /// Returns the endpoints. The keys are then known too, so that no code or refresh token is spent in vain.
+    /// Returns the endpoints of the issuer. It fails without usable keys, so that a single-use code or refresh token is
+    /// not spent on an ID token that cannot be verified.
     async fn endpoints(&self) -> Result<Arc<Endpoints>, Problem> {
         if self.keys().is_none_or(|keys| keys.read.elapsed() >= KEYS_MAX_AGE) {
-            self.renew(self.tried.lock().await).await;
+            self.renew(self.last_fetch.lock().await).await;
         }
         Ok(self.usable_keys()?.endpoints)
     }
@@ -229,11 +231,11 @@ impl Oidc {
     }
 
     /// Reads the keys, unless that was tried a moment ago.
-    async fn renew(&self, mut tried: MutexGuard<'_, Option<Instant>>) {
-        if tried.is_some_and(|tried| tried.elapsed() < RETRY_INTERVAL) {
+    async fn renew(&self, mut last_fetch: MutexGuard<'_, Option<Instant>>) {
+        if last_fetch.is_some_and(|last_fetch| last_fetch.elapsed() < RETRY_INTERVAL) {
             return;
         }
-        *tried = Some(Instant::now());
+        *last_fetch = Some(Instant::now());
         match self.read_keys().await {
             Ok(keys) => *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some(keys),
             Err(why) => {
@@ -257,7 +259,11 @@ impl Oidc {
         // A key of an unknown type must not disable the others.
         let keys = found.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok());
         let set = Arc::new(JwkSet { keys: keys.collect() });
-        Ok(IssuerKeys { set, endpoints: Arc::new(Endpoints::of(&document)), read: Instant::now() })
+        Ok(IssuerKeys {
+            set,
+            endpoints: Arc::new(Endpoints::from_discovery(&document)),
+            read: Instant::now(),
+        })
     }
 
     async fn read<T: serde::de::DeserializeOwned>(&self, url: String) -> Result<T, String> {

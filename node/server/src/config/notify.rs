@@ -95,9 +95,9 @@ pub struct NotifyRule {
 }
 
 impl NotifyRule {
-    /// Returns the recipients, with the texts from files.
+    /// Returns the notification channels of this rule. Secrets from files take precedence over inline values.
     ///
-    /// Returns a line for each invalid key.
+    /// The error has a line for each invalid key.
     pub fn settings(&self) -> Result<NotifySettings, Vec<String>> {
         let text = |secret: &Option<Secret>, text: &Option<String>| {
             secret.as_ref().map(|secret| secret.expose().to_owned()).or_else(|| text.clone())
@@ -151,10 +151,10 @@ pub(super) fn validate(config: &Config, settings: &mut Settings) {
     if smtp.user.is_some() && smtp.tls == SmtpTls::None && !is_local {
         settings.error("smtp.tls", "would send the password unencrypted; write \"starttls\" or \"tls\"");
     }
-    for (place, rule) in config.notify.iter().enumerate() {
+    for (index, rule) in config.notify.iter().enumerate() {
         let subject =
             rule.namespace.as_ref().map_or("the cluster".to_owned(), |name| format!("namespace {name}"));
-        if config.notify[..place].iter().any(|other| other.namespace == rule.namespace) {
+        if config.notify[..index].iter().any(|other| other.namespace == rule.namespace) {
             settings.error("notify", &format!("has two tables for {subject}; keep one of them"));
         }
         if let Some(Err(why)) = rule.namespace.as_deref().map(check_segment) {

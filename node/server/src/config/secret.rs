@@ -43,7 +43,6 @@ impl Secret {
     }
 }
 
-/// Reads a secret from its file.
 pub(super) fn from_file(path: &Path) -> Result<Secret, String> {
     Secret::new(&read(path)?).map_err(|why| format!("{} {why}", path.display()))
 }

@@ -1,12 +1,18 @@
-//! The sections `[tls]`, `[secrets]` and `[oidc]`, and the rules for ports that other machines can reach.
+//! The sections `[tls]`, `[secrets]` and `[oidc]`, and the rules for ports that other machines can reach. A `--dev`
+//! node on such a port, as in a container, generates its own token.
 
 use std::fmt;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use campanile_api::ledger::hex;
 use campanile_core::definition::check_segment;
 use campanile_core::token::Scope;
+use campanile_raft::runtime;
 use campanile_raft::tls::{CertificateFiles, CertificateStore};
 use serde::{Deserialize, Serialize};
 use url::{Host, Url};
@@ -17,6 +23,7 @@ use super::{Config, Secret, secret};
 
 /// The size of a key that encrypts secrets, in bytes.
 const KEY_BYTES: usize = 32;
+
 /// The parameters of a sign-in that the node sets, or whose default it needs.
 const OWN_PARAMS: [&str; 10] = [
     "client_id",
@@ -30,6 +37,9 @@ const OWN_PARAMS: [&str; 10] = [
     "scope",
     "state",
 ];
+
+/// The file with the generated token, in the data directory.
+const TOKEN_FILE: &str = "admin.token";
 
 /// The certificate of this node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -135,8 +145,8 @@ pub struct OidcRole {
 }
 
 impl Config {
-    /// Returns the files of the certificate for the other nodes. `None` if `[tls]` is not set, or if the node has no peer
-    /// port.
+    /// Returns the files of the certificate for the other nodes. `None` if `[tls]` is not set, or if the node has no
+    /// peer port.
     pub fn peer_certificate(&self) -> Option<CertificateFiles> {
         self.peer.listen.as_ref()?;
         let Tls { cert_file, key_file, ca_file, .. } = &self.tls;
@@ -423,4 +433,36 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         .chain(config.oidc.client_secret_file.as_deref().and_then(secret::permission_warning))
         .chain(config.oidc.device_client_secret_file.as_deref().and_then(secret::permission_warning))
         .collect()
+}
+
+/// Generates an admin token for a `--dev` node, unless it listens on loopback or already has one. The token is kept in
+/// the data directory, so it survives a restart.
+pub(super) fn protect_dev_node(config: &mut Config, settings: &mut Settings) {
+    if config.api.listen.is_loopback() || config.api.token_file.is_some() {
+        return;
+    }
+    let file = config.data_dir.join(TOKEN_FILE);
+    if let Err(error) = fs::create_dir_all(&config.data_dir).and_then(|()| create_token(&file)) {
+        let why = format!("cannot keep {} ({error}); make it writable for this user", file.display());
+        return settings.error("data_dir", &why);
+    }
+    let has_tls = config.api_certificate().is_some();
+    // `insecure` would also open the peer port.
+    config.insecure |= !has_tls && config.peer.listen.is_none();
+    let api = &mut config.api;
+    (api.token_file, api.has_generated_token) = (Some(file), true);
+    if api.advertise.is_empty() && api.listen.is_wildcard() {
+        api.advertise =
+            format!("{}://localhost:{}", if has_tls { "https" } else { "http" }, api.listen.port());
+    }
+}
+
+fn create_token(file: &Path) -> io::Result<()> {
+    if fs::metadata(file).is_ok_and(|file| file.len() > 0) {
+        return Ok(());
+    }
+    let mut random = [0; 24];
+    runtime::fill(&mut random);
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(file)?;
+    file.write_all(format!("{}\n", hex(&random)).as_bytes())
 }

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use campanile_api::suggest::did_you_mean;
+use campanile_api::text_file;
 use serde::Deserialize;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
 use super::{Config, ServeArgs};
 use crate::egress::EgressRules;
-use campanile_api::suggest::did_you_mean;
-use campanile_api::text_file;
 
 /// Every key with its default and a description.
 const DEFAULTS: &str = include_str!("defaults.toml");

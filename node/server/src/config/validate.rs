@@ -9,34 +9,33 @@ use super::{Config, notify, secret, security, value};
 use crate::telemetry;
 
 /// Maximum for requests in flight. More would exceed the size of one `Begin` entry, and the usual limit of open files.
-const MOST_IN_FLIGHT: usize = 4_096;
+const MAX_IN_FLIGHT: usize = 4_096;
 
 /// Minimum retention of the ledger. It is eight checkpoints, and checkpoints are at least an hour apart.
-const LEAST_RETENTION: Span = Span::from_secs(8 * 60 * 60);
+const MIN_RETENTION: Span = Span::from_secs(8 * 60 * 60);
 /// Maximum retention, 10 years. A larger value is probably a wrong unit.
-const MOST_RETENTION: Span = Span::from_secs(3_653 * 24 * 60 * 60);
+const MAX_RETENTION: Span = Span::from_secs(3_653 * 24 * 60 * 60);
 /// Minimum size of the ledger: four of its files.
-const LEAST_LEDGER: u64 = 256 << 20;
+const MIN_LEDGER_BYTES: u64 = 256 << 20;
 
 /// Minimum size of the stored outputs. An output takes up to 132 KiB.
-const LEAST_OUTPUT: u64 = 16 << 20;
+const MIN_OUTPUT_BYTES: u64 = 16 << 20;
 /// Minimum age of the outputs that are deleted. It is checked once an hour.
-const LEAST_OUTPUT_AGE: Span = Span::from_secs(60 * 60);
+const MIN_OUTPUT_AGE: Span = Span::from_secs(60 * 60);
 
 /// Minimum for `max_clock_ahead`. With NTP, clocks differ by less than this even over a bad network.
-const LEAST_CLOCK_AHEAD: Span = Span::from_millis(100);
-/// Maximum for `max_clock_ahead`.
-const MOST_CLOCK_AHEAD: Span = Span::from_secs(300);
+const MIN_CLOCK_AHEAD: Span = Span::from_millis(100);
+const MAX_CLOCK_AHEAD: Span = Span::from_secs(300);
 
 /// Minimum for `max_clock_jump`. An idle leader advances the log's time once an hour, and a failover or a short stop
 /// must not count as a jump.
-const LEAST_CLOCK_JUMP: Span = Span::from_secs(2 * 60 * 60);
+const MIN_CLOCK_JUMP: Span = Span::from_secs(2 * 60 * 60);
 
 /// Minimum for the disk watchdogs. A busy disk can need this long for one sync.
-const LEAST_HANG: Span = Span::from_secs(1);
+const MIN_DISK_TIMEOUT: Span = Span::from_secs(1);
 /// Minimum for `quorum_leases`. A leader without a majority waits for two leases and probes for two; then an election
 /// follows.
-const LEAST_LEASES: u32 = 6;
+const MIN_QUORUM_LEASES: u32 = 6;
 
 /// Adds an error for each invalid value, and returns warnings about unusual ones.
 pub(super) fn validate(config: &Config, settings: &mut Settings) -> Vec<String> {
@@ -125,16 +124,16 @@ impl Validator<'_> {
         if cluster.failover_grace < Span::from_secs(1) {
             self.error("cluster.failover_grace", "is shorter than a failover; write at least \"1s\"");
         }
-        if !(LEAST_CLOCK_AHEAD..=MOST_CLOCK_AHEAD).contains(&cluster.max_clock_ahead) {
+        if !(MIN_CLOCK_AHEAD..=MAX_CLOCK_AHEAD).contains(&cluster.max_clock_ahead) {
             self.error(
                 "cluster.max_clock_ahead",
-                &format!("must be between {LEAST_CLOCK_AHEAD} and {MOST_CLOCK_AHEAD}; schedules can run early by this much"),
+                &format!("must be between {MIN_CLOCK_AHEAD} and {MAX_CLOCK_AHEAD}; schedules can run early by this much"),
             );
         }
-        if cluster.max_clock_jump < LEAST_CLOCK_JUMP {
+        if cluster.max_clock_jump < MIN_CLOCK_JUMP {
             self.error(
                 "cluster.max_clock_jump",
-                &format!("would stop a cluster that was idle or off for an hour; write at least \"{LEAST_CLOCK_JUMP}\""),
+                &format!("would stop a cluster that was idle or off for an hour; write at least \"{MIN_CLOCK_JUMP}\""),
             );
         }
     }
@@ -155,24 +154,24 @@ impl Validator<'_> {
 
     /// Checks the watchdogs. Zero disables each of them.
     fn watchdog(&mut self) {
-        let dog = &self.config.watchdog;
+        let watchdog = &self.config.watchdog;
         let never = Span::from_millis(0);
         for (key, span) in
-            [("watchdog.disk_step_down", dog.disk_step_down), ("watchdog.disk_stop", dog.disk_stop)]
+            [("watchdog.disk_step_down", watchdog.disk_step_down), ("watchdog.disk_stop", watchdog.disk_stop)]
         {
-            if span != never && span < LEAST_HANG {
-                self.error(key, &format!("{span} is too short for a busy disk; write at least \"{LEAST_HANG}\", or \"0s\" to disable it"));
+            if span != never && span < MIN_DISK_TIMEOUT {
+                self.error(key, &format!("{span} is too short for a busy disk; write at least \"{MIN_DISK_TIMEOUT}\", or \"0s\" to disable it"));
             }
         }
-        if dog.disk_stop != never && dog.disk_stop <= dog.disk_step_down {
-            self.error("watchdog.disk_stop", &format!("{} leaves no time to transfer the leadership; write more than watchdog.disk_step_down ({}), or \"0s\" to disable it", dog.disk_stop, dog.disk_step_down));
+        if watchdog.disk_stop != never && watchdog.disk_stop <= watchdog.disk_step_down {
+            self.error("watchdog.disk_stop", &format!("{} leaves no time to transfer the leadership; write more than watchdog.disk_step_down ({}), or \"0s\" to disable it", watchdog.disk_stop, watchdog.disk_step_down));
         }
-        if (1..LEAST_LEASES).contains(&dog.quorum_leases) {
+        if (1..MIN_QUORUM_LEASES).contains(&watchdog.quorum_leases) {
             self.error(
                 "watchdog.quorum_leases",
                 &format!(
-                    "{} is shorter than an election; write at least {LEAST_LEASES}, or 0 to disable it",
-                    dog.quorum_leases
+                    "{} is shorter than an election; write at least {MIN_QUORUM_LEASES}, or 0 to disable it",
+                    watchdog.quorum_leases
                 ),
             );
         }
@@ -190,13 +189,10 @@ impl Validator<'_> {
 
     fn ledger(&mut self) {
         let ledger = &self.config.ledger;
-        if !(LEAST_RETENTION..=MOST_RETENTION).contains(&ledger.retention) {
-            self.error(
-                "ledger.retention",
-                &format!("must be between {LEAST_RETENTION} and {MOST_RETENTION}"),
-            );
+        if !(MIN_RETENTION..=MAX_RETENTION).contains(&ledger.retention) {
+            self.error("ledger.retention", &format!("must be between {MIN_RETENTION} and {MAX_RETENTION}"));
         }
-        if ledger.max_bytes < LEAST_LEDGER {
+        if ledger.max_bytes < MIN_LEDGER_BYTES {
             self.error(
                 "ledger.max_bytes",
                 "is too small, because whole files of the ledger are deleted; write at least \"256MiB\"",
@@ -212,21 +208,21 @@ impl Validator<'_> {
 
     fn output(&mut self) {
         let output = &self.config.output;
-        if output.max_size < LEAST_OUTPUT {
+        if output.max_size < MIN_OUTPUT_BYTES {
             self.error("output.max_size", "is too small for the running jobs; write at least \"16MiB\"");
         }
-        if !(LEAST_OUTPUT_AGE..=MOST_RETENTION).contains(&output.max_age) {
-            self.error("output.max_age", &format!("must be between {LEAST_OUTPUT_AGE} and {MOST_RETENTION}"));
+        if !(MIN_OUTPUT_AGE..=MAX_RETENTION).contains(&output.max_age) {
+            self.error("output.max_age", &format!("must be between {MIN_OUTPUT_AGE} and {MAX_RETENTION}"));
         }
     }
 
     fn dispatch(&mut self) {
         let dispatch = &self.config.dispatch;
-        if !(1..=MOST_IN_FLIGHT).contains(&dispatch.max_in_flight) {
-            self.error("dispatch.max_in_flight", &format!("must be between 1 and {MOST_IN_FLIGHT}"));
+        if !(1..=MAX_IN_FLIGHT).contains(&dispatch.max_in_flight) {
+            self.error("dispatch.max_in_flight", &format!("must be between 1 and {MAX_IN_FLIGHT}"));
         }
-        if !(1..=MOST_IN_FLIGHT).contains(&dispatch.per_host) {
-            self.error("dispatch.per_host", &format!("must be between 1 and {MOST_IN_FLIGHT}"));
+        if !(1..=MAX_IN_FLIGHT).contains(&dispatch.per_host) {
+            self.error("dispatch.per_host", &format!("must be between 1 and {MAX_IN_FLIGHT}"));
         }
     }
 

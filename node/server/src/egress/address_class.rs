@@ -12,7 +12,7 @@ pub(super) struct AddressClass {
     pub(super) net: IpNet,
     /// Describes an address of the network, with an article.
     pub(super) what: &'static str,
-    pub(super) guard: AllowBy,
+    pub(super) allow_by: AllowBy,
 }
 
 /// Which entry of `egress.allow` allows an address.
@@ -88,16 +88,16 @@ const TABLE: [(&str, &str, AllowBy); 43] = [
 ];
 
 static CLASSES: LazyLock<Vec<AddressClass>> = LazyLock::new(|| {
-    let class = |(net, what, guard): (&str, _, _)| AddressClass {
+    let class = |(net, what, allow_by): (&str, _, _)| AddressClass {
         net: net.parse().expect("the built-in networks are valid"),
         what,
-        guard,
+        allow_by,
     };
     TABLE.into_iter().map(class).collect()
 });
 
 /// Returns the class of an address. `None` if it is a public internet address.
-pub(super) fn class_of(ip: IpAddr) -> Option<&'static AddressClass> {
+pub(super) fn classify(ip: IpAddr) -> Option<&'static AddressClass> {
     CLASSES.iter().find(|class| class.net.contains(&ip))
 }
 
@@ -171,7 +171,7 @@ mod tests {
             ("e000::1", RESERVED),
             ("f800::1", RESERVED),
         ] {
-            assert_eq!(class_of(ip(address)).map(|class| class.what), Some(what), "{address}");
+            assert_eq!(classify(ip(address)).map(|class| class.what), Some(what), "{address}");
         }
     }
 
@@ -198,7 +198,7 @@ mod tests {
             "2001:200::1",
             "3ffe::1",
         ] {
-            assert!(class_of(ip(address)).is_none(), "{address}");
+            assert!(classify(ip(address)).is_none(), "{address}");
         }
     }
 

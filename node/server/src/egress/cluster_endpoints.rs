@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::time::Instant;
 
 use futures_util::future::join_all;
+use tokio::time::Instant;
 use url::{Host, Url};
 
 use super::address_class::embedded_ipv4;
@@ -19,9 +19,9 @@ use super::resolver::DnsLookup;
 pub type MemberAddresses = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
 
 /// Maximum age of the member list. Reading it is too slow for every request.
-const FRESH: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 /// Maximum time to resolve the name of a member. After it, the last known addresses are used.
-const LOOK_UP: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct ClusterEndpoints {
     members: MemberAddresses,
@@ -46,7 +46,7 @@ struct NodeEndpoint {
 }
 
 impl ClusterEndpoints {
-    pub(super) fn of(members: MemberAddresses) -> Self {
+    pub(super) fn new(members: MemberAddresses) -> Self {
         Self { members, cache: Mutex::default() }
     }
 
@@ -89,7 +89,7 @@ impl ClusterEndpoints {
     }
 
     async fn look_up(&self, name: &str, lookup: &DnsLookup) -> Vec<IpAddr> {
-        match tokio::time::timeout(LOOK_UP, lookup(name.to_owned())).await {
+        match tokio::time::timeout(LOOKUP_TIMEOUT, lookup(name.to_owned())).await {
             Ok(Ok(found)) => {
                 self.lock().known.insert(name.to_owned(), found.clone());
                 found
@@ -100,7 +100,7 @@ impl ClusterEndpoints {
 
     fn list(&self) -> Arc<Vec<NodeEndpoint>> {
         let mut cache = self.lock();
-        if cache.read_at.is_none_or(|at| at.elapsed() > FRESH) {
+        if cache.read_at.is_none_or(|at| at.elapsed() > CACHE_TTL) {
             cache.endpoints = Arc::new((self.members)().iter().filter_map(|text| endpoint(text)).collect());
             cache.read_at = Some(Instant::now());
         }
@@ -130,14 +130,15 @@ impl NodeEndpoint {
     }
 }
 
-/// Returns true for addresses of nodes, and for all addresses of this machine. Its node may listen on all of them.
+/// Returns true for the addresses of nodes, and for every address of this machine, because the local node may listen on
+/// all of them.
 pub(super) fn is_among(ip: IpAddr, nodes: &[IpAddr]) -> bool {
     let inside = embedded_ipv4(ip).into_iter().map(IpAddr::V4);
-    std::iter::once(ip.to_canonical()).chain(inside).any(|ip| nodes.contains(&ip) || is_of_this_machine(ip))
+    std::iter::once(ip.to_canonical()).chain(inside).any(|ip| nodes.contains(&ip) || is_local_address(ip))
 }
 
 /// Tries to bind the address, which works only for addresses of this machine. Sends nothing.
-fn is_of_this_machine(ip: IpAddr) -> bool {
+fn is_local_address(ip: IpAddr) -> bool {
     ip.is_unspecified() || ip.is_loopback() || UdpSocket::bind((ip, 0)).is_ok()
 }
 
@@ -180,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_load_balancer_is_matched_by_name_and_its_address_stays_allowed() {
-        let endpoints = ClusterEndpoints::of(Arc::new(|| {
+        let endpoints = ClusterEndpoints::new(Arc::new(|| {
             vec!["https://campanile.example".into(), "10.0.0.1:7701".into()]
         }));
         for (host, port, is_endpoint) in [
@@ -205,7 +206,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_member_keeps_its_last_address_if_its_name_no_longer_resolves() {
-        let endpoints = ClusterEndpoints::of(Arc::new(|| vec!["node1.example:7701".into()]));
+        let endpoints = ClusterEndpoints::new(Arc::new(|| vec!["node1.example:7701".into()]));
         let found: DnsLookup = Arc::new(|_| Box::pin(async { Ok(vec![IpAddr::from([10, 0, 0, 1])]) }));
         let lost: DnsLookup = Arc::new(|_| Box::pin(async { Err(std::io::Error::other("no DNS")) }));
         assert_eq!(endpoints.addresses(&lost).await, Vec::<IpAddr>::new());

@@ -58,15 +58,15 @@ impl EgressRule {
         if net != net.trunc() {
             return Err(format!("{text:?} has bits beyond its mask; write \"{}\"", net.trunc()));
         }
-        Self::of(net)
+        Self::from_net(net)
     }
 
     /// Creates an entry for a network. Fails for IPv6 forms of IPv4 networks: the IPv4 address is checked, so they
     /// would never match.
-    fn of(net: IpNet) -> Result<Self, String> {
-        let carried = super::address_class::embedded_ipv4(net.addr());
+    fn from_net(net: IpNet) -> Result<Self, String> {
+        let embedded = super::address_class::embedded_ipv4(net.addr());
         let mapped = matches!(net, IpNet::V6(net) if net.prefix_len() >= 96);
-        match carried.first() {
+        match embedded.first() {
             Some(inside) if mapped => Err(format!(
                 "\"{net}\" is an IPv4 network in IPv6 form; write \"{}\"",
                 Self(Kind::Net(IpNet::new_assert(IpAddr::V4(*inside), net.prefix_len() - 96)))
@@ -108,7 +108,7 @@ impl FromStr for EgressRule {
         }
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
         if let Ok(ip) = bare.parse::<IpAddr>() {
-            return Self::of(ip.into());
+            return Self::from_net(ip.into());
         }
         if text.contains('/') {
             return Self::net(text);

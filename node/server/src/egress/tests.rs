@@ -1,5 +1,5 @@
-//! Tests the decisions of the policy, with a table instead of DNS. Nothing here can send a request, so addresses outside
-//! of loopback belong here, and never into a test with a running node.
+//! Tests the decisions of the policy, with a table instead of DNS. Nothing here can send a request, so addresses
+//! outside of loopback belong here, and never into a test with a running node.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;

@@ -1,17 +1,19 @@
-//! Authorizes requests: the scope that each operation needs, and the namespaces that it concerns.
+//! Authenticates and authorizes requests: the scope that each operation needs, and the namespaces that it concerns.
+//! Only the health checks, ping URLs, the files of the dashboard and the sign-in work without a user.
 //!
 //! Operations of the area [`Area::Filtered`] check the namespaces themselves. All others are checked here, before the
 //! body of the request is read.
 
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request};
-use axum::http::{Extensions, Method};
+use axum::http::{Extensions, HeaderMap, Method};
+use campanile_api::problem::{Code, Problem};
 use campanile_core::format;
 use campanile_core::token::{Access, Scope};
 use serde_json::{Value, json};
 
 use super::App;
+use super::serve::{self, InProgress};
 use crate::auth::Principal;
-use campanile_api::problem::{Code, Problem};
 
 /// What a user needs for an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -195,12 +197,33 @@ impl Needs {
     }
 }
 
-/// Returns a request if its user has the scope and the namespace for it.
+/// Adds the authenticated user to a request. Returns a guard that keeps the connection busy.
+pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Option<InProgress>, Problem> {
+    if is_public(request) {
+        return Ok(None);
+    }
+    let principal = principal(app, request.headers()).await?;
+    request.extensions_mut().insert(principal);
+    serve::begin(request)
+}
+
+/// Returns the user of a request with these headers.
 ///
-/// Fails with `forbidden` if not, or `unauthenticated` if the request has no user and needs one.
+/// Fails with `unauthenticated` if the node requires a token and the headers have no valid one, or with `rate_limited`
+/// if the user sends too many requests.
+pub(crate) async fn principal(app: &App, headers: &HeaderMap) -> Result<Principal, Problem> {
+    match &app.authenticator {
+        None => Ok(Principal::anonymous()),
+        Some(authenticator) => authenticator(headers.clone()).await,
+    }
+}
+
+/// Passes a request through if its user has the required scope and namespace.
+///
+/// Otherwise it fails with `forbidden`, or with `unauthenticated` if the request needs a user and has none.
 pub(crate) async fn authorize(app: &App, request: Request) -> Result<Request, Problem> {
     // Paths and methods that do not exist have no rule. The router answers them with 404 and 405.
-    let Some((needs, area)) = rule_of(&request) else { return Ok(request) };
+    let Some((needs, area)) = request_rule(&request) else { return Ok(request) };
     let (mut parts, body) = request.into_parts();
     let parameters = RawPathParams::from_request_parts(&mut parts, &()).await;
     // Handlers reject a path that is not UTF-8.
@@ -213,11 +236,11 @@ pub(crate) async fn authorize(app: &App, request: Request) -> Result<Request, Pr
 }
 
 /// Returns true if a request needs no token.
-pub(crate) fn is_public(request: &Request) -> bool {
-    rule_of(request).is_some_and(|(needs, _)| needs == Needs::Nothing)
+fn is_public(request: &Request) -> bool {
+    request_rule(request).is_some_and(|(needs, _)| needs == Needs::Nothing)
 }
 
-fn rule_of(request: &Request) -> Option<(Needs, Area)> {
+fn request_rule(request: &Request) -> Option<(Needs, Area)> {
     let route = request.extensions().get::<MatchedPath>()?;
     // The router answers HEAD with the handler of GET.
     let method = if *request.method() == Method::HEAD { "GET" } else { request.method().as_str() };

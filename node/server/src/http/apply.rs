@@ -1,4 +1,5 @@
-//! `/v1/apply`: creates, updates and deletes a set of schedules. `/v1/applications`: says whose set is the newest.
+//! `/v1/apply`: creates, updates and deletes a set of schedules. `/v1/applications`: tracks which deployment of an
+//! application is the newest.
 
 use axum::Extension;
 use axum::body::{Body, Bytes, to_bytes};
@@ -6,6 +7,10 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, PartialApply, read_apply};
+use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
+use campanile_api::object_reader::read;
+use campanile_api::problem::Problem;
 use campanile_core::deployment::DeploymentId;
 
 use super::App;
@@ -14,10 +19,6 @@ use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::write::Caller;
-use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, PartialApply, read_apply};
-use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
-use campanile_api::object_reader::read;
-use campanile_api::problem::Problem;
 
 /// Apply a set of schedules.
 ///
@@ -56,17 +57,17 @@ pub(crate) async fn apply(
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
     let body = to_bytes(body, SET_LIMIT).await.map_err(|_| Problem::bad_request("the body is incomplete"))?;
     let namespaces = principal.namespaces();
-    let of_user = namespaces.clone();
-    let order = app.service.run_blocking_for_write(move |service| {
-        let mut order = ApplyParams { deployment, only, ..read_apply(&body)? };
-        service.mark_authors(&mut order, &of_user);
-        Ok(order)
+    let user_namespaces = namespaces.clone();
+    let set = app.service.run_blocking_for_write(move |service| {
+        let mut set = ApplyParams { deployment, only, ..read_apply(&body)? };
+        service.mark_authors(&mut set, &user_namespaces);
+        Ok(set)
     });
-    let order = order.await?;
-    order.schedules.iter().try_for_each(|(name, _)| principal.check_namespace(name.namespace()))?;
-    let applied = match order.dry_run {
-        true => app.service.dry_run_apply(order, namespaces).await?,
-        false => app.service.apply(&caller, order, namespaces).await?,
+    let set = set.await?;
+    set.schedules.iter().try_for_each(|(name, _)| principal.check_namespace(name.namespace()))?;
+    let applied = match set.dry_run {
+        true => app.service.dry_run_apply(set, namespaces).await?,
+        false => app.service.apply(&caller, set, namespaces).await?,
     };
     ok(&applied)
 }
@@ -92,7 +93,7 @@ pub(crate) async fn claim(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let deployment = deployment_of(path)?;
+    let deployment = parse_deployment_path(path)?;
     let claim: DeploymentClaim = read_json(&app, body, read).await?;
     ok(&app.service.claim_deployment(&caller, deployment, &claim).await?)
 }
@@ -119,11 +120,11 @@ pub(crate) async fn end_claim(
     params.reject_unknown()?;
     let process =
         process.ok_or_else(|| Problem::bad_request("the query parameter \"process\" is missing"))?;
-    app.service.end_claim(&caller, deployment_of(path)?, &process).await?;
+    app.service.end_claim(&caller, parse_deployment_path(path)?, &process).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-fn deployment_of(
+fn parse_deployment_path(
     path: Result<Path<(String, String, String)>, PathRejection>,
 ) -> Result<DeploymentId, Problem> {
     let Path((namespace, name, id)) =

@@ -3,6 +3,9 @@
 use std::sync::LazyLock;
 
 use axum::extract::State;
+use campanile_api::audit::AuditEntry;
+use campanile_api::page::Page;
+use campanile_api::problem::Problem;
 use campanile_core::command::Operation;
 use campanile_core::definition::ScheduleName;
 
@@ -11,9 +14,6 @@ use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
 use crate::history::AuditFilter;
 use crate::service::audit::ACTIONS;
-use campanile_api::audit::AuditEntry;
-use campanile_api::page::Page;
-use campanile_api::problem::Problem;
 
 /// The values of `operation`.
 pub(super) static OPERATIONS: LazyLock<Vec<&'static str>> =

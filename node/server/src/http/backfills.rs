@@ -5,6 +5,12 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use campanile_api::backfill::{
+    Backfill, BackfillDryRun, BackfillRequest, STATES, backfill_id, parse_backfill_id,
+};
+use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::problem::Problem;
 use campanile_core::id::BackfillId;
 
 use super::App;
@@ -16,12 +22,6 @@ use crate::service::Consistency;
 use crate::service::backfills::BackfillFilter;
 use crate::service::write::Caller;
 use crate::service::write_with_history::no_such_backfill;
-use campanile_api::backfill::{
-    Backfill, BackfillDryRun, BackfillRequest, STATES, backfill_id, parse_backfill_id,
-};
-use campanile_api::object_reader::read;
-use campanile_api::page::Page;
-use campanile_api::problem::Problem;
 
 /// Create a backfill.
 ///
@@ -41,13 +41,13 @@ pub(crate) async fn create(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let order: BackfillRequest = read_json(&app, body, read).await?;
-    principal.check_namespace(order.schedule.namespace())?;
-    if order.dry_run {
+    let request: BackfillRequest = read_json(&app, body, read).await?;
+    principal.check_namespace(request.schedule.namespace())?;
+    if request.dry_run {
         app.service.replica.read(Consistency::Linearizable).await?;
-        return ok(&app.service.dry_run_backfill(order).await?);
+        return ok(&app.service.dry_run_backfill(request).await?);
     }
-    let (id, backfill) = app.service.create_backfill(&caller, order).await?;
+    let (id, backfill) = app.service.create_backfill(&caller, request).await?;
     Ok(written(StatusCode::CREATED, id, backfill))
 }
 
@@ -92,7 +92,7 @@ pub(crate) async fn get(
     Path(id): Path<String>,
     consistency: Consistency,
 ) -> ApiResult {
-    let id = id_of(&id)?;
+    let id = parse_id(&id)?;
     principal.check_backfill(&app, id).await?;
     let machine = app.service.replica.read(consistency).await?;
     ok(&app.service.backfill(&machine, id)?)
@@ -115,7 +115,7 @@ pub(crate) async fn cancel(
     Path(id): Path<String>,
     _: NoParams,
 ) -> ApiResult {
-    let id = id_of(&id)?;
+    let id = parse_id(&id)?;
     principal.check_backfill(&app, id).await?;
     Ok(written(StatusCode::OK, id, app.service.cancel_backfill(&caller, id).await?))
 }
@@ -128,6 +128,6 @@ fn written(status: StatusCode, id: BackfillId, backfill: Option<Backfill>) -> Re
     }
 }
 
-fn id_of(text: &str) -> Result<BackfillId, Problem> {
+fn parse_id(text: &str) -> Result<BackfillId, Problem> {
     parse_backfill_id(text).ok_or_else(|| no_such_backfill(text))
 }

@@ -1,19 +1,31 @@
-//! `GET /v1/backup` and `POST /v1/restore`. Both stream the file, so the size limit for requests does not apply.
+//! `/v1/backup` and `/v1/restore`: takes a backup, stages one for a restore, and releases the hold of a restored
+//! cluster.
+//!
+//! Backups are streamed in both directions, so the size limit for requests does not apply.
 
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
+use campanile_api::object_reader::read;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::restore::{GapChoice, ReleaseRequest, RestoreGap};
+use campanile_api::time::Rfc3339;
+use campanile_core::command::{Operation, ReleaseRestore};
+use campanile_core::format::Needs;
+use campanile_core::gap::Gap;
+use campanile_core::machine::Machine;
+use campanile_core::time::Timestamp;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
-use super::body::chunks;
+use super::body::{chunks, read_json};
 use super::query::{NoParams, QueryParams};
-use super::response::{ApiResult, json};
+use super::response::{ApiResult, json, search_ledger};
 use super::{App, ClientAddress};
 use crate::archive::backup::STALE_SINCE;
 use crate::auth::Principal;
@@ -21,22 +33,19 @@ use crate::backup::BackupService;
 use crate::service::Consistency;
 use crate::service::audit::{RESTORE, TAKE_BACKUP};
 use crate::service::restore::RestoreService;
-use crate::service::write::{Caller, RequestKey, fingerprint};
-use campanile_api::problem::{Code, Problem};
-use campanile_api::time::Rfc3339;
+use crate::service::write::{Caller, PlanOutcome, RequestKey, fingerprint};
 
 /// The media type of a backup.
 const MEDIA_TYPE: &str = "application/vnd.campanile.backup";
 /// Maximum time to record a backup or a restore in the audit log.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long a backup that may be stale waits for a quorum. After the loss of one, it is the way to save the data.
+/// How long a backup waits for a quorum before it continues with possibly stale data. It must not depend on one,
+/// because a backup is how the data is saved after the quorum is lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Backup and restore of a node.
 #[derive(Clone)]
 pub struct BackupServices {
-    /// Creates backups.
     pub backups: BackupService,
     /// Accepts a backup for a restore.
     pub restores: RestoreService,
@@ -92,7 +101,7 @@ pub(crate) async fn take(
     let stale_since = (!is_current).then(|| Rfc3339(app.service.cluster_handle().state().clock()));
     let (note, chunks) = backups.begin(stale_since).await?;
     let caller = caller(&app, &principal, client, TAKE_BACKUP)?;
-    // After the loss of a majority, a backup of the last node saves the data. So it must not depend on the record.
+    // The audit record needs a quorum, but a backup of the last surviving node must work without one.
     if let Err(error) = app.service.record_action(&caller, TAKE_BACKUP, &own_node(&app)).await {
         tracing::warn!(
             user = principal.name,
@@ -148,6 +157,54 @@ pub(crate) async fn restore(
     Ok(json(StatusCode::ACCEPTED, &staged))
 }
 
+/// List the work between the backup and the restore.
+///
+/// The lost cluster may have done it. It waits while the cluster is held (`campanile restore --hold`).
+#[utoipa::path(
+    get, path = "/v1/restore/gap", operation_id = "get_restore_gap", tag = "cluster",
+    params(("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`.")),
+    responses(
+        (status = 200, description = "The work.", body = RestoreGap),
+        (status = 404, description = "The cluster is not held."),
+    ),
+)]
+pub(crate) async fn gap(State(app): State<App>, consistency: Consistency) -> ApiResult {
+    search_ledger(&app, consistency, move |service, machine| {
+        let now = service.now().max(machine.clock());
+        let gap = held_gap(machine, now)?;
+        let work = service.reports().planners.with(|planner| planner.gap_work(machine, gap, now));
+        Ok(RestoreGap::of(Rfc3339(gap.from), Rfc3339(gap.until), &work))
+    })
+    .await
+}
+
+/// End the hold of a restored cluster.
+///
+/// Times after the restore follow the `catch_up` of their schedules in any case.
+#[utoipa::path(
+    post, path = "/v1/restore/release", operation_id = "release_restore", tag = "cluster",
+    request_body = ReleaseRequest,
+    responses(
+        (status = 204, description = "Jobs start."),
+        (status = 404, description = "The cluster is not held."),
+    ),
+)]
+pub(crate) async fn release(
+    State(app): State<App>,
+    Extension(caller): Extension<Caller>,
+    _: NoParams,
+    body: Bytes,
+) -> ApiResult {
+    let ReleaseRequest { gap } = read_json(&app, body, read).await?;
+    let command = ReleaseRestore { skip: gap == GapChoice::Skip, request: caller.request(), needs: Needs };
+    let plan = move |_: &mut _, now, machine: &Machine| match held_gap(machine, now) {
+        Ok(_) => PlanOutcome::Propose(Box::new(Operation::ReleaseRestore(command.clone()))),
+        Err(problem) => PlanOutcome::Refuse(problem),
+    };
+    app.service.write(&caller, std::sync::Arc::new(plan)).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
 /// Returns the caller for the audit log. These requests are not forwarded, so they have none yet.
 fn caller(
     app: &App,
@@ -159,7 +216,7 @@ fn caller(
         principal: principal.name.as_str().into(),
         namespaces: principal.namespaces(),
         origin: client.map(|Extension(client)| client.origin(app.service.cluster_handle().node())),
-        key: RequestKey::of(None, app.service.now())?,
+        key: RequestKey::from_header(None, app.service.now())?,
         fingerprint: fingerprint(action, "", &[]),
         deadline: Instant::now() + RECORD_TIMEOUT,
     })
@@ -171,4 +228,8 @@ fn own_node(app: &App) -> String {
 
 fn backup_services(app: &App) -> Result<&BackupServices, Problem> {
     app.backup.as_ref().ok_or_else(|| Problem::new(Code::NotReady, "this node has no disk"))
+}
+
+fn held_gap(machine: &Machine, now: Timestamp) -> Result<&Gap, Problem> {
+    machine.held_gap_at(now).ok_or_else(|| Problem::not_found("the cluster is not held after a restore"))
 }

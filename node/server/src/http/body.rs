@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use campanile_api::payload::JsonBody as Json;
+use campanile_api::problem::{Code, Problem};
 use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, unfold};
 use tokio::sync::OwnedSemaphorePermit;
@@ -12,8 +14,6 @@ use tokio::time::timeout;
 
 use super::{App, BODY_LIMIT};
 use crate::service::Service;
-use campanile_api::payload::JsonBody as Json;
-use campanile_api::problem::{Code, Problem};
 
 /// Longer bodies are parsed on a blocking thread, since this can take milliseconds.
 const SHORT_BODY: usize = 1024;
@@ -49,8 +49,8 @@ const SET_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum pause within a body of any size.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Up to this size, a body above the limit is read and discarded. If the connection closed earlier, many clients would see a
-/// reset instead of the response.
+/// Up to this size, a body above the limit is read and discarded. If the connection closed earlier, many clients would
+/// see a reset instead of the response.
 const DISCARD_LIMIT: usize = 8 * BODY_LIMIT;
 
 /// Reads a body of at most [`BODY_LIMIT`] bytes.

@@ -6,23 +6,37 @@
 //! | It uses its own domain name for this node (DNS rebinding), so it can read the response. | `Host` |
 //!
 //! The second attack needs a node without a token. Otherwise, the browser has no session for the other domain name.
-//! Programs other than browsers send neither `Sec-Fetch-Site` nor `Origin`.
+//! Programs other than browsers send neither `Sec-Fetch-Site` nor `Origin`. In addition, every response gets the
+//! [`SECURITY_HEADERS`].
 
 use std::net::IpAddr;
 
 use axum::extract::Request;
-use axum::http::header;
 use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use campanile_api::problem::{Code, Problem};
 
 use super::App;
-use campanile_api::problem::{Code, Problem};
 
 /// The paths that other websites can request. Links to the dashboard work, and the other two reveal nothing.
 const PUBLIC: [&str; 3] = ["/", "/livez", "/readyz"];
 
-/// Checks that a request does not come from a foreign web page.
-///
-/// Fails with `forbidden` if it does.
+/// The security headers of every response. One that a handler has already set is not replaced.
+const SECURITY_HEADERS: [(HeaderName, HeaderValue); 8] = [
+    (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
+    (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'")),
+    (HeaderName::from_static("cross-origin-opener-policy"), HeaderValue::from_static("same-origin")),
+    (HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin")),
+    (
+        HeaderName::from_static("permissions-policy"),
+        HeaderValue::from_static("camera=(), geolocation=(), microphone=()"),
+    ),
+    (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
+    (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
+];
+
+/// Fails with `forbidden` if a request comes from a page of another website.
 pub(crate) fn refuse_foreign_pages(app: &App, request: &Request) -> Result<(), Problem> {
     if app.authenticator.is_none() {
         check_host(request)?;
@@ -79,5 +93,12 @@ fn is_own_page(request: &Request) -> bool {
             host.is_some() && host == hosts(request).next()
         }
         (None, None) => true,
+    }
+}
+
+pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
+    headers.reserve(SECURITY_HEADERS.len());
+    for (name, value) in SECURITY_HEADERS {
+        headers.entry(name).or_insert(value);
     }
 }

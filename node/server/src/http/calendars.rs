@@ -5,20 +5,20 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
+use campanile_api::calendar::{
+    Calendar, CalendarDryRun, CalendarNotes, CalendarRequest, CalendarSummary, check_name, read_calendar,
+};
+use campanile_api::page::Page;
+use campanile_api::problem::Problem;
 
 use super::App;
-use super::preconditions::{precondition, single_header};
+use super::extract::{precondition, single_header};
 use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, read_state, with_etag};
 use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::calendars::no_such_calendar;
 use crate::service::write::Caller;
-use campanile_api::calendar::{
-    Calendar, CalendarDryRun, CalendarNotes, CalendarRequest, CalendarSummary, check_name, read_calendar,
-};
-use campanile_api::page::Page;
-use campanile_api::problem::Problem;
 
 /// List calendars.
 #[utoipa::path(

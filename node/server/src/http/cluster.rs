@@ -1,10 +1,14 @@
-//! `/v1/cluster`: members, leader and maintenance.
+//! `/v1/cluster`: members, leader and maintenance. `/v1/hosts`: the webhook hosts of a node.
 
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use campanile_api::cluster::{AcceptClockRequest, Cluster, TransferLeadershipRequest};
+use campanile_api::object_reader::read;
+use campanile_api::problem::Problem;
+use campanile_api::webhook_host::WebhookHostList;
 use campanile_core::id::NodeId;
 
 use super::App;
@@ -13,9 +17,6 @@ use super::query::NoParams;
 use super::response::{ApiResult, json, ok};
 use crate::service::Consistency;
 use crate::service::write::Caller;
-use campanile_api::cluster::{AcceptClockRequest, Cluster, TransferLeadershipRequest};
-use campanile_api::object_reader::read;
-use campanile_api::problem::Problem;
 
 /// Get the state of the cluster.
 ///
@@ -61,8 +62,8 @@ pub(crate) async fn transfer(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let order = read_json(&app, body, read).await?;
-    app.service.transfer(&caller, &order).await?;
+    let request = read_json(&app, body, read).await?;
+    app.service.transfer(&caller, &request).await?;
     Ok(json(StatusCode::ACCEPTED, &app.service.cluster(&app.service.cluster_handle().state()).await))
 }
 
@@ -83,7 +84,18 @@ pub(crate) async fn accept_clock(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let order = read_json(&app, body, read).await?;
-    app.service.accept_clock(&caller, &order).await?;
+    let request = read_json(&app, body, read).await?;
+    app.service.accept_clock(&caller, &request).await?;
     ok(&app.service.cluster(&app.service.cluster_handle().state()).await)
+}
+
+/// List the webhook hosts of this node.
+///
+/// Returns the hosts that the node sends requests to, or that do not respond to it. It does not need a majority.
+#[utoipa::path(
+    get, path = "/v1/hosts", operation_id = "list_hosts", tag = "cluster",
+    responses((status = 200, description = "The hosts and their state.", body = WebhookHostList)),
+)]
+pub(crate) async fn list_hosts(State(app): State<App>, _: NoParams) -> ApiResult {
+    ok(&WebhookHostList { node: app.service.cluster_handle().node().0, items: (app.hosts)() })
 }

@@ -1,25 +1,25 @@
 //! `/`, `/app.js` and `/app.css`: the dashboard.
 //!
 //! Its files contain no data, so they need no token. The page requests all data from the API, with the session of its
-//! user. A program that was built without the dashboard serves a page that says how to build it.
+//! user. A binary that was built without the dashboard serves a page that says how to build it.
 
 use std::sync::LazyLock;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
+use campanile_api::problem::Problem;
 use sha2::{Digest, Sha256};
 
-use super::accept::weight_in;
+use super::extract::header_weight;
 use super::response::problem_response;
-use campanile_api::problem::Problem;
 
 /// The content security policy. The page can only use files and the API of its own node.
 const POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 );
-/// The page of a program without the dashboard.
+/// The page of a binary without the dashboard.
 const NOT_BUILT: &[u8] = include_bytes!("dashboard/not_built.html");
 
 /// Returns a file that the build script has copied. It is empty if the dashboard was not built.
@@ -61,8 +61,8 @@ impl File {
         if self.plain.content.is_empty() {
             return problem_response(&Problem::not_found("this program was built without the dashboard"));
         }
-        let is_compressed =
-            !self.compressed.content.is_empty() && weight_in(request, header::ACCEPT_ENCODING, "gzip") > 0.0;
+        let is_compressed = !self.compressed.content.is_empty()
+            && header_weight(request, header::ACCEPT_ENCODING, "gzip") > 0.0;
         let Encoded { content, tag } = if is_compressed { &self.compressed } else { &self.plain };
         let mut response = Response::new(Body::from(*content));
         let headers = response.headers_mut();
@@ -100,17 +100,14 @@ fn is_known(request: &HeaderMap, tag: &HeaderValue) -> bool {
     known.flat_map(|value| value.split(',')).any(|one| one.trim().trim_start_matches("W/") == tag)
 }
 
-/// Returns the page.
 pub(crate) async fn page(headers: HeaderMap) -> Response {
     PAGE.response(&headers)
 }
 
-/// Returns the script of the page.
 pub(crate) async fn script(headers: HeaderMap) -> Response {
     SCRIPT.response(&headers)
 }
 
-/// Returns the styles of the page.
 pub(crate) async fn styles(headers: HeaderMap) -> Response {
     STYLES.response(&headers)
 }

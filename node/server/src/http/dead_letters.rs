@@ -1,20 +1,10 @@
-//! `/v1/dead_letters`: firings that failed for good.
+//! `/v1/dead_letters`: firings that failed permanently.
 
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use campanile_core::definition::ScheduleName;
-
-use super::App;
-use super::body::read_json;
-use super::firings::id_of;
-use super::query::{NoParams, PageParams, QueryParams};
-use super::response::{ApiResult, ok, read_state};
-use crate::auth::Principal;
-use crate::service::dead_letters::DeadLetterSelection;
-use crate::service::write::Caller;
 use campanile_api::dead_letter::{
     DEAD_LETTER_STATES, DeadLetter, DeadLetterFilter, DiscardDeadLettersResponse, RerunDeadLettersRequest,
     RerunDeadLettersResponse,
@@ -23,6 +13,16 @@ use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
+use campanile_core::definition::ScheduleName;
+
+use super::App;
+use super::body::read_json;
+use super::firings::parse_firing_id;
+use super::query::{NoParams, PageParams, QueryParams};
+use super::response::{ApiResult, ok, read_state};
+use crate::auth::Principal;
+use crate::service::dead_letters::DeadLetterSelection;
+use crate::service::write::Caller;
 
 /// List dead letters, latest end first.
 #[utoipa::path(
@@ -41,11 +41,11 @@ use campanile_api::time::Rfc3339;
     responses((status = 200, description = "A page of dead letters.", body = Page<DeadLetter>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
-    let which = selection(&mut params)?;
+    let selection = selection(&mut params)?;
     let PageParams { limit, page_token } = params.page()?;
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
-        service.dead_letters(machine, &which, limit, page_token.as_deref())
+        service.dead_letters(machine, &selection, limit, page_token.as_deref())
     })
     .await
 }
@@ -67,7 +67,7 @@ pub(crate) async fn delete(
     Path(firing): Path<String>,
     _: NoParams,
 ) -> ApiResult {
-    let firing = id_of(&firing)?;
+    let firing = parse_firing_id(&firing)?;
     principal.check_firing(&app, firing).await?;
     app.service.discard_dead_letter(&caller, firing).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
@@ -88,8 +88,8 @@ pub(crate) async fn discard(
 ) -> ApiResult {
     let filter = read_json(&app, body, read).await?;
     check_namespaces(&principal, &filter)?;
-    let which = DeadLetterSelection { filter, namespaces: principal.namespaces() };
-    ok(&app.service.discard_dead_letters(&caller, which).await?)
+    let selection = DeadLetterSelection { filter, namespaces: principal.namespaces() };
+    ok(&app.service.discard_dead_letters(&caller, selection).await?)
 }
 
 /// Run dead letters again.
@@ -115,15 +115,15 @@ pub(crate) async fn rerun(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let order: RerunDeadLettersRequest = read_json(&app, body, read).await?;
-    check_namespaces(&principal, &order.filter)?;
-    ok(&app.service.rerun_dead_letters(&caller, &order, principal.namespaces()).await?)
+    let request: RerunDeadLettersRequest = read_json(&app, body, read).await?;
+    check_namespaces(&principal, &request.filter)?;
+    ok(&app.service.rerun_dead_letters(&caller, &request, principal.namespaces()).await?)
 }
 
 /// Fails if the filter names a schedule or a namespace to which the user has no access.
 fn check_namespaces(principal: &Principal, filter: &DeadLetterFilter) -> Result<(), Problem> {
-    let of_schedule = filter.schedule.as_ref().map(ScheduleName::namespace);
-    let mut named = of_schedule.into_iter().chain(filter.namespace.as_deref());
+    let schedule_namespace = filter.schedule.as_ref().map(ScheduleName::namespace);
+    let mut named = schedule_namespace.into_iter().chain(filter.namespace.as_deref());
     named.try_for_each(|namespace| principal.check_namespace(namespace))
 }
 

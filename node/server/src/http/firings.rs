@@ -1,30 +1,29 @@
 //! `/v1/firings`: lists, shows, reruns and cancels firings.
 
-use crate::service::firing_commands::RerunOrder;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use campanile_api::firing::RerunPlan;
+use campanile_api::firing::{Firing, STATES};
+use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::problem::Problem;
+use campanile_api::schedule_commands::{RerunFiringRequest, overrides};
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::FiringId;
 
 use super::App;
 use super::body::read_json;
-use super::preconditions::SchedulePath;
+use super::extract::SchedulePath;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, json, ok, read_state};
 use super::schedules::find;
 use crate::auth::Principal;
 use crate::history::{FiringFilter, NamespaceFilter};
 use crate::service::Consistency;
-use crate::service::firing_commands::no_such_firing;
+use crate::service::firing_commands::{RerunOptions, no_such_firing};
 use crate::service::write::Caller;
-use campanile_api::firing::{Firing, STATES};
-use campanile_api::object_reader::read;
-use campanile_api::page::Page;
-use campanile_api::problem::Problem;
-use campanile_api::schedule_commands::{RerunFiringRequest, overrides};
 
 /// List the firings of a schedule.
 ///
@@ -42,14 +41,14 @@ use campanile_api::schedule_commands::{RerunFiringRequest, overrides};
     ),
     responses((status = 200, description = "A page of firings.", body = Page<Firing>)),
 )]
-pub(crate) async fn of_schedule(
+pub(crate) async fn list_for_schedule(
     State(app): State<App>,
     SchedulePath(name): SchedulePath,
     mut params: QueryParams,
 ) -> ApiResult {
     let filter = filter(&mut params)?;
     let consistency = params.finish_read()?;
-    page_of(&app, name, filter, consistency).await
+    schedule_page(&app, name, filter, consistency).await
 }
 
 /// List the firings of all schedules.
@@ -75,7 +74,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
     let filter = filter(&mut params)?;
     let consistency = params.finish_read()?;
     if let Some(schedule) = schedule {
-        return page_of(&app, schedule, filter, consistency).await;
+        return schedule_page(&app, schedule, filter, consistency).await;
     }
     let filter = FiringFilter { namespaces, ..filter };
     read_state(&app, consistency, move |service, machine| service.history_store().recent(machine, &filter))
@@ -97,7 +96,7 @@ pub(crate) async fn get(
     Path(id): Path<String>,
     consistency: Consistency,
 ) -> ApiResult {
-    let id = id_of(&id)?;
+    let id = parse_firing_id(&id)?;
     principal.check_firing(&app, id).await?;
     read_state(&app, consistency, move |service, machine| {
         service.history_store().firing(machine, id)?.ok_or_else(|| no_such_firing(id))
@@ -120,7 +119,7 @@ pub(crate) async fn plan_rerun(
     Path(id): Path<String>,
     consistency: Consistency,
 ) -> ApiResult {
-    let (id, namespaces) = (id_of(&id)?, principal.namespaces());
+    let (id, namespaces) = (parse_firing_id(&id)?, principal.namespaces());
     principal.check_firing(&app, id).await?;
     read_state(&app, consistency, move |service, machine| service.rerun_plan(machine, id, &namespaces)).await
 }
@@ -147,13 +146,15 @@ pub(crate) async fn rerun(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let id = id_of(&id)?;
+    let id = parse_firing_id(&id)?;
     principal.check_firing(&app, id).await?;
     let RerunFiringRequest { payload, overlap, if_idle, ignore_upstream } =
         read_json(&app, body, read).await?;
-    let (instead, namespaces) = (overrides(payload, overlap), principal.namespaces());
-    let fired =
-        app.service.rerun(&caller, id, RerunOrder { instead, if_idle, ignore_upstream, namespaces }).await?;
+    let (overrides, namespaces) = (overrides(payload, overlap), principal.namespaces());
+    let fired = app
+        .service
+        .rerun(&caller, id, RerunOptions { overrides, if_idle, ignore_upstream, namespaces })
+        .await?;
     Ok(json(StatusCode::ACCEPTED, &app.service.decided(&fired)))
 }
 
@@ -176,18 +177,23 @@ pub(crate) async fn cancel(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let id = id_of(&id)?;
+    let id = parse_firing_id(&id)?;
     principal.check_firing(&app, id).await?;
     read_json(&app, body, read::<()>).await?;
     ok(&app.service.cancel_firing(&caller, id).await?)
 }
 
-pub(crate) fn id_of(text: &str) -> Result<FiringId, Problem> {
+pub(crate) fn parse_firing_id(text: &str) -> Result<FiringId, Problem> {
     text.parse()
         .map_err(|_| Problem::not_found(format!("{text:?} is not a firing id, which starts with frg_")))
 }
 
-async fn page_of(app: &App, name: ScheduleName, filter: FiringFilter, consistency: Consistency) -> ApiResult {
+async fn schedule_page(
+    app: &App,
+    name: ScheduleName,
+    filter: FiringFilter,
+    consistency: Consistency,
+) -> ApiResult {
     read_state(app, consistency, move |service, machine| {
         service.history_store().of_schedule(machine, find(machine, &name)?, &filter)
     })

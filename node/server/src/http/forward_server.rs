@@ -13,6 +13,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use campanile_api::problem::{Code, Problem};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
@@ -28,7 +29,6 @@ use crate::peer::forward_frame::{
 use crate::peer::{FrameType, node_report};
 use crate::service::write::{Caller, RequestKey, fingerprint, time_limit};
 use crate::service::{Service, audit, workers};
-use campanile_api::problem::{Code, Problem};
 
 /// Handles a request that another node forwarded to this one.
 pub type ForwardHandler = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
@@ -67,7 +67,9 @@ pub(crate) fn forward_handler(handlers: Router, service: Arc<Service>) -> Forwar
 async fn handle_frame(handlers: Router, service: &Arc<Service>, frame: &Bytes) -> ForwardedResponse {
     let forwarded = match ForwardedRequest::decode(frame) {
         Ok(forwarded) => forwarded,
-        Err(bad) => return frame_of(problem_response(&Problem::new(Code::Internal, bad.to_string()))).await,
+        Err(bad) => {
+            return to_forwarded(problem_response(&Problem::new(Code::Internal, bad.to_string()))).await;
+        }
     };
     if !service.cluster_handle().is_leader() {
         return not_committed(ForwardFailure::not_sent("this node is no longer the leader"));
@@ -75,41 +77,40 @@ async fn handle_frame(handlers: Router, service: &Arc<Service>, frame: &Bytes) -
     if service.has_no_quorum() {
         return not_committed(ForwardFailure::not_sent("the leader cannot reach a majority"));
     }
-    let RequestHead { by, origin, key, is_client_key: key_of_client, timeout_ms: within_ms, .. } =
-        &forwarded.head;
+    let RequestHead { by, origin, key, is_client_key, timeout_ms, .. } = &forwarded.head;
     let path = forwarded.head.uri.split('?').next().unwrap_or_default();
     let caller = Caller {
         principal: by.as_str().into(),
         namespaces: (&forwarded.head.access).into(),
         origin: origin.clone(),
-        key: if *key_of_client {
+        key: if *is_client_key {
             RequestKey::Client(key.as_str().into())
         } else {
             RequestKey::Generated(key.as_str().into())
         },
         fingerprint: fingerprint(&forwarded.head.method, path, &forwarded.body),
         deadline: Instant::now()
-            + Duration::from_millis(*within_ms)
+            + Duration::from_millis(*timeout_ms)
                 .min(time_limit(service.options().write_timeout, &forwarded.body)),
     };
     let _permit = match forwarded.body.len() > BODY_LIMIT {
         true => match service.large_requests.permit().await {
             Ok(permit) => Some(permit),
-            Err(problem) => return frame_of(problem_response(&problem)).await,
+            Err(problem) => return to_forwarded(problem_response(&problem)).await,
         },
         false => None,
     };
     service.wait_for_first_format().await;
-    match handlers.oneshot(request_of(forwarded, caller)).await {
-        Ok(response) => frame_of(response).await,
+    match handlers.oneshot(to_request(forwarded, caller)).await {
+        Ok(response) => to_forwarded(response).await,
         Err(never) => match never {},
     }
 }
 
-async fn frame_of(response: Response) -> ForwardedResponse {
+async fn to_forwarded(response: Response) -> ForwardedResponse {
     let failure = response.extensions().get::<ForwardFailure>().cloned();
     let (parts, body) = response.into_parts();
-    let headers = texts_of(&parts.headers);
+    let headers = header_strings(&parts.headers);
     let head = ResponseHead { status: parts.status.as_u16(), headers, undone: failure };
     match axum::body::to_bytes(body, usize::MAX).await {
         Ok(body) => ForwardedResponse { head, body },
@@ -123,35 +124,35 @@ fn not_committed(why: ForwardFailure) -> ForwardedResponse {
 }
 
 /// Converts a forwarded request to a request for the handlers.
-fn request_of(forwarded: ForwardedRequest, caller: Caller) -> Request {
+fn to_request(forwarded: ForwardedRequest, caller: Caller) -> Request {
     let mut request = Request::new(Body::from(forwarded.body));
     // These values were valid on the node that sent them, so parsing does not fail.
     *request.method_mut() = forwarded.head.method.parse().unwrap_or_default();
     *request.uri_mut() = forwarded.head.uri.parse().unwrap_or_default();
-    *request.headers_mut() = headers_of(&forwarded.head.headers);
+    *request.headers_mut() = header_map(&forwarded.head.headers);
     let principal = Principal::new(forwarded.head.by, Arc::new(forwarded.head.access));
     request.extensions_mut().insert(principal);
     request.extensions_mut().insert(caller);
     request
 }
 
-pub(crate) fn response_of(forwarded: ForwardedResponse) -> Response {
+pub(crate) fn to_response(forwarded: ForwardedResponse) -> Response {
     let mut response = Response::new(Body::from(forwarded.body));
     *response.status_mut() =
         StatusCode::from_u16(forwarded.head.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    *response.headers_mut() = headers_of(&forwarded.head.headers);
+    *response.headers_mut() = header_map(&forwarded.head.headers);
     response
 }
 
 /// Returns the headers as texts for a frame. Leaves out values that are not ASCII.
-pub(crate) fn texts_of(headers: &HeaderMap) -> BTreeMap<String, String> {
+pub(crate) fn header_strings(headers: &HeaderMap) -> BTreeMap<String, String> {
     let text = |(name, value): (&HeaderName, &HeaderValue)| {
         Some((name.to_string(), value.to_str().ok()?.to_owned()))
     };
     headers.iter().filter_map(text).collect()
 }
 
-fn headers_of(texts: &BTreeMap<String, String>) -> HeaderMap {
+fn header_map(texts: &BTreeMap<String, String>) -> HeaderMap {
     let header = |(name, value): (&String, &String)| {
         Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?))
     };

@@ -18,6 +18,7 @@ use axum::extract::{MatchedPath, Request};
 use axum::http::{HeaderName, StatusCode, request};
 use axum::middleware::Next;
 use axum::response::Response;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::format::FormatVersion;
 use campanile_core::token::Access;
 use campanile_raft::REMOVED;
@@ -25,9 +26,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::body::{read_body, read_set};
-use super::forward_server::{response_of, texts_of};
+use super::extract::{forwarded_headers, single_header};
+use super::forward_server::{header_strings, to_response};
 use super::not_found::is_unknown_route;
-use super::preconditions::{forwarded_headers, single_header};
 use super::response::problem_response;
 use super::{App, ClientAddress, operations};
 use crate::auth::Principal;
@@ -36,14 +37,13 @@ use crate::peer::forward_frame::{
 };
 use crate::service::write::{Caller, RequestKey, fingerprint, time_limit};
 use crate::service::{RETRY_PAUSE, Service};
-use campanile_api::problem::{Code, Problem};
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Time that the leader reserves before the deadline of the caller, so that its response arrives in time.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
 
-/// Any node can answer a preview or sign a browser in, since it stores nothing. A restore is for the node that receives
-/// it.
+/// Writes that stay on this node. A preview and a browser's sign-in store nothing, and a restore is meant for the node
+/// that receives it.
 const NOT_FORWARDED: [&str; 3] = ["/v1/preview", "/v1/session", "/v1/restore"];
 
 /// Executes reads on this node and writes on the leader.
@@ -52,17 +52,17 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
         return problem_response(&Problem::new(Code::NotReady, REMOVED));
     }
     // The router returns 404 and 405 first, before any other error.
-    let Some(accepted) = operations::of_write(&request) else { return next.run(request).await };
+    let Some(accepted) = operations::write_media_types(&request) else { return next.run(request).await };
     if let Err(problem) = operations::check_media_type(accepted, &request) {
         return problem_response(&problem);
     }
     if NOT_FORWARDED.contains(&request.uri().path()) || request.uri().path().starts_with("/v1/session/") {
         return next.run(request).await;
     }
-    let is_of_holder = is_lease_request(request.uri().path());
+    let is_from_worker = is_lease_request(request.uri().path());
     match ForwardableWrite::read(app, request).await {
         Err(problem) => problem_response(&problem),
-        Ok(write) if is_of_holder => next.run(write.request.map(Body::from)).await,
+        Ok(write) if is_from_worker => next.run(write.request.map(Body::from)).await,
         Ok(write) => write.execute(&app.service, |request| next.clone().run(request)).await,
     }
 }
@@ -81,7 +81,7 @@ struct ForwardableWrite {
     caller: Caller,
     access: Arc<Access>,
     forward: bool,
-    /// A large request has one until its response.
+    /// Held by a large request until it has a response.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -104,7 +104,10 @@ impl ForwardableWrite {
             origin: client.map(|client| client.origin(app.service.cluster_handle().node())),
             fingerprint: fingerprint(parts.method.as_str(), parts.uri.path(), &body),
             deadline: Instant::now() + time_limit(app.service.options().write_timeout, &body),
-            key: RequestKey::of(single_header(&parts.headers, &IDEMPOTENCY_KEY)?, app.service.now())?,
+            key: RequestKey::from_header(
+                single_header(&parts.headers, &IDEMPOTENCY_KEY)?,
+                app.service.now(),
+            )?,
         };
         let forward = asks_to_be_forwarded(&parts)?;
         parts.headers = forwarded_headers(&parts.headers)?;
@@ -121,19 +124,19 @@ impl ForwardableWrite {
     /// Returns the request as a frame for the leader. `within` is the time limit for the response.
     fn frame(&self, within: Duration) -> Bytes {
         let uri = self.request.uri();
-        let (key, key_of_client) = match &self.caller.key {
+        let (key, is_client_key) = match &self.caller.key {
             RequestKey::Client(text) => (text, true),
             RequestKey::Generated(text) => (text, false),
         };
         let head = RequestHead {
             method: self.request.method().to_string(),
             uri: uri.path_and_query().map_or_else(|| uri.path().to_owned(), ToString::to_string),
-            headers: texts_of(self.request.headers()),
+            headers: header_strings(self.request.headers()),
             by: self.caller.principal.to_string(),
             access: Access::clone(&self.access),
             origin: self.caller.origin.clone(),
             key: key.to_string(),
-            is_client_key: key_of_client,
+            is_client_key,
             timeout_ms: u64::try_from(within.as_millis()).unwrap_or(u64::MAX),
         };
         ForwardedRequest { head, body: self.request.body().clone() }.encode()
@@ -154,18 +157,18 @@ impl ForwardableWrite {
             } else {
                 Ok(problem_response(&not_leader(service).await))
             };
-            let undone = match tried {
+            let failure = match tried {
                 // A retry that was rejected did nothing, but an earlier try with an unknown outcome may have succeeded.
-                Ok(response) if unknown.is_some() && is_not_now(&response) => {
+                Ok(response) if unknown.is_some() && is_retryable(&response) => {
                     ForwardFailure::not_sent("the retry was rejected")
                 }
                 Ok(response) => return response,
-                Err(undone) => undone,
+                Err(failure) => failure,
             };
             let left = self.time_left();
-            let last = undone.why.clone();
-            if undone.kind == FailureKind::Unknown {
-                unknown = Some(undone.why);
+            let last = failure.why.clone();
+            if failure.kind == FailureKind::Unknown {
+                unknown = Some(failure.why);
             }
             if left.is_zero() {
                 return problem_response(&timed_out(service, unknown, &last).await);
@@ -188,7 +191,7 @@ impl ForwardableWrite {
         let response = local(self.request()).await;
         match response.extensions().get::<ForwardFailure>() {
             None => Ok(response),
-            Some(undone) => Err(undone.clone()),
+            Some(failure) => Err(failure.clone()),
         }
     }
 
@@ -210,20 +213,22 @@ impl ForwardableWrite {
         };
         match result {
             Err(_) => Err(ForwardFailure::unknown("the leader did not respond in time")),
-            Ok(Err(undone)) => Err((&undone).into()),
+            Ok(Err(failure)) => Err((&failure).into()),
             Ok(Ok(frame)) => match ForwardedResponse::decode(&frame) {
                 Err(bad) => Err(ForwardFailure::unknown(&bad.to_string())),
-                Ok(ForwardedResponse { head: ResponseHead { undone: Some(undone), .. }, .. }) => Err(undone),
+                Ok(ForwardedResponse { head: ResponseHead { undone: Some(failure), .. }, .. }) => {
+                    Err(failure)
+                }
                 Ok(response) if may_be_too_old(service, &response) && self.catch_up(service).await => {
                     explain_unknown(local(self.request()).await)
                 }
-                Ok(response) => Ok(response_of(response)),
+                Ok(response) => Ok(to_response(response)),
             },
         }
     }
 
-    /// Waits until this node has what the leader had when it answered. Otherwise its handlers could answer a mistyped
-    /// field with `not_found`. Returns false if that fails.
+    /// Waits until this node has applied everything that the leader had when it responded. With an older state, the
+    /// local handlers could report `not_found` instead of the mistyped field. Returns false if that fails.
     async fn catch_up(&self, service: &Service) -> bool {
         let within = self.time_left().saturating_sub(RESPONSE_MARGIN);
         matches!(tokio::time::timeout(within, service.cluster_handle().read_barrier()).await, Ok(Ok(_)))
@@ -234,8 +239,9 @@ impl ForwardableWrite {
     }
 }
 
-/// Returns true if the leader does not know a field or the route of a request, and may run an older release.
-/// That is so at every version below the newest, because the cluster leaves it once all nodes run this release.
+/// Returns true if the leader does not know a field or the route of a request, and may run an older release. An older
+/// leader is possible whenever the format version is below the newest, because the cluster raises it once all nodes run
+/// this release.
 fn may_be_too_old(service: &Service, response: &ForwardedResponse) -> bool {
     let is_unknown = |problem: Problem| problem.code == Code::UnknownField || is_unknown_route(&problem);
     response.head.status >= StatusCode::BAD_REQUEST.as_u16()
@@ -243,8 +249,8 @@ fn may_be_too_old(service: &Service, response: &ForwardedResponse) -> bool {
         && serde_json::from_slice(&response.body).is_ok_and(is_unknown)
 }
 
-/// Returns the response to a request that the leader does not understand, from the response of this node's handlers. If
-/// they got as far as a proposal, which only a leader can make, the request is valid and the leader is too old.
+/// Tells an invalid request from an outdated leader, given the response of this node's own handlers. If they got as far
+/// as a proposal, which only a leader can make, the request is valid and the leader is too old.
 fn explain_unknown(own: Response) -> Result<Response, ForwardFailure> {
     match own.extensions().get::<ForwardFailure>() {
         None => Ok(own),
@@ -257,7 +263,7 @@ fn explain_unknown(own: Response) -> Result<Response, ForwardFailure> {
 }
 
 /// Returns true if the request was not executed and the caller can retry it.
-fn is_not_now(response: &Response) -> bool {
+fn is_retryable(response: &Response) -> bool {
     let status = response.status();
     [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE, StatusCode::MISDIRECTED_REQUEST]
         .contains(&status)

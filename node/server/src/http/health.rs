@@ -4,13 +4,13 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
+use campanile_api::problem::{Code, Problem};
 
-use super::accept::weight;
+use super::extract::accept_weight;
 use super::response::{ApiResult, problem_response};
 use super::{App, ReadyFor};
 use crate::auth::Principal;
 use crate::metrics::{Format, visible_to};
-use campanile_api::problem::{Code, Problem};
 
 /// Returns 200 while the process responds.
 pub(crate) async fn livez() -> &'static str {
@@ -37,7 +37,8 @@ pub(crate) async fn metrics(
     Extension(principal): Extension<Principal>,
     headers: HeaderMap,
 ) -> ApiResult {
-    let prefers_open = weight(&headers, "application/openmetrics-text") > weight(&headers, "text/plain");
+    let prefers_open =
+        accept_weight(&headers, "application/openmetrics-text") > accept_weight(&headers, "text/plain");
     let format = if prefers_open { Format::OpenMetrics } else { Format::Classic };
     let text = visible_to((app.metrics)(format).await?, &principal.access);
     Ok(([(header::CONTENT_TYPE, format.content_type())], text).into_response())

@@ -8,6 +8,15 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
+use campanile_api::lease::{
+    HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_WAIT,
+    SettleRequest, SettleResponse, WithHandlers,
+};
+use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
+use campanile_api::lease_id::LeaseId;
+use campanile_api::object_reader::read;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::queue::check_queue_name;
 use campanile_core::definition::ScheduleName;
 use campanile_core::state;
 
@@ -18,15 +27,6 @@ use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::workers::WorkerOptions;
 use crate::service::write::Caller;
-use campanile_api::lease::{
-    HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_WAIT,
-    SettleRequest, SettleResponse, WithHandlers,
-};
-use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
-use campanile_api::lease_id::LeaseId;
-use campanile_api::object_reader::read;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::queue::check_queue_name;
 
 /// The maximum body size of a worker request in bytes.
 const MAX_WORKER_BODY: usize = 256 * 1024;
@@ -62,10 +62,11 @@ pub(crate) async fn lease(
     let options = worker_options(&principal, &queue, params)?;
     let body = parse_short_or_blocking(&app, check_body_size(body)?, WithHandlers::read).await?;
     let (queue, options) = (Arc::from(queue), with_handlers(options, body.handlers)?);
-    let mut order: LeaseRequest = body.request;
-    order.worker = app.service.identify_worker(&queue, order.worker, &options.namespaces, &principal.access);
-    app.service.record_worker(&queue, &order, &options, client_of(&headers));
-    ok(&app.service.leases.lease(&caller, &queue, &order, options).await?)
+    let mut request: LeaseRequest = body.request;
+    request.worker =
+        app.service.identify_worker(&queue, request.worker, &options.namespaces, &principal.access);
+    app.service.record_worker(&queue, &request, &options, user_agent(&headers));
+    ok(&app.service.leases.lease(&caller, &queue, &request, options).await?)
 }
 
 /// Report the results of many attempts, and lease further firings.
@@ -100,10 +101,10 @@ pub(crate) async fn settle_batch(
     for report in &batch.reports {
         principal.check_lease(&app, report.lease).await?;
     }
-    if let Some(order) = &mut batch.lease {
-        let name = std::mem::take(&mut order.worker);
-        order.worker = app.service.identify_worker(&queue, name, &options.namespaces, &principal.access);
-        app.service.record_worker(&queue, order, &options, client_of(&headers));
+    if let Some(request) = &mut batch.lease {
+        let name = std::mem::take(&mut request.worker);
+        request.worker = app.service.identify_worker(&queue, name, &options.namespaces, &principal.access);
+        app.service.record_worker(&queue, request, &options, user_agent(&headers));
     }
     ok(&app.service.leases.settle_batch(&caller, &queue, batch, options).await?)
 }
@@ -141,7 +142,7 @@ fn with_handlers(mut options: WorkerOptions, names: Vec<String>) -> Result<Worke
     Ok(options)
 }
 
-fn client_of(headers: &HeaderMap) -> Option<&str> {
+fn user_agent(headers: &HeaderMap) -> Option<&str> {
     headers.get(USER_AGENT)?.to_str().ok()
 }
 
@@ -165,7 +166,7 @@ pub(crate) async fn watch(
     Path(lease): Path<String>,
     mut params: QueryParams,
 ) -> ApiResult {
-    let (lease, wait) = (read_lease_ref(&lease)?, params.span("wait", MAX_WAIT)?);
+    let (lease, wait) = (parse_lease_id(&lease)?, params.span("wait", MAX_WAIT)?);
     params.reject_unknown()?;
     principal.check_lease(&app, lease).await?;
     ok(&app.service.leases.watch_lease(lease, wait.unwrap_or_default()).await?)
@@ -191,7 +192,7 @@ pub(crate) async fn heartbeat(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let lease = read_lease_ref(&lease)?;
+    let lease = parse_lease_id(&lease)?;
     principal.check_lease(&app, lease).await?;
     let HeartbeatWithCheckpoint { heartbeat, checkpoint, .. } =
         parse_short_or_blocking(&app, check_body_size(body)?, HeartbeatWithCheckpoint::read).await?;
@@ -219,13 +220,13 @@ pub(crate) async fn settle(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let lease = read_lease_ref(&lease)?;
+    let lease = parse_lease_id(&lease)?;
     principal.check_lease(&app, lease).await?;
-    let order = read_json(&app, check_body_size(body)?, read).await?;
-    ok(&app.service.leases.settle(lease, order).await?)
+    let request = read_json(&app, check_body_size(body)?, read).await?;
+    ok(&app.service.leases.settle(lease, request).await?)
 }
 
-pub(super) fn read_lease_ref(text: &str) -> Result<LeaseId, Problem> {
+pub(super) fn parse_lease_id(text: &str) -> Result<LeaseId, Problem> {
     text.parse().map_err(|_| {
         Problem::not_found(format!(
             "{text:?} is not a lease id: use the field `lease` of a lease, which starts with lse_"

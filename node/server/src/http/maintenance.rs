@@ -5,20 +5,20 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
-use campanile_core::maintenance::MaintenanceKind;
-
-use super::App;
-use super::body::read_json;
-use super::preconditions::precondition;
-use super::query::{NoParams, PageParams, QueryParams};
-use super::response::{self, ApiResult, ok};
-use crate::auth::Principal;
-use crate::service::write::Caller;
 use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
 use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
 use campanile_api::queue::check_name;
+use campanile_core::maintenance::MaintenanceKind;
+
+use super::App;
+use super::body::read_json;
+use super::extract::precondition;
+use super::query::{NoParams, PageParams, QueryParams};
+use super::response::{self, ApiResult, ok};
+use crate::auth::Principal;
+use crate::service::write::Caller;
 
 /// The parts of a write.
 type Write = (Extension<Caller>, Extension<Principal>, Path<String>, NoParams, HeaderMap);

@@ -11,14 +11,14 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::Response;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::token::Access;
 use futures_util::FutureExt;
 
 use super::response::{APPLIED_INDEX, problem_response};
-use super::{App, RequestInfo, access, authenticate, browser, forward_to_leader, headers, serve};
+use super::{App, RequestInfo, access, browser, forward_to_leader, serve};
 use crate::auth::Principal;
 use crate::service::team;
-use campanile_api::problem::{Code, Problem};
 
 /// Runs a request that needs no user.
 pub(super) async fn run_public(State(app): State<App>, request: Request, next: Next) -> Response {
@@ -29,7 +29,7 @@ pub(super) async fn run_public(State(app): State<App>, request: Request, next: N
 pub(super) async fn run_for_user(State(app): State<App>, request: Request, next: Next) -> Response {
     let app = &app;
     let handler = |mut request| async move {
-        let in_progress = match authenticate::authenticate(app, &mut request).await {
+        let in_progress = match access::authenticate(app, &mut request).await {
             Err(problem) => return problem_response(&problem),
             Ok(in_progress) => in_progress,
         };
@@ -39,7 +39,7 @@ pub(super) async fn run_for_user(State(app): State<App>, request: Request, next:
 }
 
 /// Runs a request that this node has made for a user, such as that of a ping URL.
-pub(super) async fn run_own(State(app): State<App>, request: Request, next: Next) -> Response {
+pub(super) async fn run_internal(State(app): State<App>, request: Request, next: Next) -> Response {
     authorize_and_run(&app, request, next).await
 }
 
@@ -47,12 +47,12 @@ async fn authorize_and_run(app: &App, request: Request, next: Next) -> Response 
     match access::authorize(app, request).await {
         Err(problem) => problem_response(&problem),
         Ok(request) => {
-            team::run_for(access_of(&request), forward_to_leader::forward_writes(app, request, next)).await
+            team::run_for(user_access(&request), forward_to_leader::forward_writes(app, request, next)).await
         }
     }
 }
 
-fn access_of(request: &Request) -> Option<Arc<Access>> {
+fn user_access(request: &Request) -> Option<Arc<Access>> {
     request.extensions().get::<Principal>().map(|user| Arc::clone(&user.access))
 }
 
@@ -61,10 +61,10 @@ pub(super) async fn run_forwarded(State(app): State<App>, request: Request, next
     let handler = pin!(async {
         match access::authorize(&app, request).await {
             Err(problem) => problem_response(&problem),
-            Ok(request) => team::run_for(access_of(&request), next.run(request)).await,
+            Ok(request) => team::run_for(user_access(&request), next.run(request)).await,
         }
     });
-    answer(&app, handler).await
+    respond(&app, handler).await
 }
 
 /// Runs a request, unless a foreign web page sent it. Logs and counts it, and adds the headers that all responses have.
@@ -83,8 +83,8 @@ async fn run<F: Future<Output = Response>>(
             Ok(()) => handler(request).await,
         }
     });
-    let mut response = answer(app, handler).await;
-    headers::add_to(response.headers_mut());
+    let mut response = respond(app, handler).await;
+    browser::add_security_headers(response.headers_mut());
     let (took, status) = (started.elapsed(), response.status().as_u16());
     let route = route.as_ref().map_or("unknown", MatchedPath::as_str);
     // The path of a ping is a secret.
@@ -98,7 +98,7 @@ async fn run<F: Future<Output = Response>>(
 
 /// Returns the response of a handler, or an error if it panics. Adds the applied log index of this node, unless the
 /// response comes from the leader and has one. Takes a reference, so that the large future is stored only once.
-async fn answer(app: &App, handler: Pin<&mut impl Future<Output = Response>>) -> Response {
+async fn respond(app: &App, handler: Pin<&mut impl Future<Output = Response>>) -> Response {
     let mut response = AssertUnwindSafe(handler).catch_unwind().await.unwrap_or_else(panic_response);
     if !response.headers().contains_key(APPLIED_INDEX) {
         let applied = app.service.cluster_handle().state().applied();

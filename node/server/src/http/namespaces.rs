@@ -4,6 +4,9 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use campanile_api::backfill::backfill_id;
+use campanile_api::lease_id::LeaseId;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::definition::{ScheduleName, check_segment};
 use campanile_core::firing::FiringId;
 use campanile_core::id::BackfillId;
@@ -16,9 +19,6 @@ use super::App;
 use crate::auth::Principal;
 use crate::history::NamespaceFilter;
 use crate::service::{Consistency, Service};
-use campanile_api::backfill::backfill_id;
-use campanile_api::lease_id::LeaseId;
-use campanile_api::problem::{Code, Problem};
 
 impl Principal {
     /// Returns the namespaces that the user can see.

@@ -2,9 +2,9 @@
 
 use axum::http::{Method, Uri};
 use axum::response::Response;
+use campanile_api::problem::{Code, Problem};
 
 use super::response::problem_response;
-use campanile_api::problem::{Code, Problem};
 
 /// Returns 404 for an unknown path.
 pub(crate) async fn not_found(uri: Uri) -> Response {
@@ -19,7 +19,8 @@ pub(crate) async fn method_not_allowed(method: Method, uri: Uri) -> Response {
     ))
 }
 
-/// Returns true if a problem is one of this module. Problems of older releases count, so their texts must still match.
+/// Returns true if a problem comes from this module. It may come from a leader with an older release, so these prefixes
+/// must keep matching its messages.
 pub(super) fn is_unknown_route(problem: &Problem) -> bool {
     let is_path = ["there is no path ", "a schedule is namespace/name, and "]
         .map(|text| problem.detail.starts_with(text));

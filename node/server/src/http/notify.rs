@@ -1,24 +1,24 @@
-//! `/v1/recipients` and `/v1/notify`: who gets messages, and test messages to them.
+//! `/v1/recipients` and `/v1/notify`: the notification channels of the cluster and of namespaces, and test alerts.
 
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
-
-use super::App;
-use super::body::read_json;
-use super::preconditions::precondition;
-use super::query::{NoParams, PageParams, QueryParams};
-use super::response::{self, ApiResult, ok, read_state};
-use crate::auth::Principal;
-use crate::service::write::Caller;
 use campanile_api::notify::{Notify, NotifyTestRequest, NotifyTestResponse, Recipients, RecipientsRequest};
 use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::check_name;
 use campanile_core::token::Scope;
+
+use super::App;
+use super::body::read_json;
+use super::extract::precondition;
+use super::query::{NoParams, PageParams, QueryParams};
+use super::response::{self, ApiResult, ok, read_state};
+use crate::auth::Principal;
+use crate::service::write::Caller;
 
 /// The parts of a write.
 type Write = (Extension<Caller>, Extension<Principal>, NoParams, HeaderMap);
@@ -84,7 +84,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         (status = 201, description = "Created.", body = Recipients),
     ),
 )]
-pub(crate) async fn put_of_cluster(State(app): State<App>, write: Write, body: Bytes) -> ApiResult {
+pub(crate) async fn put_for_cluster(State(app): State<App>, write: Write, body: Bytes) -> ApiResult {
     set(&app, None, write, Some(body)).await
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn put_of_cluster(State(app): State<App>, write: Write, body: B
     params(("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`.")),
     responses((status = 204, description = "The API has none.")),
 )]
-pub(crate) async fn delete_of_cluster(State(app): State<App>, write: Write) -> ApiResult {
+pub(crate) async fn delete_for_cluster(State(app): State<App>, write: Write) -> ApiResult {
     set(&app, None, write, None).await
 }
 

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use axum::body::HttpBody;
 use axum::extract::{MatchedPath, Request};
 use axum::http::{Method, header};
+use campanile_api::problem::{Code, Problem};
 use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{PathItem, Paths};
 use utoipa::openapi::request_body::RequestBody;
 
-use super::preconditions::single_header;
-use campanile_api::problem::{Code, Problem};
+use super::extract::single_header;
 
 /// The media types of the body of a write. Empty if it has no body.
 type MediaTypes = Vec<String>;
 
-/// The writes of each route. The whole document would take megabytes.
+/// The write operations of each route, with their media types. Keeping the whole OpenAPI document would take megabytes.
 #[derive(Debug)]
 pub(super) struct Writes(BTreeMap<String, Vec<(Method, MediaTypes)>>);
 
 impl Writes {
-    pub(super) fn of(paths: Paths) -> Self {
+    pub(super) fn new(paths: Paths) -> Self {
         let writes_of = |PathItem { put, post, patch, delete, .. }| {
             let all =
                 [(Method::PUT, put), (Method::POST, post), (Method::PATCH, patch), (Method::DELETE, delete)];
@@ -42,8 +42,6 @@ fn media_types(body: Option<RefOr<RequestBody>>) -> MediaTypes {
 
 /// Checks that the operation supports the media type of the body. This protects against foreign web pages: without
 /// permission of the browser they can send only a few media types, and JSON is not one of them.
-///
-/// Fails with `unsupported_media_type`, with the supported types.
 pub(crate) fn check_media_type(accepted: &[String], request: &Request) -> Result<(), Problem> {
     if accepted.is_empty() || request.body().is_end_stream() {
         return Ok(());
@@ -64,7 +62,7 @@ pub(crate) fn check_media_type(accepted: &[String], request: &Request) -> Result
 }
 
 /// Returns the media types of a write. `None` for a read, and if the path does not support the method.
-pub(crate) fn of_write(request: &Request) -> Option<&'static [String]> {
+pub(crate) fn write_media_types(request: &Request) -> Option<&'static [String]> {
     let writes = super::ROUTES.1.0.get(request.extensions().get::<MatchedPath>()?.as_str())?;
     writes.iter().find(|(method, _)| method == request.method()).map(|(_, accepted)| &accepted[..])
 }

@@ -7,17 +7,17 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::Response;
+use campanile_api::output::{MAX_UPLOAD, OutputProgress};
+use campanile_api::problem::{Code, Problem};
 use campanile_core::time::Span;
 
 use super::App;
-use super::firings::id_of;
-use super::leases::read_lease_ref;
+use super::firings::parse_firing_id;
+use super::leases::parse_lease_id;
 use super::query::QueryParams;
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::output::{AttemptOutput, OutputQuery};
-use campanile_api::output::{MAX_UPLOAD, OutputProgress};
-use campanile_api::problem::{Code, Problem};
 
 /// Maximum offset. JSON readers keep numbers up to it exactly.
 const MAX_OFFSET: usize = 1 << 53;
@@ -59,7 +59,7 @@ pub(crate) async fn write(
     mut params: QueryParams,
     body: Bytes,
 ) -> ApiResult {
-    let lease = read_lease_ref(&lease)?;
+    let lease = parse_lease_id(&lease)?;
     principal.check_lease(&app, lease).await?;
     let (offset, skip) = (params.number("offset", 0, MAX_OFFSET)?, params.flag("skip")?);
     params.reject_unknown()?;
@@ -99,7 +99,7 @@ pub(crate) async fn read(
     Path(id): Path<String>,
     mut params: QueryParams,
 ) -> ApiResult {
-    let firing = id_of(&id)?;
+    let firing = parse_firing_id(&id)?;
     let attempt = params.number("attempt", 1, u32::MAX as usize)?.map(|number| number as u32);
     let from = params.number("from", 0, MAX_OFFSET)?.map(|from| from as u64);
     let wait = params.span("wait", MAX_WAIT)?;

@@ -13,25 +13,25 @@ use axum::extract::{Path, RawQuery, Request, State};
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::{Extension, Router};
+use campanile_api::output::OutputBuffer;
+use campanile_api::ping::PingUrl;
+use campanile_api::problem::Problem;
 use campanile_core::token::{Access, Scope};
 use futures_util::StreamExt;
 use tower::ServiceExt;
 
 use super::App;
 use super::body::chunks;
-use super::preconditions::SchedulePath;
+use super::extract::SchedulePath;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::pings::Signal;
 use crate::service::write::Caller;
-use campanile_api::output::OutputBuffer;
-use campanile_api::ping::PingUrl;
-use campanile_api::problem::Problem;
 
 /// The route that records a ping.
 pub(super) const ROUTE: &str = "/v1/schedules/{namespace}/{name}/ping";
-/// The most bytes of a body that are read. Clients of Healthchecks find it in a header.
+/// The maximum number of body bytes that are read, and the header in which clients of Healthchecks expect that limit.
 const BODY_LIMIT: (HeaderName, u64) = (HeaderName::from_static("ping-body-limit"), 10_000_000);
 /// The longest time for reading a body. The ping counts even if the rest is missing.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::Response;
+use campanile_api::page::{DEFAULT_LIMIT, MAX_LIMIT};
+use campanile_api::problem::{Code, Problem};
+use campanile_api::{suggest, time};
 use campanile_core::definition::ScheduleName;
 use campanile_core::time::{Span, Timestamp};
 
@@ -13,11 +16,7 @@ use super::response::{ApiError, problem_response};
 use crate::auth::Principal;
 use crate::history::NamespaceFilter;
 use crate::service::Consistency;
-use campanile_api::page::{DEFAULT_LIMIT, MAX_LIMIT};
-use campanile_api::problem::{Code, Problem};
-use campanile_api::{suggest, time};
 
-/// The query parameters of a request.
 #[derive(Debug)]
 pub(crate) struct QueryParams {
     given: BTreeMap<String, Vec<String>>,
@@ -39,7 +38,7 @@ pub(crate) struct PageParams {
 
 impl QueryParams {
     /// Parses a query string. `forward` is read elsewhere and accepted by every operation.
-    pub(crate) fn of(query: Option<&str>) -> Self {
+    pub(crate) fn parse(query: Option<&str>) -> Self {
         let mut given: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (name, value) in url::form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
             given.entry(name.into_owned()).or_default().push(value.into_owned());
@@ -72,18 +71,18 @@ impl QueryParams {
         }
     }
 
-    /// Returns a whole number from `least` to `most`.
+    /// Returns a whole number from `min` to `max`.
     pub(crate) fn number(
         &mut self,
         name: &'static str,
-        least: usize,
-        most: usize,
+        min: usize,
+        max: usize,
     ) -> Result<Option<usize>, Problem> {
         let Some(given) = self.one(name)? else { return Ok(None) };
-        let number = given.parse().ok().filter(|number| (least..=most).contains(number));
+        let number = given.parse().ok().filter(|number| (min..=max).contains(number));
         number.map(Some).ok_or_else(|| {
             Problem::bad_request(format!(
-                "the query parameter {name:?} must be a number between {least} and {most}, not {given:?}"
+                "the query parameter {name:?} must be a number between {min} and {max}, not {given:?}"
             ))
         })
     }
@@ -115,13 +114,13 @@ impl QueryParams {
         })
     }
 
-    /// Returns a duration of at most `most`.
-    pub(crate) fn span(&mut self, name: &'static str, most: Span) -> Result<Option<Span>, Problem> {
+    /// Returns a duration of at most `max`.
+    pub(crate) fn span(&mut self, name: &'static str, max: Span) -> Result<Option<Span>, Problem> {
         let Some(given) = self.one(name)? else { return Ok(None) };
-        let span = given.parse::<Span>().ok().filter(|span| *span <= most);
+        let span = given.parse::<Span>().ok().filter(|span| *span <= max);
         span.map(Some).ok_or_else(|| {
             Problem::bad_request(format!(
-                "the query parameter {name:?} must be a duration of at most {most}, such as 30s, not {given:?}"
+                "the query parameter {name:?} must be a duration of at most {max}, such as 30s, not {given:?}"
             ))
         })
     }
@@ -140,7 +139,6 @@ impl QueryParams {
         })
     }
 
-    /// Returns the read consistency.
     pub(crate) fn consistency(&mut self) -> Result<Consistency, Problem> {
         Ok(match self.enum_value("consistency", &["linearizable", "stale"])? {
             Some("stale") => Consistency::Stale,
@@ -153,15 +151,13 @@ impl QueryParams {
         self.one("schedule")?.map(|given| self.schedule_name(&given)).transpose()
     }
 
-    /// Returns the schedule names of a parameter that is repeated up to `most` times. Fails like
+    /// Returns the schedule names of a parameter that is repeated up to `max` times. Fails like
     /// [`QueryParams::schedule`], and if there is none.
-    pub(crate) fn schedules(&mut self, most: usize) -> Result<Vec<ScheduleName>, Problem> {
+    pub(crate) fn schedules(&mut self, max: usize) -> Result<Vec<ScheduleName>, Problem> {
         let given = self.all("schedule");
-        if !(1..=most).contains(&given.len()) {
-            let detail = format!(
-                "the query parameter \"schedule\" must be set 1 to {most} times, not {}",
-                given.len()
-            );
+        if !(1..=max).contains(&given.len()) {
+            let detail =
+                format!("the query parameter \"schedule\" must be set 1 to {max} times, not {}", given.len());
             return Err(Problem::bad_request(detail));
         }
         given.iter().map(|name| self.schedule_name(name)).collect()
@@ -175,7 +171,8 @@ impl QueryParams {
         Ok(name)
     }
 
-    /// Returns the namespace in the parameter `namespace`, or all that the user can see. Fails if the user cannot see it.
+    /// Returns the namespace in the parameter `namespace`, or all that the user can see. Fails if the user cannot see
+    /// it.
     pub(crate) fn namespaces(&mut self) -> Result<NamespaceFilter, Problem> {
         let Some(given) = self.one("namespace")? else { return Ok(self.visible_namespaces()) };
         self.principal.iter().try_for_each(|user| user.check_namespace(&given))?;
@@ -220,7 +217,7 @@ impl<S: Sync> FromRequestParts<S> for QueryParams {
         // Without the user, a list would show all namespaces.
         let principal = parts.extensions.get::<Principal>().cloned();
         let principal = principal.ok_or_else(|| Problem::new(Code::Internal, "the request has no user"))?;
-        Ok(Self { principal: Some(principal), ..Self::of(parts.uri.query()) })
+        Ok(Self { principal: Some(principal), ..Self::parse(parts.uri.query()) })
     }
 }
 
@@ -228,7 +225,7 @@ impl<S: Sync> FromRequestParts<S> for NoParams {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        QueryParams::of(parts.uri.query()).reject_unknown()?;
+        QueryParams::parse(parts.uri.query()).reject_unknown()?;
         Ok(Self)
     }
 }
@@ -238,7 +235,7 @@ impl<S: Sync> FromRequestParts<S> for Consistency {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
-        QueryParams::of(parts.uri.query()).finish_read().map_err(|problem| problem_response(&problem))
+        QueryParams::parse(parts.uri.query()).finish_read().map_err(|problem| problem_response(&problem))
     }
 }
 
@@ -248,7 +245,7 @@ mod tests {
 
     #[test]
     fn parameters_are_decoded_and_invalid_or_unknown_ones_are_rejected() {
-        let mut params = QueryParams::of(Some(
+        let mut params = QueryParams::parse(Some(
             "limit=5&label=a%3Db&label=c&after=2026-01-01T00:00:00+02:00&forward=false",
         ));
         assert_eq!(params.limit(), Ok(5));
@@ -256,7 +253,7 @@ mod tests {
         assert_eq!(params.instant("after"), Ok(time::parse("2025-12-31T22:00:00Z")));
         assert_eq!(params.reject_unknown(), Ok(()));
         for bad in ["limit=0", "limit=1001", "limit=x", "limit=1&limit=2", "limt=3", "dry_run=true"] {
-            let mut params = QueryParams::of(Some(bad));
+            let mut params = QueryParams::parse(Some(bad));
             assert!(params.limit().and_then(|_| params.reject_unknown()).is_err(), "{bad}");
         }
     }

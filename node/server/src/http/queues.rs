@@ -7,19 +7,19 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::problem::Problem;
+use campanile_api::queue::{PauseQueueRequest, Queue, QueueRequest, check_queue_name};
 
 use super::App;
 use super::body::read_json;
-use super::preconditions::precondition;
+use super::extract::precondition;
 use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, read_state, with_etag};
 use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::write::Caller;
-use campanile_api::object_reader::read;
-use campanile_api::page::Page;
-use campanile_api::problem::Problem;
-use campanile_api::queue::{PauseQueueRequest, Queue, QueueRequest, check_queue_name};
 
 /// List the queues that have limits or firings.
 ///

@@ -1,8 +1,12 @@
-//! `/v1/namespaces`: what each namespace has, and its limits.
+//! `/v1/namespaces`: the usage and the limits of each namespace.
 
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
+use campanile_api::namespace::{Namespace, NamespaceLimits};
+use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::queue::check_name;
 
 use super::App;
 use super::body::read_json;
@@ -10,10 +14,6 @@ use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{ApiResult, ok, search_ledger};
 use crate::service::quotas::namespaces;
 use crate::service::write::Caller;
-use campanile_api::namespace::{Namespace, NamespaceLimits};
-use campanile_api::object_reader::read;
-use campanile_api::page::Page;
-use campanile_api::queue::check_name;
 
 /// List namespaces with their limits.
 ///

@@ -5,6 +5,7 @@
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use campanile_api::problem::{Code, Problem};
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::reply::Change;
@@ -16,15 +17,12 @@ use crate::peer::forward_frame::{FailureKind, ForwardFailure};
 use crate::service::named_resource::WrittenResource;
 use crate::service::write::WriteError;
 use crate::service::{Consistency, Service};
-use campanile_api::problem::{Code, Problem};
 
-/// The result of a handler.
 pub(crate) type ApiResult = Result<Response, ApiError>;
 
 /// The header with the last log index that the node had applied when it responded.
 pub(crate) const APPLIED_INDEX: HeaderName = HeaderName::from_static("campanile-applied-index");
 
-/// The error of a handler.
 #[derive(Debug)]
 pub(crate) struct ApiError(pub(crate) WriteError);
 
@@ -45,32 +43,32 @@ impl IntoResponse for ApiError {
         match self.0 {
             WriteError::Problem(problem) => problem_response(&problem),
             // A retry would fail too.
-            WriteError::NotCommitted(undone @ NotCommitted::TooLarge { .. }) => {
-                problem_response(&Problem::new(Code::PayloadTooLarge, undone.to_string()))
+            WriteError::NotCommitted(error @ NotCommitted::TooLarge { .. }) => {
+                problem_response(&Problem::new(Code::PayloadTooLarge, error.to_string()))
             }
-            WriteError::NotCommitted(undone) => not_committed_response(&undone),
+            WriteError::NotCommitted(error) => not_committed_response(&error),
         }
     }
 }
 
 /// Returns a response for a write that was not committed. Its extension tells the forwarding middleware whether it can
 /// retry.
-fn not_committed_response(undone: &NotCommitted) -> Response {
-    let mark = ForwardFailure::from(undone);
-    let code = match (undone, mark.kind) {
+fn not_committed_response(error: &NotCommitted) -> Response {
+    let failure = ForwardFailure::from(error);
+    let code = match (error, failure.kind) {
         (NotCommitted::Stopped(_) | NotCommitted::Closed(_), _) => Code::NotReady,
         (_, FailureKind::NotSent) => Code::NoQuorum,
         (_, FailureKind::Unknown) => Code::UnknownOutcome,
     };
-    let mut response = problem_response(&Problem::new(code, mark.why.clone()));
-    response.extensions_mut().insert(mark);
+    let mut response = problem_response(&Problem::new(code, failure.why.clone()));
+    response.extensions_mut().insert(failure);
     response
 }
 
 /// Returns a problem as a response (RFC 9457).
 pub(crate) fn problem_response(problem: &Problem) -> Response {
     let status = StatusCode::from_u16(problem.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut response = json_of(status, problem, "application/problem+json");
+    let mut response = json_response(status, problem, "application/problem+json");
     let headers = response.headers_mut();
     match problem.code {
         Code::Unauthenticated => {
@@ -84,9 +82,8 @@ pub(crate) fn problem_response(problem: &Problem) -> Response {
     response
 }
 
-/// Returns a JSON response.
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Response {
-    json_of(status, value, "application/json")
+    json_response(status, value, "application/json")
 }
 
 /// Returns a JSON response with status 200.
@@ -94,7 +91,8 @@ pub(crate) fn ok(value: &impl Serialize) -> ApiResult {
     Ok(json(StatusCode::OK, value))
 }
 
-/// Runs a short read of the state or the ledger. It runs on a blocking thread, since serializing a long page takes time.
+/// Runs a short read of the state or the ledger. It runs on a blocking thread, since serializing a long page takes
+/// time.
 pub(crate) async fn read_state<T: Serialize>(
     app: &App,
     consistency: Consistency,
@@ -118,7 +116,7 @@ pub(crate) async fn search_ledger<T: Serialize>(
     Ok(response.await?)
 }
 
-fn json_of(status: StatusCode, value: &impl Serialize, content_type: &'static str) -> Response {
+fn json_response(status: StatusCode, value: &impl Serialize, content_type: &'static str) -> Response {
     // Serialization cannot fail: responses have only texts, numbers and lists, and all map keys are texts.
     let body = serde_json::to_vec(value).unwrap_or_else(|_| b"{}".to_vec());
     let mut response = Response::new(Body::from(body));

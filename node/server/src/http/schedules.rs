@@ -1,27 +1,13 @@
-//! `/v1/schedules`: manages schedules.
-
-pub(crate) mod list;
+//! `/v1/schedules`: manages schedules, with their revisions and watermarks. `/v1/preview`: shows the scheduled times of
+//! specs without storing them.
 
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
-use campanile_core::definition::ScheduleName;
-
-use super::App;
-use super::body::read_json;
-use super::preconditions::{SchedulePath, precondition, trace_context};
-use super::query::{NoParams, QueryParams};
-use super::response::{self, ApiResult, json, ok, search_ledger, with_etag};
-use crate::auth::Principal;
-use crate::reports::as_of::AsOf;
-use crate::schedule_lookup::schedule_not_found;
-use crate::service::schedule_view::{Detail, add_recent};
-use crate::service::schedules::WrittenSchedule;
-use crate::service::write::Caller;
 use campanile_api::as_of::ScheduleAsOf;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::diff::ScheduleDryRun;
@@ -29,14 +15,107 @@ use campanile_api::firing::Firing;
 use campanile_api::health::Dismissal;
 use campanile_api::merge_patch::replacing_payload;
 use campanile_api::object_reader::read;
+use campanile_api::overview::CONDITIONS;
+use campanile_api::page::Page;
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
-use campanile_api::preview::{DEFAULT_COUNT, MAX_COUNT, UpcomingRuns};
+use campanile_api::preview::{DEFAULT_COUNT, MAX_COUNT, Preview, PreviewRequest, UpcomingRuns};
 use campanile_api::problem::Problem;
-use campanile_api::schedule::Schedule;
+use campanile_api::revision::Revision;
+use campanile_api::schedule::{STATES, Schedule};
 use campanile_api::schedule_commands::{PauseRequest, ResumeRequest, TriggerRequest};
+use campanile_api::time::Rfc3339;
+use campanile_api::watermark::{SetWatermarkRequest, SetWatermarkResponse};
+use campanile_core::definition::ScheduleName;
 
-/// Reads the parameter `as_of`.
+use super::App;
+use super::body::{read_body, read_json};
+use super::extract::{SchedulePath, precondition, trace_context};
+use super::query::{NoParams, PageParams, QueryParams};
+use super::response::{self, ApiResult, json, ok, read_state, search_ledger, with_etag};
+use crate::auth::Principal;
+use crate::reports::as_of::AsOf;
+use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder, TARGETS, TextSearch, schedule_not_found};
+use crate::service::Consistency;
+use crate::service::schedule_view::{Detail, add_recent};
+use crate::service::schedules::WrittenSchedule;
+use crate::service::write::Caller;
+
+/// List schedules with their status.
+#[utoipa::path(
+    get, path = "/v1/schedules", operation_id = "list_schedules", tag = "schedules",
+    params(
+        ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
+        ("label" = Option<Vec<String>>, Query, description = "Only with this label: `key=value` or `key`. Can be repeated."),
+        ("state" = Option<String>, Query, description = "`active`, `paused`, `errored` or `finished`."),
+        ("status" = Option<String>, Query, description = "A health: `unhealthy`, `held` or `healthy`. Or `failing`, `late`, `running`, `paused`, `waiting` or `missing`. Cannot be combined \
+            with `as_of`."),
+        ("target" = Option<String>, Query, description = "`webhook`, `queue`, `command`, `ping` or `backup`."),
+        ("q" = Option<String>, Query, description = "Part of a name, description, label or time zone, in any case. At most 256 characters."),
+        ("recent" = Option<bool>, Query, description = "`true` adds the last results, as `status.recent`."),
+        ("sort" = Option<String>, Query, description = "`name` (default), or `next` for those with a next scheduled time."),
+        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
+        ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
+        ("as_of" = Option<String>, Query, description = "Returns the schedules as they were at this time or log \
+            index, ordered by creation. Cannot be combined with `sort`."),
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses(
+        (status = 200, description = "A page of schedules.", body = ListAnswer),
+        (status = 410, description = "`watch_expired`: retention has deleted the records of that time."),
+    ),
+)]
+pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+    let sort = params.enum_value("sort", &["name", "next"])?;
+    let status = params.enum_value("status", &CONDITIONS.map(|(name, _)| name))?;
+    let status = status.and_then(|given| CONDITIONS.into_iter().find(|(name, _)| *name == given));
+    let status = status.map(|(_, condition)| condition);
+    let sorted = sort.is_some();
+    let filter = ScheduleFilter {
+        namespaces: params.namespaces()?,
+        labels: params.labels(),
+        state: params.enum_value("state", &STATES)?.map(str::to_owned),
+        status,
+        target: params.enum_value("target", &TARGETS)?,
+        q: params.one("q")?.map(|text| TextSearch::of(&text)).transpose()?,
+        sort: if sort == Some("next") { ScheduleOrder::Next } else { ScheduleOrder::Name },
+        limit: params.limit()?,
+        page_token: params.one("page_token")?,
+    };
+    let (consistency, as_of) = (params.consistency()?, as_of(&mut params)?);
+    let recent = params.flag("recent")?;
+    params.reject_unknown()?;
+    let Some(as_of) = as_of else {
+        return read_state(&app, consistency, move |service, machine| {
+            let mut page = service.list(machine, &filter)?;
+            page.items.iter_mut().filter(|_| recent).for_each(|shown| add_recent(machine, shown));
+            Ok(page)
+        })
+        .await;
+    };
+    if sorted {
+        return Err(Problem::bad_request("a list with as_of is ordered by creation: leave sort out").into());
+    }
+    if status.is_some() {
+        return Err(Problem::bad_request("a list with as_of has no status: leave status out").into());
+    }
+    search_ledger(&app, consistency, move |service, machine| {
+        service.reports().list_as_of(machine, &filter, as_of)
+    })
+    .await
+}
+
+/// The response to a list of schedules.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only the schema of two possible responses")]
+pub(crate) enum ListAnswer {
+    /// The current schedules.
+    Schedules(Page<Schedule>),
+    /// With `as_of`: the schedules at that time.
+    AsOf(Page<ScheduleAsOf>),
+}
+
 fn as_of(params: &mut QueryParams) -> Result<Option<AsOf>, Problem> {
     params.one("as_of")?.map(|text| AsOf::read(&text)).transpose()
 }
@@ -108,8 +187,8 @@ pub(crate) async fn put(
     let (dry_run, namespaces) = (params.flag("dry_run")?, params.visible_namespaces());
     params.reject_unknown()?;
     let condition = precondition(&headers)?;
-    let of = name.clone();
-    let definition = read_json(&app, body, move |body| parse_definition::read(body, &of)).await?;
+    let schedule_name = name.clone();
+    let definition = read_json(&app, body, move |body| parse_definition::read(body, &schedule_name)).await?;
     if dry_run {
         return ok(&app.service.dry_run_put(name, condition, definition, namespaces).await?);
     }
@@ -274,8 +353,8 @@ pub(crate) async fn trigger(
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
-    let order = read_json(&app, body, read).await?;
-    let fired = app.service.trigger(&caller, name, order, trace_context(&headers)).await?;
+    let request = read_json(&app, body, read).await?;
+    let fired = app.service.trigger(&caller, name, request, trace_context(&headers)).await?;
     Ok(json(StatusCode::ACCEPTED, &app.service.decided(&fired)))
 }
 
@@ -339,4 +418,74 @@ pub(crate) fn find(
     name: &ScheduleName,
 ) -> Result<campanile_core::id::ScheduleUid, Problem> {
     machine.named(name).map(|schedule| schedule.uid).ok_or_else(|| schedule_not_found(name))
+}
+
+/// List the revisions of a schedule, newest first.
+///
+/// Returns the definitions since the schedule was created, as far as retention has kept them.
+#[utoipa::path(
+    get, path = "/v1/schedules/{namespace}/{name}/revisions", operation_id = "revisions_of_schedule", tag = "schedules",
+    params(
+        ("namespace" = String, Path), ("name" = String, Path),
+        PageParams,
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses((status = 200, description = "A page of revisions.", body = Page<Revision>)),
+)]
+pub(crate) async fn revisions(
+    State(app): State<App>,
+    SchedulePath(name): SchedulePath,
+    mut params: QueryParams,
+) -> ApiResult {
+    let PageParams { limit, page_token } = params.page()?;
+    let consistency = params.finish_read()?;
+    read_state(&app, consistency, move |service, machine| {
+        let schedule = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;
+        service.history_store().revisions(schedule, limit, page_token.as_deref())
+    })
+    .await
+}
+
+/// Set the watermark of a schedule.
+///
+/// A time before the watermark runs past scheduled times again. A time in the future skips all scheduled times up to
+/// it.
+#[utoipa::path(
+    post, path = "/v1/schedules/{namespace}/{name}/watermark", operation_id = "set_watermark", tag = "schedules",
+    params(
+        ("namespace" = String, Path), ("name" = String, Path),
+    ),
+    request_body = SetWatermarkRequest,
+    responses((status = 200, description = "The change. With `dry_run`, the change that would be made.",
+        body = SetWatermarkResponse)),
+)]
+pub(crate) async fn set_watermark(
+    State(app): State<App>,
+    Extension(caller): Extension<Caller>,
+    SchedulePath(name): SchedulePath,
+    _: NoParams,
+    body: Bytes,
+) -> ApiResult {
+    let SetWatermarkRequest { to: Rfc3339(to), dry_run } = read_json(&app, body, read).await?;
+    if dry_run {
+        app.service.replica.read(Consistency::Linearizable).await?;
+        return ok(&app.service.dry_run_watermark(name, to).await?);
+    }
+    ok(&app.service.set_watermark(&caller, name, to).await?)
+}
+
+/// Preview the scheduled times of specs.
+#[utoipa::path(
+    post, path = "/v1/preview", operation_id = "preview", tag = "schedules",
+    request_body = PreviewRequest,
+    responses((status = 200, description = "The specs in plain English, their next scheduled times, and warnings.",
+        body = Preview)),
+)]
+pub(crate) async fn preview(State(app): State<App>, _: NoParams, body: Body) -> ApiResult {
+    let body = read_body(body).await?;
+    let response = app.service.run_blocking(move |service| {
+        let query = read(&JsonBody::parse(&body)?)?;
+        service.preview(&service.cluster_handle().state(), &query)
+    });
+    ok(&response.await?)
 }

@@ -5,19 +5,19 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::secret::{Secret, SecretRequest, check_secret_name};
 
 use super::App;
 use super::body::read_json;
-use super::preconditions::precondition;
+use super::extract::precondition;
 use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, json, read_state, with_etag};
 use crate::auth::Principal;
 use crate::service::Consistency;
 use crate::service::secrets::no_such_secret;
 use crate::service::write::Caller;
-use campanile_api::object_reader::read;
-use campanile_api::page::Page;
-use campanile_api::secret::{Secret, SecretRequest, check_secret_name};
 
 /// List secrets without their texts.
 #[utoipa::path(

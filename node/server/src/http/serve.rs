@@ -23,6 +23,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::serve::Listener;
+use campanile_api::problem::{Code, Problem};
 use campanile_raft::runtime;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -35,14 +36,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-pub use self::api_server::ApiServer;
 use self::connections::{Connection, Connections};
-pub(crate) use self::connections::{InProgress, begin, busy_until_sent};
-pub use self::tls::ApiTls;
 use self::write_timeout::{WriteTimeoutListener, WriteTimeoutStream};
 use super::response::problem_response;
-use super::{ClientAddress, headers};
-use campanile_api::problem::{Code, Problem};
+use super::{ClientAddress, browser};
+
+pub use self::api_server::ApiServer;
+pub(crate) use self::connections::{InProgress, begin, busy_until_sent};
+pub use self::tls::ApiTls;
 
 /// The maximum time until the first request of a new connection.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -159,7 +160,7 @@ impl Server {
 fn refuse_all(problem: Problem) -> Router {
     Router::new().fallback(move || async move {
         let mut response = problem_response(&problem);
-        headers::add_to(response.headers_mut());
+        browser::add_security_headers(response.headers_mut());
         response
     })
 }

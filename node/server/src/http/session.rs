@@ -1,8 +1,8 @@
 //! `/v1/session`: signs a browser in and out. `/v1/whoami`: the identity of the caller.
 //!
-//! The session cookie contains the token itself, or a short form of a long JWT. The nodes therefore store no sessions, every node accepts the cookie,
-//! and it stops working when the token is deleted or expires. Scripts of a page cannot read it, and browsers do not send
-//! it with requests of other websites.
+//! The session cookie contains the token itself, or a short form of a long JWT. The nodes therefore store no sessions,
+//! every node accepts the cookie, and it stops working when the token is deleted or expires. Scripts of a page cannot
+//! read it, and browsers do not send it with requests of other websites.
 
 use std::time::Duration;
 
@@ -11,20 +11,19 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use url::form_urlencoded;
-
-use super::App;
-use super::authenticate::principal;
-use super::body::read_body;
-use super::query::NoParams;
-use super::response::{ApiResult, json, ok};
-use crate::auth::Principal;
-use crate::auth::cookie::{COOKIE, REFRESH_COOKIE, value_of};
 use campanile_api::object_reader::{FromJson, read};
 use campanile_api::payload::JsonBody;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
 use campanile_api::token::{CreateSessionRequest, Whoami};
+use url::form_urlencoded;
+
+use super::App;
+use super::access::principal;
+use super::body::read_body;
+use super::query::NoParams;
+use super::response::{ApiResult, json, ok};
+use crate::auth::{Principal, REFRESH_COOKIE, SESSION_COOKIE, cookie_value};
 
 /// The maximum length of the cookie with its name. Browsers ignore longer ones.
 const MAX_COOKIE: usize = 4_096;
@@ -50,7 +49,7 @@ pub(crate) async fn create(State(app): State<App>, _: NoParams, headers: HeaderM
     if app.authenticator.is_none() {
         return Ok(response);
     }
-    let cookies = Cookies::for_request(&headers).set(COOKIE, &user.session.unwrap_or(token))?;
+    let cookies = Cookies::for_request(&headers).set(SESSION_COOKIE, &user.session.unwrap_or(token))?;
     // Otherwise the browser would become the previous user when this token expires.
     Ok(end_sign_in(&app, &headers, cookies).await.add_to(response))
 }
@@ -63,7 +62,7 @@ pub(crate) async fn create(State(app): State<App>, _: NoParams, headers: HeaderM
     responses((status = 204, description = "`Set-Cookie` deletes the session.")),
 )]
 pub(crate) async fn delete(State(app): State<App>, _: NoParams, headers: HeaderMap) -> ApiResult {
-    let cookies = end_sign_in(&app, &headers, Cookies::for_request(&headers).delete(COOKIE)).await;
+    let cookies = end_sign_in(&app, &headers, Cookies::for_request(&headers).delete(SESSION_COOKIE)).await;
     Ok(cookies.add_to(StatusCode::NO_CONTENT.into_response()))
 }
 
@@ -92,7 +91,8 @@ pub(super) fn identity(app: &App, Principal { name, access, .. }: &Principal) ->
     }
 }
 
-/// Reads the JSON body of a request that needs no token. A long one must cost nothing.
+/// Reads the JSON body of a request that needs no token. Anyone can send one, so a long body is refused without being
+/// parsed.
 pub(super) async fn read_short<T: FromJson>(body: Body) -> Result<T, Problem> {
     let body = read_body(body).await?;
     if body.len() > MAX_BODY {
@@ -103,7 +103,7 @@ pub(super) async fn read_short<T: FromJson>(body: Body) -> Result<T, Problem> {
 
 /// Deletes the refresh token of a browser, if it has one. Revokes it too.
 async fn end_sign_in(app: &App, headers: &HeaderMap, cookies: Cookies) -> Cookies {
-    let Some(token) = value_of(headers, REFRESH_COOKIE) else { return cookies };
+    let Some(token) = cookie_value(headers, REFRESH_COOKIE) else { return cookies };
     if let Some(sign_in) = app.sign_in.clone() {
         let revocation = campanile_raft::runtime::spawn(async move {
             // Anyone can cause the other errors.

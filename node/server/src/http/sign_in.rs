@@ -1,7 +1,7 @@
 //! `/v1/session/…`: signs browsers and programs in at the OpenID Connect issuer, and renews their sessions.
 //!
-//! The issuer sends a browser back to the dashboard, which passes the code on. So all requests here come from the node's
-//! own page, and no other website can send them. A browser gets its tokens only in cookies.
+//! The issuer sends a browser back to the dashboard, which passes the code on. So all requests here come from the
+//! node's own page, and no other website can send them. A browser gets its tokens only in cookies.
 
 use std::sync::Arc;
 
@@ -10,20 +10,20 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use url::Url;
-
-use super::query::NoParams;
-use super::response::{ApiResult, json, ok, problem_response};
-use super::session::{Cookies, identity, read_short};
-use super::{App, ClientAddress};
-use crate::auth::cookie::{COOKIE, PENDING_COOKIE, REFRESH_COOKIE, value_of};
-use crate::auth::oidc::{DeviceState, Grant, SignIn};
 use campanile_api::problem::{Code, Problem};
 use campanile_api::sign_in::{
     Authorization, AuthorizeRequest, CallbackRequest, DeviceAuthorization, DeviceResult, DeviceTokenRequest,
     RefreshRequest, RevokeRequest, SignInCredentials, SignInProvider,
 };
 use campanile_api::token::Whoami;
+use url::Url;
+
+use super::query::NoParams;
+use super::response::{ApiResult, json, ok, problem_response};
+use super::session::{Cookies, identity, read_short};
+use super::{App, ClientAddress};
+use crate::auth::oidc::{DeviceState, Grant, SignIn};
+use crate::auth::{PENDING_COOKIE, REFRESH_COOKIE, SESSION_COOKIE, cookie_value};
 
 /// How long a user has to sign in at the issuer, in seconds.
 const PENDING_SECONDS: u32 = 15 * 60;
@@ -82,7 +82,7 @@ pub(crate) async fn callback(
     body: Body,
 ) -> ApiResult {
     let back: CallbackRequest = read_short(body).await?;
-    let pending = value_of(&headers, PENDING_COOKIE);
+    let pending = cookie_value(&headers, PENDING_COOKIE);
     let grant = admitted(&app, caller)?.complete(pending.as_deref(), &back).await?;
     let cookies = session_cookies(&headers, &grant)?.delete(PENDING_COOKIE);
     Ok(cookies.add_to(json(StatusCode::OK, &identity(&app, &grant.user))))
@@ -150,7 +150,7 @@ pub(crate) async fn refresh(
     if let RefreshRequest { refresh_token: Some(token) } = read_short(body).await? {
         return ok(&credentials(&app, configured(&app)?.refresh(&token).await?));
     }
-    let token = value_of(&headers, REFRESH_COOKIE);
+    let token = cookie_value(&headers, REFRESH_COOKIE);
     let token = token.ok_or_else(|| Problem::new(Code::Unauthenticated, "there is no sign-in to renew"))?;
     Ok(match configured(&app)?.refresh(&token).await {
         Ok(grant) => session_cookies(&headers, &grant)?.add_to(no_content()),
@@ -202,7 +202,7 @@ fn own_page(text: &str, headers: &HeaderMap) -> Result<Url, Problem> {
 }
 
 fn session_cookies(headers: &HeaderMap, grant: &Grant) -> Result<Cookies, Problem> {
-    let cookies = Cookies::for_request(headers).set(COOKIE, &grant.session)?;
+    let cookies = Cookies::for_request(headers).set(SESSION_COOKIE, &grant.session)?;
     let renewable = grant.refresh_token.as_ref().and_then(|token| {
         let too_long =
             |_: &Problem| tracing::warn!("a refresh token of the OIDC issuer is too long for a cookie");

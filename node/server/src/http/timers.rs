@@ -8,23 +8,23 @@ use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use campanile_api::page::Page;
+use campanile_api::problem::{Code, Problem};
 use campanile_api::timer::FoundTimers;
+use campanile_api::timer::{
+    Timer, TimerBatch, TimerBatchResult, TimerExplanation, TimerRequest, key_error, read_batch, read_timer,
+};
 use campanile_core::command::{Precondition, TimerChange};
 use campanile_core::definition::ScheduleName;
 
 use super::App;
 use super::body::{SET_LIMIT, parse_short_or_blocking, read_json};
-use super::preconditions::{SchedulePath, precondition, schedule_name, trace_context};
+use super::extract::{SchedulePath, precondition, schedule_name, trace_context};
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiError, ApiResult, json, ok, read_state, search_ledger};
 use crate::service::Consistency;
 use crate::service::timers::{self, TimerSelection};
 use crate::service::write::Caller;
-use campanile_api::page::Page;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::timer::{
-    Timer, TimerBatch, TimerBatchResult, TimerExplanation, TimerRequest, key_error, read_batch, read_timer,
-};
 
 /// The schedule and the key in a path.
 #[derive(Debug)]
@@ -168,9 +168,9 @@ pub(crate) async fn change(
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
     let body = to_bytes(body, SET_LIMIT).await.map_err(|_| Problem::bad_request("the body is incomplete"))?;
     let mut changes = parse_short_or_blocking(&app, body, read_batch).await?;
-    let (of_request, stores_traces) = (trace_context(&headers), app.service.stores_traces());
+    let (request_trace, stores_traces) = (trace_context(&headers), app.service.stores_traces());
     for set in changes.iter_mut().filter_map(|change| change.set.as_mut()) {
-        set.trace.0 = set.trace.0.or(of_request).filter(|_| stores_traces);
+        set.trace.0 = set.trace.0.or(request_trace).filter(|_| stores_traces);
     }
     let changes: Arc<[TimerChange]> = changes.into();
     ok(&TimerBatchResult::of(&changes, &app.service.change_timers(&caller, name, &changes).await?))

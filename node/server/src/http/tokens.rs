@@ -5,6 +5,9 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use campanile_api::object_reader::read;
+use campanile_api::page::Page;
+use campanile_api::token::{CreateTokenRequest, RotateTokenRequest, Token};
 
 use super::App;
 use super::body::read_json;
@@ -13,9 +16,6 @@ use super::response::{ApiResult, json, ok, read_state};
 use crate::service::Consistency;
 use crate::service::tokens::no_such_token;
 use crate::service::write::Caller;
-use campanile_api::object_reader::read;
-use campanile_api::page::Page;
-use campanile_api::token::{CreateTokenRequest, RotateTokenRequest, Token};
 
 /// List tokens without their texts.
 ///
@@ -70,8 +70,8 @@ pub(crate) async fn create(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let order: CreateTokenRequest = read_json(&app, body, read).await?;
-    Ok(json(StatusCode::CREATED, &app.service.create_token(&caller, order).await?))
+    let request: CreateTokenRequest = read_json(&app, body, read).await?;
+    Ok(json(StatusCode::CREATED, &app.service.create_token(&caller, request).await?))
 }
 
 /// Replace the text of a token.
@@ -90,8 +90,8 @@ pub(crate) async fn rotate(
     _: NoParams,
     body: Bytes,
 ) -> ApiResult {
-    let order: RotateTokenRequest = read_json(&app, body, read).await?;
-    ok(&app.service.rotate_token(&caller, &name, &order).await?)
+    let request: RotateTokenRequest = read_json(&app, body, read).await?;
+    ok(&app.service.rotate_token(&caller, &name, &request).await?)
 }
 
 /// Delete a token.

@@ -8,18 +8,18 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use bytes::Bytes;
+use campanile_api::problem::Problem;
+use campanile_api::verify::{MAX_WAIT, Progress, VerifyReport};
 use campanile_core::verify::Scope;
 use futures_util::stream::unfold;
 use serde::Serialize;
 
 use super::App;
-use super::accept::weight;
+use super::extract::accept_weight;
 use super::query::QueryParams;
 use super::response::{ApiResult, ok};
 use crate::archive::verify::{ParseHeadError, TrustedHead, VerifyRequest};
 use crate::service::verify::{DEFAULT_WAIT, Verification, VerifyEvent};
-use campanile_api::problem::Problem;
-use campanile_api::verify::{MAX_WAIT, Progress, VerifyReport};
 
 const EVENTS: &str = "text/event-stream";
 
@@ -59,7 +59,7 @@ pub(crate) async fn verify(State(app): State<App>, headers: HeaderMap, mut param
         params.span("wait", MAX_WAIT)?.map_or(DEFAULT_WAIT, |wait| Duration::from_millis(wait.as_millis()));
     params.reject_unknown()?;
     let verification = app.service.verify(VerifyRequest { scope, heads }, wait).await?;
-    if weight(&headers, EVENTS) > 0.0 {
+    if accept_weight(&headers, EVENTS) > 0.0 {
         return Ok(events(verification));
     }
     ok(&verification.verdict().await?)

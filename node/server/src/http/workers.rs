@@ -4,6 +4,12 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use campanile_api::lease::MAX_WORKER;
+use campanile_api::page::Page;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::queue::check_queue_name;
+use campanile_api::suggest::check_printable;
+use campanile_api::worker::Worker;
 use campanile_core::roster::WorkerKey;
 
 use super::App;
@@ -11,12 +17,6 @@ use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::write::Caller;
-use campanile_api::lease::MAX_WORKER;
-use campanile_api::page::Page;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::queue::check_queue_name;
-use campanile_api::suggest::check_printable;
-use campanile_api::worker::Worker;
 
 /// List the workers that asked for work in the last 10 minutes, and permanent ones that are away.
 ///

@@ -5,12 +5,15 @@ mod deployment;
 mod dry_run;
 mod prune;
 mod rename;
-mod rollout;
 mod staged;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use campanile_api::apply::{ApplyParams, ApplyResponse};
+use campanile_api::object_reader::ValidationErrors;
+use campanile_api::problem::{Code, FieldError, Problem};
+use campanile_api::schedule::Warning;
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::id::{Revision, ScheduleUid};
 use campanile_core::machine::Machine;
@@ -20,6 +23,7 @@ use campanile_core::reply::{Change, Rejection, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 
+use self::deployment::{change_by, check_deployment};
 use super::Service;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::schedules::unexpected;
@@ -27,21 +31,14 @@ use super::validate::{PastTimes, cannot_evaluate};
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 use crate::cluster_handle::NotCommitted;
 use crate::history::NamespaceFilter;
-use campanile_api::apply::{ApplyParams, ApplyResponse};
-use campanile_api::object_reader::ValidationErrors;
-use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_api::schedule::Warning;
-use deployment::check_deployment;
-use rollout::change_by;
 
 /// The schedule names for the parts of the last planned command: first puts, then prunes.
 type PlannedNames = Arc<Mutex<Vec<ScheduleName>>>;
 
-/// A set without errors.
+/// A set of schedules that has passed validation.
 #[derive(Default)]
 struct ValidSet {
     warnings: Vec<Warning>,
-    /// The schedules to delete.
     prunes: Vec<Arc<Schedule>>,
     /// The schedules that the set would delete or pause, but that stay as they are.
     retired: Vec<String>,
@@ -56,21 +53,21 @@ impl Service {
     /// Puts a set of schedules and removes those to prune, all or nothing. Removes only schedules in the given
     /// namespaces, which must include those of the set.
     ///
-    /// Fails with `invalid_schedule` with the errors of every schedule.
+    /// Fails with `invalid_schedule`, which lists the errors of every schedule.
     pub async fn apply(
         self: &Arc<Self>,
         caller: &Caller,
-        order: ApplyParams,
+        params: ApplyParams,
         namespaces: NamespaceFilter,
     ) -> Result<ApplyResponse, WriteError> {
-        let (order, before) = (Arc::new(order), self.cluster_handle().state());
+        let (params, before) = (Arc::new(params), self.cluster_handle().state());
         let (reply, mut valid) = match before.requests().lookup(&caller.request()).ok().flatten() {
             Some(reply) => (reply, ValidSet::default()),
-            None => self.apply_new(caller, &order, &before, namespaces).await?,
+            None => self.apply_new(caller, &params, &before, namespaces).await?,
         };
         let Reply::Applied(written) = reply else { return Err(unexpected(&reply)) };
         if written.iter().any(|written| written.change != Change::Unchanged) {
-            let active = order
+            let active = params
                 .schedules
                 .iter()
                 .map(|(_, definition)| definition)
@@ -80,14 +77,14 @@ impl Service {
             );
         }
         let response = self
-            .run_blocking_for_write(move |service| Ok(service.response(&order, &before, &written, valid)));
+            .run_blocking_for_write(move |service| Ok(service.response(&params, &before, &written, valid)));
         Ok(response.await?)
     }
 
-    /// Records in the definitions of a set whether a user of some namespaces has written them. Slow.
-    pub(crate) fn mark_authors(&self, order: &mut ApplyParams, namespaces: &NamespaceFilter) {
+    /// Marks the definitions of a set that were written by a user who is restricted to some namespaces. Slow.
+    pub(crate) fn mark_authors(&self, params: &mut ApplyParams, namespaces: &NamespaceFilter) {
         let machine = self.cluster.state();
-        for (name, definition) in &mut order.schedules {
+        for (name, definition) in &mut params.schedules {
             let mark = has_limited_author(&machine, namespaces, name, definition);
             if mark.0 {
                 Arc::make_mut(definition).has_limited_author = mark;
@@ -99,11 +96,11 @@ impl Service {
     async fn apply_new(
         self: &Arc<Self>,
         caller: &Caller,
-        order: &Arc<ApplyParams>,
+        params: &Arc<ApplyParams>,
         before: &Arc<Machine>,
         namespaces: NamespaceFilter,
     ) -> Result<(Reply, ValidSet), WriteError> {
-        let (machine, set) = (before.clone(), order.clone());
+        let (machine, set) = (before.clone(), params.clone());
         let valid =
             self.run_blocking_for_write(move |service| service.validate_set(&machine, &set, &namespaces));
         let valid = valid.await?;
@@ -111,59 +108,59 @@ impl Service {
             self.rename_task(caller, names).await?;
         }
         if valid.size <= staged::ALWAYS_STAGED {
-            match self.apply_at_once(caller, order, valid.prunes.clone()).await {
+            match self.apply_in_one_entry(caller, params, valid.prunes.clone()).await {
                 Err(WriteError::NotCommitted(NotCommitted::TooLarge { .. })) => {}
                 applied => return Ok((applied?, valid)),
             }
         }
-        Ok((self.apply_staged(caller, order, &valid.prunes).await?, valid))
+        Ok((self.apply_staged(caller, params, &valid.prunes).await?, valid))
     }
 
     /// Applies a set that fits into one log entry.
-    async fn apply_at_once(
+    async fn apply_in_one_entry(
         self: &Arc<Self>,
         caller: &Caller,
-        order: &Arc<ApplyParams>,
+        params: &Arc<ApplyParams>,
         prunes: Vec<Arc<Schedule>>,
     ) -> Result<Reply, WriteError> {
         let parts = PlannedNames::default();
-        let plan = plan(caller, order.clone(), prunes, parts.clone());
-        self.write_or(caller, plan, |why| refused_part(order, &names(&parts), why)).await
+        let plan = plan(caller, params.clone(), prunes, parts.clone());
+        self.write_or(caller, plan, |why| refused_part(params, &names(&parts), why)).await
     }
 
     /// Validates every schedule that would change. Slow.
     fn validate_set(
         &self,
         before: &Arc<Machine>,
-        order: &ApplyParams,
+        params: &ApplyParams,
         namespaces: &NamespaceFilter,
     ) -> Result<ValidSet, Problem> {
         let now = self.now().max(before.clock());
-        check_deployment(before, order, now)?;
+        check_deployment(before, params, now)?;
         let rename::Renames { names: renames, machine: renamed, mut warnings } =
-            rename::plan(before, order, now)?;
+            rename::plan(before, params, now)?;
         let (machine, errors, mut size) = (&*renamed, ValidationErrors::default(), 0);
         let mut retired = Vec::new();
-        let of_user = NamespaceCheck::new(machine, namespaces);
-        let set = order.schedules.iter().map(|(name, definition)| (name, &**definition)).collect();
-        for (place, (name, definition)) in order.schedules.iter().enumerate() {
-            let pointer = format!("/schedules/{place}");
+        let namespace_check = NamespaceCheck::new(machine, namespaces);
+        let set = params.schedules.iter().map(|(name, definition)| (name, &**definition)).collect();
+        for (index, (name, definition)) in params.schedules.iter().enumerate() {
+            let pointer = format!("/schedules/{index}");
             let current = machine.named(name).map(|schedule| &**schedule);
-            warnings.extend(rollout::disagreement(machine, order, (name, definition), &pointer));
-            if rollout::pause_waits(machine, order, name, definition) {
+            warnings.extend(deployment::disagreement(machine, params, (name, definition), &pointer));
+            if deployment::pause_waits(machine, params, name, definition) {
                 retired.push(name.to_string());
-                warnings.push(rollout::postponed(name, &pointer, "paused"));
+                warnings.push(deployment::postponed(name, &pointer, "paused"));
             }
-            if change_by(machine, order, name, definition) == Change::Unchanged {
+            if change_by(machine, params, name, definition) == Change::Unchanged {
                 continue;
             }
             if errors.is_full() {
                 break;
             }
             size += definition.encoded_size();
-            let mut found = of_user.errors(name, current, definition);
-            // An application must also start after the time of one of its one-offs.
-            let past = if order.deployment.is_some() { PastTimes::Accept } else { PastTimes::Reject };
+            let mut found = namespace_check.errors(name, current, definition);
+            // An application must still be able to start when the time of one of its one-off schedules has passed.
+            let past = if params.deployment.is_some() { PastTimes::Accept } else { PastTimes::Reject };
             found.extend(self.validate(machine, now, current, definition, past));
             if !found.is_empty() {
                 errors.merge_nested(&pointer, Problem::validation(Code::InvalidSchedule, found));
@@ -174,11 +171,11 @@ impl Service {
             warnings.extend(
                 found_warnings
                     .into_iter()
-                    .chain(super::lint::of_change(current, definition))
+                    .chain(super::lint::check_stays_paused(current, definition))
                     .map(|warning| Warning { pointer: format!("{pointer}{}", warning.pointer), ..warning }),
             );
         }
-        let pruned = prune::plan(machine, order, namespaces, now);
+        let pruned = prune::plan(machine, params, namespaces, now);
         warnings.extend(pruned.warnings);
         retired.extend(pruned.retired);
         let (prunes, renamed) = (pruned.deleted, renamed.clone());
@@ -188,7 +185,7 @@ impl Service {
     /// Returns the response for a committed set. `before` is the state before it.
     fn response(
         &self,
-        order: &ApplyParams,
+        params: &ApplyParams,
         before: &Machine,
         written: &[WriteResult],
         ValidSet { warnings, retired, renames, .. }: ValidSet,
@@ -208,7 +205,7 @@ impl Service {
                 None => {}
             }
         }
-        for (name, _) in &order.schedules {
+        for (name, _) in &params.schedules {
             let list = match changes.get(name) {
                 Some(Change::Created) => &mut applied.created,
                 Some(Change::Changed) => &mut applied.changed,
@@ -238,24 +235,24 @@ impl Service {
 /// Plans the schedules that differ from the state at this log position. Unchanged schedules are not sent.
 fn plan(
     caller: &Caller,
-    order: Arc<ApplyParams>,
+    params: Arc<ApplyParams>,
     candidates: Vec<Arc<Schedule>>,
     parts: PlannedNames,
 ) -> PlanWrite {
     let request = caller.request();
     Arc::new(move |planner, at: Timestamp, machine| {
-        if let Err(problem) = check_deployment(machine, &order, at) {
+        if let Err(problem) = check_deployment(machine, &params, at) {
             return PlanOutcome::Refuse(problem);
         }
         let different = |(name, definition): &&(ScheduleName, Arc<Definition>)| {
-            change_by(machine, &order, name, definition) != Change::Unchanged
+            change_by(machine, &params, name, definition) != Change::Unchanged
         };
-        let puts: Vec<_> = order.schedules.iter().filter(different).cloned().collect();
+        let puts: Vec<_> = params.schedules.iter().filter(different).cloned().collect();
         // The candidates were collected earlier, because that scans all schedules. A schedule that got the label since
         // then is not pruned, and neither is one that lost it.
         let carries = |name: &&ScheduleName| {
             machine.named(name).is_some_and(|named| {
-                order.has_prune_label(&named.definition) && machine.work_of(named).is_none()
+                params.has_prune_label(&named.definition) && machine.work_of(named).is_none()
             })
         };
         let names = candidates.iter().map(|schedule| &schedule.name);
@@ -264,28 +261,28 @@ fn plan(
         parts.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&names);
         match planner.apply(machine, at, BulkWrite { puts: puts.clone(), prunes, request: request.clone() }) {
             Ok(body) => PlanOutcome::Propose(Box::new(body)),
-            Err((place, bad)) => refuse(&order, &puts[place], &bad),
+            Err((index, bad)) => refuse(&params, &puts[index], &bad),
         }
     })
 }
 
 /// Refuses a set because of a definition that this node cannot evaluate.
 fn refuse(
-    order: &ApplyParams,
+    params: &ApplyParams,
     (name, definition): &(ScheduleName, Arc<Definition>),
     bad: &SpecError,
 ) -> PlanOutcome {
     let errors = ValidationErrors::default();
     let problem = cannot_evaluate(bad, &definition.specs, &definition.exclude);
-    errors.merge_nested(&pointer_of(order, Some(name)), problem);
+    errors.merge_nested(&schedule_pointer(params, Some(name)), problem);
     let problem = errors.finish(None::<()>).err();
     PlanOutcome::Refuse(problem.unwrap_or_else(|| Problem::new(Code::InvalidSchedule, bad.to_string())))
 }
 
 /// Converts a rejection into an error that names the schedule and its position in the set.
-fn refused_part(order: &ApplyParams, parts: &[ScheduleName], rejection: Rejection) -> WriteError {
-    let Rejection::Part(place, why) = rejection else { return rejection_error(rejection) };
-    let name = parts.get(place as usize);
+fn refused_part(params: &ApplyParams, parts: &[ScheduleName], rejection: Rejection) -> WriteError {
+    let Rejection::Part(index, why) = rejection else { return rejection_error(rejection) };
+    let name = parts.get(index as usize);
     match rejection_error(*why) {
         WriteError::Problem(mut problem) => {
             let detail = match name {
@@ -294,7 +291,7 @@ fn refused_part(order: &ApplyParams, parts: &[ScheduleName], rejection: Rejectio
             };
             if problem.errors.is_empty() {
                 problem.errors.push(FieldError {
-                    pointer: pointer_of(order, name),
+                    pointer: schedule_pointer(params, name),
                     detail: problem.detail.clone(),
                     hint: "nothing was changed; correct this schedule and apply the set again".into(),
                     column: None,
@@ -303,13 +300,13 @@ fn refused_part(order: &ApplyParams, parts: &[ScheduleName], rejection: Rejectio
             problem.detail = detail;
             WriteError::Problem(problem)
         }
-        undone @ WriteError::NotCommitted(_) => undone,
+        error @ WriteError::NotCommitted(_) => error,
     }
 }
 
-fn pointer_of(order: &ApplyParams, name: Option<&ScheduleName>) -> String {
-    let place = order.schedules.iter().position(|(wanted, _)| Some(wanted) == name);
-    place.map_or_else(|| "/prune_label".to_owned(), |place| format!("/schedules/{place}"))
+fn schedule_pointer(params: &ApplyParams, name: Option<&ScheduleName>) -> String {
+    let index = params.schedules.iter().position(|(wanted, _)| Some(wanted) == name);
+    index.map_or_else(|| "/prune_label".to_owned(), |index| format!("/schedules/{index}"))
 }
 
 fn names(parts: &PlannedNames) -> Vec<ScheduleName> {

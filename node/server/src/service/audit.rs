@@ -19,7 +19,6 @@ use super::write::{Caller, WriteError, rejection_error};
 use crate::cluster_handle::NotCommitted;
 use crate::peer::{self, FrameType, forward_frame};
 
-/// The names of the actions.
 pub(crate) const ACTIONS: [&str; 5] = [REMOVE_NODE, TRANSFER_LEADERSHIP, ACCEPT_CLOCK, TAKE_BACKUP, RESTORE];
 pub(crate) const REMOVE_NODE: &str = "remove_node";
 pub(crate) const TRANSFER_LEADERSHIP: &str = "transfer_leadership";
@@ -45,7 +44,7 @@ impl Service {
         }
         let within = caller.deadline.saturating_duration_since(Instant::now());
         let response = self.cluster.forward(peer::request::encode(FrameType::Action, &command), within);
-        let response = timeout_at(caller.deadline, response).await.map_err(|_| no_answer())?;
+        let response = timeout_at(caller.deadline, response).await.map_err(|_| timed_out())?;
         match forward_frame::decode::<Option<String>>(&response.map_err(WriteError::NotCommitted)?) {
             Ok((None, _)) => Ok(()),
             Ok((Some(why), _)) => Err(WriteError::NotCommitted(NotCommitted::NotSent(why))),
@@ -61,12 +60,12 @@ impl Service {
         }
     }
 
-    /// Proposes the record without a plan. While the clock of the leader is too far ahead, other writes are refused, but
-    /// the command that accepts the clock must be recorded.
+    /// Proposes the record without a plan. While the clock of the leader is too far ahead, other writes are refused,
+    /// but the command that accepts the clock must be recorded.
     async fn propose_action(&self, command: RecordAction, deadline: Instant) -> Result<(), WriteError> {
         let propose = Box::new(move |_: Timestamp, _: &Machine| Some(Operation::RecordAction(command)));
         let reply = timeout_at(deadline, self.cluster.propose(self.now(), propose)).await;
-        match reply.map_err(|_| no_answer())?.map_err(WriteError::NotCommitted)? {
+        match reply.map_err(|_| timed_out())?.map_err(WriteError::NotCommitted)? {
             Some(Reply::Rejected(why)) => Err(rejection_error(why)),
             _ => Ok(()),
         }
@@ -85,7 +84,7 @@ pub(crate) async fn handle_frame(service: &Service, frame: &Bytes) -> Option<Byt
     Some(forward_frame::encode(&why, &Bytes::new()))
 }
 
-fn no_answer() -> WriteError {
+fn timed_out() -> WriteError {
     WriteError::NotCommitted(NotCommitted::Unknown("no majority answered in time".into()))
 }
 

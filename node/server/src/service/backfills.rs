@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use campanile_api::backfill::{
+    Backfill as Shown, BackfillDryRun, BackfillRequest, backfill_state_name, parse_backfill_id,
+};
+use campanile_api::page::{Page, decode_page_token, encode_page_token};
+use campanile_api::problem::Problem;
+use campanile_api::time::Rfc3339;
 use campanile_core::backfill::{Backfill, BackfillPlan};
 use campanile_core::command::{CancelBackfill, Operation, Precondition};
 use campanile_core::definition::{Overlap, ScheduleName};
@@ -21,12 +27,6 @@ use super::write_with_history::{
 };
 use crate::history::NamespaceFilter;
 use crate::schedule_lookup::schedule_not_found;
-use campanile_api::backfill::{
-    Backfill as Shown, BackfillDryRun, BackfillRequest, backfill_state_name, parse_backfill_id,
-};
-use campanile_api::page::{Page, decode_page_token, encode_page_token};
-use campanile_api::problem::Problem;
-use campanile_api::time::Rfc3339;
 
 /// JSON pointers to the times in the request body.
 const FIELD_POINTERS: FieldPointers = FieldPointers { from: "/after", to: "/until" };
@@ -42,7 +42,6 @@ pub struct BackfillFilter {
     pub name: Option<ScheduleName>,
     /// Only this state, by its API name.
     pub state: Option<&'static str>,
-    /// Maximum number of items.
     pub limit: usize,
     /// The token of the previous page.
     pub page_token: Option<String>,
@@ -57,19 +56,19 @@ impl Service {
     pub async fn create_backfill(
         self: &Arc<Self>,
         caller: &Caller,
-        order: BackfillRequest,
+        request: BackfillRequest,
     ) -> Result<(BackfillId, Option<Shown>), WriteError> {
         let wanted = WriteTarget {
-            name: order.schedule.clone(),
+            name: request.schedule.clone(),
             condition: Precondition::None,
             request: caller.request(),
         };
         let plan: PlanWithHistory = Arc::new(move |planner, at, machine, past| {
-            let planned = plan_of(machine, at, &order).and_then(|(schedule, plan)| {
+            let planned = plan_backfill(machine, at, &request).and_then(|(schedule, plan)| {
                 require_no_running_backfill(machine, schedule)?;
                 planner
                     .create_backfill(machine, at, wanted.clone(), plan, past)
-                    .map_err(|refusal| plan_problem(&refusal, &order.schedule, FIELD_POINTERS))
+                    .map_err(|refusal| plan_problem(&refusal, &request.schedule, FIELD_POINTERS))
             });
             planned.map_or_else(PlanOutcome::Refuse, |body| PlanOutcome::Propose(Box::new(body)))
         });
@@ -82,16 +81,16 @@ impl Service {
     /// Counts the runs of a backfill without creating it.
     pub async fn dry_run_backfill(
         self: &Arc<Self>,
-        order: BackfillRequest,
+        request: BackfillRequest,
     ) -> Result<BackfillDryRun, Problem> {
         self.plan_with_history(self.now(), move |planner, at, machine, past| {
-            let (schedule, plan) = plan_of(machine, at, &order)?;
+            let (schedule, plan) = plan_backfill(machine, at, &request)?;
             let counts = planner
-                .preview_backfill(machine, at, &order.schedule, plan, past)
-                .map_err(|refusal| plan_problem(&refusal, &order.schedule, FIELD_POINTERS))?;
+                .preview_backfill(machine, at, &request.schedule, plan, past)
+                .map_err(|refusal| plan_problem(&refusal, &request.schedule, FIELD_POINTERS))?;
             Ok(BackfillDryRun {
                 dry_run: true,
-                schedule: order.schedule.to_string(),
+                schedule: request.schedule.to_string(),
                 after: Rfc3339(plan.after),
                 until: Rfc3339(plan.until.min(schedule.watermark).min(at)),
                 instants: counts.instants,
@@ -122,14 +121,13 @@ impl Service {
         }
     }
 
-    /// Returns a backfill.
     pub fn backfill(&self, machine: &Machine, id: BackfillId) -> Result<Shown, Problem> {
         find_backfill(machine, id).map(|backfill| (&**backfill).into())
     }
 
     /// Returns a page of backfills, newest first. The state keeps only a few, so all of them can be checked.
     pub fn backfills(&self, machine: &Machine, filter: &BackfillFilter) -> Result<Page<Shown>, Problem> {
-        let mut before = filter.page_token.as_deref().map(read_token).transpose()?;
+        let mut before = filter.page_token.as_deref().map(parse_page_token).transpose()?;
         let mut found: Vec<Arc<Backfill>> = Vec::new();
         let wanted = |backfill: &&Arc<Backfill>| {
             filter.namespaces.includes(&backfill.name)
@@ -151,31 +149,31 @@ impl Service {
 }
 
 /// Returns the schedule of a request, and the plan for its range.
-fn plan_of<'a>(
+fn plan_backfill<'a>(
     machine: &'a Machine,
     at: Timestamp,
-    order: &BackfillRequest,
+    request: &BackfillRequest,
 ) -> Result<(&'a Arc<Schedule>, BackfillPlan), Problem> {
-    let schedule = machine.named(&order.schedule).ok_or_else(|| schedule_not_found(&order.schedule))?;
-    let overlap = order.overlap.unwrap_or(match schedule.definition.policy.overlap {
+    let schedule = machine.named(&request.schedule).ok_or_else(|| schedule_not_found(&request.schedule))?;
+    let overlap = request.overlap.unwrap_or(match schedule.definition.policy.overlap {
         Overlap::Allow => Overlap::Allow,
         // The schedule's own policy could skip most of the range, or cancel runs that have just started.
         _ => Overlap::QueueAll,
     });
     let plan = BackfillPlan {
-        after: order.after.0,
+        after: request.after.0,
         // For a range that starts in the future, use an end after the start. The planner then reports the future start,
         // and not an empty range.
-        until: order.until.map_or_else(|| at.max(order.after.0.next_millis()), |until| until.0),
-        refire: order.refire,
+        until: request.until.map_or_else(|| at.max(request.after.0.next_millis()), |until| until.0),
+        refire: request.refire,
         overlap,
-        pace: order.pace.0,
-        max_in_flight: order.max_in_flight,
+        pace: request.pace.0,
+        max_in_flight: request.max_in_flight,
     };
     Ok((schedule, plan))
 }
 
-fn read_token(given: &str) -> Result<BackfillId, Problem> {
+fn parse_page_token(given: &str) -> Result<BackfillId, Problem> {
     let [id] = decode_page_token::<1>(given)?;
     let id = parse_backfill_id(&format!("bkf_{id}"));
     id.ok_or_else(|| Problem::bad_request("page_token does not belong to this list; start without it"))

@@ -1,4 +1,4 @@
-//! Runs blocking work of many requests on a few threads, with the teams in turn.
+//! Runs the blocking work of many requests on a few threads, round robin between the teams.
 //!
 //! A thread continues with the next request instead of going to sleep. Under load, this saves most of the thread
 //! switches, which would cost more than the work of a typical request.
@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use campanile_api::problem::{Code, Problem};
 use campanile_raft::runtime;
 use tokio::sync::oneshot;
 
 use super::team;
-use campanile_api::problem::{Code, Problem};
 
 type Work = Box<dyn FnOnce() + Send>;
-/// A round, in which each team has one turn, and the number of the work.
-type Turn = (u64, u64);
+/// Orders the queue: the round, in which each team has at most one item, then a sequence number.
+type QueueKey = (u64, u64);
 
 /// A queue of blocking work, and the threads that process it.
 pub(super) struct BlockingQueue {
@@ -25,27 +25,27 @@ pub(super) struct BlockingQueue {
 
 #[derive(Default)]
 struct State {
-    /// The work that has not started, by its turn. Its caller waits for it: see [`Waiting`].
-    waiting: BTreeMap<Turn, Work>,
+    /// The work that has not started. Its caller waits for it: see [`Waiting`].
+    waiting: BTreeMap<QueueKey, Work>,
     /// The round of the work that has started last.
     round: u64,
     /// The round of the newest work of each team, since nothing was waiting.
     last_rounds: BTreeMap<Arc<str>, u64>,
-    /// The number of the next work.
+    /// The last sequence number that was assigned.
     next: u64,
     running: usize,
 }
 
-/// The place of a caller in the queue. Work that has not started is dropped with it.
+/// Removes a caller's work from the queue when dropped, unless the work has started.
 struct Waiting<'a> {
     queue: &'a BlockingQueue,
-    turn: Turn,
+    key: QueueKey,
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         // Dropped after the lock is released, because it can own a large request.
-        let _work = self.queue.lock().waiting.remove(&self.turn);
+        let _work = self.queue.lock().waiting.remove(&self.key);
     }
 }
 
@@ -89,7 +89,7 @@ impl BlockingQueue {
         let own = last_rounds.entry(team::current()).or_default();
         (*own, *next) = ((*own + 1).max(*round), *next + 1);
         waiting.insert((*own, *next), work);
-        Waiting { queue: self, turn: (*own, *next) }
+        Waiting { queue: self, key: (*own, *next) }
     }
 
     /// Returns true if another thread must start, and counts it.
@@ -133,11 +133,11 @@ mod tests {
     #[tokio::test]
     async fn runs_all_work_on_a_limited_number_of_threads() {
         let queue = BlockingQueue::new(2);
-        let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let calls = (0..100).map(|number| {
-            let (running, most) = (Arc::clone(&running), Arc::clone(&most));
+            let (running, peak) = (Arc::clone(&running), Arc::clone(&peak));
             queue.run(move || {
-                most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 std::thread::yield_now();
                 running.fetch_sub(1, Ordering::SeqCst);
                 number
@@ -145,7 +145,7 @@ mod tests {
         });
         let results = futures_util::future::join_all(calls).await;
         assert_eq!(results, (0..100).map(Some).collect::<Vec<_>>());
-        assert!(most.load(Ordering::SeqCst) <= 2);
+        assert!(peak.load(Ordering::SeqCst) <= 2);
         // The last thread ends shortly after the last result.
         while queue.lock().running > 0 {
             tokio::task::yield_now().await;
@@ -157,7 +157,7 @@ mod tests {
         let (queue, done) = (BlockingQueue::new(1), Arc::new(Mutex::new(String::new())));
         let call = |name: &'static str| {
             let done = Arc::clone(&done);
-            team::tests::of_team(name, queue.run(move || done.lock().expect("no panic").push_str(name)))
+            team::tests::as_team(name, queue.run(move || done.lock().expect("no panic").push_str(name)))
         };
         // Each call adds its work when it is first polled, and starts the thread only after that.
         futures_util::future::join_all(["b", "b", "b", "b", "a", "a"].map(call)).await;

@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use campanile_api::calendar::{
+    Calendar as Shown, CalendarDryRun, CalendarNotes, CalendarSummary, ScheduleTimeChange,
+};
+use campanile_api::page::{Page, decode_name_token};
+use campanile_api::problem::Problem;
+use campanile_api::schedule::Warning;
 use campanile_core::calendar::Calendar;
 use campanile_core::command::{DeleteCalendar, Operation, Precondition, PutCalendar};
 use campanile_core::definition::Definition;
@@ -20,18 +26,11 @@ use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
 use crate::history::NamespaceFilter;
 use crate::planners::MAX_SEARCH_UNITS;
-use campanile_api::calendar::{
-    Calendar as Shown, CalendarDryRun, CalendarNotes, CalendarSummary, ScheduleTimeChange,
-};
-use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::Problem;
-use campanile_api::schedule::Warning;
 
 /// Maximum number of schedules that a dry run checks.
 const MAX_CHECKED_SCHEDULES: usize = 100;
 
 impl Service {
-    /// Returns a page of calendars.
     pub fn calendars(
         &self,
         machine: &Machine,
@@ -39,8 +38,9 @@ impl Service {
         page_token: Option<&str>,
     ) -> Result<Page<CalendarSummary>, Problem> {
         let after = decode_name_token(page_token)?;
-        let behind = machine.calendars_after(after.as_deref());
-        let rows = behind.map(|(name, named)| CalendarSummary::of(name, named, machine.calendar_users(name)));
+        let remaining = machine.calendars_after(after.as_deref());
+        let rows =
+            remaining.map(|(name, named)| CalendarSummary::of(name, named, machine.calendar_users(name)));
         Ok(Page::by_name(limit, rows, |row| &row.name))
     }
 
@@ -67,7 +67,7 @@ impl Service {
 
     /// Deletes a calendar that no schedule uses.
     ///
-    /// Fails with `in_use` with the first schedules that use it.
+    /// Otherwise it fails with `in_use`, which names the first schedules that use it.
     pub async fn delete_calendar(
         self: &Arc<Self>,
         caller: &Caller,
@@ -111,8 +111,8 @@ impl Service {
         visible: &NamespaceFilter,
     ) -> CalendarDryRun {
         let now = self.now().max(machine.clock());
-        let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
-        let bounds = DiffLimits { now, limit: diff::MAX_OCCURRENCES, work: &work };
+        let budget = SearchBudget::up_to(MAX_SEARCH_UNITS);
+        let bounds = DiffLimits { now, limit: diff::MAX_OCCURRENCES, budget: &budget };
         let (date_count, span_count) = (calendar.dates.len(), calendar.spans.len());
         let change = match machine.calendar(name) {
             None => Change::Created,
@@ -128,16 +128,16 @@ impl Service {
                 .take(MAX_CHECKED_SCHEDULES)
         });
         for schedule in users.into_iter().flatten() {
-            if work.is_over() {
+            if budget.is_over() {
                 break;
             }
             scanned += 1;
-            let mut texts = ParseCache::default();
+            let mut cache = ParseCache::default();
             let definition: &Definition = &schedule.definition;
             let state: &MachineState = machine;
             let (Ok(before), Ok(after)) = (
-                Occurrences::of(definition, state, &mut texts),
-                Occurrences::of(definition, &changed, &mut texts),
+                Occurrences::of(definition, state, &mut cache),
+                Occurrences::of(definition, &changed, &mut cache),
             ) else {
                 continue;
             };
@@ -192,7 +192,6 @@ impl CalendarLookup for CalendarOverride<'_> {
     }
 }
 
-/// Returns the problem that a calendar does not exist.
 pub fn no_such_calendar(name: &str) -> Problem {
     Problem::not_found(format!("there is no calendar {name}"))
 }

@@ -1,11 +1,17 @@
 //! Returns the cluster status, and changes leadership and membership.
 
 mod preferred_leader;
-mod problems;
+pub(super) mod problems;
 mod summary;
 
 use std::collections::BTreeMap;
 
+use campanile_api::cluster::{
+    AcceptClockRequest, Cluster, ClusterProblem, LedgerHead, TransferLeadershipRequest, UnfitNode,
+};
+use campanile_api::ledger::hex;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::time::Rfc3339;
 use campanile_core::cron;
 use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
@@ -13,25 +19,19 @@ use campanile_core::reply::Reply;
 use campanile_core::time::Span;
 
 use self::summary::Progress;
+use super::Service;
 use super::audit::{ACCEPT_CLOCK, REMOVE_NODE, TRANSFER_LEADERSHIP};
 use super::write::{Caller, WriteError, rejection_error};
-use super::{Service, cluster_warnings};
 use crate::cluster_handle::{ClusterStatus, MembershipChangeError, detached};
 use crate::fitness::{self, Fitness};
 use crate::peer::node_report::{self, FitnessReport, LeaderReport, NodeReport};
-use campanile_api::cluster::{
-    AcceptClockRequest, Cluster, ClusterProblem, LedgerHead, TransferLeadershipRequest, UnfitNode,
-};
-use campanile_api::ledger::hex;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::time::Rfc3339;
 
 /// Maximum difference between the time that an operator accepts and the clock. A larger one means that the clock has
 /// jumped again.
-const SEEN_WITHIN: Span = Span::from_secs(10 * 60);
+const CLOCK_TOLERANCE: Span = Span::from_secs(10 * 60);
 
 /// What all nodes say about themselves and each other.
-struct Survey {
+struct ClusterSurvey {
     status: ClusterStatus,
     reports: BTreeMap<u64, NodeReport>,
     progress: Progress,
@@ -69,13 +69,16 @@ impl Service {
                 && unfit.is_none()
                 && obstacle().is_none(),
             fitness: Some(FitnessReport { unfit: unfit.cloned(), settings }),
-            problems: [problems::of_this_node(&status, &self.disk, self.now()), refusals.unwrap_or_default()]
-                .concat(),
+            problems: [
+                problems::local_problems(&status, &self.disk, self.now()),
+                refusals.unwrap_or_default(),
+            ]
+            .concat(),
         }
     }
 
     /// Asks the other nodes, because only the leader knows who follows it.
-    async fn survey(&self) -> Survey {
+    async fn survey(&self) -> ClusterSurvey {
         let cluster = self.cluster_handle();
         let (mut status, others) = tokio::join!(cluster.probed_status(), node_report::collect(&**cluster));
         let others = others.into_iter().filter_map(|(node, report)| Some((node.0, report?)));
@@ -83,27 +86,27 @@ impl Service {
             others.chain([(status.node.0, self.node_report())]).collect();
         let progress = add_reports(&mut status, &reports);
         let warnings = add_fitness(&mut status, &cluster.fitness());
-        Survey { status, reports, progress, warnings }
+        ClusterSurvey { status, reports, progress, warnings }
     }
 
     /// Returns what is wrong with the cluster itself.
     pub(crate) async fn cluster_problems(&self) -> Vec<ClusterProblem> {
         let (survey, cluster) = (self.survey().await, self.cluster_handle());
-        problems::of_cluster(&survey, &cluster.state(), &cluster.fitness(), self.now())
+        problems::cluster_problems(&survey, &cluster.state(), &cluster.fitness(), self.now())
     }
 
     /// Returns the members, the leader, and the progress of each node.
     pub async fn cluster(&self, machine: &Machine) -> Cluster {
         let survey = self.survey().await;
         let (fitness, now) = (self.cluster_handle().fitness(), self.now());
-        let problems = problems::of_cluster(&survey, machine, &fitness, now);
-        let Survey { status, progress, mut warnings, .. } = survey;
-        let (tolerates_failures, summary) = summary::of(&status.nodes, &progress);
-        warnings.extend(cluster_warnings::of(&status, now));
+        let problems = problems::cluster_problems(&survey, machine, &fitness, now);
+        let ClusterSurvey { status, progress, mut warnings, .. } = survey;
+        let (tolerates_failures, summary) = summary::summarize(&status.nodes, &progress);
+        warnings.extend(problems::status_warnings(&status, now));
         let is_warning =
             |kind: &str| kind.ends_with("certificate") || kind == ClusterProblem::NOTIFICATION_FAILED;
         warnings.extend(problems.iter().filter(|it| is_warning(&it.kind)).map(|it| it.detail.clone()));
-        warnings.extend(cluster_warnings::full_tables(machine.shared_fills()));
+        warnings.extend(problems::full_tables(machine.shared_fills()));
         warnings.extend(self.secret_warnings(machine, &fitness));
         warnings.extend(super::namespace_check::open_queues(machine, now));
         let (ledger, head) = (self.history_store().ledger(), self.history_store().ledger().head());
@@ -140,7 +143,6 @@ impl Service {
         }
     }
 
-    /// Transfers the leadership.
     pub async fn transfer(
         &self,
         caller: &Caller,
@@ -166,7 +168,7 @@ impl Service {
         request: &AcceptClockRequest,
     ) -> Result<(), WriteError> {
         let (now, accepted) = (self.now(), request.clock.0);
-        if now.since(accepted).max(accepted.since(now)) > SEEN_WITHIN {
+        if now.since(accepted).max(accepted.since(now)) > CLOCK_TOLERANCE {
             let detail = format!(
                 "the clock of the leader shows {}, not {}: correct the clock that is wrong, or check again and repeat the \
                  command",
@@ -196,7 +198,6 @@ impl Service {
         }
     }
 
-    /// Removes a node.
     pub async fn remove_node(&self, caller: &Caller, node: NodeId) -> Result<(), WriteError> {
         if !self.cluster_handle().status().nodes.iter().any(|member| member.id == node.0) {
             // An earlier try of this request may have removed the node, although its response was lost.
@@ -220,7 +221,7 @@ fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) 
     if status.leader.is_some() {
         return lead.and_then(|lead| lead.obstacle.clone()).map_or(Progress::Commits, Progress::Blocked);
     }
-    // A node that has answered is believed about itself.
+    // If the named leader has responded too, its own report decides whether it still leads.
     let leads = |leader: &u64| reports.get(leader).is_none_or(|report| report.leader == Some(*leader));
     let mut named = reports.values().filter_map(|report| report.leader);
     named.find(leads).map_or(Progress::NoLeader, Progress::CommitsElsewhere)

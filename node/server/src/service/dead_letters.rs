@@ -7,6 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::dead_letter::{
+    DeadLetter, DeadLetterFilter, DiscardDeadLettersResponse, RerunDeadLettersRequest,
+    RerunDeadLettersResponse, RerunFailure, RerunFiring,
+};
+use campanile_api::page::{Page, decode_page_token, encode_page_token};
+use campanile_api::problem::Problem;
 use campanile_core::command::{DiscardDeadLetters, Operation};
 use campanile_core::dead_letter::DeadLetterRecord;
 use campanile_core::firing::{FiringId, FiringKind};
@@ -20,16 +26,10 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::Service;
-use super::firing_commands::{RerunOrder, is_firing_specific};
+use super::firing_commands::{RerunOptions, is_firing_specific};
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError};
 use crate::history::NamespaceFilter;
-use campanile_api::dead_letter::{
-    DeadLetter, DeadLetterFilter, DiscardDeadLettersResponse, RerunDeadLettersRequest,
-    RerunDeadLettersResponse, RerunFailure, RerunFiring,
-};
-use campanile_api::page::{Page, decode_page_token, encode_page_token};
-use campanile_api::problem::Problem;
 
 /// Maximum number of runs in one discard command. Each takes 20 bytes of the 100 KiB that an entry may have.
 const DISCARD_BATCH: usize = 2_000;
@@ -41,14 +41,13 @@ const RESPONSE_MARGIN: Duration = Duration::from_secs(3);
 /// Selects dead letters within the namespaces of the request.
 #[derive(Debug, Clone)]
 pub struct DeadLetterSelection {
-    /// The filter of the request.
     pub filter: DeadLetterFilter,
     /// Only schedules in these namespaces.
     pub namespaces: NamespaceFilter,
 }
 
 impl DeadLetterSelection {
-    /// Returns the selected dead letters that ended before this place, newest first.
+    /// Returns the selected dead letters before this cursor, newest first.
     fn newest<'a>(
         &'a self,
         machine: &'a Machine,
@@ -67,13 +66,13 @@ impl Service {
     pub fn dead_letters(
         &self,
         machine: &Machine,
-        which: &DeadLetterSelection,
+        selection: &DeadLetterSelection,
         limit: usize,
         page_token: Option<&str>,
     ) -> Result<Page<DeadLetter>, Problem> {
-        let before = page_token.map(read_place).transpose()?;
+        let before = page_token.map(parse_page_token).transpose()?;
         // There are at most 10,000 dead letters, so a filter with few matches is cheap.
-        let mut found = which.newest(machine, before).peekable();
+        let mut found = selection.newest(machine, before).peekable();
         let page: Vec<&Arc<DeadLetterRecord>> = found.by_ref().take(limit).collect();
         let last = page.last().filter(|_| found.peek().is_some());
         let next_page_token = last.map(|last| {
@@ -81,7 +80,8 @@ impl Service {
         });
         let shown = |letter: &Arc<DeadLetterRecord>| {
             let firing = self.history.firing(machine, letter.firing);
-            // Only a timer's payload is worth an error: the list is needed most when something is broken.
+            // The list is needed most when something is broken, so a ledger error is ignored unless it hides a timer's
+            // payload.
             let firing = if letter.timer.0.is_some() { firing? } else { firing.ok().flatten() };
             let (error_line, payload) = firing.map(|it| (it.error, it.payload)).unwrap_or_default();
             let (payload, succeeded_since) = match letter.timer.0 {
@@ -111,58 +111,57 @@ impl Service {
     pub async fn discard_dead_letters(
         self: &Arc<Self>,
         caller: &Caller,
-        which: DeadLetterSelection,
+        selection: DeadLetterSelection,
     ) -> Result<DiscardDeadLettersResponse, WriteError> {
-        let (which, mut all) = (Arc::new(which), 0);
+        let (selection, mut all) = (Arc::new(selection), 0);
         for part in 0.. {
             let caller = caller.for_step(&part.to_string());
-            let (which, request) = (which.clone(), caller.request());
+            let (selection, request) = (selection.clone(), caller.request());
             let plan: PlanWrite = Arc::new(move |_, _, machine| {
-                let letters = which.newest(machine, None).take(DISCARD_BATCH);
+                let letters = selection.newest(machine, None).take(DISCARD_BATCH);
                 let firings = letters.map(|letter| letter.firing).collect();
                 PlanOutcome::Propose(Box::new(Operation::DiscardDeadLetters(DiscardDeadLetters {
                     firings,
                     request: request.clone(),
                 })))
             });
-            let some = match self.write(&caller, plan).await {
+            let count = match self.write(&caller, plan).await {
                 Ok(reply) => discarded(&reply)?,
                 Err(failure) if failure.may_be_committed() || all == 0 => return Err(failure),
                 // Report what was done. `remaining` shows that there is more.
                 Err(_) => break,
             };
-            all += some;
-            if (some as usize) < DISCARD_BATCH {
+            all += count;
+            if (count as usize) < DISCARD_BATCH {
                 break;
             }
         }
-        Ok(DiscardDeadLettersResponse { discarded: all, remaining: self.count_matching(&which) })
+        Ok(DiscardDeadLettersResponse { discarded: all, remaining: self.count_matching(&selection) })
     }
 
     /// Re-runs dead letters of these namespaces, oldest first and 4 at once, until the maximum or the time limit is
-    /// reached. Rejected re-runs do not count towards the maximum.
-    ///
-    /// Rejected re-runs are in the response.
+    /// reached. Rejected re-runs are listed in the response, and do not count towards the maximum.
     pub async fn rerun_dead_letters(
         self: &Arc<Self>,
         caller: &Caller,
-        order: &RerunDeadLettersRequest,
+        request: &RerunDeadLettersRequest,
         namespaces: NamespaceFilter,
     ) -> Result<RerunDeadLettersResponse, WriteError> {
-        let which = DeadLetterSelection { filter: order.filter.clone(), namespaces };
-        let enough = caller.deadline - RESPONSE_MARGIN.min(self.replica.options.write_timeout / 3);
+        let selection = DeadLetterSelection { filter: request.filter.clone(), namespaces };
+        let stop_at = caller.deadline - RESPONSE_MARGIN.min(self.replica.options.write_timeout / 3);
         let mut done = RerunDeadLettersResponse {
             rerun: self.rerun_before(caller),
             ..RerunDeadLettersResponse::default()
         };
-        let mut chosen = oldest(&self.cluster_handle().state(), &which).into_iter();
-        while Instant::now() < enough {
-            let room = (order.max as usize).saturating_sub(done.rerun.len()).min(RERUN_CONCURRENCY);
-            let some: Vec<FiringId> = chosen.by_ref().take(room).collect();
-            if some.is_empty() {
+        let mut chosen = oldest(&self.cluster_handle().state(), &selection).into_iter();
+        while Instant::now() < stop_at {
+            let batch_size = (request.max as usize).saturating_sub(done.rerun.len()).min(RERUN_CONCURRENCY);
+            let batch: Vec<FiringId> = chosen.by_ref().take(batch_size).collect();
+            if batch.is_empty() {
                 break;
             }
-            let each = some.iter().map(|id| self.rerun_dead_letter(caller, *id, order, &which.namespaces));
+            let each =
+                batch.iter().map(|id| self.rerun_dead_letter(caller, *id, request, &selection.namespaces));
             let mut failed = None;
             for outcome in join_all(each).await {
                 match outcome {
@@ -181,21 +180,21 @@ impl Service {
         }
         let view = self.cluster_handle().state();
         let is_notice = |letter: &&Arc<DeadLetterRecord>| matches!(letter.kind, FiringKind::Notification(_));
-        let notices = which.newest(&view, None).filter(is_notice).count();
+        let notices = selection.newest(&view, None).filter(is_notice).count();
         done.notifications = u32::try_from(notices).unwrap_or(u32::MAX);
         let refused = u32::try_from(done.refused.len()).unwrap_or(u32::MAX);
         let waits = |letter: &&Arc<DeadLetterRecord>| {
             let repair = repair::of(&view, letter.firing, letter.chain_time());
             !is_notice(letter) && !repair.missing.is_empty() && repair.running.is_some()
         };
-        done.waiting = u32::try_from(which.newest(&view, None).filter(waits).count()).unwrap_or(u32::MAX);
+        done.waiting = u32::try_from(selection.newest(&view, None).filter(waits).count()).unwrap_or(u32::MAX);
         done.remaining =
-            self.count_matching(&which).saturating_sub(refused + done.notifications + done.waiting);
+            self.count_matching(&selection).saturating_sub(refused + done.notifications + done.waiting);
         Ok(done)
     }
 
-    fn count_matching(&self, which: &DeadLetterSelection) -> u32 {
-        let count = which.newest(&self.cluster_handle().state(), None).count();
+    fn count_matching(&self, selection: &DeadLetterSelection) -> u32 {
+        let count = selection.newest(&self.cluster_handle().state(), None).count();
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
@@ -216,13 +215,13 @@ impl Service {
         self: &Arc<Self>,
         caller: &Caller,
         id: FiringId,
-        order: &RerunDeadLettersRequest,
+        request: &RerunDeadLettersRequest,
         namespaces: &NamespaceFilter,
     ) -> Result<Result<RerunFiring, RerunFailure>, WriteError> {
         let firing = id.to_string();
-        let instead = FiringOverrides { overlap: order.overlap, ..FiringOverrides::default() };
-        let order = RerunOrder { instead, namespaces: namespaces.clone(), ..RerunOrder::default() };
-        match self.rerun(&caller.for_step(&firing), id, order).await {
+        let overrides = FiringOverrides { overlap: request.overlap, ..FiringOverrides::default() };
+        let options = RerunOptions { overrides, namespaces: namespaces.clone(), ..RerunOptions::default() };
+        match self.rerun(&caller.for_step(&firing), id, options).await {
             Ok(fired) => Ok(Ok(RerunFiring { firing, as_firing: fired.id.to_string() })),
             Err(WriteError::Problem(problem)) if is_firing_specific(problem.code) => {
                 Ok(Err(RerunFailure { firing, why: problem.detail }))
@@ -232,7 +231,8 @@ impl Service {
     }
 }
 
-/// Returns true if a dead letter is why its schedule fails now, and a re-run can help. On many machines, each has its own.
+/// Returns true if a dead letter is why its schedule fails now, and a re-run can help. If the schedule runs on every
+/// worker, each worker can have such a dead letter.
 fn is_latest_failure(machine: &Machine, letter: &DeadLetterRecord) -> bool {
     let can_help = |schedule: &&Arc<Schedule>| {
         schedule.consecutive_failures > 0
@@ -254,18 +254,19 @@ fn has_recovered_from(machine: &Machine, letter: &DeadLetterRecord) -> bool {
     })
 }
 
-/// Returns the dead letters that can be re-run, oldest first. Returns one per timer, or scheduled time and worker, because a re-run
-/// repeats the scheduled time and not a single run. One that has only reported a failure upstream gives way to that.
-fn oldest(machine: &Machine, which: &DeadLetterSelection) -> Vec<FiringId> {
+/// Returns the dead letters that can be re-run, oldest first. Returns one per timer, or scheduled time and worker,
+/// because a re-run repeats the scheduled time and not a single run. A dead letter that only reports an upstream
+/// failure is replaced by the firings that failed upstream.
+fn oldest(machine: &Machine, selection: &DeadLetterSelection) -> Vec<FiringId> {
     let mut seen = BTreeSet::new();
-    let letters = which.newest(machine, None);
+    let letters = selection.newest(machine, None);
     let letters = letters.filter(|letter| !matches!(letter.kind, FiringKind::Notification(_)));
     let newest_runs = letters.filter(|letter| {
         let FiringId { uid, scheduled_at, run } = letter.firing;
         seen.insert((uid, scheduled_at, *run.all_runs().start(), letter.worker.clone()))
     });
     let is_own =
-        |id: &FiringId| machine.schedule(id.uid).is_some_and(|it| which.namespaces.includes(&it.name));
+        |id: &FiringId| machine.schedule(id.uid).is_some_and(|it| selection.namespaces.includes(&it.name));
     let repaired = |letter: &Arc<DeadLetterRecord>| {
         let mut repair = repair::of(machine, letter.firing, letter.chain_time());
         repair.runs.retain(is_own);
@@ -283,7 +284,7 @@ fn discarded(reply: &Reply) -> Result<u32, WriteError> {
     }
 }
 
-fn read_place(given: &str) -> Result<(Timestamp, FiringId), Problem> {
+fn parse_page_token(given: &str) -> Result<(Timestamp, FiringId), Problem> {
     let [ended_at, firing] = decode_page_token::<2>(given)?;
     match (ended_at.parse(), firing.parse()) {
         (Ok(millis), Ok(firing)) => Ok((Timestamp::from_millis(millis), firing)),

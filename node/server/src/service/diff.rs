@@ -7,16 +7,15 @@
 //! ```
 //! Ignores jitter. The work is bounded; `until` is the end of the compared range.
 
+use campanile_api::diff::OccurrenceDiff;
+use campanile_api::preview::UpcomingRun;
+use campanile_api::time::Rfc3339;
 use campanile_core::cron::Occurrence;
 use campanile_core::definition::Definition;
 use campanile_core::occurrences::{Occurrences, SearchBudget};
 use campanile_core::schedule::Schedule;
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
-
-use campanile_api::diff::OccurrenceDiff;
-use campanile_api::preview::UpcomingRun;
-use campanile_api::time::Rfc3339 as Shown;
 
 /// Maximum number of occurrences of each side.
 pub(super) const MAX_OCCURRENCES: usize = 50;
@@ -25,7 +24,6 @@ const HORIZON: Span = Span::from_secs(365 * 86_400);
 
 /// One side of a comparison.
 pub(super) struct DiffSide<'a> {
-    /// Its occurrences.
     pub(super) series: &'a Occurrences,
     /// The definition, for its time zones and `max_firings`.
     pub(super) definition: &'a Definition,
@@ -33,7 +31,6 @@ pub(super) struct DiffSide<'a> {
     pub(super) fired: u64,
 }
 
-/// Limits of a comparison.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DiffLimits<'a> {
     /// Start of the range (exclusive).
@@ -41,7 +38,7 @@ pub(super) struct DiffLimits<'a> {
     /// Maximum number of occurrences of each side.
     pub(super) limit: usize,
     /// Search budget. No search starts after it is used up.
-    pub(super) work: &'a SearchBudget,
+    pub(super) budget: &'a SearchBudget,
 }
 
 /// The collected occurrences of one side.
@@ -74,46 +71,50 @@ pub(super) fn diff_occurrences(
 ) -> OccurrenceDiff {
     let (from, to) = (collect_occurrences(old, bounds), collect_occurrences(new, bounds));
     let until = from.until.min(to.until);
-    let known = |walked: &CollectedOccurrences| -> Vec<(usize, Occurrence)> {
-        walked.instants.iter().filter(|(_, tick)| tick.at <= until).copied().collect()
+    let known = |collected: &CollectedOccurrences| -> Vec<(usize, Occurrence)> {
+        collected.instants.iter().filter(|(_, occurrence)| occurrence.at <= until).copied().collect()
     };
     let (from, to) = (known(&from), known(&to));
     let only = |these: &[(usize, Occurrence)], those: &[(usize, Occurrence)], side: Option<&DiffSide<'_>>| {
         let specs = side.map_or(&[][..], |side| &side.definition.specs);
-        let missing = these
-            .iter()
-            .filter(|(_, tick)| those.binary_search_by_key(&tick.at, |(_, other)| other.at).is_err());
-        missing.map(|(place, tick)| local(*tick, specs, *place)).collect::<Vec<_>>()
+        let missing = these.iter().filter(|(_, occurrence)| {
+            those.binary_search_by_key(&occurrence.at, |(_, other)| other.at).is_err()
+        });
+        missing.map(|(spec_index, occurrence)| local(*occurrence, specs, *spec_index)).collect::<Vec<_>>()
     };
     let (added, removed) = (only(&to, &from, new), only(&from, &to, old));
     let kept = (to.len() - added.len()) as u64;
-    OccurrenceDiff { until: Shown(until), added, removed, unchanged: kept }
+    OccurrenceDiff { until: Rfc3339(until), added, removed, unchanged: kept }
 }
 
 /// Returns an occurrence in the time zone of its spec.
-pub(super) fn local(tick: Occurrence, specs: &[Spec], place: usize) -> UpcomingRun {
-    UpcomingRun::of(tick, specs.get(place).map_or("UTC", Spec::time_zone))
+pub(super) fn local(occurrence: Occurrence, specs: &[Spec], spec_index: usize) -> UpcomingRun {
+    UpcomingRun::of(occurrence, specs.get(spec_index).map_or("UTC", Spec::time_zone))
 }
 
 fn collect_occurrences(side: Option<&DiffSide<'_>>, bounds: DiffLimits<'_>) -> CollectedOccurrences {
-    let mut walked = CollectedOccurrences { instants: Vec::new(), until: bounds.now + HORIZON };
-    let Some(side) = side else { return walked };
-    let left = side.definition.max_firings.map_or(u64::MAX, |most| most.saturating_sub(side.fired));
+    let mut collected = CollectedOccurrences { instants: Vec::new(), until: bounds.now + HORIZON };
+    let Some(side) = side else { return collected };
+    let left = side.definition.max_firings.map_or(u64::MAX, |max| max.saturating_sub(side.fired));
     let mut after = bounds.now;
-    while (walked.instants.len() as u64) < left {
-        if walked.instants.len() == bounds.limit || bounds.work.is_over() {
-            walked.until = after;
+    while (collected.instants.len() as u64) < left {
+        if collected.instants.len() == bounds.limit || bounds.budget.is_over() {
+            collected.until = after;
             break;
         }
-        match side.series.next_of(after, bounds.work).filter(|(_, tick)| tick.at <= walked.until) {
+        match side
+            .series
+            .next_of(after, bounds.budget)
+            .filter(|(_, occurrence)| occurrence.at <= collected.until)
+        {
             Some(found) => {
                 after = found.1.at;
-                walked.instants.push(found);
+                collected.instants.push(found);
             }
             None => break,
         }
     }
-    walked
+    collected
 }
 
 #[cfg(test)]
@@ -132,8 +133,8 @@ mod tests {
         (Occurrences::of(&definition, &NoCalendars, &mut ParseCache::default()).unwrap(), definition)
     }
 
-    const fn bounds(work: &SearchBudget) -> DiffLimits<'_> {
-        DiffLimits { now: Timestamp::EPOCH, limit: MAX_OCCURRENCES, work }
+    const fn bounds(budget: &SearchBudget) -> DiffLimits<'_> {
+        DiffLimits { now: Timestamp::EPOCH, limit: MAX_OCCURRENCES, budget }
     }
 
     #[test]
@@ -141,11 +142,11 @@ mod tests {
         let (series, definition) = minutely();
         let side = DiffSide { series: &series, definition: &definition, fired: 0 };
         let diff = diff_occurrences(None, Some(&side), bounds(&SearchBudget::up_to(0)));
-        assert_eq!((diff.until, diff.added.len()), (Shown(Timestamp::EPOCH), 0));
+        assert_eq!((diff.until, diff.added.len()), (Rfc3339(Timestamp::EPOCH), 0));
         let diff = diff_occurrences(None, Some(&side), bounds(&SearchBudget::up_to(1_000)));
         assert_eq!(
             (diff.until, diff.added.len()),
-            (Shown(Timestamp::from_millis(3_000_000)), MAX_OCCURRENCES)
+            (Rfc3339(Timestamp::from_millis(3_000_000)), MAX_OCCURRENCES)
         );
     }
 
@@ -153,7 +154,7 @@ mod tests {
     fn an_incomplete_list_is_marked() {
         let (series, definition) = minutely();
         let shown =
-            |most| upcoming(&series, &definition.specs, Timestamp::EPOCH, 3, &SearchBudget::up_to(most));
+            |max| upcoming(&series, &definition.specs, Timestamp::EPOCH, 3, &SearchBudget::up_to(max));
         assert_eq!(shown(0), (Vec::new(), true));
         let (next, cut) = shown(1_000);
         assert_eq!((next.len(), cut), (3, false));
@@ -165,6 +166,6 @@ mod tests {
         definition.max_firings = Some(5);
         let side = DiffSide { series: &series, definition: &definition, fired: 3 };
         let diff = diff_occurrences(Some(&side), None, bounds(&SearchBudget::up_to(1_000)));
-        assert_eq!((diff.until, diff.removed.len()), (Shown(Timestamp::EPOCH + HORIZON), 2));
+        assert_eq!((diff.until, diff.removed.len()), (Rfc3339(Timestamp::EPOCH + HORIZON), 2));
     }
 }

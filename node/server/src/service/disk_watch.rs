@@ -1,7 +1,7 @@
 //! Measures the free disk space of this node, and as leader also that of the other voters.
 //!
-//! All nodes store the same data. So the leader must stop accepting work before a majority of the disks is full, not only
-//! its own. It transfers the leadership if only its own disk has too little space.
+//! All nodes store the same data. So the leader must stop accepting work before a majority of the disks is full, not
+//! only its own. It transfers the leadership if only its own disk has too little space.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::peer::node_report;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two requests of the leader to the other nodes.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
-/// Minimum time between two transfers of the leadership, so that nodes with little space do not take turns.
+/// Minimum time between two transfers of the leadership, so that nodes with little space do not pass it back and forth.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 
 /// Measures the free space, and compares it with that of the other voters.
@@ -33,7 +33,6 @@ struct DiskWatcher {
 }
 
 impl Service {
-    /// Returns the guard of this node's disk.
     pub fn disk_guard(&self) -> &DiskGuard {
         &self.disk
     }

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use campanile_api::diff::{FieldChange, ScheduleDryRun, fields};
+use campanile_api::preview::DEFAULT_COUNT;
+use campanile_api::problem::Problem;
+use campanile_api::schedule::Warning;
 use campanile_core::command::{Command, Precondition, RequestMeta};
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::id::LogIndex;
@@ -12,19 +16,14 @@ use campanile_core::reply::{Change, Reply};
 use campanile_core::schedule::Schedule;
 
 use super::diff::{self, DiffLimits, DiffSide};
-use super::lint;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::schedule_view::upcoming;
 use super::schedules::if_match_missing;
 use super::validate::{cannot_evaluate, without_exclusions};
 use super::write::{WriteError, rejection_error};
-use super::{Consistency, Service};
+use super::{Consistency, Service, lint};
 use crate::history::NamespaceFilter;
 use crate::planners::MAX_SEARCH_UNITS;
-use campanile_api::diff::{FieldChange, ScheduleDryRun, fields};
-use campanile_api::preview::DEFAULT_COUNT;
-use campanile_api::problem::Problem;
-use campanile_api::schedule::Warning;
 
 impl Service {
     /// Returns what [`Service::put`] would do.
@@ -88,8 +87,8 @@ impl Service {
         let now = self.now().max(machine.clock());
         let series = self.series(machine, definition)?;
         let before = current.and_then(|current| self.series(machine, &current.definition).ok());
-        let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
-        let bounds = DiffLimits { now, limit: diff::MAX_OCCURRENCES, work: &work };
+        let budget = SearchBudget::up_to(MAX_SEARCH_UNITS);
+        let bounds = DiffLimits { now, limit: diff::MAX_OCCURRENCES, budget: &budget };
         let fired = current.map_or(0, |current| current.fired);
         let new = DiffSide { series: &series, definition, fired };
         let old = current.zip(before.as_ref()).map(|(current, series)| DiffSide {
@@ -98,11 +97,11 @@ impl Service {
             fired,
         });
         let [old, new] = diff::without_paused(current, Some(definition), [old, Some(new)]);
-        let (next, cut) = upcoming(&series, &definition.specs, now, DEFAULT_COUNT, &work);
-        let mut warnings = self.warnings(machine, current, definition, &series, &lint::after::Set::new());
-        warnings.extend(lint::of_change(current, definition));
-        warnings.extend(lint::of_actions(machine, definition));
-        warnings.extend(lint::of_calendars(machine, definition, now));
+        let (next, cut) = upcoming(&series, &definition.specs, now, DEFAULT_COUNT, &budget);
+        let mut warnings = self.warnings(machine, current, definition, &series, &lint::DefinitionSet::new());
+        warnings.extend(lint::check_stays_paused(current, definition));
+        warnings.extend(lint::check_references(machine, definition));
+        warnings.extend(lint::check_calendars(machine, definition, now));
         warnings.extend(cut.then(|| lint::cut_short(next.len())));
         Ok(ScheduleDryRun {
             change: change_name(change(current, definition)).into(),
@@ -121,21 +120,21 @@ impl Service {
         current: Option<&Schedule>,
         definition: &Definition,
         series: &Occurrences,
-        set: &lint::after::Set<'_>,
+        set: &lint::DefinitionSet<'_>,
     ) -> Vec<Warning> {
         let now = self.now().max(machine.clock());
         let bare =
             (!definition.exclude.is_empty()).then(|| without_exclusions(machine, definition)).flatten();
         let mut found = self.planners.with(|planner| {
-            let texts = planner.parse_cache();
-            let mut found = lint::of_specs(&definition.specs, texts, now);
-            found.extend(lint::after::of(machine, set, definition, texts, now));
-            found.extend(bare.iter().flat_map(|bare| lint::exclusions::of(definition, bare, texts, now)));
+            let cache = planner.parse_cache();
+            let mut found = lint::check_specs(&definition.specs, cache, now);
+            found.extend(lint::check_after(machine, set, definition, cache, now));
+            found.extend(bare.iter().flat_map(|bare| lint::check_exclusions(definition, bare, cache, now)));
             found
         });
-        found.extend(lint::of_parts(definition, current, series, bare.as_ref(), now));
-        found.extend(lint::of_ping(definition));
-        found.extend(lint::of_backup(current, definition));
+        found.extend(lint::check_occurrences(definition, current, series, bare.as_ref(), now));
+        found.extend(lint::check_ping_phase(definition));
+        found.extend(lint::check_backup_directory(current, definition));
         found.extend(self.notify_warning(current, definition));
         found
     }

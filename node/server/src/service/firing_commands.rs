@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::write::guard::check_payload;
+use campanile_api::firing::{Firing, RerunPlan, RerunTarget};
+use campanile_api::problem::{Code, Problem};
 use campanile_core::command::{CancelFiring, Operation, Precondition};
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::FiringId;
@@ -14,32 +15,29 @@ use campanile_core::time::Timestamp;
 
 use super::Service;
 use super::schedules::{expect_fired, unexpected};
+use super::write::guard::check_payload;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError};
 use super::write_with_history::{FieldPointers, PlanWithHistory, plan_problem};
 use crate::history::{self, NamespaceFilter};
-use campanile_api::firing::{Firing, RerunPlan, RerunTarget};
-use campanile_api::problem::{Code, Problem};
 
 /// Both pointers name `/scheduled_at`, the only time in the body.
-const PLACES: FieldPointers = FieldPointers { from: "/scheduled_at", to: "/scheduled_at" };
+const FIELD_POINTERS: FieldPointers = FieldPointers { from: "/scheduled_at", to: "/scheduled_at" };
 
 /// How a firing runs again.
 #[derive(Debug, Clone, Default)]
-pub struct RerunOrder {
+pub struct RerunOptions {
     /// Replaces values of the definition.
-    pub instead: FiringOverrides,
-    /// Whether an unfinished re-run of the same time refuses it.
+    pub overrides: FiringOverrides,
+    /// Refuses the re-run while another one for the same scheduled time is unfinished.
     pub if_idle: bool,
     /// Whether it runs although its upstream schedules have not succeeded.
     pub ignore_upstream: bool,
-    /// The namespaces whose failed firings can run in its place.
+    /// The namespaces whose failed upstream firings may be re-run instead.
     pub namespaces: NamespaceFilter,
 }
 
 impl Service {
     /// Returns what [`Service::rerun`] would do, without the schedules of other namespaces. Slow.
-    ///
-    /// Fails with `not_found`, or `internal` if the ledger cannot be read.
     pub fn rerun_plan(
         &self,
         machine: &Machine,
@@ -63,26 +61,26 @@ impl Service {
         })
     }
 
-    /// Runs the scheduled time of a firing again, with the current definition. If it has only reported a failure upstream,
-    /// the failed firings run in its place, and the first of them is returned.
+    /// Runs the scheduled time of a firing again, with the current definition. If it has only reported a failure
+    /// upstream, the failed firings run in its place, and the first of them is returned.
     ///
-    /// Fails with `not_found`, `conflict` if the run cannot be repeated, `overlap` if another run is active.
+    /// Fails with `conflict` if the run cannot be repeated, or `overlap` if another run is active.
     pub async fn rerun(
         self: &Arc<Self>,
         caller: &Caller,
         id: FiringId,
-        order: RerunOrder,
+        options: RerunOptions,
     ) -> Result<DecidedFiring, WriteError> {
-        let first = self.rerun_one(caller, id, order.clone()).await?;
+        let first = self.rerun_one(caller, id, options.clone()).await?;
         if first.id.uid != id.uid {
-            let (machine, namespaces) = (self.cluster_handle().state(), order.namespaces.clone());
+            let (machine, namespaces) = (self.cluster_handle().state(), options.namespaces.clone());
             let plan = self
                 .run_blocking_for_write(move |service| service.rerun_plan(&machine, id, &namespaces))
                 .await?;
             for RerunTarget { firing, .. } in plan.runs {
                 let Ok(other) = firing.parse() else { continue };
-                match self.rerun_one(&caller.for_step(&firing), other, order.clone()).await {
-                    // It stays a dead letter, and the firing that has started is the answer.
+                match self.rerun_one(&caller.for_step(&firing), other, options.clone()).await {
+                    // It stays a dead letter, and the response is the firing that has started.
                     Err(WriteError::Problem(problem)) if is_firing_specific(problem.code) => {}
                     written => drop(written?),
                 }
@@ -91,23 +89,24 @@ impl Service {
         Ok(first)
     }
 
-    /// Creates one firing. It keeps a payload that the earlier one got from its trigger, unless the order has another.
+    /// Creates one firing. It keeps a payload that the earlier one got from its trigger, unless the options have
+    /// another.
     async fn rerun_one(
         self: &Arc<Self>,
         caller: &Caller,
         id: FiringId,
-        order: RerunOrder,
+        options: RerunOptions,
     ) -> Result<DecidedFiring, WriteError> {
         let request = caller.request();
         let history = self.history_store().clone();
         let plan: PlanWithHistory = Arc::new(move |planner, _, machine, past| {
-            let id = match first_to_run(machine, id, &order, past) {
+            let id = match first_to_run(machine, id, &options, past) {
                 Ok(id) => id,
                 Err(problem) => return PlanOutcome::Refuse(problem),
             };
-            let chosen = order.instead.payload.as_deref();
+            let chosen = options.overrides.payload.as_deref();
             if let Some(Err(problem)) =
-                machine.schedule(id.uid).map(|it| check_payload(machine, &order.namespaces, it, chosen))
+                machine.schedule(id.uid).map(|it| check_payload(machine, &options.namespaces, it, chosen))
             {
                 return PlanOutcome::Refuse(problem);
             }
@@ -115,9 +114,9 @@ impl Service {
                 Ok(firing) => firing.and_then(|firing| firing.payload).map(|payload| payload.0),
                 Err(problem) => return PlanOutcome::Refuse(problem),
             };
-            let instead =
-                FiringOverrides { payload: order.instead.payload.clone().or(kept), ..order.instead };
-            match planner.rerun(machine, id, instead, request.clone(), past) {
+            let overrides =
+                FiringOverrides { payload: options.overrides.payload.clone().or(kept), ..options.overrides };
+            match planner.rerun(machine, id, overrides, request.clone(), past) {
                 Ok(body) => PlanOutcome::Propose(Box::new(body)),
                 Err(PlanError::NotFired) => PlanOutcome::Refuse(no_such_firing(id)),
                 Err(refusal) => PlanOutcome::Refuse(cannot_rerun(&refusal, id)),
@@ -148,21 +147,21 @@ impl Service {
         caller: &Caller,
         name: ScheduleName,
         scheduled_at: Timestamp,
-        instead: FiringOverrides,
+        overrides: FiringOverrides,
     ) -> Result<DecidedFiring, WriteError> {
         let wanted = WriteTarget { name, condition: Precondition::None, request: caller.request() };
         let plan: PlanWithHistory = Arc::new(move |planner, at, machine, past| {
-            match planner.trigger_at(machine, at, wanted.clone(), scheduled_at, instead.clone(), past) {
+            match planner.trigger_at(machine, at, wanted.clone(), scheduled_at, overrides.clone(), past) {
                 Ok(body) => PlanOutcome::Propose(Box::new(body)),
-                Err(refusal) => PlanOutcome::Refuse(plan_problem(&refusal, &wanted.name, PLACES)),
+                Err(refusal) => PlanOutcome::Refuse(plan_problem(&refusal, &wanted.name, FIELD_POINTERS)),
             }
         });
         expect_fired(&self.write_with_history(caller, plan).await?)
     }
 
-    /// Cancels a run. It ends at once.
+    /// Cancels a run, which ends immediately.
     ///
-    /// Fails with `conflict` if the run has already ended; `not_found`.
+    /// Fails with `conflict` if the run has already ended.
     pub async fn cancel_firing(
         self: &Arc<Self>,
         caller: &Caller,
@@ -209,7 +208,6 @@ impl Service {
     }
 }
 
-/// Returns the problem that a run does not exist.
 pub(crate) fn no_such_firing(id: FiringId) -> Problem {
     Problem::not_found(format!("there is no firing {id}, or it is older than the ledger's retention"))
 }
@@ -227,13 +225,13 @@ fn chain_at(id: FiringId, past: &dyn FiringHistory) -> Option<Timestamp> {
 fn first_to_run(
     machine: &Machine,
     id: FiringId,
-    order: &RerunOrder,
+    options: &RerunOptions,
     past: &dyn FiringHistory,
 ) -> Result<FiringId, Problem> {
     let chain_at = chain_at(id, past);
     let Repair { runs, missing, running } = repair::of(machine, id, chain_at);
-    if missing.is_empty() || order.ignore_upstream {
-        let other = order
+    if missing.is_empty() || options.ignore_upstream {
+        let other = options
             .if_idle
             .then(|| repair::unfinished_rerun(machine, id, chain_at, past.worker(id).as_deref()))
             .flatten();
@@ -245,8 +243,8 @@ fn first_to_run(
         });
     }
     let is_own =
-        |run: &FiringId| machine.schedule(run.uid).is_some_and(|it| order.namespaces.includes(&it.name));
-    if let Some(first) = runs.into_iter().find(is_own).filter(|_| order.instead.payload.is_none()) {
+        |run: &FiringId| machine.schedule(run.uid).is_some_and(|it| options.namespaces.includes(&it.name));
+    if let Some(first) = runs.into_iter().find(is_own).filter(|_| options.overrides.payload.is_none()) {
         return Ok(first);
     }
     let missing = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");

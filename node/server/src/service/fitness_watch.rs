@@ -15,7 +15,8 @@ use crate::peer::node_report;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two requests to the other nodes. While one has never answered, it is [`CHECK_INTERVAL`].
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// A change is logged when it has lasted this long. Each start, and each clock near its limit, would fill the log otherwise.
+/// A change is logged when it has lasted this long. Each start, and each clock near its limit, would fill the log
+/// otherwise.
 const LOGGED_AFTER: Duration = Duration::from_secs(1);
 /// Pauses between attempts to transfer the leadership. A successor takes over within one election. More frequent
 /// attempts would only disturb the other nodes.
@@ -87,7 +88,7 @@ impl Service {
             let free = node.statement.as_ref().and_then(|statement| statement.free_disk);
             free.zip(self.disk.limit()).is_some_and(|(free, limit)| free < limit)
         };
-        // A full disk stops more than a missing key does, and its node would give the leadership back.
+        // A full disk is worse than a missing key, and such a successor would only hand the leadership back.
         let able = fitness.fitter_voters().filter(|node| fitness.own.would_stop_jobs() || !lacks_space(node));
         let able = able.filter_map(|node| Some((node, lag(node)?)));
         let best =

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use campanile_api::lease_id::LeaseId;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::firing::Firing;
 use campanile_core::reply::LeaseError;
 
 use super::Consistency;
 use super::replica::Replica;
-use campanile_api::lease_id::LeaseId;
-use campanile_api::problem::{Code, Problem};
 
 /// Returns the run of a lease, or `None` if it has ended. Before it returns `None`, it checks again after a read
 /// barrier, because this node may be behind.
@@ -25,7 +25,6 @@ pub(super) async fn leased(replica: &Replica, lease: LeaseId) -> Result<Option<A
     }
 }
 
-/// Returns the problem that a lease has ended.
 pub(super) fn lease_lost(error: LeaseError) -> Problem {
     let why = match error {
         LeaseError::NotLive => "the firing has ended: it was cancelled or settled, or reached its deadline",

@@ -9,49 +9,59 @@
 //! gets. If the state of a node is old, a request may be made for nothing, but no run is lost. This module keeps no
 //! leases.
 
-mod batch;
-mod handlers;
 mod settle;
-mod view;
 mod waiters;
-mod watch;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::LeaseFromQueue;
+use campanile_api::command::Command;
+use campanile_api::lease::{LeaseRequest, LeasedFiring as Shown};
+use campanile_api::lease_id::LeaseId;
+use campanile_api::payload::Payload;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::time::Rfc3339;
+use campanile_core::attempt::{AttemptReport, AttemptResult};
+use campanile_core::command::{LeaseFromQueue, SettleAttempt};
+use campanile_core::due::LOGGED_HANDLERS;
 use campanile_core::format::Since;
+use campanile_core::id::LogIndex;
+use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::reply::{LeasedFiring, Reply};
+use campanile_core::time::Timestamp;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use self::waiters::{LeaseWaiters, Waiter};
 use super::Consistency;
 use super::blocking_queue::BlockingQueue;
 use super::output::Outputs;
 use super::replica::Replica;
 use super::schedules::unexpected;
-use super::workers::{WorkerOptions, labels_of};
+use super::workers::{WorkerOptions, worker_labels};
 use super::write::{Caller, WriteError, recorded_reply, rejection_error};
 use crate::cluster_handle::NotCommitted;
+use crate::firing_request::{body_of, traceparent};
 use crate::history::HistoryStore;
 use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
 use crate::secret_cipher::SecretCipher;
 use crate::worker_registry::WorkerRegistry;
-use campanile_api::lease::{LeaseRequest, LeasedFiring as Shown};
-use campanile_api::problem::{Code, Problem};
-use waiters::{LeaseWaiters, Waiter};
 
 /// Maximum time to wait for a scheduled time or a log entry before the wall clock is read again.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// Extra polling delay per waiting request. Limits all waiting requests of a node together to about 100,000 polls per
 /// second, however busy the log is. One poll takes 2 µs.
 const POLL_DELAY_PER_WAITER: Duration = Duration::from_micros(10);
-/// First pause after a request that got no lease. Other workers were faster, or this node's state or clock differs from
-/// the leader's.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-/// Maximum pause. The pause doubles with each request that gets no lease.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The initial backoff after a request that got no lease, because other workers were faster, or this node's state or
+/// clock differs from the leader's.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
+/// The backoff doubles with each request that gets no lease, up to this limit.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+/// 9999-12-31T23:59:59Z, the deadline of runs without one. RFC 3339 has no later time.
+const NO_DEADLINE: Timestamp = Timestamp::from_millis(253_402_300_799_000);
 
 /// Grants, extends and settles the leases of workers.
 pub struct Leases {
@@ -86,39 +96,39 @@ impl Leases {
 
     /// Leases runs of a queue for a worker. Waits as long as the worker asks if there are none.
     ///
-    /// Fails with `rate_limited` if too many requests wait on this node, `no_quorum` without a majority,
-    /// `unknown_outcome` if leases may have been granted. A repeated request with the same key then gets the same
-    /// leases. `not_ready` if this node lacks a key for secrets.
+    /// Fails with `rate_limited` if too many requests wait on this node, with `no_quorum`, or with `not_ready` if this
+    /// node lacks a key for secrets. After `unknown_outcome`, leases may have been granted, and a repeated request with
+    /// the same key gets them.
     pub async fn lease(
         &self,
         caller: &Caller,
         queue: &Arc<str>,
-        order: &LeaseRequest,
+        request: &LeaseRequest,
         options: WorkerOptions,
     ) -> Result<Vec<Shown>, WriteError> {
-        if order.max == 0 {
+        if request.max == 0 {
             return Ok(Vec::new());
         }
         self.replica.refuse_without_key()?;
-        let until = Instant::now() + Duration::from_millis(order.wait.0.as_millis());
-        let take = self.take_of(caller, queue, order, options);
-        let place = self.waiters.enter(&self.line_of(&take)).ok_or_else(too_many_waiters)?;
+        let until = Instant::now() + Duration::from_millis(request.wait.0.as_millis());
+        let take = self.lease_command(caller, queue, request, options);
+        let waiter = self.waiters.enter(&self.waiter_group(&take)).ok_or_else(too_many_waiters)?;
         let mut leased = match recorded_reply(&self.replica.cluster.state(), caller)? {
             Some(Reply::Leased(leased)) => leased,
             Some(other) => return Err(unexpected(&other)),
-            None => self.take_now(&place, &take).await?,
+            None => self.take_now(&waiter, &take).await?,
         };
         if leased.is_empty() && Instant::now() < until {
-            leased = self.wait_and_take(&place, &take, until).await?;
+            leased = self.wait_and_take(&waiter, &take, until).await?;
         }
         // Release the permit for the next waiting request before the response is written.
-        drop(place);
+        drop(waiter);
         Ok(self.lease_views(&leased, &take).await?)
     }
 
-    /// Returns the line in which a request waits. Requests share it if they can lease the same firings. With
-    /// `deliver: every_worker`, each worker has firings of its own.
-    fn line_of(&self, take: &LeaseFromQueue) -> Arc<str> {
+    /// Returns the key of the group in which a request waits. Requests share a group if they can lease the same
+    /// firings. With `deliver: every_worker`, each worker has firings of its own.
+    fn waiter_group(&self, take: &LeaseFromQueue) -> Arc<str> {
         let LeaseFromQueue {
             queue, labels, namespaces: Since(namespaces), handlers: Since(handlers), ..
         } = take;
@@ -135,35 +145,35 @@ impl Leases {
     /// from the cluster. Without it, an empty result would need a log entry.
     async fn take_now(
         &self,
-        place: &Waiter<'_>,
+        waiter: &Waiter<'_>,
         take: &LeaseFromQueue,
     ) -> Result<Vec<LeasedFiring>, WriteError> {
         self.replica.read(Consistency::Linearizable).await?;
-        self.take(place, take).await
+        self.take(waiter, take).await
     }
 
     async fn wait_and_take(
         &self,
-        place: &Waiter<'_>,
+        waiter: &Waiter<'_>,
         take: &LeaseFromQueue,
         until: Instant,
     ) -> Result<Vec<LeasedFiring>, WriteError> {
-        let Some(_turn) = self.replica.wait_until(until, place.acquire_watch()).await? else {
+        let Some(_permit) = self.replica.wait_until(until, waiter.acquire_watch()).await? else {
             return Ok(Vec::new());
         };
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         while Instant::now() < until {
             match self.available_in(take) {
                 Some(Duration::ZERO) => {
-                    let leased = self.take(place, take).await?;
+                    let leased = self.take(waiter, take).await?;
                     if !leased.is_empty() {
                         return Ok(leased);
                     }
-                    self.replica.wait_until(until, sleep(pause)).await?;
-                    pause = (pause * 2).min(LONGEST_PAUSE);
+                    self.replica.wait_until(until, sleep(backoff)).await?;
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
                 opens => {
-                    pause = FIRST_PAUSE;
+                    backoff = INITIAL_BACKOFF;
                     self.replica
                         .wait_until(until, self.wait_for_change(opens.unwrap_or(MAX_SLEEP).min(MAX_SLEEP)))
                         .await?;
@@ -178,7 +188,7 @@ impl Leases {
     fn available_in(&self, take: &LeaseFromQueue) -> Option<Duration> {
         let view = self.replica.cluster.state();
         let now = self.replica.now().max(view.clock());
-        let take = handlers::with_all_names(&view, take);
+        let take = with_handler_aliases(&view, take);
         let opens = query::queue_opens_at(&view, &take.queue, Some(take.taker()), now)?;
         Some(Duration::from_millis(opens.since(now).as_millis()))
     }
@@ -188,14 +198,18 @@ impl Leases {
         let applied = self.replica.cluster.state().applied();
         // Either result is fine: the caller checks both the log and the time again.
         let _ = tokio::time::timeout(within, self.replica.cluster.wait_applied(applied)).await;
-        sleep(POLL_DELAY_PER_WAITER * u32::try_from(self.waiters.length()).unwrap_or(u32::MAX)).await;
+        sleep(POLL_DELAY_PER_WAITER * u32::try_from(self.waiters.len()).unwrap_or(u32::MAX)).await;
     }
 
     /// Requests leases from the leader if this node's state has runs to lease.
-    async fn take(&self, place: &Waiter<'_>, take: &LeaseFromQueue) -> Result<Vec<LeasedFiring>, WriteError> {
+    async fn take(
+        &self,
+        waiter: &Waiter<'_>,
+        take: &LeaseFromQueue,
+    ) -> Result<Vec<LeasedFiring>, WriteError> {
         let deadline = self.replica.write_deadline();
-        let turn = timeout_at(deadline, place.acquire_request()).await;
-        let Ok(Some(_turn)) = turn else {
+        let permit = timeout_at(deadline, waiter.acquire_request()).await;
+        let Ok(Some(_permit)) = permit else {
             return Err(self.replica.submit_error(NotCommitted::Busy).await.into());
         };
         // Requests that were ahead in the queue may have got the last run.
@@ -205,32 +219,96 @@ impl Leases {
         self.replica.refuse_without_key()?;
         match self
             .commands
-            .take(handlers::for_log(&self.replica.cluster.state(), take, self.replica.now()), deadline)
+            .take(command_for_log(&self.replica.cluster.state(), take, self.replica.now()), deadline)
             .await
         {
             Ok(Ok(leased)) => Ok(leased),
             Ok(Err(rejection)) => Err(rejection_error(rejection)),
-            Err(undone) => Err(self.replica.submit_error(undone).await.into()),
+            Err(error) => Err(self.replica.submit_error(error).await.into()),
         }
     }
 
-    fn take_of(
+    fn lease_command(
         &self,
         caller: &Caller,
         queue: &Arc<str>,
-        order: &LeaseRequest,
+        request: &LeaseRequest,
         options: WorkerOptions,
     ) -> LeaseFromQueue {
         LeaseFromQueue {
             queue: queue.clone(),
-            worker: order.worker.as_str().into(),
-            labels: labels_of(order),
+            worker: request.worker.as_str().into(),
+            labels: worker_labels(request),
             namespaces: Since(options.namespaces),
             handlers: Since(options.handlers),
-            most: order.max,
-            ttl: order.ttl.0,
+            most: request.max,
+            ttl: request.ttl.0,
             request: caller.request_for_leases(self.replica.cluster.state().format_level()),
         }
+    }
+
+    /// Returns the views of leases after this node has applied them. Leaves out runs that have ended or were leased
+    /// again since.
+    ///
+    /// Fails with `unknown_outcome` if this node does not apply them in time. A repeated request gets the same leases.
+    async fn lease_views(
+        &self,
+        leased: &[LeasedFiring],
+        take: &LeaseFromQueue,
+    ) -> Result<Vec<Shown>, Problem> {
+        let Some(given_at) = leased.iter().map(|one| one.lease.fencing_token.index()).max() else {
+            return Ok(Vec::new());
+        };
+        let machine = self.view_at(given_at).await?;
+        if let Some(metrics) = &self.metrics {
+            let first = leased.iter().filter(|one| one.lease.attempt.0 == 1);
+            let has_time = |one: &&LeasedFiring| {
+                machine.firing(one.firing).is_some_and(|firing| firing.kind.has_own_time())
+            };
+            first
+                .filter(has_time)
+                .for_each(|one| metrics.record_start(one.lease.started_at.since(one.firing.scheduled_at)));
+        }
+        let mut views = Vec::with_capacity(leased.len());
+        for one in leased {
+            let Some(mut view) = show(&machine, one, take) else { continue };
+            match self.add_secrets(&machine, &mut view) {
+                Ok(()) => views.push(view),
+                Err(why) => self.withdraw(one, why).await,
+            }
+        }
+        Ok(views)
+    }
+
+    /// Adds the values of secrets to the variables of a command.
+    fn add_secrets(&self, machine: &Machine, view: &mut Shown) -> Result<(), String> {
+        let Some(command) = &mut view.command else { return Ok(()) };
+        for (variable, secret) in &command.secret_env {
+            command
+                .env
+                .insert(variable.clone(), self.secret_cipher.value(machine, secret)?.expose().to_owned());
+        }
+        Ok(())
+    }
+
+    /// Ends an attempt that its worker does not get. Another node may be able to read the secret in the next one.
+    async fn withdraw(&self, leased: &LeasedFiring, why: String) {
+        let (result, sent_at) = (AttemptResult::NotSent, leased.lease.started_at);
+        let report = AttemptReport { result, sent_at, status: None, error: why.into(), output: "".into() };
+        let item = SettleAttempt { firing: leased.firing, attempt: leased.lease.attempt, report };
+        // Without the report, the lease expires.
+        let _ = self.commands.settle(item, self.replica.write_deadline()).await;
+    }
+
+    async fn view_at(&self, index: LogIndex) -> Result<Arc<Machine>, Problem> {
+        let deadline = Instant::now() + self.replica.options.read_timeout;
+        self.replica.wait_for_state(deadline, |view| view.applied() >= index).await.ok_or_else(|| {
+            Problem::new(
+                Code::UnknownOutcome,
+                "leases were granted, but this node cannot return them yet; repeat the request on another node with the same \
+                 Idempotency-Key",
+            )
+        })
     }
 }
 
@@ -239,4 +317,80 @@ fn too_many_waiters() -> Problem {
         Code::RateLimited,
         "too many lease requests are waiting on this node; use another node, or try again later",
     )
+}
+
+/// Returns the deadline of a firing for a response.
+fn shown_deadline(deadline: Timestamp) -> Rfc3339 {
+    Rfc3339(deadline.min(NO_DEADLINE))
+}
+
+fn show(machine: &Machine, leased: &LeasedFiring, take: &LeaseFromQueue) -> Option<Shown> {
+    let firing = machine.firing(leased.firing)?;
+    let lease = firing.lease().filter(|lease| lease.attempt == leased.lease.attempt)?;
+    let target = &firing.definition.target;
+    let schedule = machine.schedule(firing.id.uid)?;
+    let attempt = lease.attempt;
+    let labels = firing.definition.about.labels.iter();
+    Some(Shown {
+        lease: LeaseId { firing: firing.id, attempt }.to_string(),
+        firing: firing.id.to_string(),
+        schedule: schedule.name.to_string(),
+        uid: firing.id.uid.to_string(),
+        revision: firing.revision.0,
+        queue: target.queue()?.to_string(),
+        scheduled_at: Rfc3339(firing.id.scheduled_at),
+        run: firing.id.run.shown(),
+        kind: firing.kind.as_str().into(),
+        cause: firing.kind.cause().map(|cause| cause.to_string()),
+        attempt: attempt.0,
+        fencing_token: lease.fencing_token.0,
+        started_at: Rfc3339(lease.started_at),
+        until: Rfc3339(lease.until),
+        deadline: shown_deadline(firing.deadline()),
+        traceparent: traceparent(firing, attempt),
+        inherits_trace: firing.trace.0.is_some(),
+        checkpoint: Payload(firing.checkpoint.0.clone().unwrap_or_default()),
+        labels: labels.map(|(key, value)| (key.to_string(), value.to_string())).collect(),
+        payload: Payload(body_of(firing).into()),
+        command: target.command().map(|command| Command::from(command).into_leased()),
+        retry_on: Some((&firing.definition.policy.retry_on).into()),
+        may_outlive_lease: firing.may_outlive_lease(),
+        untrusted: firing.definition.has_limited_author.0 && take.namespaces.0.is_all(),
+        handler: target
+            .queue_target()?
+            .handler()
+            .map(|name| worker_handler_name(machine, take, name).to_owned()),
+        timer: firing.timer.0.as_deref().map(str::to_owned),
+        period: firing.period().map(Into::into),
+    })
+}
+
+/// Adds the other names of the worker's functions to a request, because a renamed task has firings and workers under
+/// both its old and its new name.
+fn with_handler_aliases<'a>(machine: &Machine, take: &'a LeaseFromQueue) -> Cow<'a, LeaseFromQueue> {
+    match query::with_other_names(machine, &take.queue, take.taker()) {
+        Some(all) => Cow::Owned(LeaseFromQueue { handlers: Since(all), ..take.clone() }),
+        None => Cow::Borrowed(take),
+    }
+}
+
+/// Returns the command for the log. A worker can have more functions than fit into a log entry, in which case the
+/// command names only those whose firings are next.
+fn command_for_log(machine: &Machine, take: &LeaseFromQueue, now: Timestamp) -> LeaseFromQueue {
+    let mut take = with_handler_aliases(machine, take).into_owned();
+    if take.handlers.0.len() > LOGGED_HANDLERS {
+        match query::next_functions(machine, &take.queue, take.taker(), now.max(machine.clock())) {
+            // An empty list would select all firings.
+            none if none.is_empty() => take.handlers.0.truncate(1),
+            next => take.handlers.0 = next,
+        }
+    }
+    take
+}
+
+/// Returns the name under which a worker knows a handler, which can differ if the task was renamed.
+fn worker_handler_name<'a>(machine: &'a Machine, take: &'a LeaseFromQueue, handler: &'a str) -> &'a str {
+    let (worker, _) = take.taker();
+    let others = machine.names_of_handler(&take.queue, handler).map(|name| name.name());
+    std::iter::once(handler).chain(others).find(|name| worker.has_handler(name)).unwrap_or(handler)
 }

@@ -14,32 +14,32 @@ pub mod ledger_export;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::ledger::LedgerRow;
+use campanile_api::problem::{Code, Problem};
 use campanile_storage::ledger::Position;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
 use super::replica::{Replica, stopping};
-use super::team::{Place, RequestPlaces};
+use super::team::{RequestSlots, Slot};
 use crate::history::HistoryStore;
 use crate::history::event_filter::EventFilter;
 use crate::history::tail::{FilteredBatch, LedgerCursor};
-use campanile_api::ledger::LedgerRow;
-use campanile_api::problem::{Code, Problem};
 
 /// Maximum number of open streams of one team on a node.
 pub const MAX_STREAMS: usize = 256;
 /// A reader that is more than this many rows behind gets [`StreamEvent::Lagging`].
 pub const LAG_THRESHOLD: u64 = 10_000;
-/// Rows that arrive within this time are read at once. Readers do not notice the delay, and 256 of them cost little.
-const GATHER: Duration = Duration::from_millis(20);
+/// Rows that arrive within this time are read together. Readers do not notice the delay, and 256 of them cost little.
+const COALESCE_WINDOW: Duration = Duration::from_millis(20);
 /// Number of filtered rows after which a reader gets its new position.
-const PASSED: usize = 1_000;
+const PROGRESS_ROWS: usize = 1_000;
 
 /// The open streams and the running exports of this node.
 pub struct LedgerStreams {
     replica: Arc<Replica>,
     history: HistoryStore,
-    places: RequestPlaces,
+    slots: RequestSlots,
     exports: Arc<Semaphore>,
 }
 
@@ -54,7 +54,6 @@ pub enum StreamStart {
     After(Position),
 }
 
-/// An event of a stream.
 #[derive(Debug)]
 pub enum StreamEvent {
     /// The next rows, at least one.
@@ -78,29 +77,29 @@ pub struct LedgerStream {
     /// Time of the last read.
     read_at: Option<Instant>,
     /// Number of rows since the reader last got its position.
-    passed: usize,
+    unreported_rows: usize,
     /// The lag that was last reported to the reader, in rows.
     behind: u64,
     pending: Option<StreamEvent>,
     ended: bool,
-    _place: Place,
+    _slot: Slot,
 }
 
 impl LedgerStreams {
     pub(super) fn new(replica: Arc<Replica>, history: HistoryStore) -> Self {
-        let exports = Arc::new(Semaphore::new(ledger_export::EXPORTS));
-        Self { replica, history, places: RequestPlaces::for_one(MAX_STREAMS), exports }
+        let exports = Arc::new(Semaphore::new(ledger_export::MAX_EXPORTS));
+        Self { replica, history, slots: RequestSlots::new(MAX_STREAMS), exports }
     }
 
     /// Opens a stream.
     ///
-    /// Fails with `watch_expired` if retention has deleted the start, `rate_limited` if too many streams are open,
+    /// Fails with `watch_expired` if retention has deleted the start, `rate_limited` if too many streams are open, or
     /// `not_ready` if this node stops.
     pub async fn open(&self, start: StreamStart, event_filter: EventFilter) -> Result<LedgerStream, Problem> {
         if self.replica.stopping.is_cancelled() {
             return Err(stopping());
         }
-        let place = self.places.take().ok_or_else(|| {
+        let slot = self.slots.try_acquire().ok_or_else(|| {
             Problem::new(
                 Code::RateLimited,
                 "this node has too many open streams; close one, or use another node",
@@ -118,11 +117,11 @@ impl LedgerStreams {
             cursor: bookmark,
             filter: event_filter,
             read_at: None,
-            passed: 0,
+            unreported_rows: 0,
             behind: 0,
             pending: None,
             ended: false,
-            _place: place,
+            _slot: slot,
         })
     }
 }
@@ -166,11 +165,11 @@ impl LedgerStream {
             };
             self.read_at = Some(Instant::now());
             let Some(shown) = shown else { return Some(StreamEvent::Expired) };
-            let is_level = shown.read == 0;
+            let is_caught_up = shown.read == 0;
             if let Some(event) = self.take(shown) {
                 return Some(event);
             }
-            if is_level {
+            if is_caught_up {
                 let replica = Arc::clone(&self.replica);
                 tokio::select! {
                     biased;
@@ -186,12 +185,14 @@ impl LedgerStream {
         self.cursor = shown.bookmark;
         let behind = self.lag_event(shown.left).map(StreamEvent::Lagging);
         if shown.rows.is_empty() {
-            self.passed += shown.read;
-            return behind.or_else(|| (self.passed >= PASSED).then(|| self.position_event()).flatten());
+            self.unreported_rows += shown.read;
+            return behind.or_else(|| {
+                (self.unreported_rows >= PROGRESS_ROWS).then(|| self.position_event()).flatten()
+            });
         }
         // Rows after the last matching one were filtered too. The next page or the next pause reports the position
         // after them.
-        self.passed = usize::from(self.is_lagging(&shown.rows));
+        self.unreported_rows = usize::from(self.ends_with_filtered_rows(&shown.rows));
         let rows = StreamEvent::Rows(shown.rows);
         match behind {
             None => Some(rows),
@@ -202,7 +203,7 @@ impl LedgerStream {
         }
     }
 
-    fn is_lagging(&self, rows: &[LedgerRow]) -> bool {
+    fn ends_with_filtered_rows(&self, rows: &[LedgerRow]) -> bool {
         let last = rows.last().map(|row| row.position.as_str());
         self.cursor.position.map(|position| position.to_string()).as_deref() != last
     }
@@ -222,14 +223,14 @@ impl LedgerStream {
 
     /// Returns the position if it has changed since the reader last got it.
     fn position_event(&mut self) -> Option<StreamEvent> {
-        let passed = std::mem::take(&mut self.passed);
-        self.cursor.position.filter(|_| passed > 0).map(StreamEvent::Progress)
+        let unreported_rows = std::mem::take(&mut self.unreported_rows);
+        self.cursor.position.filter(|_| unreported_rows > 0).map(StreamEvent::Progress)
     }
 
-    /// Waits a moment, so that several rows are read at once.
+    /// Waits a moment, so that several rows are read together.
     async fn coalesce(&self) {
         if let Some(read_at) = self.read_at {
-            sleep_until(read_at + GATHER).await;
+            sleep_until(read_at + COALESCE_WINDOW).await;
         }
     }
 }

@@ -1,43 +1,57 @@
 //! Warnings for definitions that are valid, but probably not what the user wants.
 
-pub(super) mod after;
-pub(super) mod exclusions;
+use std::collections::BTreeMap;
 
-use campanile_core::cron::{CronWarning, timestamp_text};
-use campanile_core::definition::{Definition, Jitter, Target};
+use campanile_api::backup::Destination;
+use campanile_api::schedule::Warning;
+use campanile_core::cron::{Cron, CronWarning, timestamp_text};
+use campanile_core::definition::{After, Definition, Jitter, ScheduleName, Target};
+use campanile_core::follow_up::MAX_FOLLOW_UP_DEPTH;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
+use campanile_core::period::Period;
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::planners::MAX_SEARCH_UNITS;
-use campanile_api::backup::Destination;
-use campanile_api::schedule::Warning;
 
 /// How far ahead exclusions are checked: 365 days.
 const HORIZON: Span = Span::from_secs(365 * 86_400);
 /// Number of occurrences between which the shortest interval is searched.
-const DISTANCES: usize = 24;
+const JITTER_SAMPLES: usize = 24;
 
-/// Returns the warnings for each cron pattern and recurrence rule.
-pub(super) fn of_specs(specs: &[Spec], texts: &mut ParseCache, now: Timestamp) -> Vec<Warning> {
+/// How often the search moves from a scheduled time to the next match of the pattern. For daily times, that is over a
+/// year.
+const EXCLUSION_SEARCH_STEPS: usize = 400;
+
+/// The number of periods in which the upstream schedules are compared, counting only those with a scheduled time. With
+/// days, that is more than a month.
+const COMPARED_PERIODS: usize = 40;
+
+/// Builds a warning about the field at the JSON pointer `pointer`.
+pub(super) fn warning(code: &str, pointer: &str, message: String) -> Warning {
+    Warning { code: code.to_owned(), pointer: pointer.to_owned(), message }
+}
+
+/// Returns the warnings for each cron expression and recurrence rule.
+pub(super) fn check_specs(specs: &[Spec], cache: &mut ParseCache, now: Timestamp) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    for (place, spec) in specs.iter().enumerate() {
+    for (index, spec) in specs.iter().enumerate() {
         let (field, found) = match spec {
-            Spec::Cron(cron) => ("cron", texts.cron(cron).map(|cron| cron.warnings(now))),
-            Spec::RRule(rule) => ("rrule", texts.rule(rule).map(|rule| rule.warnings(now))),
+            Spec::Cron(cron) => ("cron", cache.cron(cron).map(|cron| cron.warnings(now))),
+            Spec::RRule(rule) => ("rrule", cache.rule(rule).map(|rule| rule.warnings(now))),
             Spec::Every { .. } | Spec::At(_) => continue,
         };
         let warning =
-            |found: CronWarning| warning(found.code, &format!("/specs/{place}/{field}"), found.message);
+            |found: CronWarning| warning(found.code, &format!("/specs/{index}/{field}"), found.message);
         warnings.extend(found.unwrap_or_default().into_iter().map(warning));
     }
     warnings
 }
 
 /// Returns the warnings for a whole definition. `bare` has the occurrences without exclusions. Slow.
-pub(super) fn of_parts(
+pub(super) fn check_occurrences(
     definition: &Definition,
     current: Option<&Schedule>,
     series: &Occurrences,
@@ -59,22 +73,23 @@ pub(super) fn of_parts(
     .collect()
 }
 
-/// Warns of an interval whose job runs elsewhere. That job has its own phase, which the times of the interval do not follow.
-pub(super) fn of_ping(definition: &Definition) -> Option<Warning> {
+/// Warns about a ping schedule with an unanchored interval. The external job runs at its own phase, which need not
+/// match the scheduled times.
+pub(super) fn check_ping_phase(definition: &Definition) -> Option<Warning> {
     let grace = definition.target.ping()?.grace;
-    let place = definition.specs.iter().position(
+    let index = definition.specs.iter().position(
         |spec| matches!(spec, Spec::Every { every, anchor } if *every > grace && *anchor == Timestamp::EPOCH),
     )?;
     let message = format!(
         "a ping must come within {grace} after each of these times; for a job at any phase, leave out specs and set \
          expect_success_within"
     );
-    Some(warning("ping_phase", &format!("/specs/{place}/every"), message))
+    Some(warning("ping_phase", &format!("/specs/{index}/every"), message))
 }
 
 /// Warns if this node lacks the folder of a backup, which would otherwise show only at its first run. Only a new target
 /// is checked, so that reading a schedule never waits for a disk.
-pub(super) fn of_backup(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
+pub(super) fn check_backup_directory(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
     let is_new = current.is_none_or(|current| current.definition.target != definition.target);
     let (Target::Backup(backup, _), true) = (&definition.target, is_new) else { return None };
     let Ok(Destination::Directory(directory)) = Destination::parse(&backup.to) else { return None };
@@ -84,7 +99,7 @@ pub(super) fn of_backup(current: Option<&Schedule>, definition: &Definition) -> 
 }
 
 /// Warns if the schedule stays paused after the change.
-pub(super) fn of_change(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
+pub(super) fn check_stays_paused(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
     let current = current.filter(|current| !definition.paused && current.is_paused_after(definition))?;
     match &current.state {
         ScheduleState::Paused { until: None, .. } => Some(warning(
@@ -102,7 +117,7 @@ pub(super) fn of_change(current: Option<&Schedule>, definition: &Definition) -> 
 }
 
 /// Warns if a follow-up or upstream schedule does not exist. It may be created later, or its name may be misspelt.
-pub(super) fn of_actions<'a>(
+pub(super) fn check_references<'a>(
     state: &'a MachineState,
     definition: &'a Definition,
 ) -> impl Iterator<Item = Warning> + 'a {
@@ -124,15 +139,15 @@ pub(super) fn of_actions<'a>(
 }
 
 /// Warns about calendars whose dates and spans are all in the past.
-pub(super) fn of_calendars(state: &MachineState, definition: &Definition, now: Timestamp) -> Vec<Warning> {
-    let expired = |(place, exclusion): (usize, &Exclusion)| {
+pub(super) fn check_calendars(state: &MachineState, definition: &Definition, now: Timestamp) -> Vec<Warning> {
+    let expired = |(index, exclusion): (usize, &Exclusion)| {
         let name = exclusion.calendar()?;
         let calendar = &state.calendar(name)?.calendar;
         let has_entries = !calendar.dates.is_empty() || !calendar.spans.is_empty();
         (has_entries && matches!(calendar.remaining(now), ([], []))).then(|| {
             let message =
                 format!("all of the calendar {name} is in the past, so it excludes nothing; put a newer one");
-            warning("calendar_expired", &format!("/exclude/{place}/calendar"), message)
+            warning("calendar_expired", &format!("/exclude/{index}/calendar"), message)
         })
     };
     definition.exclude.iter().enumerate().filter_map(expired).collect()
@@ -157,7 +172,7 @@ fn nothing_to_come(series: &Occurrences, current: Option<&Schedule>, now: Timest
     })
 }
 
-/// Returns true for a one-off whose time has come, and that fires at once.
+/// Returns true for a one-off whose time has come, and that fires immediately.
 fn runs_now(definition: &Definition, current: Option<&Schedule>, now: Timestamp) -> bool {
     let [Spec::At(at)] = &*definition.specs else { return false };
     match current {
@@ -184,36 +199,147 @@ pub(super) fn all_excluded(without: &Occurrences, series: &Occurrences, now: Tim
 }
 
 fn cut_jitter(jitter: Jitter, series: &Occurrences, now: Timestamp) -> Option<Warning> {
-    let Jitter::Fixed(most) = jitter else { return None };
-    if most == Span::ZERO {
+    let Jitter::Fixed(max_jitter) = jitter else { return None };
+    if max_jitter == Span::ZERO {
         return None;
     }
     // A long search means that occurrences are years apart. Jitter is never that long.
-    let work = SearchBudget::up_to(MAX_SEARCH_UNITS / 10);
+    let budget = SearchBudget::up_to(MAX_SEARCH_UNITS / 10);
     let next = |after: Timestamp| {
-        let (_, found) = (!work.is_over()).then(|| series.next_of(after, &work))??;
+        let (_, found) = (!budget.is_over()).then(|| series.next_of(after, &budget))??;
         Some(found.at)
     };
     let instants: Vec<Timestamp> =
-        std::iter::successors(next(now), |last| next(*last)).take(DISTANCES).collect();
+        std::iter::successors(next(now), |last| next(*last)).take(JITTER_SAMPLES).collect();
     let shortest = instants.windows(2).map(|pair| pair[1].since(pair[0])).min()?;
-    (most >= shortest).then(|| {
+    (max_jitter >= shortest).then(|| {
         let message = format!(
-            "a jitter of {most} is shortened where the next scheduled time is closer, down to {shortest}"
+            "a jitter of {max_jitter} is shortened where the next scheduled time is closer, down to {shortest}"
         );
         warning("jitter_cut", "/jitter", message)
     })
 }
 
 fn used_up(definition: &Definition, current: Option<&Schedule>) -> Option<Warning> {
-    let (most, fired) = (definition.max_firings?, current?.fired);
-    (fired >= most).then(|| {
+    let (max, fired) = (definition.max_firings?, current?.fired);
+    (fired >= max).then(|| {
         let message =
-            format!("the schedule has run {fired} times, so max_firings = {most} allows no more runs");
+            format!("the schedule has run {fired} times, so max_firings = {max} allows no more runs");
         warning("max_firings_used", "/max_firings", message)
     })
 }
 
-pub(super) fn warning(code: &str, pointer: &str, message: String) -> Warning {
-    Warning { code: code.to_owned(), pointer: pointer.to_owned(), message }
+/// Warns about excluded cron expressions that do not do what they seem to. `bare` has the scheduled times without
+/// exclusions.
+pub(super) fn check_exclusions(
+    definition: &Definition,
+    bare: &Occurrences,
+    cache: &mut ParseCache,
+    now: Timestamp,
+) -> Vec<Warning> {
+    let own_zone = definition.specs.iter().map(Spec::time_zone).find(|zone| !zone.ends_with("UTC"));
+    let (budget, mut warnings) = (SearchBudget::up_to(MAX_SEARCH_UNITS / 10), Vec::new());
+    for (index, exclusion) in definition.exclude.iter().enumerate() {
+        let Exclusion::Cron(pattern) = exclusion else { continue };
+        // The stored pattern does not say whether its zone was left out.
+        if let Some(zone) = own_zone.filter(|_| &*pattern.time_zone == "UTC") {
+            let message = format!(
+                "the exclusion is in UTC, and the times are in {zone}; set its time_zone to {zone}, or to Etc/UTC if you mean that"
+            );
+            warnings.push(warning("exclusion_in_utc", &format!("/exclude/{index}/time_zone"), message));
+        } else if let Some(until) =
+            cache.cron(pattern).ok().and_then(|cron| idle_until(&cron, bare, now, &budget))
+        {
+            let until = timestamp_text(until);
+            let message = format!(
+                "it excludes no scheduled time up to {until}; for whole days, write * as its minute and hour"
+            );
+            warnings.push(warning("excludes_nothing", &format!("/exclude/{index}/cron"), message));
+        }
+    }
+    warnings
+}
+
+/// Returns how far the search has come without an excluded time. `None` if it has found one, or cannot tell.
+fn idle_until(
+    pattern: &Cron,
+    bare: &Occurrences,
+    now: Timestamp,
+    budget: &SearchBudget,
+) -> Option<Timestamp> {
+    (0..EXCLUSION_SEARCH_STEPS).try_fold(now, |from, _| {
+        let (_, time) = (!budget.is_over()).then(|| bare.next_of(from - Span::from_millis(1), budget))??;
+        if pattern.excludes(time.at) { None } else { Some(pattern.next(time.at)?.at) }
+    })
+}
+
+/// The definitions that are applied together with the checked one. They take precedence over those in the state.
+pub(super) type DefinitionSet<'a> = BTreeMap<&'a ScheduleName, &'a Definition>;
+
+/// Returns the warnings for a definition with `after`.
+pub(super) fn check_after(
+    state: &MachineState,
+    set: &DefinitionSet<'_>,
+    definition: &Definition,
+    cache: &mut ParseCache,
+    now: Timestamp,
+) -> Vec<Warning> {
+    if definition.upstream().is_empty() {
+        return Vec::new();
+    }
+    let fields = [
+        ("exclude", !definition.exclude.is_empty()),
+        ("start_at", definition.window.start_at.is_some()),
+        ("end_at", definition.window.end_at.is_some()),
+        ("max_firings", definition.max_firings.is_some()),
+        ("jitter", definition.policy.jitter != Jitter::default()),
+    ];
+    let ignored = fields.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| {
+        let message =
+            format!("{field} applies to scheduled times, and has no effect with after; set it upstream");
+        warning("no_effect", &format!("/{field}"), message)
+    });
+    ignored.chain(different_rhythms(state, set, definition, cache, now)).collect()
+}
+
+/// Warns of the first period in which one upstream schedule has a time, and another has none.
+fn different_rhythms(
+    state: &MachineState,
+    set: &DefinitionSet<'_>,
+    definition: &Definition,
+    cache: &mut ParseCache,
+    now: Timestamp,
+) -> Option<Warning> {
+    let named =
+        |name: &ScheduleName| set.get(name).copied().or_else(|| Some(&*state.named(name)?.definition));
+    let first_upstream = |own: &&Definition| named(own.upstream().first()?);
+    // The depth is limited because a set can contain a cycle, which is only refused later.
+    let spec = After::period_spec(
+        std::iter::successors(Some(definition), first_upstream).take(MAX_FOLLOW_UP_DEPTH),
+    )?;
+    let timed = definition
+        .upstream()
+        .iter()
+        .filter_map(|name| Some((name, named(name).filter(|it| !it.specs.is_empty())?)));
+    let all: Vec<_> =
+        timed.filter_map(|(name, it)| Some((name, Occurrences::of(it, state, cache).ok()?))).collect();
+    let (budget, mut period) = (SearchBudget::up_to(MAX_SEARCH_UNITS / 10), Period::of(&spec, now, cache)?);
+    for _ in (0..COMPARED_PERIODS).filter(|_| all.len() > 1) {
+        let next = |series: &Occurrences| series.next_of(period.until - Span::from_millis(1), &budget);
+        let searched = all.iter().take_while(|_| !budget.is_over());
+        let times: Vec<_> = searched
+            .map(|(name, series)| (next(series).map_or(Timestamp::NEVER, |it| it.1.at), name))
+            .collect();
+        let ((first, runs), (last, idle)) =
+            (times.iter().min().filter(|it| it.0 != Timestamp::NEVER)?, times.iter().max()?);
+        period = Period::of(&spec, *first, cache)?;
+        if !period.covers(*last) {
+            let from = timestamp_text(period.from);
+            let message = format!(
+                "{runs} runs in the period from {from}, and {idle} does not, so this one fails; set a longer period"
+            );
+            return Some(warning("rhythms_differ", "/after", message));
+        }
+    }
+    None
 }

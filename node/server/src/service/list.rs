@@ -1,34 +1,42 @@
-//! Lists schedules in pages. The work per page is bounded, so a filter with few matches returns short pages.
-
-mod overview;
+//! Lists schedules in pages, and counts them by status. The work per page is bounded, so a filter with few matches
+//! returns short pages.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::id::ScheduleUid;
-use campanile_core::machine::Machine;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
-
-use super::Service;
-use super::schedule_view::Detail;
-use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder};
+use campanile_api::overview::{Condition, NextFiring, Overview, ScheduleCounts};
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
 use campanile_api::schedule::Schedule as Shown;
-use overview::has_condition;
+use campanile_api::time::Rfc3339;
+use campanile_core::definition::ScheduleName;
+use campanile_core::firing::Phase;
+use campanile_core::health::{self, Judge, Reason, State, Trouble};
+use campanile_core::id::ScheduleUid;
+use campanile_core::machine::Machine;
+use campanile_core::schedule::{Schedule, ScheduleState};
+use campanile_core::time::Timestamp;
+
+use super::Service;
+use super::schedule_view::{Detail, next_time};
+use crate::history::{NamespaceFilter, pending};
+use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder};
 
 /// Maximum number of schedules that are checked for one page.
-const LOOKED_AT: usize = 20_000;
+const MAX_SCANNED: usize = 20_000;
+
+/// A schedule is late if its last firing was decided later than this after its scheduled time, in milliseconds.
+const LATE_AFTER_MS: u32 = 5_000;
+
+type FoundSchedules = (Vec<Arc<Schedule>>, Option<String>);
 
 impl Service {
     /// Returns a page of schedules. Slow.
     pub fn list(&self, machine: &Machine, filter: &ScheduleFilter) -> Result<Page<Shown>, Problem> {
-        let judge = self.judge(machine);
+        let context = self.judge(machine);
         let matches = |schedule: &Schedule| {
-            filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted, judge))
+            filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted, context))
                 && filter.matches_in_namespace(&schedule.name, &schedule.definition, &schedule.state)
         };
         let (found, next_page_token) = match filter.sort {
@@ -38,23 +46,54 @@ impl Service {
         let items = found.iter().map(|schedule| self.view(machine, schedule, Detail::Summary)).collect();
         Ok(Page { items, next_page_token })
     }
-}
 
-type FoundSchedules = (Vec<Arc<Schedule>>, Option<String>);
+    /// Returns the number of schedules by status, and the next scheduled time. Reads each schedule once.
+    pub fn overview(&self, machine: &Machine, namespaces: &NamespaceFilter) -> Overview {
+        let (context, mut counts) = (self.judge(machine), ScheduleCounts::default());
+        let mut next: Option<(Timestamp, &ScheduleName)> = None;
+        let schedules = machine.schedules_after(None).filter(|schedule| namespaces.includes(&schedule.name));
+        for schedule in schedules {
+            counts.total += 1;
+            *match schedule.state {
+                ScheduleState::Active => &mut counts.active,
+                ScheduleState::Paused { .. } => &mut counts.paused,
+                ScheduleState::Errored { .. } => &mut counts.errored,
+                ScheduleState::Finished => &mut counts.finished,
+            } += 1;
+            let has = |condition| u64::from(has_condition(machine, schedule, condition, context));
+            counts.failing += has(Condition::Failing);
+            counts.late += has(Condition::Late);
+            counts.running += has(Condition::Running);
+            counts.waiting += has(Condition::Waiting);
+            counts.missing += has(Condition::Missing);
+            if let Some(Trouble { reason, .. }) = health::of(context, schedule) {
+                *if reason.is_intended() { &mut counts.held } else { &mut counts.unhealthy } += 1;
+                counts.frozen += u64::from(reason == Reason::Frozen);
+            }
+            // Ignore a scheduled time that a freeze defers, because it is not about to fire.
+            let own = next_time(machine, schedule).filter(|at| schedule.next_at == Some(*at));
+            if let Some(at) = own.filter(|at| next.is_none_or(|(first, _)| *at < first)) {
+                next = Some((at, &schedule.name));
+            }
+        }
+        let next = next.map(|(at, name)| NextFiring { schedule: name.to_string(), at: Rfc3339(at) });
+        Overview { at: Rfc3339(context.now), schedules: counts, next }
+    }
+}
 
 fn by_name(
     machine: &Machine,
     filter: &ScheduleFilter,
     matches: impl Fn(&Schedule) -> bool,
 ) -> Result<FoundSchedules, Problem> {
-    let after = filter.page_token.as_deref().map(name_of).transpose()?;
+    let after = filter.page_token.as_deref().map(parse_name_token).transpose()?;
     let token_of = |schedule: &Schedule| encode_page_token(&[schedule.name.as_str()]);
     if filter.namespaces.is_all() {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        return Ok(take(machine.by_name(start), filter.limit, matches, token_of));
+        return Ok(fill_page(machine.by_name(start), filter.limit, matches, token_of));
     }
-    // Read one namespace after the other, so that the schedules of others do not count towards the limit. A text that is
-    // not a valid namespace has no schedules.
+    // Read one namespace after the other, so that the schedules of others do not count towards the limit. A text that
+    // is not a valid namespace has no schedules.
     let names = filter.namespaces.names().iter();
     let starts: BTreeSet<ScheduleName> =
         names.filter_map(|name| ScheduleName::namespace_start(name)).collect();
@@ -65,7 +104,7 @@ fn by_name(
         };
         machine.by_name(start).take_while(move |schedule| schedule.name.namespace() == first.namespace())
     });
-    Ok(take(schedules, filter.limit, matches, token_of))
+    Ok(fill_page(schedules, filter.limit, matches, token_of))
 }
 
 fn by_next(
@@ -74,7 +113,7 @@ fn by_next(
     matches: impl Fn(&Schedule) -> bool,
 ) -> Result<FoundSchedules, Problem> {
     let after = match &filter.page_token {
-        Some(given) => Some(parse_position(given)?),
+        Some(given) => Some(parse_next_token(given)?),
         None => None,
     };
     let first = (Timestamp::from_millis(i64::MIN), ScheduleUid(0));
@@ -85,14 +124,14 @@ fn by_next(
         schedule.is_active() && filter.namespaces.includes(&schedule.name) && matches(schedule)
     };
     let next_at = |schedule: &Schedule| schedule.next_at.unwrap_or(Timestamp::NEVER).as_millis().to_string();
-    Ok(take(due, filter.limit, inside, |schedule| {
+    Ok(fill_page(due, filter.limit, inside, |schedule| {
         encode_page_token(&[&next_at(schedule), &schedule.uid.to_string()])
     }))
 }
 
 /// Fills a page. Ends when the page is full or the maximum number of schedules was checked. The page token names the
 /// last checked schedule.
-fn take<'a>(
+fn fill_page<'a>(
     schedules: impl Iterator<Item = &'a Arc<Schedule>>,
     limit: usize,
     matches: impl Fn(&Schedule) -> bool,
@@ -105,7 +144,7 @@ fn take<'a>(
         if matches(schedule) {
             found.push(schedule.clone());
         }
-        if (found.len() == limit || scanned == LOOKED_AT) && schedules.peek().is_some() {
+        if (found.len() == limit || scanned == MAX_SCANNED) && schedules.peek().is_some() {
             return (found, Some(token_of(schedule)));
         }
         if found.len() == limit {
@@ -115,16 +154,46 @@ fn take<'a>(
     (found, None)
 }
 
-fn name_of(given: &str) -> Result<ScheduleName, Problem> {
+fn parse_name_token(given: &str) -> Result<ScheduleName, Problem> {
     let [name] = decode_page_token::<1>(given)?;
     ScheduleName::parse(&name)
         .map_err(|_| Problem::bad_request("page_token does not belong to this list; start without it"))
 }
 
-fn parse_position(given: &str) -> Result<(Timestamp, ScheduleUid), Problem> {
+fn parse_next_token(given: &str) -> Result<(Timestamp, ScheduleUid), Problem> {
     let [at, uid] = decode_page_token::<2>(given)?;
     match (at.parse(), uid.parse()) {
         (Ok(at), Ok(uid)) => Ok((Timestamp::from_millis(at), ScheduleUid(uid))),
         _ => Err(Problem::bad_request("page_token does not belong to this list; start without it")),
     }
+}
+
+/// Returns true if a schedule has this condition now.
+fn has_condition(machine: &Machine, schedule: &Schedule, condition: Condition, context: Judge<'_>) -> bool {
+    match condition {
+        Condition::Failing => schedule.consecutive_failures > 0,
+        Condition::Late => is_late(schedule),
+        Condition::Running => {
+            // Most schedules have no unfinished firing, so this rarely searches.
+            schedule.unfinished > schedule.held
+                && machine
+                    .live_firings_of(schedule.uid)
+                    .any(|firing| matches!(firing.phase, Phase::Running(_)))
+        }
+        Condition::Missing => machine.missing_since(schedule).is_some(),
+        Condition::Health(state) => State::of(health::of(context, schedule).as_ref()) == state,
+        Condition::Paused => schedule.is_paused(),
+        Condition::Waiting => {
+            pending::waiting_since(machine, schedule, context.now).is_some()
+                || (schedule.needs_workers() && machine.roster().away_for(schedule).next().is_some())
+        }
+    }
+}
+
+/// Returns true if the last firing was late. Ignores runs of times that a user chose, such as backfills: their
+/// scheduled time is older than that of the last regular firing, or than the schedule.
+fn is_late(schedule: &Schedule) -> bool {
+    let outcomes = schedule.newest_outcomes();
+    let first_runs = outcomes.filter(|past| past.run.0 == 0 && past.scheduled_at > schedule.created_at);
+    first_runs.max_by_key(|past| past.scheduled_at).is_some_and(|past| past.lateness_ms > LATE_AFTER_MS)
 }

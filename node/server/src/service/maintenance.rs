@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
+use campanile_api::page::{Page, decode_name_token};
+use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::command::{DeleteMaintenance, Operation, Precondition, PutMaintenance};
 use campanile_core::format::{Needs, Since};
 use campanile_core::gap;
@@ -12,9 +15,6 @@ use super::Service;
 use super::named_resource::WrittenResource;
 use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
-use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
-use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::{Code, FieldError, Problem};
 
 impl Service {
     /// Returns a page of the windows of a kind that can select a schedule of these namespaces.
@@ -79,7 +79,6 @@ impl Service {
         written.await.map_err(point_at_until)
     }
 
-    /// Deletes a window.
     pub(crate) async fn delete_window(
         self: &Arc<Self>,
         caller: &Caller,
@@ -94,7 +93,8 @@ impl Service {
     }
 }
 
-/// Points an invalid window at `/until`. The end is the only field that the state machine checks, with the time of the log.
+/// Points an invalid window at `/until`. The end is the only field that the state machine checks, with the time of the
+/// log.
 fn point_at_until(error: WriteError) -> WriteError {
     match error {
         WriteError::Problem(problem) if problem.code == Code::InvalidSchedule => {

@@ -4,6 +4,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use campanile_api::problem::{Code, Problem};
 use campanile_core::command::Operation;
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::id::LogIndex;
@@ -15,7 +16,6 @@ use super::Service;
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 use crate::history::NamespaceFilter;
-use campanile_api::problem::{Code, Problem};
 
 /// Maximum number of schedules that an `in_use` error names.
 const MAX_NAMED: usize = 10;
@@ -23,7 +23,6 @@ const MAX_NAMED: usize = 10;
 /// The result of a write to a calendar, a queue or a secret.
 #[derive(Debug, Clone)]
 pub struct WrittenResource<T> {
-    /// What the write did.
     pub change: Change,
     /// The current resource. `None` if it was removed since the write.
     pub now: Option<T>,

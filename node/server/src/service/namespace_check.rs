@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
 use campanile_core::format::Since;
 use campanile_core::machine::Machine;
@@ -18,7 +19,6 @@ use campanile_core::time::Timestamp;
 use campanile_core::token::{Scope, Token};
 
 use crate::history::NamespaceFilter;
-use campanile_api::problem::{Code, FieldError, Problem};
 
 /// Checks definitions of a user.
 pub(super) struct NamespaceCheck<'a> {
@@ -36,7 +36,7 @@ impl<'a> NamespaceCheck<'a> {
 
     /// Checks a definition that replaces `current`.
     ///
-    /// Fails with `invalid_schedule` with the parts that act in other namespaces.
+    /// Fails with `invalid_schedule`, which lists the parts that act in other namespaces.
     pub(super) fn check(
         &self,
         name: &ScheduleName,
@@ -81,8 +81,8 @@ impl<'a> NamespaceCheck<'a> {
         }
         // Whoever can change where a secret goes, or what runs with it, can read it.
         let is_changed = old.is_none_or(|old| signed_parts(old) != signed_parts(definition));
-        let of_targets = definition.targets().flat_map(Target::secrets).filter(|_| is_changed);
-        errors.extend(of_targets.filter_map(|secret| self.foreign_secret("/target", secret)));
+        let target_secrets = definition.targets().flat_map(Target::secrets).filter(|_| is_changed);
+        errors.extend(target_secrets.filter_map(|secret| self.foreign_secret("/target", secret)));
         let old_notify = old.and_then(|old| old.policy.notify.as_deref());
         let notify = definition.policy.notify.as_deref();
         errors.extend(
@@ -143,7 +143,8 @@ impl<'a> NamespaceCheck<'a> {
         }
     }
 
-    /// Adds an error for each new calendar or queue with the prefix of another namespace, unless the queue names this one.
+    /// Adds an error for each new calendar or queue with the prefix of another namespace, unless the queue names this
+    /// one.
     fn check_prefixes(
         &self,
         old: Option<&Definition>,
@@ -225,7 +226,8 @@ pub(super) fn has_limited_author(
     Since(is_marked || (is_limited_change && machine.format_level().0 >= 5))
 }
 
-/// Warns about queues that a token of some namespaces can use, although they do not name them.
+/// Warns about queues that are open to all namespaces, if a token that is restricted to some namespaces can send work
+/// to them.
 pub(super) fn open_queues(machine: &Machine, now: Timestamp) -> Option<String> {
     let is_limited_writer = |token: &Token| {
         !token.access.covers_all() && token.access.allows(&Scope::Write) && !token.has_expired(now)

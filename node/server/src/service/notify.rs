@@ -1,4 +1,4 @@
-//! Recipients, test messages to them, and warnings about messages that nothing can receive.
+//! Manages notification channels (recipients), sends test alerts, and warns about alerts that no channel would receive.
 
 use std::sync::Arc;
 
@@ -25,9 +25,9 @@ use crate::history::NamespaceFilter;
 use crate::schedule_lookup::schedule_not_found;
 
 impl Service {
-    /// Sends a test message to the recipients of a schedule, a namespace or the cluster.
+    /// Sends a test alert to the recipients of a schedule, a namespace or the cluster.
     ///
-    /// Fails with `not_found` if the schedule does not exist, or `not_ready` if this node sends no messages.
+    /// Fails with `not_found` if the schedule does not exist, or `not_ready` if this node sends no alerts.
     pub async fn test_notification(
         &self,
         request: &NotifyTestRequest,
@@ -56,7 +56,8 @@ impl Service {
             .await)
     }
 
-    /// Returns a page of the recipients of the namespaces that a user can see, and those of the cluster if that is all.
+    /// Returns a page of the recipients of the namespaces that a user can see, and those of the cluster if the user can
+    /// see all namespaces.
     pub(crate) fn recipients(
         &self,
         machine: &Machine,

@@ -11,6 +11,11 @@ mod copies;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::firing::Attempt;
+use campanile_api::lease_id::LeaseId;
+use campanile_api::mask::Mask;
+use campanile_api::output::{Output, OutputProgress, is_cut, last_lines};
+use campanile_api::problem::{Code, Problem};
 use campanile_core::attempt::MAX_OUTPUT;
 use campanile_core::firing::FiringId;
 use campanile_core::id::{AttemptNumber, NodeId};
@@ -23,15 +28,10 @@ use super::blocking_queue::BlockingQueue;
 use super::firing_commands::no_such_firing;
 use super::lease_lookup::leased;
 use super::replica::{Replica, stopping};
-use super::team::RequestPlaces;
+use super::team::RequestSlots;
 use crate::history::HistoryStore;
 use crate::output_store::OutputStore;
 use crate::secret_cipher::SecretCipher;
-use campanile_api::firing::Attempt;
-use campanile_api::lease_id::LeaseId;
-use campanile_api::mask::Mask;
-use campanile_api::output::{Output, OutputProgress, is_cut, last_lines};
-use campanile_api::problem::{Code, Problem};
 
 /// Time between two checks for new output.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -49,13 +49,12 @@ pub struct Outputs {
     secret_cipher: SecretCipher,
     /// `None` if the node has no disk.
     store: Option<OutputStore>,
-    waiting: RequestPlaces,
+    waiting: RequestSlots,
 }
 
 /// Selects the output of an attempt.
 #[derive(Debug, Clone, Copy)]
 pub struct OutputQuery {
-    /// The firing.
     pub firing: FiringId,
     /// The number of the attempt. The default is the last one.
     pub attempt: Option<u32>,
@@ -68,7 +67,6 @@ pub struct OutputQuery {
 /// The output of an attempt.
 #[derive(Debug, Clone)]
 pub struct AttemptOutput {
-    /// The number of the attempt.
     pub attempt: u32,
     /// The kept output from the requested offset on.
     pub output: Output,
@@ -86,7 +84,7 @@ impl Outputs {
         secret_cipher: SecretCipher,
         store: Option<OutputStore>,
     ) -> Self {
-        Self { replica, history, reads, secret_cipher, store, waiting: RequestPlaces::for_one(MAX_WAITING) }
+        Self { replica, history, reads, secret_cipher, store, waiting: RequestSlots::new(MAX_WAITING) }
     }
 
     /// Stores output of an attempt on this node. Accepts it from the holder of the lease, and from a worker
@@ -110,7 +108,7 @@ impl Outputs {
             let detail = "the attempt has ended and was reported; its output is not accepted any more";
             return Err(Problem::new(Code::LeaseLost, detail));
         }
-        let written = match self.mask_of(lease.firing) {
+        let written = match self.secret_mask(lease.firing) {
             Some(mask) => store.write(lease, offset, mask.output(bytes.as_ref()), skip).await,
             None => store.write(lease, offset, bytes, skip).await,
         };
@@ -120,12 +118,12 @@ impl Outputs {
         Ok(OutputProgress { next })
     }
 
-    /// Returns the mask for the secrets of a firing, if it has any. `campanile worker` has applied it already; other holders
-    /// of a lease may not.
-    pub(super) fn mask_of(&self, id: FiringId) -> Option<Mask> {
+    /// Returns the mask for the secrets of a firing, if it has any. `campanile worker` has applied it already; other
+    /// holders of a lease may not.
+    pub(super) fn secret_mask(&self, id: FiringId) -> Option<Mask> {
         let machine = self.replica.cluster.state();
-        let of_schedule = || machine.schedule(id.uid).map(|schedule| &schedule.definition);
-        let definition = machine.firing(id).map(|firing| &firing.definition).or_else(of_schedule)?;
+        let current_definition = || machine.schedule(id.uid).map(|schedule| &schedule.definition);
+        let definition = machine.firing(id).map(|firing| &firing.definition).or_else(current_definition)?;
         let names = definition.target.secret_refs().filter(|refs| !refs.is_empty())?.values();
         let values: Vec<_> =
             names.flat_map(|name| self.secret_cipher.values(&machine, name, self.replica.now())).collect();
@@ -154,11 +152,11 @@ impl Outputs {
     /// Returns the output of an attempt, from any node that has it. Waits for more if there is none yet.
     ///
     /// Fails with `not_found` if there is no such attempt, its output was deleted, or the node that may have it does
-    /// not respond, or `rate_limited` if too many requests wait.
+    /// not respond. Fails with `rate_limited` if too many requests wait.
     pub async fn read(&self, query: OutputQuery) -> Result<AttemptOutput, Problem> {
         let _permit = match query.wait.is_zero() {
             true => None,
-            false => Some(self.waiting.take().ok_or_else(|| {
+            false => Some(self.waiting.try_acquire().ok_or_else(|| {
                 let detail = "too many requests wait for output on this node; use another node";
                 Problem::new(Code::RateLimited, detail)
             })?),
@@ -166,8 +164,8 @@ impl Outputs {
         let deadline = Instant::now() + query.wait;
         loop {
             // Read the state of the attempt first. If it has ended, its whole output is already stored.
-            let (attempt, is_complete) = self.attempt_of(query).await?;
-            let found = self.output_of(query, &attempt, is_complete).await?;
+            let (attempt, is_complete) = self.resolve_attempt(query).await?;
+            let found = self.assemble_output(query, &attempt, is_complete).await?;
             if !found.output.parts.is_empty() || is_complete || Instant::now() >= deadline {
                 return Ok(found);
             }
@@ -180,7 +178,7 @@ impl Outputs {
     }
 
     /// Returns the attempt that a query selects, and whether its output is complete.
-    async fn attempt_of(&self, query: OutputQuery) -> Result<(Attempt, bool), Problem> {
+    async fn resolve_attempt(&self, query: OutputQuery) -> Result<(Attempt, bool), Problem> {
         match self.find_attempt(query, Consistency::Stale).await {
             // This node may be behind.
             Err(problem) if problem.code == Code::NotFound => {
@@ -216,7 +214,7 @@ impl Outputs {
 
     /// Returns the most complete copy of an output. Adds the last lines from the log if the copy ends before
     /// them.
-    async fn output_of(
+    async fn assemble_output(
         &self,
         query: OutputQuery,
         attempt: &Attempt,

@@ -6,6 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::lease_id::LeaseId;
+use campanile_api::ledger::hex;
+use campanile_api::output::last_lines;
+use campanile_api::ping::PingUrl;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{Operation, Precondition, RecordPing};
 use campanile_core::definition::ScheduleName;
@@ -27,18 +32,14 @@ use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
 use crate::schedule_lookup::schedule_not_found;
 use crate::secret_cipher;
-use campanile_api::lease_id::LeaseId;
-use campanile_api::ledger::hex;
-use campanile_api::output::last_lines;
-use campanile_api::ping::PingUrl;
-use campanile_api::problem::{Code, Problem};
 
-/// A ping this long before a scheduled time waits for its firing: the clock of the job can be ahead.
-const EARLY: Span = Span::from_secs(3);
+/// A ping that arrives up to this long before a scheduled time waits for that firing, because the job's clock can be
+/// ahead.
+const EARLY_PING_TOLERANCE: Span = Span::from_secs(3);
 /// The longest wait for that firing.
-const LONGEST_WAIT: Duration = Duration::from_secs(4);
+const MAX_FIRING_WAIT: Duration = Duration::from_secs(4);
 
-/// Follows the namespace in the name of its key.
+/// The secret that holds the key of a namespace is named after the namespace, with this suffix.
 const KEY_SUFFIX: &str = ".ping-key";
 
 /// What a job reports.
@@ -179,8 +180,10 @@ impl Service {
     async fn wait_for_next_firing(&self, uid: ScheduleUid, request: Request) {
         let machine = self.cluster.state();
         let next_at = |machine: &Machine| machine.schedule(uid).and_then(|schedule| schedule.next_at);
-        let Some(at) = next_at(&machine).filter(|at| *at <= self.now() + EARLY) else { return };
-        // A firing that has waited for longer was missed. The ping is nearer to the next one.
+        let Some(at) = next_at(&machine).filter(|at| *at <= self.now() + EARLY_PING_TOLERANCE) else {
+            return;
+        };
+        // If the ping is closer to the next scheduled time than to the open firing, that firing was missed.
         let is_current = match ping::owner(&machine, uid, request) {
             Owner::Firing(open) if request.is_result && open.lease().is_some() => true,
             Owner::Firing(open) => request.at.since(open.id.scheduled_at) < at.since(request.at),
@@ -189,7 +192,7 @@ impl Service {
         };
         if !is_current {
             self.replica
-                .wait_for_state(Instant::now() + LONGEST_WAIT, |machine| next_at(machine) != Some(at))
+                .wait_for_state(Instant::now() + MAX_FIRING_WAIT, |machine| next_at(machine) != Some(at))
                 .await;
         }
     }
@@ -202,7 +205,7 @@ fn with_ping<'a>(machine: &'a Machine, name: &ScheduleName) -> Result<&'a Arc<Sc
     schedule.definition.target.ping().map(|_| schedule).ok_or_else(conflict)
 }
 
-/// The letters of a UUID can have either case.
+/// Hashes the id of a run. It ignores case, because a UUID can be written in either.
 fn run_hash(id: &str) -> u64 {
     u64::from_be_bytes(*Sha256::digest(id.to_ascii_lowercase()).first_chunk().expect("32 bytes"))
 }

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use campanile_api::page::{Page, decode_name_token};
+use campanile_api::problem::Problem;
+use campanile_api::queue::{Queue, QueueUpdate};
 use campanile_core::command::{DeleteQueue, Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
 use campanile_core::machine::Machine;
 
@@ -9,13 +12,10 @@ use super::Service;
 use super::named_resource::WrittenResource;
 use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
-use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::Problem;
-use campanile_api::queue::{Queue, QueueUpdate};
 
 impl Service {
-    /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it. A user of some
-    /// namespaces sees the queues that name one of them.
+    /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it. A user who is
+    /// restricted to some namespaces sees the queues that name one of them.
     pub fn queues(
         &self,
         machine: &Machine,
@@ -32,7 +32,6 @@ impl Service {
         Ok(Page::by_name(limit, queues, |queue| &queue.name))
     }
 
-    /// Sets the limits of a queue.
     pub async fn put_queue(
         self: &Arc<Self>,
         caller: &Caller,
@@ -56,7 +55,6 @@ impl Service {
         self.change_queue(caller, name, Operation::PauseQueue(command)).await
     }
 
-    /// Resumes a queue.
     pub async fn resume_queue(
         self: &Arc<Self>,
         caller: &Caller,

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use campanile_api::namespace::Namespace;
+use campanile_api::page::{Page, decode_name_token};
+use campanile_api::problem::Problem;
 use campanile_core::command::{Operation, SetLimits};
 use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
@@ -11,9 +14,6 @@ use campanile_core::namespace::Limits;
 use super::Service;
 use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
-use campanile_api::namespace::Namespace;
-use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::Problem;
 
 /// Returns a page of namespaces. Slow: reads the schedules of those without limits.
 pub(crate) fn namespaces(
@@ -34,7 +34,6 @@ pub(crate) fn namespaces(
 }
 
 impl Service {
-    /// Sets the limits of a namespace.
     pub(crate) async fn set_limits(
         self: &Arc<Self>,
         caller: &Caller,

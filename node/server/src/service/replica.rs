@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use campanile_api::cluster::Node;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use tokio::time::{Instant, timeout_at};
@@ -10,8 +12,6 @@ use tokio_util::sync::CancellationToken;
 use super::{Consistency, RETRY_PAUSE, ServiceOptions};
 use crate::clock::Now;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
-use campanile_api::cluster::Node;
-use campanile_api::problem::{Code, Problem};
 
 /// The cluster as this node sees it, with the clock and the timeouts of requests.
 pub struct Replica {
@@ -68,7 +68,7 @@ impl Replica {
         tokio::select! {
             biased;
             () = self.stopping.cancelled() => Err(stopping()),
-            rested = timeout_at(until, wait) => Ok(rested.ok()),
+            result = timeout_at(until, wait) => Ok(result.ok()),
         }
     }
 
@@ -88,8 +88,8 @@ impl Replica {
     }
 
     /// Converts a failed command for leases or timers into a problem for its sender.
-    pub(super) async fn submit_error(&self, undone: NotCommitted) -> Problem {
-        match undone {
+    pub(super) async fn submit_error(&self, error: NotCommitted) -> Problem {
+        match error {
             NotCommitted::Unknown(why) => Problem::new(
                 Code::UnknownOutcome,
                 format!(
@@ -104,7 +104,7 @@ impl Replica {
             NotCommitted::Closed(why) => Problem::new(Code::NotReady, why),
             NotCommitted::NeedsUpgrade(upgrade) => Problem::new(Code::UpgradeRequired, upgrade.to_string()),
             NotCommitted::NotSent(_) | NotCommitted::TooLarge { .. } => {
-                self.no_quorum(&undone.to_string()).await
+                self.no_quorum(&error.to_string()).await
             }
         }
     }
@@ -141,7 +141,7 @@ impl Replica {
     }
 }
 
-/// Returns the problem of a request that would wait on a node that stops.
+/// Returns the error for a request that would have to wait on a node that is shutting down.
 pub(super) fn stopping() -> Problem {
     Problem::new(Code::NotReady, "this node is stopping; use another node")
 }

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use campanile_raft::restore::{RestoreError, StagedBackup, check_not_future};
@@ -19,10 +20,9 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, mpsc};
 use super::{Consistency, Service};
 use crate::archive::backup::{BackupSummary, inspect};
 use crate::cluster_handle::NotCommitted;
-use campanile_api::problem::{Code, Problem};
 
 /// Number of chunks that are buffered for the disk.
-const IN_FLIGHT: usize = 16;
+const MAX_QUEUED_CHUNKS: usize = 16;
 
 /// Controls whether this node accepts writes. Closed when a backup is staged, which will replace the data. Clones share
 /// the state.
@@ -52,13 +52,13 @@ impl WriteGate {
 pub struct RestoreService {
     data: PathBuf,
     writes: WriteGate,
-    place: Arc<Semaphore>,
+    upload_permit: Arc<Semaphore>,
 }
 
 impl RestoreService {
     /// Creates the service for the node with this data directory.
     pub fn new(data: PathBuf) -> Self {
-        Self { data, writes: WriteGate::default(), place: Arc::new(Semaphore::new(1)) }
+        Self { data, writes: WriteGate::default(), upload_permit: Arc::new(Semaphore::new(1)) }
     }
 
     /// The gate that all writes of this node must pass.
@@ -75,9 +75,9 @@ impl RestoreService {
         service: &Arc<Service>,
         body: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<BackupSummary, Problem> {
-        let closed = |undone: NotCommitted| Problem::new(Code::NotReady, undone.to_string());
+        let closed = |error: NotCommitted| Problem::new(Code::NotReady, error.to_string());
         drop(self.writes.enter().await.map_err(closed)?);
-        let _place = self.place.try_acquire().map_err(|_| {
+        let _permit = self.upload_permit.try_acquire().map_err(|_| {
             Problem::new(Code::RateLimited, "another backup is being uploaded to this node; try again later")
         })?;
         refuse_in_use(service).await?;
@@ -103,7 +103,7 @@ impl RestoreService {
         mut body: impl Stream<Item = Result<Bytes, E>> + Unpin,
         now: Timestamp,
     ) -> Result<(StagedBackup, BackupSummary), Problem> {
-        let (chunks, mut received) = mpsc::channel::<Bytes>(IN_FLIGHT);
+        let (chunks, mut received) = mpsc::channel::<Bytes>(MAX_QUEUED_CHUNKS);
         let data = self.data.clone();
         let writing = blocking(move || {
             let mut staging = StagedBackup::into_existing(&data)?;
@@ -166,14 +166,14 @@ async fn blocking<T: Send + 'static>(
     act: impl FnOnce() -> Result<T, RestoreError> + Send + 'static,
 ) -> Result<T, Problem> {
     match runtime::blocking(act).await {
-        Ok(done) => done.map_err(|unfit| problem(&unfit)),
+        Ok(done) => done.map_err(|error| problem(&error)),
         Err(_) => Err(Problem::new(Code::Internal, "internal error: reading the backup panicked")),
     }
 }
 
-fn problem(unfit: &RestoreError) -> Problem {
-    match unfit {
+fn problem(error: &RestoreError) -> Problem {
+    match error {
         RestoreError::Storage(error) => Problem::new(Code::Internal, error.to_string()),
-        unfit => Problem::bad_request(format!("this backup cannot be restored: {unfit}")),
+        error => Problem::bad_request(format!("this backup cannot be restored: {error}")),
     }
 }

@@ -10,6 +10,10 @@ use campanile_api::after::PeriodStatus;
 use campanile_api::health::Health;
 use campanile_api::hold::Hold;
 use campanile_api::maintenance::Maintenance;
+use campanile_api::preview::{Preview, PreviewParams, UpcomingRun, UpcomingRuns};
+use campanile_api::problem::Problem;
+use campanile_api::schedule::{LastFiring, Schedule as Shown, ScheduleStatus, state_name};
+use campanile_api::time::Rfc3339;
 use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
@@ -31,10 +35,6 @@ use crate::forecast::Forecast;
 use crate::health::detail;
 use crate::history::pending;
 use crate::planners::MAX_SEARCH_UNITS;
-use campanile_api::preview::{Preview, PreviewParams, UpcomingRun, UpcomingRuns};
-use campanile_api::problem::Problem;
-use campanile_api::schedule::{LastFiring, Schedule as Shown, ScheduleStatus, state_name};
-use campanile_api::time::Rfc3339 as ShownInstant;
 
 /// Number of next scheduled times in the view of one schedule.
 const NEXT_SHOWN: usize = 5;
@@ -44,7 +44,7 @@ const LIVE_SHOWN: usize = 1000;
 const WORKERS_SHOWN: usize = 20;
 
 /// Maximum time for building the view of a schedule after a write.
-const WITHIN: Duration = Duration::from_secs(2);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How much of a schedule the view contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,22 +57,28 @@ pub enum Detail {
 
 impl Service {
     /// Returns a schedule with its status.
-    pub fn view(&self, machine: &Machine, schedule: &Schedule, depth: Detail) -> Shown {
+    pub fn view(&self, machine: &Machine, schedule: &Schedule, level: Detail) -> Shown {
         let text = self.planners.english(&schedule.definition);
         // A definition that cannot be evaluated has the state `errored`, with a note that gives the reason.
-        let series = match depth {
+        let series = match level {
             Detail::Full => self.series(machine, &schedule.definition).ok(),
             Detail::Summary => None,
         };
-        let warnings = (depth == Detail::Full).then(|| {
-            let of_series = |series| {
-                self.warnings(machine, Some(schedule), &schedule.definition, series, &lint::after::Set::new())
+        let warnings = (level == Detail::Full).then(|| {
+            let series_warnings = |series| {
+                self.warnings(
+                    machine,
+                    Some(schedule),
+                    &schedule.definition,
+                    series,
+                    &lint::DefinitionSet::new(),
+                )
             };
-            let found = series.as_ref().map(of_series).unwrap_or_default();
-            let calendars = lint::of_calendars(machine, &schedule.definition, self.now());
+            let found = series.as_ref().map(series_warnings).unwrap_or_default();
+            let calendars = lint::check_calendars(machine, &schedule.definition, self.now());
             found
                 .into_iter()
-                .chain(lint::of_actions(machine, &schedule.definition))
+                .chain(lint::check_references(machine, &schedule.definition))
                 .chain(calendars)
                 .collect()
         });
@@ -93,30 +99,30 @@ impl Service {
         let window = |kind| {
             machine.windows().of(kind, schedule, now).map(|window| Box::new(Maintenance::of(window, now)))
         };
-        let judge = self.judge(machine);
-        let trouble = health::of(judge, schedule);
-        let detail = trouble.as_ref().map(|trouble| detail(machine, judge, schedule, trouble));
-        let error = trouble.as_ref().and_then(|trouble| self.error_of(machine, trouble));
+        let context = self.judge(machine);
+        let condition = health::of(context, schedule);
+        let detail = condition.as_ref().map(|condition| detail(machine, context, schedule, condition));
+        let error = condition.as_ref().and_then(|condition| self.failure_line(machine, condition));
         let status = ScheduleStatus {
-            health: Some(Box::new(Health { error, ..Health::of(trouble.as_ref(), detail) })),
+            health: Some(Box::new(Health { error, ..Health::of(condition.as_ref(), detail) })),
             state: state_name(&schedule.state).into(),
             note: note.filter(|note| !note.is_empty()).map(|note| note.to_string()),
-            until: until.map(ShownInstant),
-            next: next_of(machine, schedule, series.as_ref()),
-            watermark: ShownInstant(schedule.watermark),
+            until: until.map(Rfc3339),
+            next: next_times(machine, schedule, series.as_ref()),
+            watermark: Rfc3339(schedule.watermark),
             text,
             last: schedule.newest_outcomes().next().map(|outcome| LastFiring::of(schedule, outcome)),
             recent: Vec::new(),
-            last_success_at: schedule.last_success_at().map(ShownInstant),
-            missing_since: machine.missing_since(schedule).map(|at| ShownInstant(at.min(now))),
+            last_success_at: schedule.last_success_at().map(Rfc3339),
+            missing_since: machine.missing_since(schedule).map(|at| Rfc3339(at.min(now))),
             fired: schedule.fired,
             running,
             queued: schedule.unfinished.saturating_sub(schedule.held).saturating_sub(running),
             waiting: schedule.held,
             held: u32::try_from(held).ok().filter(|held| *held > 0),
             timers: timers.map(|set| set.len() as u64),
-            next_timer_at: timers.and_then(|set| set.first()).map(|timer| ShownInstant(timer.at)),
-            waiting_since: waiting_since.map(ShownInstant),
+            next_timer_at: timers.and_then(|set| set.first()).map(|timer| Rfc3339(timer.at)),
+            waiting_since: waiting_since.map(Rfc3339),
             waiting_reason: waiting_since.and_then(|_| pending::schedule_reason(machine, schedule, now)),
             freeze: window(MaintenanceKind::Freeze),
             silence: window(MaintenanceKind::Silence),
@@ -124,7 +130,7 @@ impl Service {
                 .filter(|hold| hold.until() > now)
                 .map(|hold| Hold::of(hold, &schedule.definition))
                 .collect(),
-            dependents: if depth == Detail::Full { dependents(machine, schedule) } else { Vec::new() },
+            dependents: if level == Detail::Full { dependents(machine, schedule) } else { Vec::new() },
             period: machine
                 .joins()
                 .of(schedule.uid)
@@ -143,14 +149,14 @@ impl Service {
         Shown::of(schedule, status)
     }
 
-    /// Returns the error line of the schedule's own firing, if its failure is the trouble. The rest of the view is useful
-    /// also if the ledger cannot be read.
-    fn error_of(&self, machine: &Machine, trouble: &Trouble) -> Option<String> {
-        let is_failure = matches!(trouble.reason, Reason::Failed | Reason::PausedByRule | Reason::Retrying);
-        self.history.firing(machine, trouble.firing.filter(|_| is_failure)?).ok()??.error
+    /// Returns the error line of the schedule's own firing, if its failure is the cause of the condition. Ignores a
+    /// ledger error, because the rest of the view is still useful.
+    fn failure_line(&self, machine: &Machine, condition: &Trouble) -> Option<String> {
+        let is_failure = matches!(condition.reason, Reason::Failed | Reason::PausedByRule | Reason::Retrying);
+        self.history.firing(machine, condition.firing.filter(|_| is_failure)?).ok()??.error
     }
 
-    /// Returns the state and the time for which this node judges health now.
+    /// Returns the state, the time and the grace period with which this node evaluates health.
     pub fn judge<'a>(&self, machine: &'a Machine) -> Judge<'a> {
         let patience = self.notifier.as_ref().map_or(health::PATIENCE, |notifier| notifier.pace.patience);
         Judge { state: machine, now: self.now().max(machine.clock()), patience }
@@ -172,7 +178,7 @@ impl Service {
         let written = schedule.clone();
         let shown =
             self.run_for_write(is_short, move |service| Ok(service.view(&machine, &schedule, Detail::Full)));
-        let mut shown = tokio::time::timeout(WITHIN, shown).await.ok()?.ok()?;
+        let mut shown = tokio::time::timeout(VIEW_TIMEOUT, shown).await.ok()?.ok()?;
         shown.status.queue_warnings =
             self.unserved_queues(written.definition.queues().filter(|_| written.is_active()).collect()).await;
         Some(shown)
@@ -191,12 +197,13 @@ impl Service {
         let definition = &*schedule.definition;
         let specs = &definition.specs;
         let series = self.series(machine, definition)?;
-        let (mut items, cut) = upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
+        let (mut items, is_truncated) =
+            upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
         let (now, mut forecast) = (self.now(), Forecast::new(machine, schedule, &series, &self.planners));
         for run in items.iter_mut().filter(|run| run.scheduled_at.0 >= now) {
             run.hold = forecast.hold_at(run.scheduled_at.0);
         }
-        let warnings = cut.then(|| lint::cut_short(items.len())).into_iter().collect();
+        let warnings = is_truncated.then(|| lint::cut_short(items.len())).into_iter().collect();
         let text = self.planners.english(definition);
         Ok(UpcomingRuns { items, text, warnings })
     }
@@ -205,24 +212,24 @@ impl Service {
     pub fn preview(&self, machine: &Machine, query: &PreviewParams) -> Result<Preview, Problem> {
         let now = self.now();
         // Use a separate cache, so that previews do not evict the patterns of real schedules.
-        let mut texts = ParseCache::default();
+        let mut cache = ParseCache::default();
         let PreviewParams { specs, exclude, window, .. } = query;
         let state: &MachineState = machine;
-        let series = Occurrences::of_specs(specs, exclude, *window, state, &mut texts)
+        let series = Occurrences::of_specs(specs, exclude, *window, state, &mut cache)
             .map_err(|bad| cannot_evaluate(&bad, specs, exclude))?;
         let after = query.after.unwrap_or(now);
-        let (next, cut) =
+        let (next, is_truncated) =
             upcoming(&series, specs, after, query.count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
-        let mut found = lint::of_specs(specs, &mut texts, now);
-        if next.is_empty() && !cut && !exclude.is_empty() {
+        let mut found = lint::check_specs(specs, &mut cache, now);
+        if next.is_empty() && !is_truncated && !exclude.is_empty() {
             let message = "the exclusions leave out everything".to_owned();
-            let bare = Occurrences::of_specs(specs, &[], *window, state, &mut texts);
+            let bare = Occurrences::of_specs(specs, &[], *window, state, &mut cache);
             let covered = bare.is_ok_and(|bare| bare.next(after).is_some());
             found.extend(covered.then(|| lint::warning("all_excluded", "/exclude", message)));
         }
-        found.extend(cut.then(|| lint::cut_short(next.len())));
+        found.extend(is_truncated.then(|| lint::cut_short(next.len())));
         Ok(Preview {
-            text: describe::describe(specs, exclude, &mut texts)
+            text: describe::describe(specs, exclude, &mut cache)
                 + describe::describe_moves(window.if_excluded.0),
             next,
             warnings: found,
@@ -230,7 +237,8 @@ impl Service {
     }
 }
 
-/// The reader may have no access to other namespaces, so they are left out.
+/// Returns the schedules that run after this one. Those in other namespaces are left out, because the reader may have
+/// no access to them.
 fn dependents(machine: &Machine, schedule: &Schedule) -> Vec<String> {
     let all = machine.joins().dependents(&schedule.name).filter_map(|uid| machine.schedule(uid));
     all.filter(|it| it.name.namespace() == schedule.name.namespace()).map(|it| it.name.to_string()).collect()
@@ -249,17 +257,17 @@ pub(super) fn next_time(machine: &Machine, schedule: &Schedule) -> Option<Timest
     machine.first_undecided(schedule).filter(|at| *at != Timestamp::NEVER && schedule.is_active())
 }
 
-/// Returns the next scheduled times of an active schedule. The first one is what the cluster decided. The others are from
-/// `series`, if it is given.
-fn next_of(machine: &Machine, schedule: &Schedule, series: Option<&Occurrences>) -> Vec<ShownInstant> {
+/// Returns the next scheduled times of an active schedule. The first one is what the cluster decided. The others are
+/// from `series`, if it is given.
+fn next_times(machine: &Machine, schedule: &Schedule, series: Option<&Occurrences>) -> Vec<Rfc3339> {
     let Some(first) = next_time(machine, schedule) else { return Vec::new() };
-    let mut next = vec![ShownInstant(first)];
+    let mut next = vec![Rfc3339(first)];
     if let Some(series) = series {
         let left = schedule.definition.max_firings.map_or(NEXT_SHOWN, |max| {
             usize::try_from(max.saturating_sub(schedule.fired)).unwrap_or(NEXT_SHOWN).min(NEXT_SHOWN)
         });
         let later = std::iter::successors(series.next(first), |occurrence| series.next(occurrence.at));
-        next.extend(later.take(left.saturating_sub(1)).map(|occurrence| ShownInstant(occurrence.at)));
+        next.extend(later.take(left.saturating_sub(1)).map(|occurrence| Rfc3339(occurrence.at)));
     }
     next
 }
@@ -271,17 +279,17 @@ pub(super) fn upcoming(
     specs: &[Spec],
     after: Timestamp,
     count: usize,
-    work: &SearchBudget,
+    budget: &SearchBudget,
 ) -> (Vec<UpcomingRun>, bool) {
     let mut next = Vec::with_capacity(count);
     let mut after = after;
     while next.len() < count {
-        if work.is_over() {
+        if budget.is_over() {
             return (next, true);
         }
-        let Some((index, tick)) = series.next_of(after, work) else { break };
-        after = tick.at;
-        next.push(local(tick, specs, index));
+        let Some((index, occurrence)) = series.next_of(after, budget) else { break };
+        after = occurrence.at;
+        next.push(local(occurrence, specs, index));
     }
     (next, false)
 }

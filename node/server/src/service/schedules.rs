@@ -5,6 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api;
+use campanile_api::firing::Firing;
+use campanile_api::payload::{JsonBody, Payload};
+use campanile_api::problem::{Code, Problem};
+use campanile_api::schedule_commands::{TriggerRequest, overrides};
+use campanile_api::{merge_patch, parse_definition};
 use campanile_core::command::{DismissFailure, Operation, Precondition};
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
 use campanile_core::format::Needs;
@@ -22,31 +28,23 @@ use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
 use crate::history::{self, NamespaceFilter};
 use crate::schedule_lookup::schedule_not_found;
-use campanile_api;
-use campanile_api::firing::Firing;
-use campanile_api::payload::{JsonBody, Payload};
-use campanile_api::problem::{Code, Problem};
-use campanile_api::schedule_commands::{TriggerRequest, overrides};
-use campanile_api::{merge_patch, parse_definition};
 
 /// Maximum number of attempts to merge a patch while other requests change the schedule.
-const PATCH_ROUNDS: usize = 16;
+const MAX_PATCH_ATTEMPTS: usize = 16;
 /// How long a trigger waits for the first list of workers. The leader needs about a second for it.
-const WORKERS_WITHIN: Duration = Duration::from_secs(3);
+const WORKER_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of a write, and the schedule after it.
 #[derive(Debug, Clone)]
 pub struct WrittenSchedule {
-    /// What the write did.
     pub written: WriteResult,
-    /// The current schedule. `None` if it was removed since the write, which can happen at once to a finished schedule.
+    /// The current schedule. `None` if it was removed since the write, which can happen immediately to a finished
+    /// schedule.
     pub schedule: Option<Arc<Schedule>>,
 }
 
 impl Service {
     /// Creates or replaces a schedule. The definition may act only in the given namespaces.
-    ///
-    /// Fails with `invalid_schedule` if the definition is not valid.
     pub async fn put(
         self: &Arc<Self>,
         caller: &Caller,
@@ -58,7 +56,8 @@ impl Service {
         definition.has_limited_author =
             has_limited_author(&self.cluster.state(), namespaces, &name, &definition);
         let wanted = WriteTarget { name: name.clone(), condition, request: caller.request() };
-        // The plan of a change can count the times since the last firing, and that of a follow-up visits other schedules.
+        // The plan of a change can count the times since the last firing, and that of a follow-up visits other
+        // schedules.
         let is_short = definition.has_frequent_times()
             && definition.actions().next().is_none()
             && self.cluster_handle().state().named(&name).is_none();
@@ -89,8 +88,6 @@ impl Service {
 
     /// Changes the fields of a JSON merge patch. If another request changes the schedule meanwhile, the patch is merged
     /// again, unless the caller has given a version.
-    ///
-    /// Fails like [`Service::put`], or with `not_found` if the schedule does not exist.
     pub async fn patch(
         self: &Arc<Self>,
         caller: &Caller,
@@ -99,7 +96,7 @@ impl Service {
         change: Arc<JsonBody>,
         namespaces: &NamespaceFilter,
     ) -> Result<WrittenSchedule, WriteError> {
-        for _ in 0..PATCH_ROUNDS {
+        for _ in 0..MAX_PATCH_ATTEMPTS {
             let machine = self.cluster_handle().state();
             if let Ok(Some(reply)) = machine.requests().lookup(&caller.request()) {
                 return self.written_schedule(&reply);
@@ -144,7 +141,6 @@ impl Service {
         }
     }
 
-    /// Pauses a schedule.
     pub async fn pause(
         self: &Arc<Self>,
         caller: &Caller,
@@ -224,7 +220,7 @@ impl Service {
         let has_list = |machine: &Machine| {
             machine.named(name).is_none_or(|schedule| machine.firings_per_time(schedule).is_some())
         };
-        self.replica.wait_for_state(Instant::now() + WORKERS_WITHIN, has_list).await;
+        self.replica.wait_for_state(Instant::now() + WORKER_LIST_TIMEOUT, has_list).await;
     }
 
     /// Returns the result of a write with the current schedule.

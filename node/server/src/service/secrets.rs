@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use campanile_api::mask;
+use campanile_api::page::{Page, decode_name_token};
+use campanile_api::problem::{Code, FieldError, Problem};
+use campanile_api::secret::Secret;
+use campanile_api::sign::SigningKey;
 use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret};
 use campanile_core::definition::{Definition, Target};
 use campanile_core::format::FormatVersion;
@@ -16,11 +21,6 @@ use super::write::{Caller, WriteError};
 use crate::fitness::Fitness;
 use crate::history::NamespaceFilter;
 use crate::peer::node_report;
-use campanile_api::mask;
-use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_api::secret::Secret;
-use campanile_api::sign::SigningKey;
 
 impl Service {
     /// Returns a page of secrets, without their texts.
@@ -32,8 +32,9 @@ impl Service {
         page_token: Option<&str>,
     ) -> Result<Page<Secret>, Problem> {
         let after = decode_name_token(page_token)?;
-        let behind = machine.secrets_after(after.as_deref()).filter(|(name, _)| visible.owns(machine, name));
-        let secrets = behind.filter_map(|(name, _)| self.secret(machine, name)).map(|(secret, _)| secret);
+        let remaining =
+            machine.secrets_after(after.as_deref()).filter(|(name, _)| visible.owns(machine, name));
+        let secrets = remaining.filter_map(|(name, _)| self.secret(machine, name)).map(|(secret, _)| secret);
         Ok(Page::by_name(limit, secrets, |secret| &secret.name))
     }
 
@@ -44,8 +45,8 @@ impl Service {
         Some((Secret::of(name, known, machine.secret_users(name), now), known.updated_index))
     }
 
-    /// Returns the stored form of a text. An unchanged text keeps its form, even if that has an older key or is plain text.
-    /// Otherwise, the same text would count as a new one.
+    /// Encrypts the value of a secret for the log. An unchanged value keeps its stored form, even if that uses an older
+    /// key or none, because a new ciphertext would look like a new value.
     fn stored_text(&self, name: &str, text: &SecretText) -> SecretText {
         let machine = self.cluster_handle().state();
         let current = machine.secret(name).map(|secret| &secret.current);
@@ -57,7 +58,7 @@ impl Service {
 
     /// Returns warnings about secrets that no node can read, or that are not encrypted with the first key.
     pub(super) fn secret_warnings(&self, machine: &Machine, fitness: &Fitness) -> Vec<String> {
-        let unreadable = super::cluster_warnings::secrets_without_key(fitness);
+        let unreadable = super::cluster::problems::secrets_without_key(fitness);
         let outdated =
             machine.secrets_after(None).filter(|(_, secret)| !self.secret_cipher.is_current(secret)).count();
         let outdated = (outdated > 0).then(|| {
@@ -140,7 +141,7 @@ impl Service {
 
     /// Deletes a secret that no schedule uses.
     ///
-    /// Fails with `in_use` with the first schedules that use it.
+    /// Otherwise it fails with `in_use`, which names the first schedules that use it.
     pub async fn delete_secret(
         self: &Arc<Self>,
         caller: &Caller,
@@ -150,13 +151,12 @@ impl Service {
     ) -> Result<(), WriteError> {
         self.refuse_if_ping_key(name).await?;
         let command = DeleteSecret { name: name.into(), condition, request: caller.request() };
-        let of = name.to_owned();
-        let names = move |definition: &Definition| definition.secrets().any(|name| **name == *of);
+        let secret_name = name.to_owned();
+        let names = move |definition: &Definition| definition.secrets().any(|name| **name == *secret_name);
         self.delete_named(caller, ("secret", name), Operation::DeleteSecret(command), visible, names).await
     }
 }
 
-/// Returns the problem that a secret does not exist.
 pub fn no_such_secret(name: &str) -> Problem {
     Problem::not_found(format!("there is no secret {name}"))
 }

@@ -1,4 +1,4 @@
-//! The team that a request is for, so that the teams share what a node has.
+//! Tracks which team a request belongs to, so that the threads and slots of a node are shared fairly between teams.
 //!
 //! A team is the first namespace of a user. All users without a restriction are one team.
 
@@ -23,30 +23,30 @@ pub(super) fn current() -> Arc<str> {
     first.ok().flatten().unwrap_or_else(|| ADMIN.into())
 }
 
-/// Places for requests that stay open.
+/// Limits long-lived requests, such as streams and long polls, so that no team can take all slots.
 #[derive(Debug, Clone)]
-pub(super) struct RequestPlaces(Arc<Mutex<Places>>);
+pub(super) struct RequestSlots(Arc<Mutex<Places>>);
 
-/// A place, which is free again when this is dropped.
+/// A slot of one team, which is released when it is dropped.
 #[derive(Debug)]
-pub(super) struct Place(RequestPlaces, Arc<str>);
+pub(super) struct Slot(RequestSlots, Arc<str>);
 
-impl RequestPlaces {
-    /// Creates places of which a team that is alone gets `most`.
-    pub(super) fn for_one(most: usize) -> Self {
-        Self(Arc::new(Mutex::new(Places::for_one(most))))
+impl RequestSlots {
+    /// Creates a pool in which a team gets `max` slots while no other team uses any.
+    pub(super) fn new(max: usize) -> Self {
+        Self(Arc::new(Mutex::new(Places::for_one(max))))
     }
 
-    /// Returns a place for the current request, unless its team has its share.
-    pub(super) fn take(&self) -> Option<Place> {
+    /// Returns a slot for the current request, unless its team has used up its quota.
+    pub(super) fn try_acquire(&self) -> Option<Slot> {
         let (team, mut places) = (current(), self.lock());
         (places.room_for(&team) > 0).then(|| {
             places.take(&team);
-            Place(self.clone(), team)
+            Slot(self.clone(), team)
         })
     }
 
-    pub(super) fn taken(&self) -> usize {
+    pub(super) fn in_use(&self) -> usize {
         self.lock().taken()
     }
 
@@ -55,7 +55,7 @@ impl RequestPlaces {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.0.lock().give_back(&self.1);
     }
@@ -65,7 +65,7 @@ impl Drop for Place {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::service) fn of_team<F: Future>(
+    pub(in crate::service) fn as_team<F: Future>(
         team: &str,
         request: F,
     ) -> impl Future<Output = F::Output> + use<F> {
@@ -74,11 +74,11 @@ pub(super) mod tests {
 
     #[tokio::test]
     async fn a_team_that_takes_all_it_can_leaves_places_to_another() {
-        let places = RequestPlaces::for_one(100);
-        let all = async || Vec::from_iter(std::iter::from_fn(|| places.take()));
-        let (b, a) = (of_team("b", all()).await, of_team("a", all()).await);
+        let slots = RequestSlots::new(100);
+        let all = async || Vec::from_iter(std::iter::from_fn(|| slots.try_acquire()));
+        let (b, a) = (as_team("b", all()).await, as_team("a", all()).await);
         assert_eq!((b.len(), a.len()), (100, 11));
         drop((a, b));
-        assert_eq!(places.taken(), 0);
+        assert_eq!(slots.in_use(), 0);
     }
 }

@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
-use super::write::guard::check_payload;
+use campanile_api::page::Page;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::timer::{Timer, page_token, read_page_token};
 use campanile_core::command::{ChangeTimers, Operation, StageSchedules, TimerChange};
 use campanile_core::definition::ScheduleName;
 use campanile_core::format::Since;
@@ -21,16 +23,15 @@ use tokio::time::timeout_at;
 
 use super::Service;
 use super::schedules::unexpected;
+use super::write::guard::check_payload;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 use crate::cluster_handle::NotCommitted;
 use crate::schedule_lookup::schedule_not_found;
-use campanile_api::page::Page;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::timer::{Timer, page_token, read_page_token};
 
-/// The most bytes of changes in one log entry, which may have 100 KiB.
+/// The maximum size of the changes in one log entry, which may have 100 KiB.
 const PART_BYTES: usize = 90 << 10;
-/// The most requests that are staged at once. The state keeps four sets, also of schedules.
+/// The maximum number of requests that are staged at once. The state keeps only four staged sets, of timers and
+/// schedules together.
 pub(super) const MAX_STAGED: usize = 2;
 /// A request with this many changes is a large write.
 const MANY_CHANGES: usize = 100;
@@ -49,7 +50,7 @@ pub enum TimerSelection {
 impl Service {
     /// Sets and cancels timers of a schedule, all or none.
     ///
-    /// Fails with `not_found` without the schedule, or `too_many_timers` at a limit.
+    /// Fails with `too_many_timers` if a limit is reached.
     pub async fn change_timers(
         self: &Arc<Self>,
         caller: &Caller,
@@ -62,10 +63,10 @@ impl Service {
         }
         self.check_timers(caller, &name, changes)?;
         let (mut first, mut rest) = split_part(changes);
-        let (mut staged, mut _turn) = (None, None);
+        let (mut staged, mut _permit) = (None, None);
         if !rest.is_empty() {
-            let turn = timeout_at(caller.deadline, self.staged_timers.acquire()).await;
-            _turn = Some(turn.map_err(|_| {
+            let permit = timeout_at(caller.deadline, self.staged_timers.acquire()).await;
+            _permit = Some(permit.map_err(|_| {
                 Problem::new(Code::RateLimited, "other large requests took too long; try again")
             })?);
         }
@@ -86,7 +87,7 @@ impl Service {
         let command = ChangeTimers { name: name.clone(), staged, changes, limits, request: caller.request() };
         match self.timer_commands.change_timers(command, caller.deadline).await {
             Ok(changed) => changed.map_err(|rejection| refusal(&name, rejection)),
-            Err(undone) => Err(self.replica.submit_error(undone).await.into()),
+            Err(error) => Err(self.replica.submit_error(error).await.into()),
         }
     }
 
@@ -158,7 +159,6 @@ pub(crate) fn timer(machine: &Machine, name: &ScheduleName, key: &str) -> Result
         .ok_or_else(|| no_such_timer(name, key))
 }
 
-/// Returns the problem that no timer waits under a key.
 pub(crate) fn no_such_timer(name: &ScheduleName, key: &str) -> Problem {
     Problem::not_found(format!("{name} has no timer {key:?}: it has fired, was cancelled or was never set"))
 }

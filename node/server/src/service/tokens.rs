@@ -6,6 +6,10 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use campanile_api::page::{Page, decode_name_token};
+use campanile_api::problem::{Code, FieldError, Problem};
+use campanile_api::time::{DurationText, Rfc3339};
+use campanile_api::token::{CreateTokenRequest, RotateTokenRequest, Token};
 use campanile_core::command::{CreateToken, DeleteToken, Operation, RotateToken};
 use campanile_core::machine::Machine;
 use campanile_core::reply::{Rejection, Reply};
@@ -17,10 +21,6 @@ use super::Service;
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 use crate::auth::token_hash;
-use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_api::time::{DurationText, Rfc3339};
-use campanile_api::token::{CreateTokenRequest, RotateTokenRequest, Token};
 
 /// The start of each token of the cluster. Scanners for secrets in source code can recognize it.
 const PREFIX: &str = "cmp_";
@@ -34,10 +34,10 @@ impl Service {
         page_token: Option<&str>,
     ) -> Result<Page<Token>, Problem> {
         let after = decode_name_token(page_token)?;
-        let behind: (Bound<&str>, Bound<&str>) =
+        let remaining: (Bound<&str>, Bound<&str>) =
             (after.as_deref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let now = self.now().max(machine.clock());
-        let tokens = machine.tokens().range::<_, str>(behind);
+        let tokens = machine.tokens().range::<_, str>(remaining);
         let tokens = tokens.map(|(name, token)| Token::of(name, token, now));
         Ok(Page::by_name(limit, tokens, |token| &token.name))
     }
@@ -54,9 +54,9 @@ impl Service {
     pub async fn create_token(
         self: &Arc<Self>,
         caller: &Caller,
-        order: CreateTokenRequest,
+        request: CreateTokenRequest,
     ) -> Result<Token, WriteError> {
-        let CreateTokenRequest { name, scopes, namespaces, expires_in, expires_at } = order;
+        let CreateTokenRequest { name, scopes, namespaces, expires_in, expires_at } = request;
         let now = self.now().max(self.cluster_handle().state().clock());
         let expires_at = expires_in.map(|DurationText(span)| Rfc3339(now + span)).or(expires_at);
         if expires_at.is_some_and(|Rfc3339(at)| at <= now) {
@@ -85,13 +85,13 @@ impl Service {
         self: &Arc<Self>,
         caller: &Caller,
         name: &str,
-        order: &RotateTokenRequest,
+        request: &RotateTokenRequest,
     ) -> Result<Token, WriteError> {
         let (text, hash) = new_token();
         let operation = Operation::RotateToken(RotateToken {
             name: name.into(),
             hash,
-            keep_previous: order.keep_previous.0,
+            keep_previous: request.keep_previous.0,
             request_id: caller.request_id(),
             request: caller.request_without_key(),
         });
@@ -142,7 +142,6 @@ fn refused(name: &str, rejection: Rejection) -> WriteError {
     }
 }
 
-/// Returns the problem that a token does not exist.
 pub fn no_such_token(name: &str) -> Problem {
     Problem::not_found(format!("there is no token {name}"))
 }

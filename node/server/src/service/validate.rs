@@ -4,6 +4,9 @@
 //! write. It uses the current state. The log checks again. It rejects writes that were overtaken, that need a calendar
 //! or secret which was removed since, or that make a cycle of follow-up schedules.
 
+use campanile_api::parse_definition;
+use campanile_api::problem::{Code, FieldError, Problem};
+use campanile_api::sign::SigningKey;
 use campanile_core::definition::{Definition, Target};
 use campanile_core::machine::Machine;
 use campanile_core::occurrences::{Occurrences, SpecError, SpecList};
@@ -15,9 +18,6 @@ use url::Url;
 
 use super::Service;
 use crate::egress::EgressDenied;
-use campanile_api::parse_definition;
-use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_api::sign::SigningKey;
 
 /// What happens to an `at` spec that can no longer fire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,9 +53,9 @@ impl Service {
     /// Returns an error for each secret of a target that does not exist, or that cannot sign.
     fn unusable_secrets(&self, machine: &Machine, definition: &Definition) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        for (place, target) in definition.targets_with_pointers() {
+        for (target_pointer, target) in definition.targets_with_pointers() {
             if let Some(name) = target.secret() {
-                let pointer = format!("{place}/webhook/secret_ref");
+                let pointer = format!("{target_pointer}/webhook/secret_ref");
                 let text = self.secret_cipher.value(machine, name);
                 if text.is_ok_and(|text| SigningKey::parse(text.expose()).is_err()) {
                     let detail = format!(
@@ -68,7 +68,7 @@ impl Service {
             }
             let field = if target.command().is_some() { "command/env" } else { "webhook/headers" };
             for (key, name) in target.secret_refs().into_iter().flatten() {
-                errors.extend(unknown_secret(machine, format!("{place}/{field}/{key}"), name));
+                errors.extend(unknown_secret(machine, format!("{target_pointer}/{field}/{key}"), name));
             }
         }
         errors
@@ -118,9 +118,7 @@ impl Service {
         }
     }
 
-    /// Like [`Service::validate`], as one problem.
-    ///
-    /// Fails with `invalid_schedule` with every reason.
+    /// Like [`Service::validate`], but returns all reasons as one `invalid_schedule` problem.
     pub(super) fn validate_definition(
         &self,
         machine: &Machine,
@@ -169,8 +167,8 @@ fn never_fires(
 
 /// Returns the occurrences of a definition without its exclusions.
 pub(super) fn without_exclusions(state: &MachineState, definition: &Definition) -> Option<Occurrences> {
-    let mut texts = campanile_core::occurrences::ParseCache::default();
-    Occurrences::of_specs(&definition.specs, &[], *definition.window, state, &mut texts).ok()
+    let mut cache = campanile_core::occurrences::ParseCache::default();
+    Occurrences::of_specs(&definition.specs, &[], *definition.window, state, &mut cache).ok()
 }
 
 /// Returns the problem that this node cannot evaluate a spec or an exclusion.

@@ -1,18 +1,18 @@
 //! Verifies the ledger of this node in the background. One verification runs at a time. It ends if the caller drops it.
 
-use campanile_raft::runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::problem::{Code, Problem};
+use campanile_api::verify::VerifyReport;
 use campanile_core::time::Timestamp;
+use campanile_raft::runtime;
 use campanile_raft::runtime::watch;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{RETRY_PAUSE, Service};
 use crate::archive::verify::{LedgerSource, Progress, VerifyAborted, VerifyRequest, VerifyResult, verify};
-use campanile_api::problem::{Code, Problem};
-use campanile_api::verify::VerifyReport;
 
 /// Maximum number of passes. A pass starts again if retention removes rows that it still has to read.
 const MAX_PASSES: usize = 3;
@@ -49,7 +49,7 @@ impl Service {
         // Wait before taking the permit, so that other verifications can run meanwhile.
         let (until, is_up_to_date) = self.wait_for_decisions(request.scope.until, wait).await;
         request.scope.until = Some(until);
-        let Ok(place) = self.verify_permit.0.clone().try_acquire_owned() else {
+        let Ok(permit) = self.verify_permit.0.clone().try_acquire_owned() else {
             let why = "this node is already verifying its ledger; try again when that has ended";
             return Err(Problem::new(Code::RateLimited, why));
         };
@@ -58,7 +58,7 @@ impl Service {
         let (progress_sender, progress) = watch::channel(Progress::default());
         let stopped = stop.clone();
         let pass = runtime::blocking(move || {
-            run(&place, || LedgerSource::now(ledger.clone()), &request, &progress_sender, &stopped)
+            run(&permit, || LedgerSource::now(ledger.clone()), &request, &progress_sender, &stopped)
         });
         let node = self.cluster.node().0;
         Ok(Verification { node, is_up_to_date, progress, pass, _stop: stop.drop_guard() })
@@ -100,7 +100,7 @@ impl Service {
 
 /// Verifies the ledger. Holds the permit until the thread ends, even if the request was dropped.
 fn run(
-    _place: &OwnedSemaphorePermit,
+    _permit: &OwnedSemaphorePermit,
     source: impl Fn() -> LedgerSource,
     request: &VerifyRequest,
     progress_sender: &watch::Sender<Progress>,
@@ -125,11 +125,8 @@ fn run(
 /// Events of a verification.
 #[derive(Debug)]
 pub enum VerifyEvent {
-    /// The progress so far.
     Progress(Progress),
-    /// The final result.
     Verdict(Box<VerifyReport>),
-    /// The verification failed.
     Problem(Box<Problem>),
 }
 
@@ -148,8 +145,8 @@ impl Verification {
 
     /// Waits for the result.
     ///
-    /// Fails with `not_ready` if the node stops, or if the ledger was replaced in every pass, or `internal` if the work
-    /// panicked.
+    /// Fails with `not_ready` if the node stops or the ledger was replaced in every pass, and with `internal` if the
+    /// work panicked.
     pub async fn verdict(mut self) -> Result<VerifyReport, Problem> {
         let found = (&mut self.pass).await;
         self.report(found)

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use campanile_api::backfill::Backfill;
+use campanile_api::problem::Problem;
+use campanile_api::time::Rfc3339;
+use campanile_api::watermark::{SetWatermarkResponse, direction_name};
 use campanile_core::command::Precondition;
 use campanile_core::definition::ScheduleName;
 use campanile_core::plan::WriteTarget;
@@ -13,18 +17,12 @@ use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, WriteError};
 use super::write_with_history::{FieldPointers, PlanWithHistory, plan_problem, require_no_running_backfill};
 use crate::schedule_lookup::schedule_not_found;
-use campanile_api::backfill::Backfill;
-use campanile_api::problem::Problem;
-use campanile_api::time::Rfc3339;
-use campanile_api::watermark::{SetWatermarkResponse, direction_name};
 
 /// Both pointers name `/to`, the only time in the body.
-const PLACES: FieldPointers = FieldPointers { from: "/to", to: "/to" };
+const FIELD_POINTERS: FieldPointers = FieldPointers { from: "/to", to: "/to" };
 
 impl Service {
     /// Moves the watermark forward, or starts a backfill from `to` if that is in the past of the watermark.
-    ///
-    /// Fails with `conflict` or `invalid_schedule` if the watermark cannot be set.
     pub async fn set_watermark(
         self: &Arc<Self>,
         caller: &Caller,
@@ -42,7 +40,7 @@ impl Service {
             }
             match planner.set_watermark(machine, at, wanted.clone(), to, past) {
                 Ok(body) => PlanOutcome::Propose(Box::new(body)),
-                Err(refusal) => PlanOutcome::Refuse(plan_problem(&refusal, &wanted.name, PLACES)),
+                Err(refusal) => PlanOutcome::Refuse(plan_problem(&refusal, &wanted.name, FIELD_POINTERS)),
             }
         });
         let before = self.cluster_handle().state().named(&name).map_or(to, |schedule| schedule.watermark);
@@ -54,7 +52,7 @@ impl Service {
             other => return Err(unexpected(&other)),
         };
         let is_back = matches!(reply, Reply::Backfill(_));
-        // The change may have finished the schedule, which can then be removed at once.
+        // The change may have finished the schedule, which can then be removed immediately.
         let mark = machine.named(&name).map_or(before.max(to), |schedule| schedule.watermark);
         Ok(SetWatermarkResponse { backfill, ..watermark_response(&name, to, mark, is_back) })
     }
@@ -70,7 +68,8 @@ impl Service {
             let is_back = machine.named(&counted).is_some_and(|schedule| to < schedule.watermark);
             planner.preview_watermark(machine, at, &counted, to, past).map(|counts| (counts, is_back))
         });
-        let (counts, is_back) = counts.await?.map_err(|refusal| plan_problem(&refusal, &name, PLACES))?;
+        let (counts, is_back) =
+            counts.await?.map_err(|refusal| plan_problem(&refusal, &name, FIELD_POINTERS))?;
         let mark =
             self.cluster_handle().state().named(&name).ok_or_else(|| schedule_not_found(&name))?.watermark;
         let marked = watermark_response(&name, to, mark, is_back);

@@ -12,6 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use campanile_api::lease::LeaseRequest;
+use campanile_api::page::{Page, decode_page_token, encode_page_token};
+use campanile_api::problem::Problem;
+use campanile_api::queue::names_of;
+use campanile_api::schedule::Warning;
+use campanile_api::time::Rfc3339;
+use campanile_api::worker::Worker;
 use campanile_core::attempt::Holder;
 use campanile_core::command::{ForgetWorker, Operation};
 use campanile_core::definition::{ScheduleName, WorkerLabels};
@@ -21,6 +28,7 @@ use campanile_core::queue::Namespaces;
 use campanile_core::roster::{PermanentWorker, WorkerKey, WorkerProfile};
 use campanile_core::state::MAX_LIVE_WORKERS;
 use campanile_core::time::{Span, Timestamp};
+use campanile_core::token::Access;
 use tokio::time::timeout;
 
 use super::write::{Caller, WriteError};
@@ -28,22 +36,15 @@ use super::{Service, lint};
 use crate::history::NamespaceFilter;
 use crate::peer::{self, FrameType, forward_frame};
 use crate::worker_registry::{Announcement, MAX_WORKERS, SeenWorker, WorkerQuery};
-use campanile_api::lease::LeaseRequest;
-use campanile_api::page::{Page, decode_page_token, encode_page_token};
-use campanile_api::problem::Problem;
-use campanile_api::queue::names_of;
-use campanile_api::schedule::Warning;
-use campanile_api::time::Rfc3339;
-use campanile_api::worker::Worker;
 
 /// The maximum length of the name of a worker's program, in characters.
-const MAX_CLIENT: usize = 100;
+const MAX_CLIENT_LENGTH: usize = 100;
 /// A worker that waits for work repeats its request within this time.
-const LONGEST_POLL: Duration = Duration::from_secs(65);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(65);
 /// The maximum number of queues that one write checks for workers.
-const CHECKED_QUEUES: usize = 10;
+const MAX_CHECKED_QUEUES: usize = 10;
 /// The maximum time for the check of one queue.
-const CHECK_WITHIN: Duration = Duration::from_millis(250);
+const QUEUE_CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// What a worker says about itself beside the body of its lease request.
 #[derive(Debug, Clone, Default)]
@@ -66,8 +67,8 @@ impl Service {
         client: Option<&str>,
     ) {
         let said = Announcement {
-            labels: labels_of(request),
-            client: client.map(|client| client.chars().take(MAX_CLIENT).collect()),
+            labels: worker_labels(request),
+            client: client.map(|client| client.chars().take(MAX_CLIENT_LENGTH).collect()),
             namespaces: options.namespaces.clone(),
             is_permanent: options.is_permanent,
             is_busy: request.max == 0,
@@ -82,13 +83,12 @@ impl Service {
     }
 
     /// Returns the workers of a queue that have not signed off, with the namespaces that they serve.
-    pub(super) async fn present_workers(&self, queue: &Arc<str>) -> BTreeMap<Arc<str>, Namespaces> {
+    async fn present_workers(&self, queue: &Arc<str>) -> BTreeMap<Arc<str>, Namespaces> {
         let query = WorkerQuery { queue: Some(queue.clone()), limit: MAX_WORKERS, ..WorkerQuery::default() };
         let present = self.find_workers(&query).await.into_iter().filter(|seen| !seen.said.has_left);
         present.map(|seen| (seen.name, seen.said.namespaces)).collect()
     }
 
-    /// Forgets a permanent worker.
     pub async fn forget_worker(
         self: &Arc<Self>,
         caller: &Caller,
@@ -106,8 +106,8 @@ impl Service {
         .await
     }
 
-    /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away.
-    /// A user of some namespaces sees the workers that name one of them, or whose queue does.
+    /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away. A
+    /// user who is restricted to some namespaces sees the workers that name one of them, or whose queue does.
     pub async fn list_workers(
         self: &Arc<Self>,
         queue: Option<String>,
@@ -157,7 +157,7 @@ impl Service {
         let Some(queue) = schedule.definition.target.queue().cloned() else { return false };
         let query = WorkerQuery { queue: Some(queue), limit: MAX_LIVE_WORKERS, ..WorkerQuery::default() };
         let is_present = |worker: &SeenWorker| {
-            !worker.said.has_left && Duration::from_millis(worker.idle_ms) <= LONGEST_POLL
+            !worker.said.has_left && Duration::from_millis(worker.idle_ms) <= MAX_POLL_INTERVAL
         };
         !self
             .find_workers(&query)
@@ -169,13 +169,15 @@ impl Service {
     /// Warns about queues of which the cluster knows no worker. Most often, the name is wrong.
     pub(crate) async fn unserved_queues(&self, queues: BTreeSet<&Arc<str>>) -> Vec<Warning> {
         let mut warnings = Vec::new();
-        for queue in queues.into_iter().take(CHECKED_QUEUES) {
+        for queue in queues.into_iter().take(MAX_CHECKED_QUEUES) {
             let query = WorkerQuery { queue: Some(queue.clone()), limit: 1, ..WorkerQuery::default() };
             let is_known = self.cluster.state().roster().workers_in(queue).next().is_some()
                 || !self.workers.find(&query).is_empty();
             // A node that hangs must not delay the response to a write.
             if !is_known
-                && timeout(CHECK_WITHIN, self.find_workers(&query)).await.is_ok_and(|found| found.is_empty())
+                && timeout(QUEUE_CHECK_TIMEOUT, self.find_workers(&query))
+                    .await
+                    .is_ok_and(|found| found.is_empty())
             {
                 let message = format!(
                     "no worker has asked for work from queue {queue}: check the name, or run `campanile worker --queue {queue}`"
@@ -189,9 +191,9 @@ impl Service {
     /// Asks all nodes for workers. If several nodes know a worker, its newest request counts.
     pub(crate) async fn find_workers(&self, query: &WorkerQuery) -> Vec<SeenWorker> {
         let responses = peer::request::ask_others(&**self.cluster_handle(), &encode_request(query)).await;
-        let of_others = responses.iter().filter_map(|(_, response)| decode_response(response.as_ref()?));
+        let remote = responses.iter().filter_map(|(_, response)| decode_response(response.as_ref()?));
         let mut found: BTreeMap<WorkerKey, SeenWorker> = BTreeMap::new();
-        for worker in self.workers.find(query).into_iter().chain(of_others.flatten()) {
+        for worker in self.workers.find(query).into_iter().chain(remote.flatten()) {
             let known = found.entry(worker.key()).or_insert_with(|| worker.clone());
             let idle_ms = known.idle_ms.min(worker.idle_ms);
             if worker.asked_ago() < known.asked_ago() {
@@ -200,6 +202,47 @@ impl Service {
             known.idle_ms = idle_ms;
         }
         found.into_values().take(query.limit).collect()
+    }
+
+    /// Returns the name under which the cluster knows a worker. The state identifies workers by queue and name, so if
+    /// two teams use the same name in a shared queue, the second worker becomes `name@namespace`.
+    pub(crate) fn identify_worker(
+        &self,
+        queue: &Arc<str>,
+        name: String,
+        served: &Namespaces,
+        token: &Access,
+    ) -> String {
+        let Some(first) = served.0.first() else { return name };
+        let qualified = qualified(&name, first);
+        let known = |name: &str| self.known_namespaces(&(queue.clone(), name.into()));
+        let is_other = |other: Namespaces| {
+            let is_apart = !other.is_all() && !other.0.iter().any(|namespace| served.includes(namespace));
+            is_apart || !may_act_for(token, &other)
+        };
+        if known(&qualified).is_some() || known(&name).is_some_and(is_other) { qualified } else { name }
+    }
+
+    /// Returns the worker that a user with this token means by a name. `None` if that is the worker of another team.
+    pub(crate) async fn own_worker(&self, (queue, name): WorkerKey, token: &Access) -> Option<WorkerKey> {
+        if token.covers_all() {
+            return Some((queue, name));
+        }
+        let listed = self.present_workers(&queue).await;
+        let mut own = token.namespaces.iter().map(|namespace| Arc::from(qualified(&name, namespace)));
+        let name = own.find(|name| listed.contains_key(name)).unwrap_or_else(|| name.clone());
+        listed.get(&name).is_none_or(|served| may_act_for(token, served)).then_some((queue, name))
+    }
+
+    /// Returns the namespaces of a worker. The state comes first, because it is the same on all nodes.
+    fn known_namespaces(&self, worker: &WorkerKey) -> Option<Namespaces> {
+        let machine = self.cluster.state();
+        let permanent = machine.roster().workers().get(worker).map(|known| known.profile.namespaces.clone());
+        let live = || {
+            let mut groups = machine.every_worker_groups().filter(|(queue, _)| *queue == worker.0);
+            groups.find_map(|group| machine.live_namespaces(group, &worker.1).cloned())
+        };
+        permanent.or_else(live).or_else(|| self.workers.namespaces_of(worker))
     }
 }
 
@@ -217,7 +260,7 @@ fn last_known((queue, name): &WorkerKey, worker: &PermanentWorker, now: Timestam
 
 fn view(machine: &Machine, worker: SeenWorker, running: u32, now: Timestamp) -> Worker {
     let is_away = machine.roster().workers().get(&worker.key()).is_some_and(|known| known.is_away);
-    let is_busy = worker.said.is_busy || (running > 0 && worker.asked_ago() > LONGEST_POLL);
+    let is_busy = worker.said.is_busy || (running > 0 && worker.asked_ago() > MAX_POLL_INTERVAL);
     let state = match (is_away, is_busy) {
         (true, _) => "away",
         (false, true) => "busy",
@@ -236,8 +279,7 @@ fn view(machine: &Machine, worker: SeenWorker, running: u32, now: Timestamp) -> 
     }
 }
 
-/// Returns the labels of the worker that sent a lease request.
-pub(super) fn labels_of(request: &LeaseRequest) -> WorkerLabels {
+pub(super) fn worker_labels(request: &LeaseRequest) -> WorkerLabels {
     request.labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
 }
 
@@ -269,6 +311,15 @@ fn decode_request(frame: &Bytes) -> Option<WorkerQuery> {
 
 fn decode_response(frame: &Bytes) -> Option<Vec<SeenWorker>> {
     forward_frame::decode(frame).ok().map(|(workers, _)| workers)
+}
+
+fn qualified(name: &str, namespace: &str) -> String {
+    format!("{name}@{namespace}")
+}
+
+fn may_act_for(token: &Access, served: &Namespaces) -> bool {
+    let is_own = |namespace: &str| token.namespaces.iter().any(|own| **own == *namespace);
+    token.covers_all() || !served.is_all() && served.0.iter().all(|namespace| is_own(namespace))
 }
 
 #[cfg(test)]

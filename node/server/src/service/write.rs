@@ -15,6 +15,7 @@ pub(super) mod guard;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use campanile_api::problem::{Code, Problem};
 use campanile_core::command::Operation;
 use campanile_core::machine::Machine;
 use campanile_core::plan::{Planner, Prepared};
@@ -23,8 +24,8 @@ use campanile_core::time::Timestamp;
 
 use super::Service;
 use crate::cluster_handle::NotCommitted;
+
 pub use caller::{CLIENT_KEY_KEPT, Caller, RequestKey, fingerprint, time_limit};
-use campanile_api::problem::{Code, Problem};
 
 /// Maximum number of plans for one write. A plan fails only if another write or a scheduled time of the same schedule
 /// comes first.
@@ -35,7 +36,6 @@ const NEXT_MILLISECOND: Duration = Duration::from_millis(2);
 /// Result of planning a write.
 #[derive(Debug)]
 pub enum PlanOutcome {
-    /// Propose this operation.
     Propose(Box<Operation>),
     /// The millisecond is taken. Plan again in the next one.
     RetryNextMillisecond,
@@ -75,8 +75,8 @@ pub(super) type PlanWithService =
 impl Service {
     /// Plans and proposes until the log accepts or rejects the write.
     ///
-    /// The rejection as a problem, or [`WriteError::NotCommitted`] if the write was not committed or its outcome is
-    /// unknown.
+    /// Fails with the rejection as a problem, or with [`WriteError::NotCommitted`] if the write was not committed or
+    /// its outcome is unknown.
     pub async fn write(self: &Arc<Self>, caller: &Caller, plan: PlanWrite) -> Result<Reply, WriteError> {
         self.write_or(caller, plan, rejection_error).await
     }
@@ -92,7 +92,8 @@ impl Service {
         self.write_planned(caller, plan, false, refused).await
     }
 
-    /// Like [`Service::write_or`], for a plan that reads more than the state. A plan that `is_short` takes microseconds.
+    /// Like [`Service::write_or`], for a plan that reads more than the state. A plan that `is_short` takes
+    /// microseconds.
     ///
     /// Fails with `not_ready` if planning does not end before the deadline.
     pub(super) async fn write_planned(
@@ -114,27 +115,27 @@ impl Service {
                     .await
                 {
                     Ok(prepared) => prepared?,
-                    Err(_) => return Err(slow().into()),
+                    Err(_) => return Err(planning_timed_out().into()),
                 };
             now = match prepared {
                 None => self.next_millisecond().await,
                 Some(prepared) => match self.propose(caller, now, prepared, &refused).await? {
-                    Proposed::Answered(reply) => return Ok(reply),
-                    Proposed::Overtaken(at) => at.unwrap_or_else(|| self.now()),
+                    Proposed::Replied(reply) => return Ok(reply),
+                    Proposed::Conflict(at) => at.unwrap_or_else(|| self.now()),
                 },
             };
         }
         Err(too_many_conflicts())
     }
 
-    /// Like [`Service::run_blocking_for_write`]. Runs work that `is_short` on this thread, because a switch to another one
-    /// would take longer.
+    /// Like [`Service::run_blocking_for_write`]. Runs work that `is_short` on this thread, because a switch to another
+    /// one would take longer.
     pub(super) async fn run_for_write<T: Send + 'static>(
         self: &Arc<Self>,
         is_short: bool,
-        think: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
+        work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        if is_short { think(self) } else { self.run_blocking_for_write(think).await }
+        if is_short { work(self) } else { self.run_blocking_for_write(work).await }
     }
 
     /// Waits for the next millisecond. If the wall clock is behind the log's time, returns the log's time plus 1 ms.
@@ -192,10 +193,10 @@ impl Service {
         prepared: Prepared,
         refused: &impl Fn(Rejection) -> WriteError,
     ) -> Result<Proposed, WriteError> {
-        let turn = Arc::new(OnceLock::new());
-        let came = turn.clone();
+        let log_time = Arc::new(OnceLock::new());
+        let observed = log_time.clone();
         let propose = Box::new(move |at: Timestamp, machine: &Machine| {
-            came.get_or_init(|| at);
+            observed.get_or_init(|| at);
             prepared.at(at, machine)
         });
         let proposed = tokio::time::timeout_at(caller.deadline, self.cluster.propose(now, propose)).await;
@@ -211,29 +212,28 @@ impl Service {
             Ok(Err(NotCommitted::NeedsUpgrade(upgrade))) => {
                 Err(Problem::new(Code::UpgradeRequired, upgrade.to_string()).into())
             }
-            Ok(Err(undone)) => Err(WriteError::NotCommitted(undone)),
+            Ok(Err(error)) => Err(WriteError::NotCommitted(error)),
             Ok(Ok(Some(Reply::Rejected(rejection)))) => match rejection {
-                Rejection::StalePlan | Rejection::ClockBehind(_) => Ok(Proposed::Overtaken(None)),
+                Rejection::StalePlan | Rejection::ClockBehind(_) => Ok(Proposed::Conflict(None)),
                 other => Err(refused(other)),
             },
             Ok(Ok(Some(reply))) => {
                 if let Reply::Fired(firing) = &reply {
                     self.count_fired(firing.kind);
                 }
-                Ok(Proposed::Answered(reply))
+                Ok(Proposed::Replied(reply))
             }
             // If this clock is ahead, the log's time may be earlier than planned. The next plan is for the log's time.
-            Ok(Ok(None)) => Ok(Proposed::Overtaken(turn.get().copied())),
+            Ok(Ok(None)) => Ok(Proposed::Conflict(log_time.get().copied())),
         }
     }
 }
 
 /// Result of one proposal.
 enum Proposed {
-    /// The log replied.
-    Answered(Reply),
+    Replied(Reply),
     /// Another command came first. Plan again, for this time if there is one.
-    Overtaken(Option<Timestamp>),
+    Conflict(Option<Timestamp>),
 }
 
 /// Returns the recorded reply if this request was already committed.
@@ -246,7 +246,7 @@ fn too_many_conflicts() -> WriteError {
         .into()
 }
 
-fn slow() -> Problem {
+fn planning_timed_out() -> Problem {
     Problem::new(Code::NotReady, "planning took too long and nothing was changed; try again")
 }
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use campanile_api::backfill::backfill_id;
+use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::backfill::Backfill;
 use campanile_core::id::BackfillId;
 use campanile_core::machine::Machine;
@@ -12,10 +14,8 @@ use campanile_core::time::Timestamp;
 use campanile_core::{definition::ScheduleName, query};
 
 use super::Service;
-use super::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error as rejected};
+use super::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error};
 use crate::schedule_lookup::schedule_not_found;
-use campanile_api::backfill::backfill_id;
-use campanile_api::problem::{Code, FieldError, Problem};
 
 /// Plans a write from the state and the past runs.
 pub(super) type PlanWithHistory =
@@ -23,8 +23,6 @@ pub(super) type PlanWithHistory =
 
 impl Service {
     /// Like [`Service::write`], with access to past runs.
-    ///
-    /// Fails with `internal` if the ledger cannot be read.
     pub(super) async fn write_with_history(
         self: &Arc<Self>,
         caller: &Caller,
@@ -35,7 +33,7 @@ impl Service {
                 service.history_store().with_past_firings(machine, |past| plan(planner, at, machine, past));
             planned.unwrap_or_else(PlanOutcome::Refuse)
         });
-        self.write_planned(caller, plan, false, rejected).await
+        self.write_planned(caller, plan, false, rejection_error).await
     }
 
     /// Runs `plan` on the current state and the past runs, for a dry run. Nothing is proposed.
@@ -58,14 +56,12 @@ impl Service {
 /// JSON pointers to the times in a request body, for error messages.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FieldPointers {
-    /// The start of the range.
     pub(super) from: &'static str,
-    /// The end of the range.
     pub(super) to: &'static str,
 }
 
 /// Converts a planning error into a problem for the user.
-pub(super) fn plan_problem(refusal: &PlanError, name: &ScheduleName, places: FieldPointers) -> Problem {
+pub(super) fn plan_problem(refusal: &PlanError, name: &ScheduleName, pointers: FieldPointers) -> Problem {
     let field_error = |pointer: &str, hint: &str| {
         let field_error = FieldError {
             pointer: pointer.into(),
@@ -84,17 +80,19 @@ pub(super) fn plan_problem(refusal: &PlanError, name: &ScheduleName, places: Fie
         | PlanError::NotActive
         | PlanError::TooManyRuns
         | PlanError::EveryWorker => Problem::new(Code::Conflict, refusal.to_string()),
-        PlanError::Ahead => field_error(places.to, "use a time in the past"),
-        PlanError::EmptyRange => field_error(places.to, "use a later time"),
-        PlanError::NothingDecided(_) => field_error(places.from, "use a time before the watermark"),
+        PlanError::Ahead => field_error(pointers.to, "use a time in the past"),
+        PlanError::EmptyRange => field_error(pointers.to, "use a later time"),
+        PlanError::NothingDecided(_) => field_error(pointers.from, "use a time before the watermark"),
         PlanError::TooMany(_) => {
-            field_error(places.to, "split it into shorter ranges and run them one after another")
+            field_error(pointers.to, "split it into shorter ranges and run them one after another")
         }
         PlanError::NoRoom => field_error("/max_in_flight", "use at least 1"),
         PlanError::Forgotten(_) => {
-            field_error(places.from, "use a time that is still within the ledger's retention")
+            field_error(pointers.from, "use a time that is still within the ledger's retention")
         }
-        PlanError::DecidedByNow => field_error(places.to, "use a time in the future, or pause the schedule"),
+        PlanError::DecidedByNow => {
+            field_error(pointers.to, "use a time in the future, or pause the schedule")
+        }
         PlanError::Unevaluable(_) => field_error("", "correct the specs of the schedule first"),
     }
 }
@@ -113,12 +111,10 @@ pub(super) fn require_no_running_backfill(machine: &Machine, schedule: &Schedule
     }
 }
 
-/// Returns a backfill from the state.
 pub(super) fn find_backfill(machine: &Machine, id: BackfillId) -> Result<&Arc<Backfill>, Problem> {
     machine.backfill(id).ok_or_else(|| no_such_backfill(&backfill_id(id)))
 }
 
-/// Returns the problem that a backfill does not exist.
 pub fn no_such_backfill(id: &str) -> Problem {
     Problem::not_found(format!("there is no backfill {id}, or it ended too long ago"))
 }

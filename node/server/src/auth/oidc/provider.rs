@@ -1,4 +1,5 @@
-//! The requests of OAuth 2.0 to the issuer: authorization codes with PKCE, device codes, refresh, revocation and user info.
+//! The requests of OAuth 2.0 to the issuer: authorization codes with PKCE, device codes, refresh, revocation and user
+//! info.
 //!
 //! This module returns ID tokens and user info unchecked. Its errors contain no codes and no tokens.
 
@@ -20,13 +21,14 @@ use oauth2::{
     RedirectUrl, RefreshToken, RequestTokenError, RevocationUrl, Scope, StandardDeviceAuthorizationResponse,
     StandardErrorResponse, StandardRevocableToken, StandardTokenResponse, TokenResponse, TokenUrl,
 };
-pub use oauth2::{HttpRequest, HttpResponse};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use url::Url;
 
 use crate::config::Secret;
+
+pub use oauth2::{HttpRequest, HttpResponse};
 
 /// Sends a request to the issuer, and returns its response with any status.
 pub type Transport =
@@ -38,7 +40,6 @@ pub struct Provider {
     pub client: Registration,
     /// The client for the device flow, if it has its own.
     pub device_client: Option<Registration>,
-    /// The scopes to ask for.
     pub scopes: Vec<String>,
     /// True to ask also for scopes that the issuer does not list.
     pub has_fixed_scopes: bool,
@@ -46,19 +47,17 @@ pub struct Provider {
     pub browser_params: Vec<(String, String)>,
     /// Further parameters for the start of the device flow.
     pub device_params: Vec<(String, String)>,
-    /// Sends the requests.
     pub transport: Transport,
 }
 
 /// A client that is registered at the issuer.
 pub struct Registration {
-    /// Its id.
     pub id: String,
     /// Its secret. A public client has none.
     pub secret: Option<Secret>,
 }
 
-/// Names one of the clients. Tokens belong to the client that has got them.
+/// Selects one of the registered clients. A token is valid only with the client that it was issued to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ClientKind {
     Main,
@@ -107,7 +106,6 @@ pub(crate) enum DeviceState<T> {
         /// True if the program must ask less often.
         slow_down: bool,
     },
-    /// The user has confirmed.
     Confirmed(T),
 }
 
@@ -129,7 +127,7 @@ type Client = oauth2::Client<
 
 impl Endpoints {
     /// Reads a discovery document. Ignores an endpoint without TLS, unless the issuer itself has none.
-    pub(super) fn of(document: &Value) -> Self {
+    pub(super) fn from_discovery(document: &Value) -> Self {
         let is_plain = document["issuer"].as_str().is_some_and(|issuer| issuer.starts_with("http://"));
         let url = |name: &str| {
             let url = Url::parse(document[name].as_str()?).ok()?;
@@ -154,15 +152,19 @@ impl Endpoints {
 
 impl Provider {
     /// Returns the page of the issuer at which a browser signs in.
-    pub(super) fn authorize(&self, at: &Endpoints, redirect_uri: Url) -> Result<(Url, Pending), Problem> {
-        let url = AuthUrl::from_url(offered(at.authorization.as_ref(), "authorization_endpoint")?);
+    pub(super) fn authorize(
+        &self,
+        endpoints: &Endpoints,
+        redirect_uri: Url,
+    ) -> Result<(Url, Pending), Problem> {
+        let url = AuthUrl::from_url(offered(endpoints.authorization.as_ref(), "authorization_endpoint")?);
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let (nonce, redirect) = (CsrfToken::new_random().into_secret(), redirect_uri.to_string());
-        let client = self.client(at, ClientKind::Main).set_auth_uri(url);
+        let client = self.client(endpoints, ClientKind::Main).set_auth_uri(url);
         let client = client.set_redirect_uri(RedirectUrl::from_url(redirect_uri));
         let mut request = client
             .authorize_url(CsrfToken::new_random)
-            .add_scopes(self.scopes(at))
+            .add_scopes(self.scopes(endpoints))
             .add_extra_param("nonce", &nonce)
             .set_pkce_challenge(challenge);
         for (name, value) in &self.browser_params {
@@ -174,32 +176,37 @@ impl Provider {
     }
 
     /// Exchanges the code with which a browser has returned.
-    pub(super) async fn exchange(&self, at: &Endpoints, code: &str, of: &Pending) -> Result<Tokens, Problem> {
-        let client = self.client(at, ClientKind::Main).set_token_uri(at.token()?);
+    pub(super) async fn exchange(
+        &self,
+        endpoints: &Endpoints,
+        code: &str,
+        pending: &Pending,
+    ) -> Result<Tokens, Problem> {
+        let client = self.client(endpoints, ClientKind::Main).set_token_uri(endpoints.token()?);
         let request = client
             .exchange_code(AuthorizationCode::new(code.to_owned()))
-            .set_pkce_verifier(PkceCodeVerifier::new(of.verifier.clone()))
-            .add_extra_param("redirect_uri", &of.redirect_uri);
+            .set_pkce_verifier(PkceCodeVerifier::new(pending.verifier.clone()))
+            .add_extra_param("redirect_uri", &pending.redirect_uri);
         let response = request.request_async(&self.http()).await.map_err(problem)?;
         Ok(tokens(ClientKind::Main, &response))
     }
 
-    /// Starts the sign-in of a program. The device code in the result begins with the verifier of PKCE, because Keycloak
-    /// requires PKCE in both flows or in none.
-    pub(super) async fn start_device(&self, at: &Endpoints) -> Result<DeviceAuthorization, Problem> {
-        let url = offered(at.device.as_ref(), "device_authorization_endpoint")?;
-        let kind = self.of_programs();
+    /// Starts the sign-in of a program. The device code in the result begins with the verifier of PKCE, because
+    /// Keycloak requires PKCE in both flows or in none.
+    pub(super) async fn start_device(&self, endpoints: &Endpoints) -> Result<DeviceAuthorization, Problem> {
+        let url = offered(endpoints.device.as_ref(), "device_authorization_endpoint")?;
+        let kind = self.device_flow_client();
         let client =
-            self.client(at, kind).set_device_authorization_url(DeviceAuthorizationUrl::from_url(url));
+            self.client(endpoints, kind).set_device_authorization_url(DeviceAuthorizationUrl::from_url(url));
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let mut request = client
             .exchange_device_code()
-            .add_scopes(self.scopes(at))
+            .add_scopes(self.scopes(endpoints))
             .add_extra_param("code_challenge", challenge.as_str())
             .add_extra_param("code_challenge_method", challenge.method().as_str());
         // With Basic, the library leaves the id out of the form. Dex and Google read it only there.
         let Registration { id, secret } = self.registration(kind);
-        if at.has_basic_auth && secret.is_some() {
+        if endpoints.has_basic_auth && secret.is_some() {
             request = request.add_extra_param("client_id", id);
         }
         for (name, value) in &self.device_params {
@@ -218,7 +225,11 @@ impl Provider {
     }
 
     /// Asks once whether the user has confirmed.
-    pub(super) async fn poll(&self, at: &Endpoints, code: &str) -> Result<DeviceState<Tokens>, Problem> {
+    pub(super) async fn poll(
+        &self,
+        endpoints: &Endpoints,
+        code: &str,
+    ) -> Result<DeviceState<Tokens>, Problem> {
         let (verifier, code) = code.split_once('.').ok_or_else(|| {
             Problem::bad_request(
                 "device_code is not the code of a sign-in; start one with POST /v1/session/device",
@@ -231,14 +242,15 @@ impl Provider {
         });
         let started: StandardDeviceAuthorizationResponse =
             serde_json::from_str(&started.to_string()).expect("it has all required fields");
-        // The library would repeat the request by itself. Its first wait ends the attempt, and the program waits instead.
+        // The library would repeat the request by itself. Its first wait ends the attempt, and the program waits
+        // instead.
         let (waits, mut first_wait) = mpsc::channel(1);
         let wait = move |interval: Duration| {
             let _ = waits.try_send(interval);
             std::future::pending()
         };
-        let kind = self.of_programs();
-        let (client, http) = (self.client(at, kind).set_token_uri(at.token()?), self.http());
+        let kind = self.device_flow_client();
+        let (client, http) = (self.client(endpoints, kind).set_token_uri(endpoints.token()?), self.http());
         let request =
             client.exchange_device_access_token(&started).add_extra_param("code_verifier", verifier);
         tokio::select! {
@@ -250,26 +262,29 @@ impl Provider {
         }
     }
 
-    /// Exchanges a refresh token.
     pub(super) async fn refresh(
         &self,
-        at: &Endpoints,
+        endpoints: &Endpoints,
         kind: ClientKind,
         token: &str,
     ) -> Result<Tokens, Problem> {
-        let (client, token) =
-            (self.client(at, kind).set_token_uri(at.token()?), RefreshToken::new(token.to_owned()));
+        let (client, token) = (
+            self.client(endpoints, kind).set_token_uri(endpoints.token()?),
+            RefreshToken::new(token.to_owned()),
+        );
         let response = client.exchange_refresh_token(&token).request_async(&self.http()).await;
-        response.map(|response| tokens(kind, &response)).map_err(|error| problem_of(error, Fault::of_renewal))
+        response
+            .map(|response| tokens(kind, &response))
+            .map_err(|error| classify_error(error, Fault::from_renewal_error))
     }
 
     /// Returns what the issuer says about the user of an access token. `None` if it does not offer that.
     pub(super) async fn user_info(
         &self,
-        at: &Endpoints,
+        endpoints: &Endpoints,
         access_token: &str,
     ) -> Result<Option<Value>, UserInfoError> {
-        let Some(url) = &at.user_info else { return Ok(None) };
+        let Some(url) = &endpoints.user_info else { return Ok(None) };
         let lasting = |why: &str| UserInfoError { why: why.to_owned(), is_temporary: false };
         let request = oauth2::http::Request::get(url.as_str())
             .header(AUTHORIZATION, format!("Bearer {access_token}"))
@@ -285,11 +300,16 @@ impl Provider {
     }
 
     /// Revokes a refresh token. Does nothing if the issuer does not offer that.
-    pub(super) async fn revoke(&self, at: &Endpoints, kind: ClientKind, token: &str) -> Result<(), Problem> {
-        let Some(url) = &at.revocation else { return Ok(()) };
+    pub(super) async fn revoke(
+        &self,
+        endpoints: &Endpoints,
+        kind: ClientKind,
+        token: &str,
+    ) -> Result<(), Problem> {
+        let Some(url) = &endpoints.revocation else { return Ok(()) };
         // The library insists on TLS, which an issuer on this machine does not need. So the request gets its URL later.
-        let stand_in = RevocationUrl::new("https://localhost".into()).expect("a URL");
-        let client = self.client(at, kind).set_revocation_url(stand_in);
+        let placeholder = RevocationUrl::new("https://localhost".into()).expect("a URL");
+        let client = self.client(endpoints, kind).set_revocation_url(placeholder);
         let uri = url.as_str().parse().map_err(|_| not_offered("revocation_endpoint"))?;
         let http = Http { uri: Some(uri), ..self.http() };
         let request =
@@ -302,13 +322,13 @@ impl Provider {
     }
 
     /// Returns the client with which a program signs in now.
-    fn of_programs(&self) -> ClientKind {
+    fn device_flow_client(&self) -> ClientKind {
         if self.device_client.is_some() { ClientKind::Device } else { ClientKind::Main }
     }
 
-    fn client(&self, at: &Endpoints, kind: ClientKind) -> Client {
+    fn client(&self, endpoints: &Endpoints, kind: ClientKind) -> Client {
         let Registration { id, secret } = self.registration(kind);
-        let auth_type = if at.has_basic_auth { AuthType::BasicAuth } else { AuthType::RequestBody };
+        let auth_type = if endpoints.has_basic_auth { AuthType::BasicAuth } else { AuthType::RequestBody };
         let client = Client::new(ClientId::new(id.clone())).set_auth_type(auth_type);
         match secret {
             Some(secret) => client.set_client_secret(ClientSecret::new(secret.expose().to_owned())),
@@ -317,8 +337,8 @@ impl Provider {
     }
 
     /// Returns the scopes to ask for. Google refuses a sign-in with one that it does not know.
-    fn scopes(&self, at: &Endpoints) -> Vec<Scope> {
-        let listed = at.scopes.as_ref().filter(|_| !self.has_fixed_scopes);
+    fn scopes(&self, endpoints: &Endpoints) -> Vec<Scope> {
+        let listed = endpoints.scopes.as_ref().filter(|_| !self.has_fixed_scopes);
         let is_known =
             |scope: &&String| *scope == "openid" || listed.is_none_or(|all| all.contains(&json!(scope)));
         self.scopes.iter().filter(is_known).cloned().map(Scope::new).collect()
@@ -378,10 +398,13 @@ fn not_offered(name: &str) -> Problem {
 type RequestError<T> = RequestTokenError<io::Error, StandardErrorResponse<T>>;
 
 fn problem<T: ErrorResponseType + Display>(error: RequestError<T>) -> Problem {
-    problem_of(error, Fault::of_sign_in)
+    classify_error(error, Fault::from_sign_in_error)
 }
 
-fn problem_of<T: ErrorResponseType + Display>(error: RequestError<T>, fault: fn(&str) -> Fault) -> Problem {
+fn classify_error<T: ErrorResponseType + Display>(
+    error: RequestError<T>,
+    fault: fn(&str) -> Fault,
+) -> Problem {
     let why = match error {
         RequestTokenError::ServerResponse(refused) => {
             let error = refused.error().to_string();
@@ -406,7 +429,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) fn of_sign_in(error: &str) -> Self {
+    pub(super) fn from_sign_in_error(error: &str) -> Self {
         match error {
             "invalid_grant"
             | "access_denied"
@@ -421,10 +444,10 @@ impl Fault {
         }
     }
 
-    /// The configuration has worked before a renewal, and issuers differ in how they say that a sign-in has ended. For
-    /// example, Dex says `invalid_request`.
-    fn of_renewal(error: &str) -> Self {
-        match (Self::of_sign_in(error), error) {
+    /// Classifies the error of a token refresh. An unknown error counts as an ended sign-in, because the configuration
+    /// has worked before, and issuers differ in how they say so. Dex, for example, says `invalid_request`.
+    fn from_renewal_error(error: &str) -> Self {
+        match (Self::from_sign_in_error(error), error) {
             (Self::Temporary, _) => Self::Temporary,
             (_, "invalid_client" | "unauthorized_client" | "unsupported_grant_type") => Self::Configuration,
             _ => Self::SignIn,

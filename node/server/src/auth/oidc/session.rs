@@ -1,7 +1,8 @@
 //! Tokens that the cluster signs. Every node can check them, and none stores them.
 //!
-//! A session is a short token that names the user and the role. A token of the issuer with many groups does not fit into
-//! a cookie. A refresh token of the issuer gets a signature, so that nodes pass on only those that they have handed out.
+//! A session is a short token that names the user and the role. A token of the issuer with many groups does not fit
+//! into a cookie. A refresh token of the issuer gets a signature, so that nodes pass on only those that they have
+//! handed out.
 
 use campanile_api::problem::Problem;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, crypto, decode, encode};
@@ -13,7 +14,7 @@ use super::{LEEWAY, OidcOptions, Role, check_times, invalid, unauthenticated};
 use crate::auth::Principal;
 
 /// Longer tokens get a session. Proxies accept 4 KiB for all headers of a response.
-const LONGEST_TOKEN: usize = 2_048;
+const MAX_TOKEN_LENGTH: usize = 2_048;
 /// The type in the header of a session.
 const TYPE: &str = "campanile-session";
 
@@ -28,7 +29,7 @@ pub(super) fn for_long_token(
     user: (&str, &Role),
     expires: f64,
 ) -> Option<String> {
-    (token.len() > LONGEST_TOKEN).then(|| create(options, user, expires as u64))
+    (token.len() > MAX_TOKEN_LENGTH).then(|| create(options, user, expires as u64))
 }
 
 /// Returns a session that is accepted until `end`, in seconds since 1970.

@@ -5,8 +5,8 @@
 //!   device code ────────┼─> issuer ─> ID token ─> role ─> session, valid as long as the ID token
 //!   refresh token ──────┘          └> refresh token ────> the same, with a signature of the cluster
 //! ```
-//! The node is the client of the issuer, so the client secret and the ID tokens never leave it. The caller keeps all state
-//! of a sign-in. Each step can therefore go to another node.
+//! The node is the client of the issuer, so the client secret and the ID tokens never leave it. The caller keeps all
+//! state of a sign-in. Each step can therefore go to another node.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -23,18 +23,20 @@ use subtle::ConstantTimeEq;
 use url::Url;
 
 use super::provider::{ClientKind, DeviceState, Fault, Pending, Provider, Tokens, UserInfoError};
-use super::{LEEWAY, Oidc, session, unauthenticated, user_info};
-use crate::auth::Principal;
-use crate::auth::rate_limit::RateLimiter;
+use super::{LEEWAY, Oidc, OidcOptions, claim, session, unauthenticated};
+use crate::auth::{Principal, RateLimiter};
 
-/// How many requests per second each address can send before it is signed in, and each refresh token after that. Each of
-/// them causes a request to the issuer.
+/// How many requests per second each address can send before it is signed in, and each refresh token after that. Each
+/// of them causes a request to the issuer.
 const RATE_LIMIT: u32 = 20;
 /// How long a replaced refresh token gets the same result again. An issuer ends a sign-in if it sees one twice, which a
 /// lost response or a second tab would cause.
 const REPEAT_WITHIN: Duration = Duration::from_secs(60);
 /// The maximum number of results that are kept for repeats. Further ones are not kept.
 const MAX_RENEWALS: usize = 10_000;
+
+/// The claims for which OpenID Connect defines a flag `NAME_verified`.
+const VERIFIABLE: [&str; 2] = ["email", "phone_number"];
 
 /// Signs users in at one issuer.
 pub struct SignIn {
@@ -99,7 +101,7 @@ impl SignIn {
             Problem::new(Code::Unauthenticated, detail)
         })?;
         if let Some(error) = &back.error {
-            return Err(Fault::of_sign_in(error).problem(error, back.error_description.as_deref()));
+            return Err(Fault::from_sign_in_error(error).problem(error, back.error_description.as_deref()));
         }
         let (endpoints, code) = (self.oidc.endpoints().await?, back.code.as_deref().unwrap_or_default());
         let tokens = self.provider.exchange(&endpoints, code, &pending).await?;
@@ -189,7 +191,7 @@ impl SignIn {
         if claims["azp"].as_str().is_some_and(|party| party != client_id) {
             return Err(unauthenticated("it was issued to another client"));
         }
-        if user_info::can_matter(options, &claims) {
+        if needs_user_info(options, &claims) {
             self.add_user_info(&mut claims, &tokens.access).await?;
         }
         let (name, role, end) = self.oidc.identify(&claims)?;
@@ -212,11 +214,11 @@ impl SignIn {
         let UserInfoError { why, is_temporary } =
             match self.provider.user_info(&*self.oidc.endpoints().await?, access_token).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(info)) => return user_info::add(&self.oidc.options, claims, &info),
+                Ok(Some(info)) => return merge_user_info(&self.oidc.options, claims, &info),
                 Err(error) => error,
             };
         // Otherwise a user with an unverified address would only have to wait for an outage of the issuer.
-        if is_temporary && user_info::lacks_flag(&self.oidc.options, claims) {
+        if is_temporary && lacks_verified_flag(&self.oidc.options, claims) {
             let detail =
                 format!("cannot ask the OIDC issuer whether your address is verified: {why}; try again");
             return Err(Problem::new(Code::NotReady, detail));
@@ -256,10 +258,55 @@ impl SignIn {
     }
 }
 
-/// Converts a problem after the issuer has accepted a code or a token that works once. A repeat cannot succeed.
+/// Turns a temporary error into "sign in again". The issuer has already consumed the single-use code or token, so a
+/// retry cannot succeed.
 fn spent(problem: Problem) -> Problem {
     match problem.code {
         Code::NotReady => Problem::new(Code::Unauthenticated, format!("{}; sign in again", problem.detail)),
         _ => problem,
     }
+}
+
+/// Returns true if the issuer's user info could change the user or the role. Okta, for example, has the groups only
+/// there. That is the case if the ID token lacks the user name, the claim of a role before the first match, or the flag
+/// that says whether the matching claim is verified.
+fn needs_user_info(options: &OidcOptions, claims: &Value) -> bool {
+    let mut earlier = options.roles.iter().take_while(|role| !role.matches(claims));
+    lacks_claim(claims, &options.user_claim)
+        || earlier.any(|role| lacks_claim(claims, &role.claim))
+        || lacks_verified_flag(options, claims)
+}
+
+/// Returns true if the user's role depends on an e-mail address or phone number, and the ID token does not say whether
+/// that is verified.
+fn lacks_verified_flag(options: &OidcOptions, claims: &Value) -> bool {
+    options.roles.iter().find(|role| role.matches(claims)).is_some_and(|role| {
+        VERIFIABLE.contains(&role.claim.as_str())
+            && claim(claims, &format!("{}_verified", role.claim)).is_none()
+    })
+}
+
+/// Adds the name of the user and the claims of roles, and whether they are verified, where the ID token lacks that.
+fn merge_user_info(options: &OidcOptions, claims: &mut Value, info: &Value) -> Result<(), Problem> {
+    // OpenID Connect Core, 5.3.2
+    if claims["sub"].as_str().is_none_or(|user| info["sub"] != user) {
+        return Err(unauthenticated("the user info of the issuer is about another user"));
+    }
+    for name in options.roles.iter().map(|role| &role.claim).chain([&options.user_claim]) {
+        let added = claim(info, name).filter(|_| lacks_claim(claims, name));
+        added.into_iter().for_each(|value| claims[name] = value.clone());
+        let flag = format!("{name}_verified");
+        if let Some(is_verified) =
+            claim(info, &flag).filter(|_| added.is_some() || claim(claims, &flag).is_none())
+        {
+            // If the user has changed the address since the token was issued, the flag is about the new one.
+            let is_same = claim(info, name).is_none_or(|value| Some(value) == claim(claims, name));
+            claims[flag] = if is_same { is_verified.clone() } else { Value::Bool(false) };
+        }
+    }
+    Ok(())
+}
+
+fn lacks_claim(claims: &Value, name: &str) -> bool {
+    claim(claims, name).is_none_or(|value| value.is_null() || value.as_array().is_some_and(Vec::is_empty))
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError};
 use axum::Router;
 use axum::routing::get;
 use axum::serve::ListenerExt;
+use campanile_api::problem::{Code, Problem};
 use campanile_raft::tls::watch;
 use campanile_raft::{WaitListener, runtime};
 use tokio::net::{TcpListener, TcpStream};
@@ -18,7 +19,6 @@ use super::tls::{self, ApiTls};
 use super::write_timeout::WriteTimeoutStream;
 use super::{Server, accept, refuse_all};
 use crate::http::health;
-use campanile_api::problem::{Code, Problem};
 
 /// Serves the API on a TCP port, with or without TLS.
 pub struct ApiServer {
@@ -28,16 +28,16 @@ pub struct ApiServer {
 
 impl ApiServer {
     /// Starts the server. Until [`Self::open`], `/livez` returns 200, and all other requests get 503 with `reason`. At
-    /// most `limit` connections are open. A new connection above the limit replaces an idle one. The certificate is read
-    /// again when its files change.
+    /// most `limit` connections are open. A new connection above the limit replaces an idle one. The certificate is
+    /// read again when its files change.
     pub fn start(listener: TcpListener, tls: Option<ApiTls>, limit: usize, reason: &str) -> Self {
         let stop = CancellationToken::new();
         if let Some(tls) = &tls {
             runtime::spawn(watch(vec![Arc::clone(&tls.certificates)], stop.clone()));
         }
         let server = Server::new(starting(reason), stop);
-        // Without `TCP_NODELAY`, a short response waits for the acknowledgement of the previous one. An error here costs
-        // only milliseconds, so it is ignored.
+        // Without `TCP_NODELAY`, a short response waits for the acknowledgement of the previous one. An error here
+        // costs only milliseconds, so it is ignored.
         let listener = listener.tap_io(|connection| drop(connection.set_nodelay(true)));
         let tls = tls.map(Arc::new);
         let accept_loop = accept(

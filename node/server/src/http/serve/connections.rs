@@ -15,16 +15,16 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
+use campanile_api::problem::{Code, Problem};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{FIRST_REQUEST_TIMEOUT, KEEP_ALIVE_TIMEOUT};
-use campanile_api::problem::{Code, Problem};
 
-/// One eighth of the connections cannot be busy, so that one can always be closed for a new client.
-const SPARE: usize = 8;
+/// One in this many connections is kept from being busy, so that one can always be evicted for a new client.
+const SPARE_DIVISOR: usize = 8;
 /// The minimum time between two log messages about the limit.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
@@ -35,29 +35,27 @@ enum Rank {
     Busy,
 }
 
-/// The position of a connection in the closing order: its rank, then the time since when it has that rank.
-type Place = (Rank, u64);
+/// Orders connections for eviction: by rank, then by a sequence number from the moment that they got it.
+type EvictionKey = (Rank, u64);
 
-/// All open API connections.
 pub(super) struct Connections {
     limit: usize,
     /// One permit for each connection. It is returned when the socket is closed.
     sockets: Arc<Semaphore>,
-    order: Mutex<Order>,
+    queue: Mutex<EvictionQueue>,
 }
 
 #[derive(Default)]
-struct Order {
-    /// The tokens that close the connections, in the closing order.
-    close: BTreeMap<Place, CancellationToken>,
+struct EvictionQueue {
+    /// The tokens that close the connections, in the order of eviction.
+    close: BTreeMap<EvictionKey, CancellationToken>,
     busy: usize,
-    /// A counter for new places.
-    given: u64,
+    /// The sequence number of the newest key.
+    sequence: u64,
     /// When the limit was last logged.
     warned: Option<Instant>,
 }
 
-/// An open connection.
 pub(crate) struct Connection {
     all: Arc<Connections>,
     close: CancellationToken,
@@ -66,8 +64,7 @@ pub(crate) struct Connection {
 }
 
 struct State {
-    place: Place,
-    /// The number of active requests.
+    key: EvictionKey,
     requests: usize,
     /// When the connection is closed, unless a request is active by then.
     deadline: Instant,
@@ -77,27 +74,27 @@ impl Connections {
     /// Returns an empty collection for at most `limit` connections.
     pub(super) fn new(limit: usize) -> Arc<Self> {
         let limit = limit.clamp(1, Semaphore::MAX_PERMITS);
-        Arc::new(Self { limit, sockets: Arc::new(Semaphore::new(limit)), order: Mutex::default() })
+        Arc::new(Self { limit, sockets: Arc::new(Semaphore::new(limit)), queue: Mutex::default() })
     }
 
     /// Adds a connection. At the limit, it first closes another one and waits until that socket is closed.
     pub(super) async fn add(self: &Arc<Self>) -> Arc<Connection> {
         if self.sockets.available_permits() == 0 {
-            self.order().close_first();
+            self.queue().evict_first();
             self.warn();
         }
         let socket = Arc::clone(&self.sockets).acquire_owned().await.expect("the semaphore is never closed");
         let close = CancellationToken::new();
-        let place = self.order().insert(Rank::Unknown, close.clone());
-        let state = State { place, requests: 0, deadline: Instant::now() + FIRST_REQUEST_TIMEOUT };
+        let key = self.queue().insert(Rank::Unknown, close.clone());
+        let state = State { key, requests: 0, deadline: Instant::now() + FIRST_REQUEST_TIMEOUT };
         Arc::new(Connection { all: Arc::clone(self), close, state: Mutex::new(state), _socket: socket })
     }
 
     fn warn(&self) {
-        let mut order = self.order();
-        if order.warned.is_none_or(|warned| warned.elapsed() >= WARN_EVERY) {
-            order.warned = Some(Instant::now());
-            let (limit, busy) = (self.limit, order.busy);
+        let mut queue = self.queue();
+        if queue.warned.is_none_or(|warned| warned.elapsed() >= WARN_EVERY) {
+            queue.warned = Some(Instant::now());
+            let (limit, busy) = (self.limit, queue.busy);
             tracing::warn!(
                 limit,
                 busy,
@@ -106,40 +103,40 @@ impl Connections {
         }
     }
 
-    fn order(&self) -> MutexGuard<'_, Order> {
-        self.order.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queue(&self) -> MutexGuard<'_, EvictionQueue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Order {
-    fn insert(&mut self, rank: Rank, close: CancellationToken) -> Place {
-        self.given += 1;
+impl EvictionQueue {
+    fn insert(&mut self, rank: Rank, close: CancellationToken) -> EvictionKey {
+        self.sequence += 1;
         self.busy += usize::from(rank == Rank::Busy);
-        self.close.insert((rank, self.given), close);
-        (rank, self.given)
+        self.close.insert((rank, self.sequence), close);
+        (rank, self.sequence)
     }
 
-    fn remove(&mut self, place: Place) -> Option<CancellationToken> {
-        let close = self.close.remove(&place)?;
-        self.busy -= usize::from(place.0 == Rank::Busy);
+    fn remove(&mut self, key: EvictionKey) -> Option<CancellationToken> {
+        let close = self.close.remove(&key)?;
+        self.busy -= usize::from(key.0 == Rank::Busy);
         Some(close)
     }
 
     /// Changes the rank of a connection. Does nothing if the connection is being closed.
-    fn change(&mut self, place: Place, rank: Rank) -> Place {
-        match self.remove(place) {
+    fn change(&mut self, key: EvictionKey, rank: Rank) -> EvictionKey {
+        match self.remove(key) {
             Some(close) => self.insert(rank, close),
-            None => place,
+            None => key,
         }
     }
 
     /// Closes the first connection, unless all are busy.
-    fn close_first(&mut self) {
-        if let Some((&place, close)) = self.close.first_key_value()
-            && place.0 != Rank::Busy
+    fn evict_first(&mut self) {
+        if let Some((&key, close)) = self.close.first_key_value()
+            && key.0 != Rank::Busy
         {
             close.cancel();
-            self.close.remove(&place);
+            self.close.remove(&key);
         }
     }
 }
@@ -172,11 +169,11 @@ impl Connection {
     fn begin(self: &Arc<Self>) -> Option<InProgress> {
         let mut state = self.state();
         if state.requests == 0 {
-            let mut order = self.all.order();
-            if order.busy >= self.all.limit - self.all.limit / SPARE {
+            let mut queue = self.all.queue();
+            if queue.busy >= self.all.limit - self.all.limit / SPARE_DIVISOR {
                 return None;
             }
-            state.place = order.change(state.place, Rank::Busy);
+            state.key = queue.change(state.key, Rank::Busy);
         }
         state.requests += 1;
         Some(InProgress(Arc::clone(self)))
@@ -189,8 +186,8 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        let place = self.state().place;
-        self.all.order().remove(place);
+        let key = self.state().key;
+        self.all.queue().remove(key);
     }
 }
 
@@ -202,14 +199,14 @@ impl Drop for InProgress {
         let mut state = self.0.state();
         state.requests -= 1;
         if state.requests == 0 {
-            state.place = self.0.all.order().change(state.place, Rank::Idle);
+            state.key = self.0.all.queue().change(state.key, Rank::Idle);
             state.deadline = Instant::now() + KEEP_ALIVE_TIMEOUT;
         }
     }
 }
 
-/// Marks the connection of an authenticated request as busy until the returned value is dropped. Calls within the process
-/// have no connection.
+/// Marks the connection of an authenticated request as busy until the returned value is dropped. Calls within the
+/// process have no connection.
 ///
 /// Fails with `rate_limited` if too many connections are busy.
 pub(crate) fn begin(request: &Request) -> Result<Option<InProgress>, Problem> {

@@ -41,7 +41,6 @@ impl<L: Listener> Listener for WriteTimeoutListener<L> {
 }
 
 impl<C> WriteTimeoutStream<C> {
-    /// Returns the connection.
     pub(super) fn get_ref(&self) -> &C {
         &self.inner
     }

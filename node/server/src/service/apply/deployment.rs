@@ -1,21 +1,33 @@
 //! Protects the schedules of an application from its older replicas, and from other applications.
+//!
+//! While two deployments of an application run, the cluster cannot tell a rollout from replicas that differ
+//! permanently, such as one with a job disabled. So a job runs for as long as either declares it: the newer deployment
+//! stops it only when it is alone, and the older one restarts it.
 
 use std::sync::Arc;
 
+use campanile_api::apply::{ApplyParams, PartialApply};
+use campanile_api::deployment::{DeploymentClaim, DeploymentStatus};
+use campanile_api::problem::{Code, Problem};
+use campanile_api::schedule::Warning;
 use campanile_core::command::{ClaimDeployment, Operation};
+use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::deployment::DeploymentId;
 use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
+use campanile_core::reply::{Change, Reply};
+use campanile_core::task::is_task;
 use campanile_core::time::Timestamp;
 use sha2::{Digest, Sha256};
 
 use crate::service::Service;
+use crate::service::dry_run::change;
+use crate::service::lint::warning;
 use crate::service::schedules::unexpected;
 use crate::service::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error};
-use campanile_api::apply::ApplyParams;
-use campanile_api::deployment::{DeploymentClaim, DeploymentStatus};
-use campanile_api::problem::{Code, Problem};
+
+const WARNING_CODE: &str = "other_deployment";
+const REMEDY: &str = "unless a rollout is in progress, give all replicas the same definitions";
 
 impl Service {
     /// Claims that a deployment runs.
@@ -27,7 +39,7 @@ impl Service {
     ) -> Result<DeploymentStatus, WriteError> {
         let command = ClaimDeployment {
             force: claim.force,
-            ..self.claim_of(caller, &deployment, claim.process.as_deref())
+            ..self.new_claim(caller, &deployment, claim.process.as_deref())
         };
         let current = self.commit_claim(caller, command).await?;
         let machine = self.cluster.state();
@@ -44,16 +56,23 @@ impl Service {
         deployment: DeploymentId,
         process: &str,
     ) -> Result<(), WriteError> {
-        let command =
-            ClaimDeployment { has_stopped: Since(true), ..self.claim_of(caller, &deployment, Some(process)) };
+        let command = ClaimDeployment {
+            has_stopped: Since(true),
+            ..self.new_claim(caller, &deployment, Some(process))
+        };
         if command.process.0.is_some() {
             self.commit_claim(caller, command).await?;
         }
         Ok(())
     }
 
-    /// Before format version 6, no process has a claim of its own.
-    fn claim_of(&self, caller: &Caller, deployment: &DeploymentId, process: Option<&str>) -> ClaimDeployment {
+    /// Builds a claim. Before format version 6 it is for the whole deployment, not for one process.
+    fn new_claim(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentId,
+        process: Option<&str>,
+    ) -> ClaimDeployment {
         let process = process.filter(|_| self.cluster.state().format_level().0 >= 6);
         ClaimDeployment {
             deployment: deployment.clone(),
@@ -87,18 +106,18 @@ impl Service {
 /// Refuses the set of a deployment if a newer one runs, or if a schedule has another value in the prune label.
 pub(super) fn check_deployment(
     machine: &Machine,
-    order: &ApplyParams,
+    params: &ApplyParams,
     now: Timestamp,
 ) -> Result<(), Problem> {
-    let Some(deployment) = order.deployment.as_ref().filter(|_| order.only.is_none()) else {
+    let Some(deployment) = params.deployment.as_ref().filter(|_| params.only.is_none()) else {
         return Ok(());
     };
     if machine.is_superseded(deployment, now) {
         let detail = format!("a newer deployment of {} runs, so nothing was changed", deployment.application);
         return Err(Problem::new(Code::VersionConflict, detail));
     }
-    let Some((key, own)) = &order.prune else { return Ok(()) };
-    let foreign = order.schedules.iter().find_map(|(name, _)| {
+    let Some((key, own)) = &params.prune else { return Ok(()) };
+    let foreign = params.schedules.iter().find_map(|(name, _)| {
         Some((name, machine.named(name)?.definition.about.labels.get(key).filter(|owner| *owner != own)?))
     });
     foreign.map_or(Ok(()), |(name, owner)| {
@@ -107,4 +126,66 @@ pub(super) fn check_deployment(
         );
         Err(Problem::new(Code::Conflict, detail))
     })
+}
+
+/// Returns true if the set must not delete or pause a schedule yet.
+pub(super) fn must_wait(machine: &Machine, params: &ApplyParams, now: Timestamp) -> bool {
+    params.deployment.as_ref().is_some_and(|own| machine.can_wait_for_another(own, now))
+}
+
+/// Returns what a set does to one of its schedules.
+pub(super) fn change_by(
+    machine: &Machine,
+    params: &ApplyParams,
+    name: &ScheduleName,
+    definition: &Definition,
+) -> Change {
+    let current = machine.named(name).map(|schedule| &**schedule);
+    let is_missing = || machine.named_now_or_before(name).is_none();
+    let is_paused =
+        || current.is_some_and(|it| it.definition.paused && params.has_prune_label(&it.definition));
+    let is_allowed = match params.only {
+        None => !pause_waits(machine, params, name, definition),
+        Some(PartialApply::MissingTasks) => is_task(name, definition) && is_missing(),
+        Some(PartialApply::Stopped) => !definition.paused && (is_missing() || is_paused()),
+    };
+    if is_allowed { change(current, definition) } else { Change::Unchanged }
+}
+
+/// Returns true if the set would pause a schedule, but must wait for the other deployment.
+pub(super) fn pause_waits(
+    machine: &Machine,
+    params: &ApplyParams,
+    name: &ScheduleName,
+    definition: &Definition,
+) -> bool {
+    params.only.is_none()
+        && definition.paused
+        && machine.named(name).is_some_and(|current| !current.definition.paused)
+        && must_wait(machine, params, machine.clock())
+}
+
+/// Returns the warning that a schedule is not deleted or paused yet.
+pub(super) fn postponed(name: &ScheduleName, pointer: &str, action: &str) -> Warning {
+    warning(WARNING_CODE, pointer, format!("{name} is not {action} while another deployment runs; {REMEDY}"))
+}
+
+/// Returns the warning for an older deployment whose schedule is not stored as it declares it.
+pub(super) fn disagreement(
+    machine: &Machine,
+    params: &ApplyParams,
+    (name, definition): (&ScheduleName, &Definition),
+    pointer: &str,
+) -> Option<Warning> {
+    let current = machine.named(name).map(|schedule| &**schedule);
+    if params.only != Some(PartialApply::Stopped) || change(current, definition) == Change::Unchanged {
+        return None;
+    }
+    let result = match change_by(machine, params, name, definition) {
+        Change::Unchanged => "differs in a newer deployment, whose definition applies",
+        Change::Created | Change::Changed => {
+            "is missing or paused in a newer deployment, and runs for as long as this one does"
+        }
+    };
+    Some(warning(WARNING_CODE, pointer, format!("{name} {result}; {REMEDY}")))
 }

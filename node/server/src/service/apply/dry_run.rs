@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use campanile_api::apply::{ApplyParams, ApplyResponse, ScheduleDiff};
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
 use campanile_core::occurrences::SearchBudget;
@@ -16,29 +17,28 @@ use crate::service::dry_run::{change_name, changed_fields};
 use crate::service::schedule_view::upcoming;
 use crate::service::write::WriteError;
 use crate::service::{Consistency, Service};
-use campanile_api::apply::{ApplyParams, ApplyResponse, ScheduleDiff};
 
 /// Maximum number of occurrences that a dry run compares, shared by all schedules of the set.
-const INSTANTS: usize = 10_000;
+const MAX_COMPARED: usize = 10_000;
 /// Number of next scheduled times per schedule in a dry run.
 const NEXT_SHOWN: usize = 3;
 
 impl Service {
     /// Returns what [`Service::apply`] would do.
     ///
-    /// Fails with `invalid_schedule` with the errors of every schedule.
+    /// Fails with `invalid_schedule`, which lists the errors of every schedule.
     pub async fn dry_run_apply(
         self: &Arc<Self>,
-        order: ApplyParams,
+        params: ApplyParams,
         namespaces: NamespaceFilter,
     ) -> Result<ApplyResponse, WriteError> {
         let machine = self.replica.read(Consistency::Linearizable).await?;
         let response = self.run_blocking(move |service| {
             let ValidSet { warnings, prunes, retired, renames, renamed: machine, .. } =
-                service.validate_set(&machine, &order, &namespaces)?;
+                service.validate_set(&machine, &params, &namespaces)?;
             let mut applied = ApplyResponse { retired, warnings, ..ApplyResponse::default() };
-            for (name, definition) in &order.schedules {
-                let list = match change_by(&machine, &order, name, definition) {
+            for (name, definition) in &params.schedules {
+                let list = match change_by(&machine, &params, name, definition) {
                     _ if renames.iter().any(|(_, to)| to == name) => &mut applied.changed,
                     Change::Created => &mut applied.created,
                     Change::Changed => &mut applied.changed,
@@ -47,21 +47,21 @@ impl Service {
                 list.push(name.to_string());
             }
             applied.pruned = prunes.iter().map(|schedule| schedule.name.to_string()).collect();
-            applied.diffs = Some(service.diffs(&machine, &order, &prunes));
+            applied.diffs = Some(service.diffs(&machine, &params, &prunes));
             Ok(applied)
         });
         Ok(response.await?)
     }
 
-    fn diffs(&self, machine: &Machine, order: &ApplyParams, prunes: &[Arc<Schedule>]) -> Vec<ScheduleDiff> {
+    fn diffs(&self, machine: &Machine, params: &ApplyParams, prunes: &[Arc<Schedule>]) -> Vec<ScheduleDiff> {
         let now = self.now().max(machine.clock());
-        let count = (order.schedules.len() + prunes.len()).max(1);
-        let most = (INSTANTS / count).clamp(NEXT_SHOWN, diff::MAX_OCCURRENCES);
-        let work = SearchBudget::up_to(MAX_SEARCH_UNITS);
-        let bounds = DiffLimits { now, limit: most, work: &work };
-        let puts = order.schedules.iter().filter_map(|(name, definition)| {
+        let count = (params.schedules.len() + prunes.len()).max(1);
+        let limit = (MAX_COMPARED / count).clamp(NEXT_SHOWN, diff::MAX_OCCURRENCES);
+        let budget = SearchBudget::up_to(MAX_SEARCH_UNITS);
+        let bounds = DiffLimits { now, limit, budget: &budget };
+        let puts = params.schedules.iter().filter_map(|(name, definition)| {
             let current = machine.named(name).map(|schedule| &**schedule);
-            let change = change_by(machine, order, name, definition);
+            let change = change_by(machine, params, name, definition);
             (change != Change::Unchanged)
                 .then(|| self.diff(machine, name, current, Some(definition), change_name(change), bounds))
         });
@@ -87,13 +87,13 @@ impl Service {
         let sides = [&old, &new]
             .map(|side| side.as_ref().map(|(series, definition)| DiffSide { series, definition, fired }));
         let [from, to] = diff::without_paused(current, definition.map(|definition| &**definition), sides);
-        let may_search = !bounds.work.is_over();
-        let next = new
-            .as_ref()
-            .filter(|(_, definition)| may_search && !definition.paused)
-            .map_or_else(Vec::new, |(series, definition)| {
-                upcoming(series, &definition.specs, bounds.now, NEXT_SHOWN, bounds.work).0
-            });
+        let may_search = !bounds.budget.is_over();
+        let next = new.as_ref().filter(|(_, definition)| may_search && !definition.paused).map_or_else(
+            Vec::new,
+            |(series, definition)| {
+                upcoming(series, &definition.specs, bounds.now, NEXT_SHOWN, bounds.budget).0
+            },
+        );
         let shown = definition.or(current.map(|current| &current.definition));
         let text = shown.map_or_else(String::new, |shown| self.planners.english(shown));
         ScheduleDiff {

@@ -1,23 +1,24 @@
-//! Decides which schedules a set deletes. A task that is in use is retired instead: it stays until a later set finds it unused.
+//! Decides which schedules a set deletes. A task that is in use is retired instead: it stays until a later set finds it
+//! unused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use campanile_api::apply::ApplyParams;
+use campanile_api::schedule::Warning;
 use campanile_core::definition::{Action, Definition, ScheduleName};
 use campanile_core::machine::Machine;
 use campanile_core::schedule::Schedule;
 use campanile_core::task::{APPLICATION, Work};
 use campanile_core::time::Timestamp;
 
-use super::rollout;
+use super::deployment;
 use crate::history::NamespaceFilter;
 use crate::service::lint::warning;
-use campanile_api::apply::ApplyParams;
-use campanile_api::schedule::Warning;
 
-/// The most warnings about handlers without a function.
-const WARNED: usize = 100;
+/// The maximum number of warnings about handlers without a function.
+const MAX_WARNINGS: usize = 100;
 const REMEDY: &str = "keep the function, or add its name to `formerly` of the task that replaces it";
 
 /// What happens to the schedules that have the prune label and are not in the set.
@@ -31,43 +32,44 @@ pub(super) struct Pruned {
 /// Plans the prune of a set within these namespaces. Slow: scans all schedules.
 pub(super) fn plan(
     machine: &Machine,
-    order: &ApplyParams,
+    params: &ApplyParams,
     namespaces: &NamespaceFilter,
     now: Timestamp,
 ) -> Pruned {
     let mut pruned = Pruned::default();
-    if order.prune.is_none() || order.only.is_some() {
+    if params.prune.is_none() || params.only.is_some() {
         return pruned;
     }
-    let wanted: BTreeSet<&ScheduleName> = order.schedules.iter().map(|(name, _)| name).collect();
-    let homes: BTreeSet<&str> = wanted.iter().map(|name| name.namespace()).collect();
+    let wanted: BTreeSet<&ScheduleName> = params.schedules.iter().map(|(name, _)| name).collect();
+    let set_namespaces: BTreeSet<&str> = wanted.iter().map(|name| name.namespace()).collect();
     // Staging has the same label as production, in another namespace.
     let is_own = |namespace: &str| {
-        order
+        params
             .deployment
             .as_ref()
-            .is_none_or(|own| homes.contains(namespace) || own.application.namespace() == namespace)
+            .is_none_or(|own| set_namespaces.contains(namespace) || own.application.namespace() == namespace)
     };
     let (absent, staying): (Vec<_>, Vec<_>) = machine
         .by_name(Bound::Unbounded)
         .filter(|schedule| !wanted.contains(&schedule.name))
         .partition(|schedule| {
-            order.has_prune_label(&schedule.definition)
+            params.has_prune_label(&schedule.definition)
                 && namespaces.includes(&schedule.name)
                 && is_own(schedule.name.namespace())
         });
-    let declared = || order.schedules.iter().map(|(name, definition)| (name, &**definition));
-    let uses = Uses::of(declared().chain(staying.iter().map(|it| (&it.name, &*it.definition))));
-    let must_wait = rollout::must_wait(machine, order, now);
+    let declared = || params.schedules.iter().map(|(name, definition)| (name, &**definition));
+    let uses = Uses::collect(declared().chain(staying.iter().map(|it| (&it.name, &*it.definition))));
+    let must_wait = deployment::must_wait(machine, params, now);
     for schedule in absent {
         let (name, work) = (&schedule.name, machine.work_of(schedule));
-        let is_used =
-            || uses.includes(schedule) || another_deployment_runs(machine, order, name, &homes, now);
+        let is_used = || {
+            uses.includes(schedule) || another_deployment_runs(machine, params, name, &set_namespaces, now)
+        };
         if schedule.is_task() && (work.is_some() || is_used()) {
             pruned.retired.push(name.to_string());
         } else if work.is_none() && must_wait {
             pruned.retired.push(name.to_string());
-            pruned.warnings.push(rollout::postponed(name, "/prune_label", "deleted"));
+            pruned.warnings.push(deployment::postponed(name, "/prune_label", "deleted"));
         } else if work.is_none() {
             pruned.deleted.push(schedule.clone());
         }
@@ -76,7 +78,7 @@ pub(super) fn plan(
             Some(Work::Timers) if !schedule.is_task() => {
                 ("has_timers", format!("{name} is not pruned while timers wait; delete it to cancel them"))
             }
-            Some(_) if order.formerly.contains_key(name) => continue,
+            Some(_) if params.formerly.contains_key(name) => continue,
             Some(Work::Timers) => ("has_timers", format!("{name} is not pruned while timers wait; {REMEDY}")),
             Some(Work::Firings) => {
                 ("no_function", format!("{name} is not pruned while it has unfinished firings; {REMEDY}"))
@@ -88,35 +90,35 @@ pub(super) fn plan(
         };
         pruned.warnings.push(warning(code, "/prune_label", message));
     }
-    if order.deployment.is_some() {
-        pruned.warnings.extend(uses.without_function(machine, order, &homes));
+    if params.deployment.is_some() {
+        pruned.warnings.extend(uses.without_function(machine, params, &set_namespaces));
     }
     pruned
 }
 
-/// Returns true if a task may belong to another deployment that runs. The cluster does not know what each one declares. The
-/// first SDKs apply without a deployment, so the application is looked for in all namespaces of the set.
+/// Returns true if a task may belong to another deployment that runs. The cluster does not know what each one declares.
+/// The first SDKs apply without a deployment, so the application is looked for in all namespaces of the set.
 fn another_deployment_runs(
     machine: &Machine,
-    order: &ApplyParams,
+    params: &ApplyParams,
     task: &ScheduleName,
-    homes: &BTreeSet<&str>,
+    set_namespaces: &BTreeSet<&str>,
     now: Timestamp,
 ) -> bool {
-    let named = order.prune.iter().filter(|(key, _)| **key == *APPLICATION).flat_map(|(_, name)| {
-        homes
+    let named = params.prune.iter().filter(|(key, _)| **key == *APPLICATION).flat_map(|(_, name)| {
+        set_namespaces
             .iter()
             .copied()
             .chain([task.namespace()])
             .filter_map(move |home| ScheduleName::new(home, name).ok())
     });
-    let own = order.deployment.as_ref();
+    let own = params.deployment.as_ref();
     named.chain(own.map(|own| own.application.clone())).any(|application| {
         machine.running_deployments(&application, now).any(|id| own.is_none_or(|own| *own.id != *id))
     })
 }
 
-/// What the schedules that exist after a set name.
+/// The handlers and schedules that are still referenced after a set is applied.
 #[derive(Default)]
 struct Uses<'a> {
     /// The schedules that name each queue and handler.
@@ -126,14 +128,14 @@ struct Uses<'a> {
 }
 
 impl<'a> Uses<'a> {
-    fn of(schedules: impl Iterator<Item = (&'a ScheduleName, &'a Definition)>) -> Self {
+    fn collect(schedules: impl Iterator<Item = (&'a ScheduleName, &'a Definition)>) -> Self {
         let mut uses = Self::default();
         for (name, definition) in schedules {
             for (queue, workers) in definition.worker_selections() {
                 let handler = workers.handler.0.iter();
                 handler.for_each(|handler| uses.handlers.entry((queue, handler)).or_default().push(name));
             }
-            uses.names.extend(named_by(definition));
+            uses.names.extend(referenced_schedules(definition));
         }
         uses
     }
@@ -148,12 +150,12 @@ impl<'a> Uses<'a> {
     fn without_function(
         &self,
         machine: &Machine,
-        order: &ApplyParams,
-        homes: &BTreeSet<&str>,
+        params: &ApplyParams,
+        set_namespaces: &BTreeSet<&str>,
     ) -> Vec<Warning> {
-        let definitions = || order.schedules.iter().map(|(_, definition)| definition);
+        let definitions = || params.schedules.iter().map(|(_, definition)| definition);
         let queues: BTreeSet<&str> = definitions().filter_map(|it| Some(&**it.target.queue()?)).collect();
-        let former = order.formerly.keys().map(ScheduleName::name);
+        let former = params.formerly.keys().map(ScheduleName::name);
         let own: BTreeSet<&str> = definitions().filter_map(|it| it.handler()).chain(former).collect();
         let is_declared = |name: &&ScheduleName| {
             machine.named(name).is_some_and(|it| it.definition.about.labels.contains_key(APPLICATION))
@@ -166,7 +168,7 @@ impl<'a> Uses<'a> {
                 && !callers.iter().any(is_declared)
         });
         let warnings = lacking.filter_map(|((_, handler), callers)| {
-            let mut own = callers.iter().filter(|name| homes.contains(name.namespace()));
+            let mut own = callers.iter().filter(|name| set_namespaces.contains(name.namespace()));
             let callers = match (own.next()?, own.count()) {
                 (first, 0) => format!("{first} calls"),
                 (first, more) => format!("{first} and {more} more call"),
@@ -174,11 +176,11 @@ impl<'a> Uses<'a> {
             let message = format!("{callers} the task {handler}, which this deployment lacks; {REMEDY}");
             Some(warning("no_function", "/prune_label", message))
         });
-        warnings.take(WARNED).collect()
+        warnings.take(MAX_WARNINGS).collect()
     }
 }
 
 /// Returns the schedules that a definition triggers or runs after.
-pub(super) fn named_by(definition: &Definition) -> impl Iterator<Item = &ScheduleName> {
+pub(super) fn referenced_schedules(definition: &Definition) -> impl Iterator<Item = &ScheduleName> {
     definition.actions().filter_map(Action::schedule).chain(definition.upstream())
 }

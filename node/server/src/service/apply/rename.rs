@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use campanile_api::apply::ApplyParams;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::schedule::Warning;
 use campanile_core::command::{Command, Operation, RenameTask, RequestMeta};
 use campanile_core::definition::ScheduleName;
 use campanile_core::format::{FormatVersion, Needs, NeedsUpgrade};
@@ -13,13 +16,10 @@ use campanile_core::reply::{Rejection, Reply};
 use campanile_core::task::{APPLICATION, is_task};
 use campanile_core::time::Timestamp;
 
-use super::prune::named_by;
+use super::prune::referenced_schedules;
 use crate::service::Service;
 use crate::service::lint::warning;
 use crate::service::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
-use campanile_api::apply::ApplyParams;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::schedule::Warning;
 
 /// The renames that a set needs.
 pub(super) struct Renames {
@@ -31,15 +31,15 @@ pub(super) struct Renames {
 }
 
 /// Finds the tasks of a set that exist under another name: one in `formerly`, or after a rollback the newer one. Slow.
-pub(super) fn plan(before: &Arc<Machine>, order: &ApplyParams, now: Timestamp) -> Result<Renames, Problem> {
+pub(super) fn plan(before: &Arc<Machine>, params: &ApplyParams, now: Timestamp) -> Result<Renames, Problem> {
     let mut renames = Renames { names: Vec::new(), machine: before.clone(), warnings: Vec::new() };
-    let wanted: BTreeSet<&ScheduleName> = order.schedules.iter().map(|(name, _)| name).collect();
-    for (to, definition) in order.schedules.iter().filter(|(name, definition)| is_task(name, definition)) {
+    let wanted: BTreeSet<&ScheduleName> = params.schedules.iter().map(|(name, _)| name).collect();
+    for (to, definition) in params.schedules.iter().filter(|(name, definition)| is_task(name, definition)) {
         let machine = &renames.machine;
-        if machine.named(to).is_some() || order.only.is_some() && machine.named_now_or_before(to).is_some() {
+        if machine.named(to).is_some() || params.only.is_some() && machine.named_now_or_before(to).is_some() {
             continue;
         }
-        let former = order.formerly.iter().filter(|(_, new)| *new == to).map(|(old, _)| old);
+        let former = params.formerly.iter().filter(|(_, new)| *new == to).map(|(old, _)| old);
         let mut stored =
             std::iter::once(to).chain(former).filter_map(|name| machine.named_now_or_before(name));
         let owner = definition.about.labels.get(APPLICATION);
@@ -49,12 +49,12 @@ pub(super) fn plan(before: &Arc<Machine>, order: &ApplyParams, now: Timestamp) -
                 && task.definition.about.labels.get(APPLICATION) == owner
         });
         if let Some(from) = task.map(|task| task.name.clone()) {
-            check_unnamed(machine, &wanted, &from)?;
+            check_unreferenced(machine, &wanted, &from)?;
             renames.machine = Arc::new(renamed(machine, &from, to, now)?);
             renames.names.push((from, to.clone()));
         }
     }
-    for (old, new) in order.formerly.iter().filter(|(old, _)| renames.machine.named(old).is_some()) {
+    for (old, new) in params.formerly.iter().filter(|(old, _)| renames.machine.named(old).is_some()) {
         let message = format!(
             "{old} is not renamed, and keeps its timers: it is no task of this application, or {new} exists"
         );
@@ -64,13 +64,13 @@ pub(super) fn plan(before: &Arc<Machine>, order: &ApplyParams, now: Timestamp) -
 }
 
 /// Refuses the rename of a task that a schedule outside of the set would no longer find.
-fn check_unnamed(
+fn check_unreferenced(
     machine: &Machine,
     set: &BTreeSet<&ScheduleName>,
     task: &ScheduleName,
 ) -> Result<(), Problem> {
     let mut others = machine.by_name(Bound::Unbounded).filter(|other| !set.contains(&other.name));
-    if others.any(|other| named_by(&other.definition).any(|name| name == task)) {
+    if others.any(|other| referenced_schedules(&other.definition).any(|name| name == task)) {
         let detail = format!(
             "{task} is not renamed, because another schedule triggers it or runs after it: change that first"
         );
@@ -95,7 +95,7 @@ fn renamed(
     match copy.apply(LogIndex(machine.applied().0 + 1), &command).0 {
         Reply::Rejected(rejection) => Err(match rejection_error(rejection) {
             WriteError::Problem(problem) => *problem,
-            WriteError::NotCommitted(undone) => Problem::new(Code::NotReady, undone.to_string()),
+            WriteError::NotCommitted(error) => Problem::new(Code::NotReady, error.to_string()),
         }),
         _ => Ok(copy),
     }

@@ -11,6 +11,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use campanile_api::apply::ApplyParams;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::command::{ApplyStaged, Operation};
 use campanile_core::definition::ScheduleName;
 use campanile_core::id::{LogIndex, ScheduleUid};
@@ -25,8 +27,6 @@ use super::{change_by, refuse, refused_part};
 use crate::cluster_handle::NotCommitted;
 use crate::service::Service;
 use crate::service::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
-use campanile_api::apply::ApplyParams;
-use campanile_api::problem::{Code, Problem};
 
 /// A set with larger definitions than this never fits into one entry. The estimated size of a definition is
 /// up to four times the real one.
@@ -42,25 +42,24 @@ const MANY_DUE: usize = 1_000;
 #[derive(Debug, Default)]
 struct Part {
     /// The schedules to put, by their position in the request.
-    places: Vec<usize>,
-    /// The schedules to delete.
+    indexes: Vec<usize>,
     prunes: Vec<ScheduleUid>,
 }
 
 impl Part {
-    /// Splits a part that is too large. The first half is the last one here.
+    /// Splits a part that is too large. The halves are in reverse order, because parts are popped from a stack.
     fn halves(&self) -> [Self; 2] {
-        let (one, two) = self.places.split_at(self.places.len() / 2);
-        [two, one].map(|places| Self { places: places.to_vec(), prunes: Vec::new() })
+        let (one, two) = self.indexes.split_at(self.indexes.len() / 2);
+        [two, one].map(|indexes| Self { indexes: indexes.to_vec(), prunes: Vec::new() })
     }
 }
 
 /// The schedules that differ from the set.
 #[derive(Debug, Default)]
 struct Differences {
-    /// The first part is the last one here, because parts are taken from the end.
+    /// In reverse order, because parts are popped from the end.
     parts: Vec<Part>,
-    /// Those of them that exist.
+    /// The differing schedules that already exist.
     existing: Vec<ScheduleUid>,
 }
 
@@ -69,32 +68,34 @@ impl Service {
     pub(super) async fn apply_staged(
         self: &Arc<Self>,
         caller: &Caller,
-        order: &Arc<ApplyParams>,
+        params: &Arc<ApplyParams>,
         prunes: &[Arc<Schedule>],
     ) -> Result<Reply, WriteError> {
-        let (mut set, mut places) = (None, Vec::<usize>::new());
+        let (mut set, mut indexes) = (None, Vec::<usize>::new());
         let prunes: Vec<ScheduleUid> = prunes.iter().map(|schedule| schedule.uid).collect();
         let mut touched: BTreeSet<ScheduleUid> = prunes.iter().copied().collect();
         let prunes = prunes.chunks(PRUNES_PER_PART);
         let mut parts: Vec<Part> =
-            prunes.map(|prunes| Part { places: Vec::new(), prunes: prunes.to_vec() }).collect();
+            prunes.map(|prunes| Part { indexes: Vec::new(), prunes: prunes.to_vec() }).collect();
         loop {
             while let Some(part) = parts.pop().map(Arc::new) {
-                match self.stage(caller, order, set, &part).await {
+                match self.stage(caller, params, set, &part).await {
                     Ok(Reply::Staged(first)) => {
                         set = Some(first);
-                        places.extend(&part.places);
+                        indexes.extend(&part.indexes);
                     }
                     // An earlier try of this request was committed.
                     Ok(reply) => return Ok(reply),
-                    Err(WriteError::NotCommitted(NotCommitted::TooLarge { .. })) if part.places.len() > 1 => {
+                    Err(WriteError::NotCommitted(NotCommitted::TooLarge { .. }))
+                        if part.indexes.len() > 1 =>
+                    {
                         parts.extend(part.halves());
                     }
                     Err(failure) => return Err(failure),
                 }
             }
-            let staged: BTreeSet<usize> = places.iter().copied().collect();
-            let (machine, wanted) = (self.cluster_handle().state(), order.clone());
+            let staged: BTreeSet<usize> = indexes.iter().copied().collect();
+            let (machine, wanted) = (self.cluster_handle().state(), params.clone());
             let different =
                 self.run_blocking_for_write(move |_| Ok(differences(&machine, &wanted, &staged))).await?;
             if different.parts.is_empty() {
@@ -103,10 +104,10 @@ impl Service {
             parts = different.parts;
             touched.extend(different.existing);
         }
-        let Some(set) = set else { return self.apply_at_once(caller, order, Vec::new()).await };
+        let Some(set) = set else { return self.apply_in_one_entry(caller, params, Vec::new()).await };
         self.wait_until_decided(caller, &touched).await?;
-        let command = ApplyStaged { set, prune_label: order.prune.clone(), request: caller.request() };
-        let wanted = order.clone();
+        let command = ApplyStaged { set, prune_label: params.prune.clone(), request: caller.request() };
+        let wanted = params.clone();
         let plan: PlanWrite = Arc::new(move |_, at, machine| match check_deployment(machine, &wanted, at) {
             Ok(()) => PlanOutcome::Propose(Box::new(Operation::ApplyStaged(command.clone()))),
             Err(problem) => PlanOutcome::Refuse(problem),
@@ -114,8 +115,8 @@ impl Service {
         let refused = |why| match why {
             Rejection::NotFound => not_staged(),
             why => {
-                let names = places.iter().map(|place| order.schedules[*place].0.clone());
-                refused_part(order, &names.collect::<Vec<ScheduleName>>(), why)
+                let names = indexes.iter().map(|index| params.schedules[*index].0.clone());
+                refused_part(params, &names.collect::<Vec<ScheduleName>>(), why)
             }
         };
         self.write_or(caller, plan, refused).await
@@ -125,16 +126,16 @@ impl Service {
     async fn stage(
         self: &Arc<Self>,
         caller: &Caller,
-        order: &Arc<ApplyParams>,
+        params: &Arc<ApplyParams>,
         set: Option<LogIndex>,
         part: &Arc<Part>,
     ) -> Result<Reply, WriteError> {
-        let (order, part) = (order.clone(), part.clone());
+        let (params, part) = (params.clone(), part.clone());
         let plan: PlanWrite = Arc::new(move |planner, at, machine| {
-            let puts = part.places.iter().map(|place| order.schedules[*place].clone()).collect();
+            let puts = part.indexes.iter().map(|index| params.schedules[*index].clone()).collect();
             match planner.stage(machine, at, set, puts, part.prunes.clone()) {
                 Ok(body) => PlanOutcome::Propose(Box::new(body)),
-                Err((place, bad)) => refuse(&order, &order.schedules[part.places[place]], &bad),
+                Err((index, bad)) => refuse(&params, &params.schedules[part.indexes[index]], &bad),
             }
         });
         self.write_part(caller, plan).await
@@ -160,8 +161,8 @@ impl Service {
         }
     }
 
-    /// Waits until the leader has decided everything that is due for these schedules. Before, the last entry
-    /// would be stale.
+    /// Waits until the leader has decided everything that is due for these schedules. Until then, the final entry would
+    /// be rejected as stale.
     async fn wait_until_decided(
         &self,
         caller: &Caller,
@@ -188,19 +189,19 @@ fn is_due(machine: &Machine, now: Timestamp, schedules: &BTreeSet<ScheduleUid>) 
 }
 
 /// Returns the schedules of the set that differ from the state and are not staged. Slow.
-fn differences(machine: &Machine, order: &ApplyParams, staged: &BTreeSet<usize>) -> Differences {
+fn differences(machine: &Machine, params: &ApplyParams, staged: &BTreeSet<usize>) -> Differences {
     let (mut different, mut size) = (Differences::default(), usize::MAX);
-    for (place, (name, definition)) in order.schedules.iter().enumerate() {
+    for (index, (name, definition)) in params.schedules.iter().enumerate() {
         let current = machine.named(name).map(|schedule| &**schedule);
-        if staged.contains(&place) || change_by(machine, order, name, definition) == Change::Unchanged {
+        if staged.contains(&index) || change_by(machine, params, name, definition) == Change::Unchanged {
             continue;
         }
         different.existing.extend(current.map(|schedule| schedule.uid));
         size = size.saturating_add(definition.encoded_size());
         match different.parts.last_mut().filter(|_| size <= PART_SIZE) {
-            Some(part) => part.places.push(place),
+            Some(part) => part.indexes.push(index),
             None => {
-                different.parts.push(Part { places: vec![place], prunes: Vec::new() });
+                different.parts.push(Part { indexes: vec![index], prunes: Vec::new() });
                 size = definition.encoded_size();
             }
         }

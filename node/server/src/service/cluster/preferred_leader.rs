@@ -1,7 +1,7 @@
 //! Transfers the leadership to the node that `cluster.preferred_leader` names.
 //!
-//! That node asks for it in its report, while it is able to lead. A node that asks never gives the leadership away, so
-//! different configurations cannot pass it back and forth.
+//! The preferred node asks for the leadership in its report while it is able to lead. A node that considers itself
+//! preferred never hands it over here, so nodes with different configurations cannot pass it back and forth.
 
 use std::sync::Arc;
 use std::time::Duration;

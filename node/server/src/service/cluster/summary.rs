@@ -7,7 +7,6 @@ use crate::fitness::Cause;
 /// Whether a leader commits firings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// It does.
     Commits,
     /// Another node has contact with this leader, but this one has not.
     CommitsElsewhere(u64),
@@ -29,10 +28,10 @@ pub(super) fn is_committing(nodes: &[Node], progress: &Progress) -> bool {
 }
 
 /// Returns how many nodes can fail now while the others continue to run jobs, and a sentence about it for people.
-pub(super) fn of(nodes: &[Node], progress: &Progress) -> (u64, String) {
+pub(super) fn summarize(nodes: &[Node], progress: &Progress) -> (u64, String) {
     let voters = voters(nodes);
     let up: Vec<&Node> = voters.iter().copied().filter(|node| node.is_up()).collect();
-    // With another cause, a node still helps a majority to commit.
+    // A node that is unfit for any other reason still counts towards the quorum.
     let is_behind =
         |node: &Node| node.unfit.as_ref().is_some_and(|unfit| unfit.kind == Cause::Behind.as_str());
     let lagging = up.iter().find(|node| is_behind(node));
@@ -89,7 +88,7 @@ mod tests {
 
     /// Returns the summary for voters that are up (`u`), down (`d`), or up and far behind (`b`), and learners (`l`).
     fn summary(states: &str, has_leader: bool) -> (u64, String) {
-        of(&nodes(states), if has_leader { &Progress::Commits } else { &Progress::NoLeader })
+        summarize(&nodes(states), if has_leader { &Progress::Commits } else { &Progress::NoLeader })
     }
 
     /// Voters can also be empty (`e`), foreign (`f`) or detached (`x`).
@@ -141,7 +140,7 @@ mod tests {
                 "2 of 3 nodes are up: jobs run, but this node has no contact",
             ),
         ] {
-            let (tolerated, summary) = of(&nodes(states), &progress);
+            let (tolerated, summary) = summarize(&nodes(states), &progress);
             assert!(tolerated == 0 && summary.starts_with(text), "{states}: {summary}");
             assert_eq!(is_committing(&nodes(states), &progress), commits, "{states}");
         }

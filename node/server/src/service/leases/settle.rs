@@ -1,34 +1,51 @@
-//! Extends and settles leases for workers.
+//! The requests of a worker that holds a lease: heartbeat, watch for a cancellation, and settle, singly or in a batch.
 //!
 //! If the lease is lost, the response is `lease_lost` and nothing changes. If a result was accepted before and the
 //! response was lost, the same response is built again from the ledger.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use campanile_api::lease::{
+    DEFAULT_TTL, HeartbeatResponse, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, SettleResponse, tail,
+};
+use campanile_api::lease_batch::{LeaseReport, LostLease, SettleBatch, SettleBatchResult};
+use campanile_api::lease_id::LeaseId;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::schedule::end_state_name;
+use campanile_api::time::Rfc3339;
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{ExtendLease, SettleAttempt};
 use campanile_core::event::AfterAttempt;
 use campanile_core::firing::FiringResult;
 use campanile_core::format::Since;
+use campanile_core::machine::Machine;
 use campanile_core::reply::{LeaseError, SettleResult};
 use campanile_core::time::{Span, Timestamp};
+use futures_util::future::try_join_all;
+use tokio::time::{Instant, sleep};
 
-use super::super::Consistency;
-use super::super::lease_lookup::{lease_lost, leased};
-use super::super::write::WriteError;
-use super::Leases;
-use super::view::shown_deadline;
+use super::{Leases, command_for_log, shown_deadline};
 use crate::history::AttemptHistory;
-use campanile_api::lease::{
-    DEFAULT_TTL, HeartbeatResponse, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, SettleResponse, tail,
-};
-use campanile_api::lease_id::LeaseId;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::schedule::end_state_name;
-use campanile_api::time::Rfc3339 as ShownInstant;
+use crate::lease_commands::split_reports;
+use crate::service::Consistency;
+use crate::service::lease_lookup::{lease_lost, leased};
+use crate::service::workers::WorkerOptions;
+use crate::service::write::{Caller, WriteError, rejection_error};
+
+/// How long the new leases are remembered after they would have ended without a heartbeat. A busy worker gets too many
+/// to keep them for a day.
+const KEPT_BEYOND_TTL: Span = Span::from_secs(30);
+
+/// How often a watch request checks its lease. Unlike a check after each log entry, polling costs the same under any
+/// load.
+const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Leases {
-    /// Extends a lease until `ttl` from now, and stores its checkpoint. The default is the duration with which it was taken.
+    /// Extends a lease until `ttl` from now, and stores its checkpoint. The default is the duration with which it was
+    /// taken.
     ///
-    /// Fails with `lease_lost` if the lease has ended; otherwise as [`Leases::lease`].
+    /// Fails with `lease_lost` if the lease has ended, and otherwise like [`Leases::lease`].
     pub async fn heartbeat(
         &self,
         lease: LeaseId,
@@ -38,7 +55,7 @@ impl Leases {
         let firing = leased(&self.replica, lease).await?;
         let continues_until = || self.replica.cluster.state().continues_until(lease.firing, lease.attempt);
         let Some(ends_by) = firing.as_ref().map(|firing| firing.deadline()).or_else(continues_until) else {
-            return Err(self.over(lease).await?.into());
+            return Err(self.ended_problem(lease).await?.into());
         };
         if let Some(firing) = &firing
             && let (Some(queue), Some(Holder::Worker(worker))) =
@@ -55,76 +72,76 @@ impl Leases {
         let deadline = self.replica.write_deadline();
         match self.commands.extend(extend, deadline).await {
             Ok(Ok(extended)) => Ok(HeartbeatResponse {
-                until: ShownInstant(extended.until),
+                until: Rfc3339(extended.until),
                 deadline: shown_deadline(ends_by),
                 stop: extended.stop,
             }),
             Ok(Err(error)) => Err(lease_lost(error).into()),
-            Err(undone) => Err(self.replica.submit_error(undone).await.into()),
+            Err(error) => Err(self.replica.submit_error(error).await.into()),
         }
     }
 
     /// Settles the attempt of a lease. If the attempt has already ended without a report, the output is stored, and
     /// the state machine decides whether the result counts.
-    pub async fn settle(&self, lease: LeaseId, order: SettleRequest) -> Result<SettleResponse, WriteError> {
-        let (verdict, item) = self.prepare_report(lease, order).await?;
+    pub async fn settle(&self, lease: LeaseId, request: SettleRequest) -> Result<SettleResponse, WriteError> {
+        let (outcome, item) = self.prepare_report(lease, request).await?;
         let deadline = self.replica.write_deadline();
         let reply = match item {
             None => Err(LeaseError::NotLive),
             Some(item) => match self.commands.settle(item, deadline).await {
                 Ok(reply) => reply,
-                Err(undone) => return Err(self.replica.submit_error(undone).await.into()),
+                Err(error) => return Err(self.replica.submit_error(error).await.into()),
             },
         };
-        Ok(self.answer_report(lease, verdict, reply).await?)
+        Ok(self.settle_response(lease, outcome, reply).await?)
     }
 
     /// Stores the output of a report. Returns its result, and the command for it if the log still takes one.
-    pub(super) async fn prepare_report(
+    async fn prepare_report(
         &self,
         lease: LeaseId,
-        order: SettleRequest,
+        request: SettleRequest,
     ) -> Result<(AttemptResult, Option<SettleAttempt>), Problem> {
         let firing = leased(&self.replica, lease).await?;
         let log_time = self.replica.cluster.state().clock();
-        let verdict = verdict_of(&order, self.replica.now().max(log_time));
+        let outcome = attempt_result(&request, self.replica.now().max(log_time));
         if firing.is_none() && !self.replica.cluster.state().awaits_report(lease.firing, lease.attempt) {
-            return Ok((verdict, None));
+            return Ok((outcome, None));
         }
         let started_at = firing.as_ref().and_then(|firing| firing.lease()).map(|lease| lease.started_at);
         let sent_at = started_at.unwrap_or(log_time);
-        let (error, output) = match self.outputs.mask_of(lease.firing) {
+        let (error, output) = match self.outputs.secret_mask(lease.firing) {
             Some(mask) => {
-                let output = mask.output(order.output.as_bytes());
-                (mask.error(&order.error), String::from_utf8_lossy(&output).into_owned())
+                let output = mask.output(request.output.as_bytes());
+                (mask.error(&request.error), String::from_utf8_lossy(&output).into_owned())
             }
-            None => (order.error, order.output),
+            None => (request.error, request.output),
         };
         let (error, output) = (tail(&error).into(), self.outputs.store_reported(lease, output).await.into());
-        let report = AttemptReport { result: verdict, sent_at, status: None, error, output };
-        Ok((verdict, Some(SettleAttempt { firing: lease.firing, attempt: lease.attempt, report })))
+        let report = AttemptReport { result: outcome, sent_at, status: None, error, output };
+        Ok((outcome, Some(SettleAttempt { firing: lease.firing, attempt: lease.attempt, report })))
     }
 
     /// Returns the response to a report from the reply of the log.
-    pub(super) async fn answer_report(
+    async fn settle_response(
         &self,
         lease: LeaseId,
-        verdict: AttemptResult,
+        outcome: AttemptResult,
         reply: Result<SettleResult, LeaseError>,
     ) -> Result<SettleResponse, Problem> {
         match reply {
             Ok(now) => {
                 if let Some(metrics) = &self.metrics {
-                    metrics.record_attempt(verdict);
+                    metrics.record_attempt(outcome);
                 }
                 Ok(settled(lease, now))
             }
-            Err(error) => self.recorded_settlement(lease, verdict, error).await,
+            Err(error) => self.recorded_settlement(lease, outcome, error).await,
         }
     }
 
     /// Returns the problem that a lease is lost because its run has ended, with the reason.
-    pub(super) async fn over(&self, lease: LeaseId) -> Result<Problem, Problem> {
+    async fn ended_problem(&self, lease: LeaseId) -> Result<Problem, Problem> {
         let history = self.attempt(lease).await?;
         let Some((_, AfterAttempt::End { state, .. })) = history.settled else {
             return Ok(lease_lost(LeaseError::NotLive));
@@ -148,15 +165,15 @@ impl Leases {
     async fn recorded_settlement(
         &self,
         lease: LeaseId,
-        verdict: AttemptResult,
+        outcome: AttemptResult,
         error: LeaseError,
     ) -> Result<SettleResponse, Problem> {
         self.replica.read(Consistency::Linearizable).await?;
         let history = self.attempt(lease).await?;
         let by_worker = history.started.is_none_or(|started| matches!(started.holder, Holder::Worker(_)));
         match history.settled {
-            Some((Some(recorded), outcome)) if by_worker && is_same(recorded.result, verdict) => {
-                Ok(settled(lease, settled_state(outcome)))
+            Some((Some(recorded), after)) if by_worker && is_same(recorded.result, outcome) => {
+                Ok(settled(lease, settled_state(after)))
             }
             _ => Err(lease_lost(error)),
         }
@@ -166,10 +183,106 @@ impl Leases {
         let history = self.history.clone();
         self.writes.try_run(move || history.attempt(lease.firing, lease.attempt)).await
     }
+
+    /// Settles each lease as [`Leases::settle`] does, and leases firings of a queue without waiting.
+    ///
+    /// Fails like [`Leases::lease`]. A lost lease does not fail the request, but is listed in the result.
+    pub async fn settle_batch(
+        &self,
+        caller: &Caller,
+        queue: &Arc<str>,
+        batch: SettleBatch,
+        options: WorkerOptions,
+    ) -> Result<SettleBatchResult, WriteError> {
+        // The reports count also on a node that grants no leases.
+        let grants_leases = self.replica.refuse_without_key().is_ok();
+        let take = batch.lease.as_ref().filter(|request| request.max > 0 && grants_leases).map(|request| {
+            let mut take = self.lease_command(caller, queue, request, options);
+            let keep = Span::from_millis(take.ttl.as_millis() + KEPT_BEYOND_TTL.as_millis());
+            take.request.key.iter_mut().for_each(|key| key.keep = keep);
+            take
+        });
+        let prepare = async |LeaseReport { lease, result }| {
+            Ok::<_, Problem>((lease, unless_lost(self.prepare_report(lease, result).await)?))
+        };
+        let mut reports = try_join_all(batch.reports.into_iter().map(prepare)).await?;
+        let prepared = reports.iter_mut().filter_map(|(_, report)| report.as_mut().ok());
+        // `true` for each report that goes to the log.
+        let (mut is_sent, mut items) = (Vec::new(), Vec::new());
+        for (_, item) in prepared {
+            is_sent.push(item.is_some());
+            items.extend(item.take());
+        }
+
+        let deadline = self.replica.write_deadline();
+        let logged = take
+            .as_ref()
+            .map(|take| command_for_log(&self.replica.cluster.state(), take, self.replica.now()));
+        let submitted =
+            split_reports(items, logged).into_iter().map(|work| self.commands.submit(work, deadline));
+        let replies = match try_join_all(submitted).await {
+            Ok(replies) => replies,
+            Err(error) => return Err(self.replica.submit_error(error).await.into()),
+        };
+
+        let mut applied = replies.iter().flat_map(|reply| reply.settled.iter().copied());
+        let mut is_sent = is_sent.into_iter();
+        let mut responses = Vec::with_capacity(reports.len());
+        for (lease, report) in reports {
+            let report = report.map(|(outcome, _)| {
+                let reply = is_sent.next().filter(|is_sent| *is_sent).and_then(|_| applied.next());
+                (outcome, reply.unwrap_or(Err(LeaseError::NotLive)))
+            });
+            responses.push(async move {
+                let response = match report {
+                    Ok((outcome, reply)) => unless_lost(self.settle_response(lease, outcome, reply).await)?,
+                    Err(detail) => Err(detail),
+                };
+                Ok::<_, Problem>(response.map_err(|detail| LostLease { lease: lease.to_string(), detail }))
+            });
+        }
+        let mut result = SettleBatchResult::default();
+        for response in try_join_all(responses).await? {
+            match response {
+                Ok(settled) => result.settled.push(settled),
+                Err(lost) => result.lost.push(lost),
+            }
+        }
+        if let Some((taken, take)) = replies.into_iter().flat_map(|reply| reply.taken).next().zip(take) {
+            result.leases = self.lease_views(&taken.map_err(rejection_error)?, &take).await?;
+        }
+        Ok(result)
+    }
+
+    /// Returns the state of a lease after `wait`, or as soon as its work must stop. Only reads the state of this node.
+    ///
+    /// Fails with `lease_lost` if the work cannot continue, or `not_ready` if this node stops.
+    pub async fn watch_lease(&self, lease: LeaseId, wait: Span) -> Result<HeartbeatResponse, Problem> {
+        let until = Instant::now() + Duration::from_millis(wait.as_millis());
+        loop {
+            let state = match lease_state(&self.replica.cluster.state(), lease) {
+                Some(state) => state,
+                None => self.confirmed_state(lease).await?,
+            };
+            if state.stop || self.replica.wait_until(until, sleep(WATCH_INTERVAL)).await?.is_none() {
+                return Ok(state);
+            }
+        }
+    }
+
+    /// Reads a lease again after a barrier, because this node may be behind.
+    async fn confirmed_state(&self, lease: LeaseId) -> Result<HeartbeatResponse, Problem> {
+        let firing = leased(&self.replica, lease).await?;
+        match lease_state(&self.replica.cluster.state(), lease) {
+            Some(state) => Ok(state),
+            None if firing.is_some() => Err(lease_lost(LeaseError::OtherAttempt)),
+            None => Err(self.ended_problem(lease).await?),
+        }
+    }
 }
 
-fn verdict_of(order: &SettleRequest, now: Timestamp) -> AttemptResult {
-    match order.outcome {
+fn attempt_result(request: &SettleRequest, now: Timestamp) -> AttemptResult {
+    match request.outcome {
         SettleOutcome::Succeeded => AttemptResult::Succeeded,
         SettleOutcome::Failed => AttemptResult::Refused,
         SettleOutcome::Cancelled => AttemptResult::Stopped,
@@ -177,16 +290,16 @@ fn verdict_of(order: &SettleRequest, now: Timestamp) -> AttemptResult {
         SettleOutcome::Unknown => AttemptResult::Broken,
         // Shorten a longer wait. A rejection would lose the result.
         SettleOutcome::Retry => AttemptResult::Retry {
-            not_before: order.retry_after.map(|after| now + after.0.min(MAX_RETRY_AFTER)),
+            not_before: request.retry_after.map(|after| now + after.0.min(MAX_RETRY_AFTER)),
         },
     }
 }
 
 /// Returns true if both results are equal. Ignores the time of a retry, because it depends on when the request was
 /// received.
-fn is_same(recorded: AttemptResult, verdict: AttemptResult) -> bool {
-    matches!((recorded, verdict), (AttemptResult::Retry { .. }, AttemptResult::Retry { .. }))
-        || recorded == verdict
+fn is_same(recorded: AttemptResult, outcome: AttemptResult) -> bool {
+    matches!((recorded, outcome), (AttemptResult::Retry { .. }, AttemptResult::Retry { .. }))
+        || recorded == outcome
 }
 
 const fn settled_state(outcome: AfterAttempt) -> SettleResult {
@@ -198,7 +311,7 @@ const fn settled_state(outcome: AfterAttempt) -> SettleResult {
 
 fn settled(lease: LeaseId, now: SettleResult) -> SettleResponse {
     let (state, retry_at) = match now {
-        SettleResult::Retry(at) => ("waiting", Some(ShownInstant(at))),
+        SettleResult::Retry(at) => ("waiting", Some(Rfc3339(at))),
         SettleResult::End(state) => (end_state_name(state), None),
     };
     SettleResponse {
@@ -207,4 +320,24 @@ fn settled(lease: LeaseId, now: SettleResult) -> SettleResponse {
         state: state.into(),
         retry_at,
     }
+}
+
+/// Separates a lost lease, which concerns one report, from problems of the whole request.
+fn unless_lost<T>(result: Result<T, Problem>) -> Result<Result<T, String>, Problem> {
+    match result {
+        Err(problem) if problem.code == Code::LeaseLost => Ok(Err(problem.detail)),
+        other => other.map(Ok),
+    }
+}
+
+/// Returns the state of a worker's lease, or `None` if its work cannot continue.
+fn lease_state(machine: &Machine, lease: LeaseId) -> Option<HeartbeatResponse> {
+    let firing = machine.firing(lease.firing).filter(|firing| firing.definition.target.queue().is_some());
+    let held = firing
+        .and_then(|firing| Some((firing, firing.lease().filter(|held| held.attempt == lease.attempt)?)));
+    let (until, deadline, stop) = match held {
+        Some((firing, held)) => (held.until, firing.deadline(), firing.cancel_requested_at.is_some()),
+        None => (machine.clock(), machine.continues_until(lease.firing, lease.attempt)?, false),
+    };
+    Some(HeartbeatResponse { until: Rfc3339(until), deadline: shown_deadline(deadline), stop })
 }

@@ -1,6 +1,6 @@
 //! Limits long-polling lease requests. At most 10,000 of one team may wait on a node.
 //!
-//! Requests that can lease the same firings form a line. Of each line only 32 requests watch for changes, and 32 ask
+//! Requests that can lease the same firings form a group. In each group only 32 requests watch for changes, and 32 ask
 //! the leader at a time. The others sleep until they get a permit. So 10,000 requests for one queue cost little more
 //! than 32.
 
@@ -9,97 +9,97 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::service::team::{Place, RequestPlaces};
+use crate::service::team::{RequestSlots, Slot};
 
 /// Maximum number of lease requests of one team in progress on one node.
 const MAX_WAITERS: usize = 10_000;
-/// Maximum number of requests per line that watch for changes at once, and that ask the leader at once.
+/// Maximum number of requests per group that watch for changes at once, and that ask the leader at once.
 const MAX_ACTIVE_WAITERS: usize = 32;
 
 /// All waiting lease requests of this node.
 #[derive(Debug)]
 pub(super) struct LeaseWaiters {
-    places: RequestPlaces,
-    lines: Mutex<BTreeMap<Arc<str>, WaiterLine>>,
+    slots: RequestSlots,
+    groups: Mutex<BTreeMap<Arc<str>, WaiterGroup>>,
 }
 
 #[derive(Debug)]
-struct WaiterLine {
-    length: usize,
-    turns: WaiterPermits,
+struct WaiterGroup {
+    len: usize,
+    permits: WaiterPermits,
 }
 
-/// The permits of one line, granted in the order of the requests.
+/// The permits of one group, granted in the order of the requests.
 #[derive(Debug, Clone)]
 struct WaiterPermits {
     watching: Arc<Semaphore>,
     asking: Arc<Semaphore>,
 }
 
-/// A waiting request. Dropping it frees its place.
+/// A waiting request. Dropping it releases its slot.
 #[derive(Debug)]
 pub(super) struct Waiter<'a> {
-    room: &'a LeaseWaiters,
-    line: Arc<str>,
-    turns: WaiterPermits,
-    _place: Place,
+    waiters: &'a LeaseWaiters,
+    group: Arc<str>,
+    permits: WaiterPermits,
+    _slot: Slot,
 }
 
 impl Default for LeaseWaiters {
     fn default() -> Self {
-        Self { places: RequestPlaces::for_one(MAX_WAITERS), lines: Mutex::default() }
+        Self { slots: RequestSlots::new(MAX_WAITERS), groups: Mutex::default() }
     }
 }
 
 impl LeaseWaiters {
-    /// Adds a request to a line. Returns `None` if its team has its share.
+    /// Adds a request to a group. Returns `None` if its team has used up its quota.
     pub(super) fn enter(&self, name: &Arc<str>) -> Option<Waiter<'_>> {
-        let place = self.places.take()?;
-        let mut lines = self.lines();
-        let line = lines
+        let slot = self.slots.try_acquire()?;
+        let mut groups = self.groups();
+        let group = groups
             .entry(name.clone())
-            .or_insert_with(|| WaiterLine { length: 0, turns: WaiterPermits::new() });
-        line.length += 1;
-        Some(Waiter { room: self, line: name.clone(), turns: line.turns.clone(), _place: place })
+            .or_insert_with(|| WaiterGroup { len: 0, permits: WaiterPermits::new() });
+        group.len += 1;
+        Some(Waiter { waiters: self, group: name.clone(), permits: group.permits.clone(), _slot: slot })
     }
 
     /// Returns the number of waiting requests.
-    pub(super) fn length(&self) -> usize {
-        self.places.taken()
+    pub(super) fn len(&self) -> usize {
+        self.slots.in_use()
     }
 
     /// Ignores poisoning: a panic cannot leave the map in an invalid state.
-    fn lines(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, WaiterLine>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, WaiterGroup>> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl WaiterPermits {
     fn new() -> Self {
-        let turns = || Arc::new(Semaphore::new(MAX_ACTIVE_WAITERS));
-        Self { watching: turns(), asking: turns() }
+        let semaphore = || Arc::new(Semaphore::new(MAX_ACTIVE_WAITERS));
+        Self { watching: semaphore(), asking: semaphore() }
     }
 }
 
 impl Waiter<'_> {
     /// Waits for a permit to watch for changes. Always returns one, because the semaphores are never closed.
     pub(super) async fn acquire_watch(&self) -> Option<OwnedSemaphorePermit> {
-        self.turns.watching.clone().acquire_owned().await.ok()
+        self.permits.watching.clone().acquire_owned().await.ok()
     }
 
     /// Waits for a permit to ask the leader.
     pub(super) async fn acquire_request(&self) -> Option<OwnedSemaphorePermit> {
-        self.turns.asking.clone().acquire_owned().await.ok()
+        self.permits.asking.clone().acquire_owned().await.ok()
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut lines = self.room.lines();
-        let Some(line) = lines.get_mut(&self.line) else { return };
-        line.length -= 1;
-        if line.length == 0 {
-            lines.remove(&self.line);
+        let mut groups = self.waiters.groups();
+        let Some(group) = groups.get_mut(&self.group) else { return };
+        group.len -= 1;
+        if group.len == 0 {
+            groups.remove(&self.group);
         }
     }
 }
@@ -113,31 +113,31 @@ mod tests {
 
     #[test]
     fn the_number_of_waiters_is_limited_and_empty_lines_are_removed() {
-        let (room, queue) = (LeaseWaiters::default(), Arc::from("q"));
-        let places: Vec<_> = (0..MAX_WAITERS).map(|_| room.enter(&queue).unwrap()).collect();
-        assert!(room.enter(&Arc::from("other")).is_none());
-        assert_eq!(room.length(), MAX_WAITERS);
-        drop(places);
-        assert_eq!((room.length(), room.lines().len()), (0, 0));
-        assert!(room.enter(&queue).is_some());
+        let (waiters, queue) = (LeaseWaiters::default(), Arc::from("q"));
+        let slots: Vec<_> = (0..MAX_WAITERS).map(|_| waiters.enter(&queue).unwrap()).collect();
+        assert!(waiters.enter(&Arc::from("other")).is_none());
+        assert_eq!(waiters.len(), MAX_WAITERS);
+        drop(slots);
+        assert_eq!((waiters.len(), waiters.groups().len()), (0, 0));
+        assert!(waiters.enter(&queue).is_some());
     }
 
     #[test]
     fn each_line_has_its_own_permits_and_a_released_permit_is_reused() {
-        let (room, queue) = (LeaseWaiters::default(), Arc::from("q"));
-        let places: Vec<_> = (0..=MAX_ACTIVE_WAITERS).map(|_| room.enter(&queue).unwrap()).collect();
-        let mut turns: Vec<_> = places[..MAX_ACTIVE_WAITERS]
+        let (waiters, queue) = (LeaseWaiters::default(), Arc::from("q"));
+        let slots: Vec<_> = (0..=MAX_ACTIVE_WAITERS).map(|_| waiters.enter(&queue).unwrap()).collect();
+        let mut permits: Vec<_> = slots[..MAX_ACTIVE_WAITERS]
             .iter()
-            .map(|place| place.acquire_watch().now_or_never().flatten().unwrap())
+            .map(|slot| slot.acquire_watch().now_or_never().flatten().unwrap())
             .collect();
-        assert!(places[MAX_ACTIVE_WAITERS].acquire_watch().now_or_never().is_none(), "it waits for a permit");
+        assert!(slots[MAX_ACTIVE_WAITERS].acquire_watch().now_or_never().is_none(), "it waits for a permit");
         assert!(
-            places[MAX_ACTIVE_WAITERS].acquire_request().now_or_never().is_some(),
+            slots[MAX_ACTIVE_WAITERS].acquire_request().now_or_never().is_some(),
             "requests have permits of their own"
         );
-        let other = room.enter(&Arc::from("other")).unwrap();
+        let other = waiters.enter(&Arc::from("other")).unwrap();
         assert!(other.acquire_watch().now_or_never().is_some());
-        turns.pop();
-        assert!(places[MAX_ACTIVE_WAITERS].acquire_watch().now_or_never().is_some());
+        permits.pop();
+        assert!(slots[MAX_ACTIVE_WAITERS].acquire_watch().now_or_never().is_some());
     }
 }

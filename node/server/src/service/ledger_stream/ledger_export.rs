@@ -5,10 +5,12 @@
 //! retention, although the files of some nodes may reach further back. If it fails, the file has no end marker, so a
 //! reader detects that it is incomplete.
 
-use campanile_raft::runtime;
 use std::io::{Error, ErrorKind, Result as IoResult, Write};
 
 use bytes::Bytes;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::time::Rfc3339;
+use campanile_raft::runtime;
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::{Head, Scan, ScannedRow};
 use serde_json::{Value, json};
@@ -16,16 +18,14 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::LedgerStreams;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::time::Rfc3339;
 
 /// Maximum number of exports at once. Each uses a thread and reads the disk at full speed.
-pub(super) const EXPORTS: usize = 2;
-/// Size of a chunk in bytes, and the number of chunks that are buffered.
-const PIECE: usize = 256 * 1024;
-const WAITING: usize = 4;
+pub(super) const MAX_EXPORTS: usize = 2;
+/// Size of a chunk in bytes.
+const CHUNK_SIZE: usize = 256 * 1024;
+/// Number of chunks that can wait for the client.
+const MAX_QUEUED_CHUNKS: usize = 4;
 
-/// A running export.
 #[derive(Debug)]
 pub struct LedgerExport {
     chunks: mpsc::Receiver<IoResult<Bytes>>,
@@ -37,7 +37,7 @@ impl LedgerStreams {
     ///
     /// Fails with `rate_limited` if 2 exports are running.
     pub fn export(&self) -> Result<LedgerExport, Problem> {
-        let place = self.exports.clone().try_acquire_owned().map_err(|_| {
+        let permit = self.exports.clone().try_acquire_owned().map_err(|_| {
             Problem::new(
                 Code::RateLimited,
                 "this node is already running 2 ledger exports; use another node, or try again later",
@@ -45,11 +45,11 @@ impl LedgerStreams {
         })?;
         let scan = self.history.scan();
         let note = self.note(scan.end());
-        let (sender, chunks) = mpsc::channel(WAITING);
+        let (sender, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
         // The thread ends after the last chunk, or when the receiver is dropped.
         runtime::blocking(move || {
-            let _place = place;
-            let mut pipe = ChunkWriter { chunks: sender, gathered: Vec::new() };
+            let _permit = permit;
+            let mut pipe = ChunkWriter { chunks: sender, buffer: Vec::new() };
             if let Err(why) = write(scan, &mut pipe, note) {
                 tracing::warn!(%why, "ledger export failed");
                 // The send fails if the client has disconnected, which is then the cause.
@@ -116,15 +116,15 @@ fn first_kept(scan: &mut Scan) -> Result<(Head, Option<ScannedRow>), String> {
 /// Collects written bytes into chunks. Blocks while the buffer of chunks is full.
 struct ChunkWriter {
     chunks: mpsc::Sender<IoResult<Bytes>>,
-    gathered: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl ChunkWriter {
     fn send(&mut self) -> IoResult<()> {
-        if self.gathered.is_empty() {
+        if self.buffer.is_empty() {
             return Ok(());
         }
-        let chunk = Bytes::from(std::mem::take(&mut self.gathered));
+        let chunk = Bytes::from(std::mem::take(&mut self.buffer));
         self.chunks
             .blocking_send(Ok(chunk))
             .map_err(|_| Error::new(ErrorKind::BrokenPipe, "the client has disconnected"))
@@ -133,8 +133,8 @@ impl ChunkWriter {
 
 impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> IoResult<usize> {
-        self.gathered.extend_from_slice(bytes);
-        if self.gathered.len() >= PIECE {
+        self.buffer.extend_from_slice(bytes);
+        if self.buffer.len() >= CHUNK_SIZE {
             self.send()?;
         }
         Ok(bytes.len())

@@ -7,13 +7,13 @@
 //! See `peer::request` for the frames.
 
 use bytes::Bytes;
+use campanile_api::lease_id::LeaseId;
+use campanile_api::output::{Output, OutputPart};
 use campanile_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Outputs;
 use crate::peer::{self, FrameType, forward_frame};
-use campanile_api::lease_id::LeaseId;
-use campanile_api::output::{Output, OutputPart};
 
 /// Requests the kept output of an attempt.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use campanile_api::problem::Problem;
 use campanile_core::command::{IdempotencyKey, Origin, RequestMeta};
 use campanile_core::format::FormatVersion;
 use campanile_core::idempotency::SHORT_KEEP;
@@ -12,12 +13,12 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use crate::history::NamespaceFilter;
-use campanile_api::problem::Problem;
 
 /// How long the reply to a client's key is remembered: 24 hours.
 pub const CLIENT_KEY_KEPT: Span = Span::from_secs(24 * 3600);
-/// How long the reply to a generated key is remembered after the deadline of its request. A retry can still be on its way.
-const OWN_KEY_KEPT: Span = Span::from_secs(25);
+/// How long the reply to a generated key is remembered after the deadline of its request. A retry can still be on its
+/// way.
+const GENERATED_KEY_KEPT: Span = Span::from_secs(25);
 
 /// How long the reply to a worker's request for leases is remembered: 2 minutes. Workers repeat it within seconds.
 const LEASE_KEY_KEPT: Span = Span::from_secs(120);
@@ -29,7 +30,6 @@ const MAX_KEY: usize = 255;
 /// The caller of a write: its principal, its key and its deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
-    /// The principal.
     pub principal: Box<str>,
     /// What it can change.
     pub namespaces: NamespaceFilter,
@@ -54,7 +54,7 @@ pub enum RequestKey {
 
 impl RequestKey {
     /// Validates the client's key, or generates one at `now` if there is none.
-    pub fn of(header: Option<&str>, now: Timestamp) -> Result<Self, Problem> {
+    pub fn from_header(header: Option<&str>, now: Timestamp) -> Result<Self, Problem> {
         match header {
             None => Ok(Self::generate(now)),
             Some(text)
@@ -70,8 +70,8 @@ impl RequestKey {
         }
     }
 
-    /// Generates a key from the time and 80 random bits, so that two keys never collide. The time comes first: keys that
-    /// are added and removed together are then neighbours in the replicated state, which makes both faster.
+    /// Generates a key from the time and 80 random bits, so that two keys never collide. The time comes first: keys
+    /// that are added and removed together are then neighbours in the replicated state, which makes both faster.
     fn generate(now: Timestamp) -> Self {
         let mut bits = [0u8; 16];
         runtime::fill(&mut bits);
@@ -98,8 +98,8 @@ impl Caller {
         RequestMeta { key: Some(key), ..self.request_without_key() }
     }
 
-    /// Like [`Caller::request`], for a request for leases. Before format version 6, a shorter time would make its key the
-    /// first that a full table drops.
+    /// Like [`Caller::request`], for a request for leases. Its reply is kept only briefly. That needs format version 6,
+    /// because before it a full table would drop such a key first.
     pub fn request_for_leases(&self, version: FormatVersion) -> RequestMeta {
         let mut request = self.request();
         if let Some(key) = request.key.as_mut().filter(|_| version.0 >= 6) {
@@ -127,7 +127,7 @@ impl Caller {
                 let left = self.deadline.saturating_duration_since(Instant::now()).as_secs();
                 (
                     format!("i:{text}"),
-                    Span::from_millis(OWN_KEY_KEPT.as_millis() + left * 1_000).min(SHORT_KEEP),
+                    Span::from_millis(GENERATED_KEY_KEPT.as_millis() + left * 1_000).min(SHORT_KEEP),
                 )
             }
         }
@@ -172,18 +172,20 @@ mod tests {
             deadline: Instant::now(),
         };
         let (now, key) = (Timestamp::from_millis(1), |key| caller(key).request().key.unwrap());
-        let (client, own) =
-            (key(RequestKey::of(Some("abc"), now).unwrap()), key(RequestKey::Generated("abc".into())));
-        assert_eq!((client.keep, own.keep), (CLIENT_KEY_KEPT, OWN_KEY_KEPT));
+        let (client, own) = (
+            key(RequestKey::from_header(Some("abc"), now).unwrap()),
+            key(RequestKey::Generated("abc".into())),
+        );
+        assert_eq!((client.keep, own.keep), (CLIENT_KEY_KEPT, GENERATED_KEY_KEPT));
         let of_large_set = Caller {
             deadline: Instant::now() + Duration::from_secs(100),
             ..caller(RequestKey::generate(now))
         };
         assert!(of_large_set.request().key.unwrap().keep > Span::from_secs(100));
         assert_ne!(client.text, own.text);
-        assert_ne!(RequestKey::of(None, now), RequestKey::of(None, now));
+        assert_ne!(RequestKey::from_header(None, now), RequestKey::from_header(None, now));
         for bad in ["", "a b", "ä", &"x".repeat(256)] {
-            assert!(RequestKey::of(Some(bad), now).is_err(), "{bad}");
+            assert!(RequestKey::from_header(Some(bad), now).is_err(), "{bad}");
         }
     }
 

@@ -3,16 +3,16 @@
 //! - A backup schedule deletes old backups, so only an admin can change, run or delete it.
 //! - A payload is signed with the secrets of its schedule, or runs with them. So only their owner can choose one.
 //!
-//! Every planned operation passes [`check`]. Timers and re-runs also pass [`check_payload`], because the former are not
-//! planned, and the latter can keep a payload that another user has chosen.
+//! Every planned operation passes [`check`]. Timers and re-runs also pass [`check_payload`], because timers are not
+//! planned, and a re-run can keep a payload that another user has chosen.
 
+use campanile_api::problem::{Code, Problem};
 use campanile_core::command::Operation;
 use campanile_core::definition::{Action, Definition, ScheduleName, Target};
 use campanile_core::machine::Machine;
 use campanile_core::schedule::Schedule;
 
 use crate::history::NamespaceFilter;
-use campanile_api::problem::{Code, Problem};
 
 /// Checks what an operation does to existing schedules.
 pub(super) fn check(machine: &Machine, user: &NamespaceFilter, operation: &Operation) -> Result<(), Problem> {
@@ -72,7 +72,8 @@ pub(in crate::service) fn check_payload<'a>(
     }
 }
 
-/// A set can contain a backup schedule as it is. A new follow-up would run one.
+/// Refuses a change to a backup schedule, and a new follow-up that would trigger one. An unchanged backup schedule is
+/// allowed, so that a set can contain it.
 fn check_put(
     machine: &Machine,
     user: &NamespaceFilter,

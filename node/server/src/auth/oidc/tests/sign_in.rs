@@ -1,4 +1,5 @@
-//! Tests the sign-in with responses that a real issuer does not give on request. The tests of the dashboard have a real one.
+//! Tests the sign-in with responses that a real issuer does not give on request. The tests of the dashboard have a real
+//! one.
 
 use super::scripted::{Scripted, failure};
 use super::*;

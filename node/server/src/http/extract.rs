@@ -1,18 +1,21 @@
-//! Reads the schedule name in a path, and the headers `If-Match`, `If-None-Match` and `traceparent`.
+//! Parses the schedule name in a path, and request headers: preconditions, `traceparent`, `Accept` and
+//! `Accept-Encoding`.
 
-use axum::extract::FromRequestParts;
-use axum::extract::Path;
+use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, header};
+use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::command::Precondition;
 use campanile_core::definition::ScheduleName;
 use campanile_core::id::LogIndex;
 use campanile_core::trace::TraceContext;
 
 use super::response::ApiError;
-use campanile_api::problem::{Code, FieldError, Problem};
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+/// The headers that write handlers can read. Other headers are removed, so that a write works the same on this node and
+/// on the leader.
+const CONDITIONS: [HeaderName; 3] = [header::IF_MATCH, header::IF_NONE_MATCH, header::CONTENT_TYPE];
 
 /// The schedule name in a path.
 #[derive(Debug)]
@@ -41,10 +44,6 @@ pub(crate) fn schedule_name(namespace: &str, name: &str) -> Result<ScheduleName,
         Problem::validation(Code::InvalidSchedule, vec![error])
     })
 }
-
-/// The headers that write handlers can read. Other headers are removed, so that a write works the same on this node and
-/// on the leader.
-const CONDITIONS: [HeaderName; 3] = [header::IF_MATCH, header::IF_NONE_MATCH, header::CONTENT_TYPE];
 
 /// Returns a header that can occur only once.
 pub(crate) fn single_header<'a>(
@@ -108,8 +107,28 @@ fn parse_etag(tag: &str) -> Result<LogIndex, Problem> {
     })
 }
 
+/// Returns the weight that a client gives to this media type, from 0 to 1. Returns 0 if the header does not contain it.
+/// Wildcards do not count, since they request the default.
+pub(crate) fn accept_weight(headers: &HeaderMap, media_type: &str) -> f32 {
+    header_weight(headers, header::ACCEPT, media_type)
+}
+
+/// Returns the weight of an entry in another header of this form.
+pub(crate) fn header_weight(headers: &HeaderMap, name: HeaderName, entry: &str) -> f32 {
+    let values = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
+    let named = values.flat_map(|value| value.split(',')).filter_map(|found| {
+        let mut parts = found.split(';').map(str::trim);
+        let is_named = parts.next()?.eq_ignore_ascii_case(entry);
+        let weight = parts.find_map(|part| part.strip_prefix("q=")).and_then(|weight| weight.parse().ok());
+        is_named.then(|| weight.unwrap_or(1.0))
+    });
+    named.fold(0.0, f32::max)
+}
+
 #[cfg(test)]
 mod tests {
+    use axum::http::HeaderValue;
+
     use super::*;
 
     #[test]
@@ -119,6 +138,21 @@ mod tests {
         assert_eq!(parse_etag("W/\"42\""), Ok(LogIndex(42)));
         for bad in ["", "*", "W/42", "\"x\"", "\"1\", \"2\"", "\"", "+4"] {
             assert!(parse_etag(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn the_largest_weight_of_a_media_type_counts_and_the_default_is_1() {
+        for (accept, weight_of_text) in [
+            ("text/plain", 1.0),
+            ("TEXT/Plain; version=0.0.4;q=0.5, */*;q=0.1", 0.5),
+            ("text/plain;q=0.2,text/plain;version=0.0.4;q=0.3", 0.3),
+            ("text/plain;q=0", 0.0),
+            ("*/*, text/html", 0.0),
+            ("", 0.0),
+        ] {
+            let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]);
+            assert_eq!(accept_weight(&headers, "text/plain"), weight_of_text, "{accept}");
         }
     }
 }
