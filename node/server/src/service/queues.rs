@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use campanile_api::page::{Page, decode_name_token};
+use campanile_api::problem::Problem;
+use campanile_api::queue::{Queue, QueueUpdate};
 use campanile_core::command::{DeleteQueue, Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
 use campanile_core::machine::Machine;
 
@@ -9,16 +12,10 @@ use super::Service;
 use super::named_resource::WrittenResource;
 use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
-use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::Problem;
-use campanile_api::queue::{Queue, QueueUpdate};
 
 impl Service {
-    /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it. A user of some
-    /// namespaces sees the queues that name one of them.
-    ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list.
+    /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it. A user who is
+    /// restricted to some namespaces sees the queues that name one of them.
     pub fn queues(
         &self,
         machine: &Machine,
@@ -35,10 +32,6 @@ impl Service {
         Ok(Page::by_name(limit, queues, |queue| &queue.name))
     }
 
-    /// Sets the limits of a queue.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn put_queue(
         self: &Arc<Self>,
         caller: &Caller,
@@ -52,9 +45,6 @@ impl Service {
     }
 
     /// Pauses a queue. Workers get no leases from it.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn pause_queue(
         self: &Arc<Self>,
         caller: &Caller,
@@ -65,10 +55,6 @@ impl Service {
         self.change_queue(caller, name, Operation::PauseQueue(command)).await
     }
 
-    /// Resumes a queue.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn resume_queue(
         self: &Arc<Self>,
         caller: &Caller,
@@ -79,9 +65,6 @@ impl Service {
     }
 
     /// Deletes the limits and the pause of a queue. Its runs stay.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn delete_queue(
         self: &Arc<Self>,
         caller: &Caller,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use campanile_api::problem::Problem;
 use campanile_core::command::{IdempotencyKey, Origin, RequestMeta};
 use campanile_core::format::FormatVersion;
 use campanile_core::idempotency::SHORT_KEEP;
@@ -12,12 +13,12 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use crate::history::NamespaceFilter;
-use campanile_api::problem::Problem;
 
 /// How long the reply to a client's key is remembered: 24 hours.
 pub const CLIENT_KEY_KEPT: Span = Span::from_secs(24 * 3600);
-/// How long the reply to a generated key is remembered after the deadline of its request. A retry can still be on its way.
-const OWN_KEY_KEPT: Span = Span::from_secs(25);
+/// How long the reply to a generated key is remembered after the deadline of its request. A retry can still be on its
+/// way.
+const GENERATED_KEY_KEPT: Span = Span::from_secs(25);
 
 /// How long the reply to a worker's request for leases is remembered: 2 minutes. Workers repeat it within seconds.
 const LEASE_KEY_KEPT: Span = Span::from_secs(120);
@@ -29,7 +30,6 @@ const MAX_KEY: usize = 255;
 /// The caller of a write: its principal, its key and its deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
-    /// The principal.
     pub principal: Box<str>,
     /// What it can change.
     pub namespaces: NamespaceFilter,
@@ -54,10 +54,7 @@ pub enum RequestKey {
 
 impl RequestKey {
     /// Validates the client's key, or generates one at `now` if there is none.
-    ///
-    /// # Errors
-    /// `bad_request` if the client's key is not valid.
-    pub fn of(header: Option<&str>, now: Timestamp) -> Result<Self, Problem> {
+    pub fn from_header(header: Option<&str>, now: Timestamp) -> Result<Self, Problem> {
         match header {
             None => Ok(Self::generate(now)),
             Some(text)
@@ -73,8 +70,8 @@ impl RequestKey {
         }
     }
 
-    /// Generates a key from the time and 80 random bits, so that two keys never collide. The time comes first: keys that
-    /// are added and removed together are then neighbours in the replicated state, which makes both faster.
+    /// Generates a key from the time and 80 random bits, so that two keys never collide. The time comes first: keys
+    /// that are added and removed together are then neighbours in the replicated state, which makes both faster.
     fn generate(now: Timestamp) -> Self {
         let mut bits = [0u8; 16];
         runtime::fill(&mut bits);
@@ -95,16 +92,14 @@ impl Caller {
     }
 
     /// Returns the request data for the log.
-    #[must_use]
     pub fn request(&self) -> RequestMeta {
         let (text, keep) = self.key_text();
         let key = IdempotencyKey { text: text.into(), fingerprint: self.fingerprint, keep };
         RequestMeta { key: Some(key), ..self.request_without_key() }
     }
 
-    /// Like [`Caller::request`], for a request for leases. Before format version 6, a shorter time would make its key the
-    /// first that a full table drops.
-    #[must_use]
+    /// Like [`Caller::request`], for a request for leases. Its reply is kept only briefly. That needs format version 6,
+    /// because before it a full table would drop such a key first.
     pub fn request_for_leases(&self, version: FormatVersion) -> RequestMeta {
         let mut request = self.request();
         if let Some(key) = request.key.as_mut().filter(|_| version.0 >= 6) {
@@ -114,13 +109,11 @@ impl Caller {
     }
 
     /// Returns the request data for an operation that identifies its retries by [`Caller::request_id`].
-    #[must_use]
     pub fn request_without_key(&self) -> RequestMeta {
         RequestMeta { by: self.principal.clone(), origin: self.origin.clone(), key: None }
     }
 
     /// Returns a number that all retries of this request have, and no other request.
-    #[must_use]
     pub fn request_id(&self) -> u128 {
         u128::from_be_bytes(fingerprint(&self.principal, &self.key_text().0, &self.fingerprint))
     }
@@ -134,7 +127,7 @@ impl Caller {
                 let left = self.deadline.saturating_duration_since(Instant::now()).as_secs();
                 (
                     format!("i:{text}"),
-                    Span::from_millis(OWN_KEY_KEPT.as_millis() + left * 1_000).min(SHORT_KEEP),
+                    Span::from_millis(GENERATED_KEY_KEPT.as_millis() + left * 1_000).min(SHORT_KEEP),
                 )
             }
         }
@@ -143,13 +136,11 @@ impl Caller {
 
 /// Returns the time limit of a write with this body. `shortest` is that of an empty body. A set of 10,000
 /// schedules has about 3 MB, and gets 36 seconds more.
-#[must_use]
 pub fn time_limit(shortest: Duration, body: &[u8]) -> Duration {
     shortest + Duration::from_micros(12 * body.len() as u64)
 }
 
 /// Returns the first 16 bytes of a SHA-256 hash over method, path and body.
-#[must_use]
 pub fn fingerprint(method: &str, path: &str, body: &[u8]) -> Fingerprint {
     let mut hash = Sha256::new();
     // The largest body takes 100 ms.
@@ -181,18 +172,20 @@ mod tests {
             deadline: Instant::now(),
         };
         let (now, key) = (Timestamp::from_millis(1), |key| caller(key).request().key.unwrap());
-        let (client, own) =
-            (key(RequestKey::of(Some("abc"), now).unwrap()), key(RequestKey::Generated("abc".into())));
-        assert_eq!((client.keep, own.keep), (CLIENT_KEY_KEPT, OWN_KEY_KEPT));
+        let (client, own) = (
+            key(RequestKey::from_header(Some("abc"), now).unwrap()),
+            key(RequestKey::Generated("abc".into())),
+        );
+        assert_eq!((client.keep, own.keep), (CLIENT_KEY_KEPT, GENERATED_KEY_KEPT));
         let of_large_set = Caller {
             deadline: Instant::now() + Duration::from_secs(100),
             ..caller(RequestKey::generate(now))
         };
         assert!(of_large_set.request().key.unwrap().keep > Span::from_secs(100));
         assert_ne!(client.text, own.text);
-        assert_ne!(RequestKey::of(None, now), RequestKey::of(None, now));
+        assert_ne!(RequestKey::from_header(None, now), RequestKey::from_header(None, now));
         for bad in ["", "a b", "ä", &"x".repeat(256)] {
-            assert!(RequestKey::of(Some(bad), now).is_err(), "{bad}");
+            assert!(RequestKey::from_header(Some(bad), now).is_err(), "{bad}");
         }
     }
 
