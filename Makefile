@@ -6,6 +6,7 @@
 #   make check        format, lints of all languages, links, docs and licences; changes no source file
 #   make fix          fix what `check` can fix by itself
 #   make test         run all tests; reports where the time went
+#   make test-long    run the other seeds of the simulation and the longer soak test, as CI does
 #   make test-portable  run the worker's tests with the code for macOS; needs Linux
 #   make check-macos  type-check and lint for macOS on Apple silicon; needs Linux and micromamba
 #   make test-all     run the long versions too: more faults and seeds
@@ -36,7 +37,7 @@ SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
-.PHONY: check-macos test-portable test-waiting test-computing test-docs test-dashboard
+.PHONY: check-macos test-portable test-waiting test-computing test-long test-docs test-dashboard
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -91,7 +92,6 @@ check: tools
 	$(call timed,format,$(CARGO) fmt --all --check)
 	$(call timed,scripts and dashboard,nice .ci/lint)
 	$(call timed,lints,$(CARGO) clippy --workspace --all-targets --locked -- -D warnings)
-	$(call timed,source tree,$(CARGO) test --locked --quiet -p campanile-lints)
 	$(call timed,docs,RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --quiet)
 	$(call timed,licences and bans,if $(CARGO) deny --version >/dev/null 2>&1; \
 		then $(CARGO) deny --locked check bans licenses sources; \
@@ -113,19 +113,22 @@ NEXTEST := $(CARGO) nextest run --binaries-metadata target/tests.json --cargo-me
 # The driver of the Rust SDK for the conformance suite.
 DRIVER := target/debug/examples/driver
 
-# Steps with real clocks take turns, and the others use the rest of the processor. WITH="check sdks" adds these targets.
+# Steps with real clocks take turns, and the others use the rest of the processor. WITH="check sdks test-long" adds
+# these targets, each after the steps of its kind.
 test: test-setup ui
 	@mkdir -p target; : > $(TIMES)
 	$(call timed,building the tests,$(CARGO) nextest list --workspace --tests --locked --list-type binaries-only \
 		--message-format json > target/tests.json)
 	@$(CARGO) metadata --locked --format-version 1 --no-deps > target/packages.json
 	@$(if $(filter sdks,$(WITH)),$(MAKE) --no-print-directory $(DRIVER))
-	@.ci/steps "test-waiting test-dashboard $(filter sdks,$(WITH))" test-computing "test-docs $(filter-out sdks,$(WITH))"
+	@.ci/steps "test-waiting test-dashboard $(filter sdks,$(WITH))" "test-computing $(filter test-long,$(WITH))" \
+		"test-docs $(filter-out sdks test-long,$(WITH))"
 
 # These tests watch processes in /proc, or use loop devices, limits, systemd and further loopback addresses.
 ifneq ($(shell uname -s),Linux)
-NEED_LINUX := binary(/^(worker|serve|cluster|examples|compat|log_faults|snapshot_memory)$$/) | test(/^import::(systemd|machine)/)
-NEED_LINUX += | (binary(dispatch) & test(/^egress::/)) | (binary(consensus) & test(/^tls::/)) | test(pieces_of_a_value_are_hidden)
+NEED_LINUX := test(/^(log_faults|snapshot_memory|consensus::tls)::/) | test(pieces_of_a_value_are_hidden)
+NEED_LINUX += | (binary(node_tests) & test(/^(worker::|serve::|dispatch::egress::|cli::import::(systemd|machine))/))
+NEED_LINUX += | (binary(cluster_tests) & test(/^(cluster|examples|compat)::/))
 endif
 
 test-waiting:
@@ -134,10 +137,14 @@ test-waiting:
 
 # It replaces target/debug/campanile, so it cannot run beside other tests.
 test-portable: test-setup
-	$(call timed,portable worker,$(CARGO) nextest run --workspace --locked --test worker --features campanile/portable --profile portable)
+	$(call timed,portable worker,$(CARGO) nextest run --workspace --locked --test node_tests --features campanile/portable --profile portable)
 
 test-computing:
 	$(call timed,tests that compute,nice $(NEXTEST) --profile computing)
+
+# Beside `make test`, it uses the binaries that were listed there.
+test-long: test-setup
+	$(call timed,long tests,nice $(if $(filter test-long,$(WITH)),$(NEXTEST),$(CARGO) nextest run --workspace --tests --locked) --profile long)
 
 test-docs:
 	$(call timed,examples in comments,nice $(CARGO) test --workspace --doc --locked --quiet)
@@ -148,7 +155,7 @@ test-dashboard:
 		else echo "npm or Chromium is not installed: the dashboard is NOT tested"; [ "$${CI:-}" != true ]; fi)
 
 test-all:
-	@FAILOVER_SECONDS=90 FAILOVER_KILLS=5 SAME_SEEDS=10 FRESH_SEEDS=20 $(MAKE) test
+	@FAILOVER_SECONDS=90 FAILOVER_KILLS=5 SAME_SEEDS=10 FRESH_SEEDS=20 $(MAKE) test WITH=test-long
 
 # With CI=true, a missing language is an error.
 sdks: target/debug/campanile $(DRIVER)

@@ -1,6 +1,8 @@
-//! A short part of the simulation that runs with all tests; `make sim` runs more. See `docs/development/simulation.md`.
+//! A few seeds of the simulation for `make test`, and more for `make test-long`. See `docs/development/simulation.md`.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+use std::ops::Range;
 
 use campanile_cluster_tests::seed::env_number;
 use campanile_cluster_tests::sim::fault::FaultKind;
@@ -8,9 +10,10 @@ use campanile_cluster_tests::sim::run::{RunConfig, RunReport, run};
 
 /// Number of seeds that run twice to compare their traces. `make determinism` runs ten.
 const SAME_SEEDS: u64 = 2;
-/// Number of seeds from 11 on that are checked in every test run.
-const FIXED: u64 = 10;
-/// Number of additional seeds that change with every test run. `make test-all` runs more.
+/// The seeds that every run of `make test` and of `make test-long` checks.
+const SHORT: Range<u64> = 11..13;
+const LONG: Range<u64> = 13..21;
+/// Number of additional seeds that change with every run of `make test-long`. `make test-all` runs more.
 const FRESH: u64 = 10;
 /// Duration of these runs in virtual minutes.
 const MINUTES: u64 = 3;
@@ -58,12 +61,19 @@ fn same_seed_gives_the_same_trace() {
 
 #[test]
 fn random_faults_violate_no_invariant() {
+    assert_no_violation(SHORT);
+}
+
+#[test]
+fn long_random_faults_violate_no_invariant() {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let first = env_number("SEED", now.as_millis() as u64);
     println!("fresh seeds from {first} on (SEED={first} repeats them)");
-    let fixed = 11..11 + env_number("FIXED_SEEDS", FIXED);
-    let verdicts =
-        each(fixed.chain(first..first + env_number("FRESH_SEEDS", FRESH)), |seed| simulate(seed, MINUTES));
+    assert_no_violation(LONG.chain(first..first + env_number("FRESH_SEEDS", FRESH)));
+}
+
+fn assert_no_violation(seeds: impl Iterator<Item = u64>) {
+    let verdicts = each(seeds, |seed| simulate(seed, MINUTES));
     for (seed, report) in &verdicts {
         let [commands, calls, sends] = report.counts;
         println!("seed {seed}: {commands} commands, {calls} calls, {sends} webhooks");

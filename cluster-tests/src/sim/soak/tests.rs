@@ -10,7 +10,7 @@ fn config(days: u64) -> SoakConfig {
 }
 
 #[test]
-fn two_days_with_a_clock_change_have_no_violation() {
+fn long_two_days_with_a_clock_change_have_no_violation() {
     let report = run(&config(2), |_| ());
     assert!(report.found.is_clean(), "{report}");
     assert_eq!(report.changes, ["America/New_York"]);
