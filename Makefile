@@ -64,7 +64,8 @@ timed = @mkdir -p target; SECONDS=0; echo "== $(1)"; $(2); \
 help:
 	@sed -n '3,/^$$/s/^# *//p' Makefile
 
-demo: demo-setup ui
+# In a fresh clone, node/server/build.rs builds the dashboard, beside the crates. One that exists is brought up to date.
+demo: demo-setup $(if $(wildcard node/ui/dist/index.html),ui)
 	@echo "Building Campanile (some minutes the first time) ..."
 	@$(CARGO) build --profile demo --locked -p campanile --bin campanile
 	@$(CARGO) run --profile demo --locked --quiet -p campanile --bin campanile -- demo
