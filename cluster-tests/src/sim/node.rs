@@ -348,19 +348,19 @@ impl SimNode {
         Options {
             api_address: format!("http://{}", self.0.address),
             peers: environment.peers.to_vec(),
-            stamp_bound: services::stamp_bound(guard),
+            timestamp_limit: services::stamp_bound(guard),
             tzdb_version: campanile_core::cron::tzdb_version(),
-            image_every_entries: environment.settings.image_every,
+            snapshot_every_entries: environment.settings.image_every,
             keep_entries: environment.settings.keep_entries,
             erase_every: environment.settings.erase_every,
             heartbeat: environment.settings.heartbeat,
             election_min: environment.settings.election_min,
             election_max: environment.settings.election_max,
-            ledger: LedgerOptions { segment_bytes, upkeep: MaintenanceMode::Inline, keys: HISTORY_KEYS },
+            ledger: LedgerOptions { segment_bytes, maintenance: MaintenanceMode::Inline, keys: HISTORY_KEYS },
             open_log: disk.opener(),
             start_log: disk.starter(),
             network: Some(environment.net.from(&self.0.address)),
-            speaks: self.state().older.unwrap_or(FormatVersion::NEWEST),
+            max_format: self.state().older.unwrap_or(FormatVersion::NEWEST),
             capacities: environment.settings.capacities,
             ..defaults
         }

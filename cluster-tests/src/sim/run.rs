@@ -286,7 +286,7 @@ impl SimRun {
                     .found
                     .add(BACKUPS_OPEN, || format!("a snapshot of machine {}: {why}", sim_node.place()));
             }
-            let seen = [("snapshot taken", status.log.image), ("log purged", status.log.purged)];
+            let seen = [("snapshot taken", status.log.snapshot), ("log purged", status.log.purged)];
             for (name, index) in seen {
                 if index.is_some() && self.logs.insert((sim_node.place(), name), index) != Some(index) {
                     self.trace.reach(name);

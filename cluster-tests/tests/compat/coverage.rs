@@ -75,7 +75,7 @@ fn cached_replies(release: Release) -> BTreeSet<String> {
 
 /// Applies the log after the snapshot, and returns the name of each command and of its reply.
 fn replay(data: &Path) -> Vec<(&'static str, String)> {
-    let snapshot = SnapshotDir::open(&data.join("snapshots")).unwrap().latest().unwrap().image;
+    let snapshot = SnapshotDir::open(&data.join("snapshots")).unwrap().latest().unwrap().snapshot;
     let first = snapshot.as_ref().map_or(0, |snapshot| snapshot.index + 1);
     let mut machine =
         snapshot.map_or_else(Machine::default, |snapshot| read_machine(&mut { snapshot.body }).unwrap());

@@ -45,7 +45,7 @@ pub(super) struct CompactionChecker {
 impl CompactionChecker {
     /// Updates the figures.
     pub(super) fn update(&mut self, status: &ClusterStatus, ledger: &LedgerReader) {
-        let LogStatus { image, purged, .. } = status.log;
+        let LogStatus { snapshot: image, purged, .. } = status.log;
         self.images.extend(image);
         let head = ledger.head();
         let files = ledger.segments().len() as u64;

@@ -96,13 +96,14 @@ pub fn encode(version: FormatVersion, kind: Kind, value: &impl Serialize) -> Res
 /// Returns the machine that a restart loads.
 pub fn reload(machine: &Machine) -> Machine {
     let version = machine.format_level();
-    let bytes =
-        encode(version, Kind::Image, &MachineSnapshot::of(machine)).expect("the snapshot fits its version");
+    let bytes = encode(version, Kind::Snapshot, &MachineSnapshot::of(machine))
+        .expect("the snapshot fits its version");
     version
-        .scope(|| codec::read_image::<SkimmedSnapshot>(&mut &bytes[..], version.0))
+        .scope(|| codec::read_snapshot::<SkimmedSnapshot>(&mut &bytes[..], version.0))
         .unwrap()
         .expect("it can be skimmed");
-    let decoded = version.scope(|| codec::decode::<MachineSnapshot>(Kind::Image, version.0, &bytes)).unwrap();
+    let decoded =
+        version.scope(|| codec::decode::<MachineSnapshot>(Kind::Snapshot, version.0, &bytes)).unwrap();
     let loaded = decoded.expect("the snapshot can be decoded").into_machine().expect("the snapshot opens");
     loaded.with_capacities(*machine.capacities())
 }

@@ -62,7 +62,7 @@ impl HistoryStore {
     /// # Errors
     /// `internal` if the ledger cannot be read.
     pub(crate) fn row_of(&self, entry: &Entry) -> Result<Option<CoreRow>, Problem> {
-        let body = self.ledger.fetch(entry.key.position, entry.place);
+        let body = self.ledger.fetch(entry.key.position, entry.location);
         let body = body.map_err(|error| unreadable_ledger(&error))?;
         body.map(|body| read_body(entry.key.position, &body)).transpose()
     }

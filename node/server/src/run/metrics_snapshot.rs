@@ -117,7 +117,7 @@ impl MetricsSource {
         metrics::register_queues(&view, now, to);
         metrics::register_schedules(&view, to);
         metrics::register_tables(&view, to);
-        metrics::register_health(self.service.judge(&view), to);
+        metrics::register_health(self.service.health_context(&view), to);
         metrics::register_requests(&view, now, CLIENT_KEY_KEPT, to);
         if self.has_caught_up(&status, is_leader) {
             metrics::register_ended_firings(&view, to);

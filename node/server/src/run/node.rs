@@ -169,15 +169,15 @@ fn options(config: &Config, clock: Clock, guard: ClockSkewPolicy) -> Options {
         secret: config.peer.secret.as_ref().map(|secret| ClusterSecret::new(secret.expose())),
         api_address: config.api.advertise.clone(),
         peers: config.cluster.peers.clone(),
-        stamp_bound: services::stamp_bound(guard),
+        timestamp_limit: services::stamp_bound(guard),
         tzdb_version: cron::tzdb_version(),
         heartbeat: millis(config.raft.heartbeat),
         election_min: millis(config.raft.election_min),
         election_max: millis(config.raft.election_max),
         adapts_timeouts: !config.raft.has_fixed_timeouts,
         watchdog: watchdogs(&config.watchdog),
-        image_every_entries: config.raft.snapshot_entries,
-        image_every_bytes: config.raft.snapshot_bytes,
+        snapshot_every_entries: config.raft.snapshot_entries,
+        snapshot_every_bytes: config.raft.snapshot_bytes,
         ..defaults
     }
 }

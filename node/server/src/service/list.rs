@@ -34,7 +34,7 @@ type FoundSchedules = (Vec<Arc<Schedule>>, Option<String>);
 impl Service {
     /// Returns a page of schedules. Slow.
     pub fn list(&self, machine: &Machine, filter: &ScheduleFilter) -> Result<Page<Shown>, Problem> {
-        let context = self.judge(machine);
+        let context = self.health_context(machine);
         let matches = |schedule: &Schedule| {
             filter.status.is_none_or(|wanted| has_condition(machine, schedule, wanted, context))
                 && filter.matches_in_namespace(&schedule.name, &schedule.definition, &schedule.state)
@@ -49,7 +49,7 @@ impl Service {
 
     /// Returns the number of schedules by status, and the next scheduled time. Reads each schedule once.
     pub fn overview(&self, machine: &Machine, namespaces: &NamespaceFilter) -> Overview {
-        let (context, mut counts) = (self.judge(machine), ScheduleCounts::default());
+        let (context, mut counts) = (self.health_context(machine), ScheduleCounts::default());
         let mut next: Option<(Timestamp, &ScheduleName)> = None;
         let schedules = machine.schedules_after(None).filter(|schedule| namespaces.includes(&schedule.name));
         for schedule in schedules {

@@ -99,7 +99,7 @@ impl Service {
         let window = |kind| {
             machine.windows().of(kind, schedule, now).map(|window| Box::new(Maintenance::of(window, now)))
         };
-        let context = self.judge(machine);
+        let context = self.health_context(machine);
         let condition = health::of(context, schedule);
         let detail = condition.as_ref().map(|condition| detail(machine, context, schedule, condition));
         let error = condition.as_ref().and_then(|condition| self.failure_line(machine, condition));
@@ -157,7 +157,7 @@ impl Service {
     }
 
     /// Returns the state, the time and the grace period with which this node evaluates health.
-    pub fn judge<'a>(&self, machine: &'a Machine) -> Judge<'a> {
+    pub fn health_context<'a>(&self, machine: &'a Machine) -> Judge<'a> {
         let patience = self.notifier.as_ref().map_or(health::PATIENCE, |notifier| notifier.pace.patience);
         Judge { state: machine, now: self.now().max(machine.clock()), patience }
     }

@@ -32,7 +32,7 @@ impl TestLeader {
     fn open() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let options =
-            Options { segment_bytes: 4 << 10, upkeep: MaintenanceMode::Inline, ..Options::default() };
+            Options { segment_bytes: 4 << 10, maintenance: MaintenanceMode::Inline, ..Options::default() };
         let ledger = Ledger::open(&dir.path().join("ledger"), options).unwrap();
         let leader = Self {
             machine: Arc::default(),
