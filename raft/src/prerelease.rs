@@ -49,8 +49,7 @@ pub fn is_row(body: &[u8]) -> bool {
 /// A row is its time, the number of its event, uid, name, revision, definition, and the `Rest` of the event.
 fn is_definition<Rest: DeserializeOwned>(body: &[u8], event: u32) -> bool {
     let row = versioned::decode_with_version::<(Timestamp, u32, u64, String, u32, Definition, Rest)>(
-        Kind::Event,
-        body,
+        EventCodec, body,
     );
     row.is_ok_and(|(version, row)| version == FormatVersion::OLDEST && row.1 == event)
 }

@@ -28,7 +28,6 @@ use campanile_core::recreate::{Recreated, recreate};
 use campanile_core::snapshot::MachineSnapshot;
 use campanile_core::time::{Span, Timestamp};
 use campanile_storage::archive::{ArchiveError, ArchiveReader};
-use campanile_storage::codec::Kind;
 use campanile_storage::ledger::{Head, Install, Ledger, Row};
 use campanile_storage::snapshot::SnapshotDir;
 use campanile_storage::{StorageError, files};
@@ -443,7 +442,7 @@ fn append(
     index: LogIndex,
     rows: &[EventRow],
 ) -> Result<(), RestoreError> {
-    let encode = |row: &EventRow| versioned::encode(Kind::Event, version, row);
+    let encode = |row: &EventRow| versioned::encode_row(version, row);
     let rows = rows.iter().map(encode).collect::<Result<Vec<_>, _>>().map_err(SnapshotError::from)?;
     if !rows.is_empty() {
         ledger.append(index.0, &rows)?;

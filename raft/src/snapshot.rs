@@ -104,6 +104,7 @@ impl SnapshotHeader {
 }
 
 /// Encodes a machine at its own format version. Fails if it is larger than a reader accepts.
+#[inline] // Only tests and benchmarks call it, so a node need not compile a second encoder of the whole state.
 pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
     versioned::encode(Kind::Snapshot, machine.format_level(), &core_snapshot::MachineSnapshot::of(machine))
 }

@@ -17,7 +17,7 @@ use campanile_core::event::{Event, EventRow, LedgerDigest};
 use campanile_core::format::FormatVersion;
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
-use campanile_storage::codec::{CodecError, Kind};
+use campanile_storage::codec::CodecError;
 use campanile_storage::ledger::Ledger;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -212,7 +212,7 @@ impl StateMachine {
         self.last = Some(entry.log_id);
         let rows = rows
             .iter()
-            .map(|row| versioned::encode(Kind::Event, level, row))
+            .map(|row| versioned::encode_row(level, row))
             .collect::<Result<_, CodecError>>()
             .map_err(io::Error::other)?;
         Ok((result, rows))

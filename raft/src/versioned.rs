@@ -5,8 +5,9 @@
 //!
 //! The structs of [`crate::encoding`] and of the transport have schema numbers of their own.
 
+use campanile_core::event::EventRow;
 use campanile_core::format::{FormatVersion, NeedsUpgrade};
-use campanile_storage::codec::{self, CodecError, Kind};
+use campanile_storage::codec::{self, Codec, CodecError, EventCodec, Kind};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// Why a node cannot continue with the content of the log.
@@ -54,11 +55,25 @@ pub fn check_allowed(level: FormatVersion, allowed: FormatVersion) -> Result<(),
 /// Encodes a value of core at a format version. Fails if the value is larger than a reader accepts, or has something
 /// that only a newer version has.
 pub fn encode<T: Serialize + ?Sized>(
-    kind: Kind,
+    codec: impl Codec,
     version: FormatVersion,
     value: &T,
 ) -> Result<Vec<u8>, CodecError> {
-    encode_at(kind, version, || codec::encode(kind, version.0, value))
+    encode_at(codec.kind(), version, || codec::encode(codec, version.0, value))
+}
+
+/// Encodes a row of the ledger. It is not generic, so that no other crate compiles the encoder of all events again.
+pub fn encode_row(version: FormatVersion, row: &EventRow) -> Result<Vec<u8>, CodecError> {
+    encode(EventCodec, version, row)
+}
+
+/// Decodes what [`encode_row`] has written, at any known format version.
+pub fn decode_row(bytes: &[u8]) -> Result<EventRow, CodecError> {
+    decode_row_with_version(bytes).map(|(_, row)| row)
+}
+
+pub fn decode_row_with_version(bytes: &[u8]) -> Result<(FormatVersion, EventRow), CodecError> {
+    decode_with_version(EventCodec, bytes)
 }
 
 /// Writes what [`encode`] returns for a snapshot.
@@ -103,16 +118,16 @@ pub fn version_of(kind: Kind, bytes: &[u8]) -> Result<FormatVersion, CodecError>
 }
 
 /// Decodes a value of core of any known format version.
-pub fn decode<T: DeserializeOwned>(kind: Kind, bytes: &[u8]) -> Result<T, CodecError> {
-    decode_with_version(kind, bytes).map(|(_, value)| value)
+pub fn decode<T: DeserializeOwned>(codec: impl Codec, bytes: &[u8]) -> Result<T, CodecError> {
+    decode_with_version(codec, bytes).map(|(_, value)| value)
 }
 
 /// Decodes a value of core and returns its format version as well.
 pub fn decode_with_version<T: DeserializeOwned>(
-    kind: Kind,
+    codec: impl Codec,
     bytes: &[u8],
 ) -> Result<(FormatVersion, T), CodecError> {
-    let frame = codec::open(kind, bytes)?;
+    let frame = codec::open(codec, bytes)?;
     let version = FormatVersion(frame.schema());
     if !version.is_known() {
         return Err(frame.unknown_schema());
@@ -130,8 +145,6 @@ mod tests {
 
     const V4: FormatVersion = FormatVersion(4);
     const V5: FormatVersion = FormatVersion(5);
-    /// One kind for postcard, and one for bincode.
-    const KINDS: [Kind; 2] = [Kind::Event, Kind::Command];
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Grown {
@@ -146,33 +159,37 @@ mod tests {
 
     #[test]
     fn a_new_field_has_no_bytes_at_an_older_version() {
-        for kind in KINDS {
-            let released = encode(kind, V4, &Released::Old(1, 2));
-            assert_eq!(encode(kind, V4, &Grown::Old(1, Since(None), 2)), released);
-            assert_eq!(released.and_then(|bytes| decode(kind, &bytes)), Ok(Grown::Old(1, Since(None), 2)));
+        fn check(codec: impl Codec) {
+            let released = encode(codec, V4, &Released::Old(1, 2));
+            assert_eq!(encode(codec, V4, &Grown::Old(1, Since(None), 2)), released);
+            assert_eq!(released.and_then(|bytes| decode(codec, &bytes)), Ok(Grown::Old(1, Since(None), 2)));
         }
+        check(EventCodec);
+        check(Kind::Command);
     }
 
     #[test]
     fn new_fields_and_variants_are_written_from_their_version_on() {
-        for kind in KINDS {
+        fn check(codec: impl Codec) {
             for value in [Grown::Old(1, Since(Some(7)), 2), Grown::New(Needs, 7)] {
                 assert_eq!(
-                    encode(kind, V4, &value),
-                    Err(CodecError::NeedsSchema { kind, schema: 4, needed: 5 })
+                    encode(codec, V4, &value),
+                    Err(CodecError::NeedsSchema { kind: codec.kind(), schema: 4, needed: 5 })
                 );
                 assert_eq!(check_writable(V4, &value), Err(NeedsUpgrade { needed: V5, current: V4 }));
                 assert_eq!(check_writable(V5, &value), Ok(()));
-                assert_eq!(encode(kind, V5, &value).and_then(|bytes| decode(kind, &bytes)), Ok(value));
+                assert_eq!(encode(codec, V5, &value).and_then(|bytes| decode(codec, &bytes)), Ok(value));
             }
         }
+        check(EventCodec);
+        check(Kind::Command);
     }
 
     #[test]
     fn a_new_variant_under_an_older_version_is_malformed() {
-        let mut bytes = encode(Kind::Event, V5, &Grown::New(Needs, 7)).expect("version 5 has it");
+        let mut bytes = encode(EventCodec, V5, &Grown::New(Needs, 7)).expect("version 5 has it");
         bytes[1] = 4;
-        assert!(matches!(decode::<Grown>(Kind::Event, &bytes), Err(CodecError::Malformed { .. })));
+        assert!(matches!(decode::<Grown>(EventCodec, &bytes), Err(CodecError::Malformed { .. })));
     }
 
     #[test]

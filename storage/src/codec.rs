@@ -17,10 +17,6 @@ use std::{
     io::{BufRead, Write},
 };
 
-use bincode::{
-    config::{Configuration, Fixint, LittleEndian},
-    serde::decode_from_slice,
-};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The maximum body size of every kind except [`Kind::Snapshot`], in bytes. The decoder rejects larger lengths,
@@ -140,18 +136,64 @@ pub enum CodecError {
     Unencodable { kind: Kind, why: String },
 }
 
+/// A kind of value, and the encoding of its body. The encoding is a type because a choice at run time would make the
+/// compiler generate every encoder and decoder for every type.
+pub trait Codec: Copy {
+    fn kind(self) -> Kind;
+
+    fn write<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), String>;
+
+    /// Returns the value and the number of bytes that it took.
+    fn read<T: DeserializeOwned>(body: &[u8]) -> Result<(T, usize), String>;
+}
+
+/// Bincode, for every kind except events. A snapshot above [`BODY_LIMIT`] needs [`read_snapshot`].
+impl Codec for Kind {
+    fn kind(self) -> Kind {
+        assert!(self != Kind::Event, "events are encoded by `EventCodec`");
+        self
+    }
+
+    fn write<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), String> {
+        let written = bincode::serde::encode_into_std_write(value, out, bincode::config::legacy());
+        written.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn read<T: DeserializeOwned>(body: &[u8]) -> Result<(T, usize), String> {
+        let config = bincode::config::legacy().with_limit::<BODY_LIMIT>();
+        bincode::serde::decode_from_slice(body, config).map_err(|error| error.to_string())
+    }
+}
+
+/// Postcard, for [`Kind::Event`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EventCodec;
+
+impl Codec for EventCodec {
+    fn kind(self) -> Kind {
+        Kind::Event
+    }
+
+    fn write<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), String> {
+        postcard::to_io(value, out).map(drop).map_err(|error| error.to_string())
+    }
+
+    fn read<T: DeserializeOwned>(body: &[u8]) -> Result<(T, usize), String> {
+        let (value, rest) = postcard::take_from_bytes(body).map_err(|error| error.to_string())?;
+        Ok((value, body.len() - rest.len()))
+    }
+}
+
 /// Encodes a value with its kind and schema. Fails with [`CodecError::TooLarge`] if a reader would reject the result.
-pub fn encode<T: Serialize + ?Sized>(kind: Kind, schema: u16, value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = Vec::with_capacity(128);
+pub fn encode<C: Codec>(
+    codec: C,
+    schema: u16,
+    value: &(impl Serialize + ?Sized),
+) -> Result<Vec<u8>, CodecError> {
+    let (kind, mut bytes) = (codec.kind(), Vec::with_capacity(128));
     bytes.push(kind as u8);
     bytes.extend_from_slice(&schema.to_le_bytes());
-    let written = match kind {
-        Kind::Event => postcard::to_io(value, &mut bytes).map(drop).map_err(|error| error.to_string()),
-        _ => bincode::serde::encode_into_std_write(value, &mut bytes, bincode::config::legacy())
-            .map(drop)
-            .map_err(|error| error.to_string()),
-    };
-    written.map_err(|why| CodecError::Unencodable { kind, why })?;
+    C::write(value, &mut bytes).map_err(|why| CodecError::Unencodable { kind, why })?;
     match bytes.len() - HEADER {
         size if size > kind.limit() => Err(CodecError::TooLarge { kind, bytes: size }),
         _ => Ok(bytes),
@@ -184,13 +226,13 @@ pub fn read_snapshot<T: DeserializeOwned>(input: &mut impl BufRead, schema: u16)
 
 /// Encoded bytes with a valid header. The schema determines the type to [`Frame::decode`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Frame<'a> {
-    kind: Kind,
+pub struct Frame<'a, C> {
+    codec: C,
     schema: u16,
     body: &'a [u8],
 }
 
-impl<'a> Frame<'a> {
+impl<'a, C: Codec> Frame<'a, C> {
     pub const fn schema(&self) -> u16 {
         self.schema
     }
@@ -203,34 +245,23 @@ impl<'a> Frame<'a> {
     /// Returns the value, as the type that belongs to this schema. Unread bytes are an error: they indicate a
     /// struct that grew without a new schema.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, CodecError> {
-        let (value, read) = self.read().map_err(|why| CodecError::Malformed { kind: self.kind, why })?;
+        let kind = self.codec.kind();
+        let (value, read) = C::read(self.body).map_err(|why| CodecError::Malformed { kind, why })?;
         if read == self.body.len() {
             return Ok(value);
         }
-        Err(CodecError::Trailing { kind: self.kind, left: self.body.len() - read })
-    }
-
-    fn read<T: DeserializeOwned>(&self) -> Result<(T, usize), String> {
-        const PLAIN: Configuration<LittleEndian, Fixint> = bincode::config::legacy();
-        let decoded = match self.kind {
-            Kind::Event => {
-                let read = postcard::take_from_bytes(self.body).map_err(|error| error.to_string());
-                return read.map(|(value, rest)| (value, self.body.len() - rest.len()));
-            }
-            Kind::Snapshot => decode_from_slice(self.body, PLAIN.with_limit::<SNAPSHOT_LIMIT>()),
-            _ => decode_from_slice(self.body, PLAIN.with_limit::<BODY_LIMIT>()),
-        };
-        decoded.map_err(|error| error.to_string())
+        Err(CodecError::Trailing { kind, left: self.body.len() - read })
     }
 
     /// Returns the error for a schema that the reader does not know.
-    pub const fn unknown_schema(&self) -> CodecError {
-        CodecError::UnknownSchema { kind: self.kind, schema: self.schema }
+    pub fn unknown_schema(&self) -> CodecError {
+        CodecError::UnknownSchema { kind: self.codec.kind(), schema: self.schema }
     }
 }
 
 /// Reads the header of encoded bytes, which must be of `kind`.
-pub fn open(kind: Kind, bytes: &[u8]) -> Result<Frame<'_>, CodecError> {
+pub fn open<C: Codec>(codec: C, bytes: &[u8]) -> Result<Frame<'_, C>, CodecError> {
+    let kind = codec.kind();
     let Some((&[number, low, high], body)) = bytes.split_first_chunk::<HEADER>() else {
         return Err(CodecError::Short { kind, bytes: bytes.len() });
     };
@@ -242,12 +273,12 @@ pub fn open(kind: Kind, bytes: &[u8]) -> Result<Frame<'_>, CodecError> {
     if body.len() > kind.limit() {
         return Err(CodecError::TooLarge { kind, bytes: body.len() });
     }
-    Ok(Frame { kind, schema: u16::from_le_bytes([low, high]), body })
+    Ok(Frame { codec, schema: u16::from_le_bytes([low, high]), body })
 }
 
 /// Decodes a value of a kind that has only one schema. Fails with [`CodecError::UnknownSchema`] for any other schema.
-pub fn decode<T: DeserializeOwned>(kind: Kind, schema: u16, bytes: &[u8]) -> Result<T, CodecError> {
-    let frame = open(kind, bytes)?;
+pub fn decode<T: DeserializeOwned>(codec: impl Codec, schema: u16, bytes: &[u8]) -> Result<T, CodecError> {
+    let frame = open(codec, bytes)?;
     if frame.schema != schema {
         return Err(frame.unknown_schema());
     }
@@ -340,7 +371,7 @@ mod tests {
 
     #[test]
     fn every_type_of_an_event_has_its_golden_bytes() {
-        let bytes = encode(Kind::Event, 0x0102, &everything()).unwrap();
+        let bytes = encode(EventCodec, 0x0102, &everything()).unwrap();
         let hex: String = bytes.iter().map(|b| format!("{b:02x}")).collect();
         let golden = concat!(
             "05", "0201", "01", "8304", "04", "03", "01", "03", "68c3a9", "00", "0105", "02", "06", "07",
@@ -359,8 +390,8 @@ mod tests {
 
     #[test]
     fn an_encoded_value_decodes_to_the_same_value() {
-        let bytes = encode(Kind::Event, 7, &everything()).unwrap();
-        let frame = open(Kind::Event, &bytes).unwrap();
+        let bytes = encode(EventCodec, 7, &everything()).unwrap();
+        let frame = open(EventCodec, &bytes).unwrap();
         assert_eq!(frame.schema(), 7);
         assert_eq!(frame.decode::<Everything>().unwrap(), everything());
     }
@@ -394,14 +425,14 @@ mod tests {
         );
         bytes.truncate(9);
         assert!(matches!(decode::<u64>(Kind::Vote, 1, &bytes), Err(CodecError::Malformed { .. })));
-        let mut bytes = encode(Kind::Event, 1, &500_u64).unwrap();
+        let mut bytes = encode(EventCodec, 1, &500_u64).unwrap();
         bytes.push(0);
         assert_eq!(
-            decode::<u64>(Kind::Event, 1, &bytes),
+            decode::<u64>(EventCodec, 1, &bytes),
             Err(CodecError::Trailing { kind: Kind::Event, left: 1 })
         );
         bytes.truncate(HEADER + 1);
-        assert!(matches!(decode::<u64>(Kind::Event, 1, &bytes), Err(CodecError::Malformed { .. })));
+        assert!(matches!(decode::<u64>(EventCodec, 1, &bytes), Err(CodecError::Malformed { .. })));
     }
 
     #[test]
@@ -409,9 +440,9 @@ mod tests {
         let mut bytes = encode(Kind::Command, 1, "text").unwrap();
         bytes[HEADER..HEADER + 8].copy_from_slice(&(1_u64 << 62).to_le_bytes());
         assert!(matches!(decode::<String>(Kind::Command, 1, &bytes), Err(CodecError::Malformed { .. })));
-        let mut bytes = encode(Kind::Event, 1, &[7_u64; 9].to_vec()).unwrap();
+        let mut bytes = encode(EventCodec, 1, &[7_u64; 9].to_vec()).unwrap();
         bytes.splice(HEADER..=HEADER, [0xff, 0xff, 0xff, 0xff, 0x7f]);
-        assert!(matches!(decode::<Vec<u64>>(Kind::Event, 1, &bytes), Err(CodecError::Malformed { .. })));
+        assert!(matches!(decode::<Vec<u64>>(EventCodec, 1, &bytes), Err(CodecError::Malformed { .. })));
     }
 
     #[test]

@@ -12,7 +12,6 @@ use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::watch;
 use campanile_raft::versioned;
-use campanile_storage::Kind;
 use campanile_storage::ledger::Ledger;
 
 use super::faults::Faults;
@@ -131,7 +130,7 @@ impl Log {
         let (reply, mut rows) = next.apply(index, &Command { at, epoch, body });
         rows.extend(extra.into_iter().map(|event| EventRow { at, event }));
         if let Some(disk) = &self.disk {
-            let encode = |row| versioned::encode(Kind::Event, machine.format_level(), row).unwrap();
+            let encode = |row| versioned::encode_row(machine.format_level(), row).unwrap();
             let rows: Vec<Vec<u8>> = rows.iter().map(encode).collect();
             disk.ledger.lock().unwrap().append(index.0, &rows).unwrap();
         }

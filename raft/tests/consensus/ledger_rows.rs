@@ -10,14 +10,13 @@ use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::Options;
 use campanile_raft::versioned;
-use campanile_storage::Kind;
 use campanile_storage::ledger::Position;
 
 /// Returns every row in the ledger of a node.
 fn events(cluster: &Cluster, node: usize) -> Vec<EventRow> {
     let rows = cluster.nodes[&node].ledger().read(None, usize::MAX, usize::MAX).unwrap();
     let decode = |body: &[u8]| {
-        let (version, row) = versioned::decode_with_version(Kind::Event, body).unwrap();
+        let (version, row) = versioned::decode_row_with_version(body).unwrap();
         assert_eq!(version, FormatVersion::OLDEST);
         row
     };

@@ -20,7 +20,6 @@ use campanile_core::machine::Machine;
 use campanile_raft::snapshot::{decode_machine, encode_machine};
 use campanile_raft::types::Proposal;
 use campanile_raft::versioned;
-use campanile_storage::codec::Kind;
 
 use crate::{RELEASED, data_file, data_text, hex, unhex};
 
@@ -75,8 +74,8 @@ fn golden_text(version: FormatVersion) -> String {
         writeln!(text, "command {version} {} {}", name(&command.body), hex(bytes.bytes())).unwrap();
     }
     for row in samples.rows {
-        let bytes = versioned::encode(Kind::Event, version, &row).unwrap();
-        let back: EventRow = versioned::decode(Kind::Event, &bytes).unwrap();
+        let bytes = versioned::encode_row(version, &row).unwrap();
+        let back: EventRow = versioned::decode_row(&bytes).unwrap();
         assert_eq!(back, row, "read back");
         writeln!(text, "event {version} {} {}", name(&row.event), hex(&bytes)).unwrap();
     }
@@ -123,7 +122,7 @@ fn the_golden_bytes_decode_to_the_same_values() {
                     assert_eq!(Some(read), commands.next());
                 }
                 "event" => {
-                    let read: EventRow = versioned::decode(Kind::Event, &bytes).unwrap();
+                    let read: EventRow = versioned::decode_row(&bytes).unwrap();
                     assert_eq!(Some(read), rows.next());
                 }
                 _ => assert!(Some(decode_machine(&bytes).unwrap()) == samples.machine, "version {version}"),
@@ -160,12 +159,12 @@ fn commands_with_an_unknown_schema_are_rejected() {
 fn damaged_lengths_in_events_cause_no_large_allocation() {
     let largest = [&[0xff; 8][..], &[0x7f]].concat();
     for row in events::rows() {
-        let bytes = versioned::encode(Kind::Event, FormatVersion::OLDEST, &row).unwrap();
+        let bytes = versioned::encode_row(FormatVersion::OLDEST, &row).unwrap();
         for at in 3..bytes.len() {
             let damaged = [&bytes[..at], &largest, &bytes[at + 1..]].concat();
             // A huge allocation would panic. If the byte is not part of a length, the result may still be a valid
             // event.
-            let _read = versioned::decode::<EventRow>(Kind::Event, &damaged);
+            let _read = versioned::decode_row(&damaged);
         }
     }
 }

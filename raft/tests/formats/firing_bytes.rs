@@ -8,7 +8,6 @@ use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, FencingToken, NodeId, RerunNumber, Revision, ScheduleUid};
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::versioned;
-use campanile_storage::Kind;
 use campanile_storage::ledger::{Ledger, Options};
 
 /// First log index, as in a cluster that has run for a while.
@@ -44,7 +43,7 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
     };
     let settled = Event::AttemptEnded { firing, attempt: AttemptNumber(1), report: Some(report), outcome };
     [(5, fired), (9, Event::AttemptStarted { firing, lease }), (40, settled)].map(|(millis, event)| {
-        versioned::encode(Kind::Event, FormatVersion::NEWEST, &EventRow { at: later(millis), event }).unwrap()
+        versioned::encode_row(FormatVersion::NEWEST, &EventRow { at: later(millis), event }).unwrap()
     })
 }
 

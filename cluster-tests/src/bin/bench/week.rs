@@ -22,7 +22,6 @@ use campanile_core::id::{LogIndex, Term};
 use campanile_core::machine::Machine;
 use campanile_core::time::Span;
 use campanile_raft::versioned;
-use campanile_storage::Kind;
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::{Head, Position, Row as Stored, chain_hash};
 
@@ -96,7 +95,7 @@ fn write(plan: &Plan, schedules: usize, span: Span, file: &Path) -> Result<Week>
             let mut stored = Vec::with_capacity(rows.len());
             for (n, row) in (0..).zip(rows) {
                 questions.see(row);
-                let body = versioned::encode(Kind::Event, FormatVersion::OLDEST, row)?;
+                let body = versioned::encode_row(FormatVersion::OLDEST, row)?;
                 let position = Position::new(index.0, n);
                 hash = chain_hash(&hash, position, &body);
                 stored.push(Stored { position, hash, body: body.into() });

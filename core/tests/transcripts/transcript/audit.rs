@@ -89,7 +89,11 @@ pub fn all_cases() -> BTreeSet<Case> {
 }
 
 /// Encodes a value as a node does.
-pub fn encode(version: FormatVersion, kind: Kind, value: &impl Serialize) -> Result<Vec<u8>, NeedsUpgrade> {
+pub fn encode(
+    version: FormatVersion,
+    kind: impl codec::Codec,
+    value: &impl Serialize,
+) -> Result<Vec<u8>, NeedsUpgrade> {
     version.scope(|| codec::encode(kind, version.0, value)).map(|bytes| bytes.expect("it can be encoded"))
 }
 
@@ -359,7 +363,7 @@ fn requests<'a>(entry: &Entry<'a>) -> Vec<(&'a RequestMeta, Reply)> {
 fn results_fit_the_version(entry: &Entry<'_>) {
     let version = entry.before.format_level();
     if version < FormatVersion::NEWEST {
-        encode(version, Kind::Event, &entry.rows).expect("the rows fit their version");
+        encode(version, codec::EventCodec, &entry.rows).expect("the rows fit their version");
         encode(version, Kind::Worked, entry.reply).expect("the reply fits its version");
     }
 }

@@ -17,12 +17,10 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use campanile_api::ledger::hex;
 use campanile_api::time::Rfc3339;
 use campanile_api::verify::{ChainBreak, ChainHead, ChainReport, VerifyFailure, VerifyReport};
-use campanile_core::event::EventRow as CoreRow;
 use campanile_core::id::LogIndex;
 use campanile_core::verify::{Counts, Report, RowPosition, Scope, Verifier, Violation};
 use campanile_raft::prerelease::{self, WRITTEN_BEFORE_RELEASE};
 use campanile_raft::versioned as bytes;
-use campanile_storage::Kind;
 use campanile_storage::archive::{ArchiveError, ArchiveErrorKind, ArchiveReader, CheckedRow};
 use campanile_storage::ledger::{Hash, Head, LedgerReader, Position, Row, chain_hash};
 
@@ -198,7 +196,7 @@ fn check_batches(
     while let Ok(batch) = batches.recv() {
         for (row, flaw) in &batch.rows {
             chain.add_row(row.position, row.hash, flaw.as_deref());
-            match bytes::decode_with_version::<CoreRow>(Kind::Event, &row.body) {
+            match bytes::decode_row_with_version(&row.body) {
                 Ok((version, decoded)) => {
                     if let Some(why) = versions.check_row(row.position, version, &decoded.event) {
                         chain.add_problem(row.position, why);

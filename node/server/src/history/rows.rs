@@ -5,7 +5,6 @@ use campanile_core::firing::FiringId;
 use campanile_core::id::{RerunNumber, ScheduleUid};
 use campanile_core::time::Timestamp;
 use campanile_raft::versioned;
-use campanile_storage::Kind;
 use campanile_storage::history::{Key, KeyExtractor};
 use campanile_storage::ledger::{LedgerReader, Position, Row};
 
@@ -30,7 +29,7 @@ pub(crate) const SKIPS: u32 = u32::MAX;
 pub const HISTORY_KEYS: KeyExtractor = KeyExtractor { version: 2, extract: history_keys };
 
 fn history_keys(position: Position, body: &[u8], keys: &mut Vec<Key>) {
-    if let Ok(read) = versioned::decode::<CoreRow>(Kind::Event, body) {
+    if let Ok(read) = versioned::decode_row(body) {
         keys.extend(key_of(position, &read.event));
         index_keys::add(position, &read.event, keys);
     }
@@ -85,7 +84,7 @@ pub fn read_row(row: &Row) -> Result<CoreRow, Problem> {
 pub(super) fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Problem> {
     // Every report decodes rows, so this one check stops them all.
     crate::cancellation::check()?;
-    versioned::decode(Kind::Event, body).map_err(|error| {
+    versioned::decode_row(body).map_err(|error| {
         Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
     })
 }

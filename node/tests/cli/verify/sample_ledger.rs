@@ -19,7 +19,6 @@ use campanile_core::query;
 use campanile_core::spec::{CronSpec, Spec};
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::versioned;
-use campanile_storage::Kind;
 use campanile_storage::ledger::{self, Ledger, Row};
 
 /// 2026-12-01T00:00:00Z.
@@ -55,15 +54,12 @@ impl SampleLedger {
 
 /// Decodes a row.
 pub(crate) fn read(row: &Row) -> CoreRow {
-    versioned::decode(Kind::Event, &row.body).unwrap()
+    versioned::decode_row(&row.body).unwrap()
 }
 
 /// Returns a row with another event. Position and hash stay the same.
 pub(crate) fn with(row: &Row, decoded: &CoreRow) -> Row {
-    Row {
-        body: versioned::encode(Kind::Event, FormatVersion::OLDEST, decoded).unwrap().into(),
-        ..row.clone()
-    }
+    Row { body: versioned::encode_row(FormatVersion::OLDEST, decoded).unwrap().into(), ..row.clone() }
 }
 
 struct SampleBuilder {
@@ -205,10 +201,8 @@ impl SampleBuilder {
     fn commit(&mut self, body: Operation) {
         let index = LogIndex(self.machine.applied().0 + 1);
         let (_, rows) = self.machine.apply(index, &Command { at: self.now, epoch: self.epoch, body });
-        let rows: Vec<Vec<u8>> = rows
-            .iter()
-            .map(|row| versioned::encode(Kind::Event, FormatVersion::OLDEST, row).unwrap())
-            .collect();
+        let rows: Vec<Vec<u8>> =
+            rows.iter().map(|row| versioned::encode_row(FormatVersion::OLDEST, row).unwrap()).collect();
         self.ledger.append(index.0, &rows).unwrap();
     }
 }

@@ -58,7 +58,7 @@ fn hashes(release: FormatVersion, log: &Log, restarts: bool) -> String {
         let extend =
             |hash: &mut Hash, n, bytes: &[u8]| *hash = chain_hash(hash, Position::new(index, n), bytes);
         for (row, n) in rows.iter().zip(0..) {
-            extend(&mut ledger, n, &versioned::encode(Kind::Event, version, row).unwrap());
+            extend(&mut ledger, n, &versioned::encode_row(version, row).unwrap());
         }
         extend(&mut replies, 0, &versioned::encode(Kind::Worked, version, &without_wording(reply)).unwrap());
         // The last entry of a log can raise the version above that of the release.

@@ -12,7 +12,6 @@ use campanile_core::id::{NodeId, Term};
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_raft::{ProposeError, versioned};
-use campanile_storage::Kind;
 use campanile_storage::ledger::{Ledger, MaintenanceMode, Options};
 use tokio_util::sync::CancellationToken;
 
@@ -52,10 +51,8 @@ impl TestLeader {
         let index = LogIndex(machine.applied().0 + 1);
         let command = Command { at: now.max(machine.clock()), epoch: machine.epoch(), body };
         let (reply, rows) = machine.apply(index, &command);
-        let rows: Vec<_> = rows
-            .iter()
-            .map(|row| versioned::encode(Kind::Event, machine.format_level(), row).unwrap())
-            .collect();
+        let rows: Vec<_> =
+            rows.iter().map(|row| versioned::encode_row(machine.format_level(), row).unwrap()).collect();
         let mut ledger = self.ledger.lock().unwrap();
         ledger.append(index.0, &rows).unwrap();
         ledger.drop_prefix(machine.keeping().first_index.0);
