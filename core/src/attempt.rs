@@ -16,7 +16,6 @@ pub const MAX_OUTPUT: usize = 2 * 1024;
 pub(crate) const MAX_STORED_TEXT: usize = 16 * 1024;
 
 /// Returns the last `most` bytes of a text, or slightly fewer to start at a character boundary.
-#[must_use]
 pub fn tail(text: &str, most: usize) -> &str {
     let mut start = text.len().saturating_sub(most);
     while !text.is_char_boundary(start) {
@@ -26,7 +25,6 @@ pub fn tail(text: &str, most: usize) -> &str {
 }
 
 /// Returns the error of an attempt whose worker has not reported before its lease ended.
-#[must_use]
 pub fn lost_contact(worker: &str) -> String {
     format!("worker {worker} stopped responding; the job may have finished, or may still run")
 }

@@ -92,14 +92,12 @@ pub struct Backfill {
 
 impl Backfill {
     /// Returns true if scheduled times remain to be processed.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.state == BackfillState::Running
     }
 
     /// Returns true if it can create more firings now: it is running, and fewer than `max_in_flight` of its
     /// firings are unfinished.
-    #[must_use]
     pub fn has_capacity(&self) -> bool {
         self.is_running() && self.unfinished < self.plan.max_in_flight
     }

@@ -107,9 +107,6 @@ impl Calendar {
     }
 
     /// Checks the limits and the order. It does not look up the zone, so the result is the same on every replica.
-    ///
-    /// # Errors
-    /// Returns the first problem.
     pub fn check(&self) -> Result<(), CalendarError> {
         if self.dates.len() + self.spans.len() > MAX_ENTRIES {
             return Err(CalendarError::TooMany);
@@ -148,14 +145,12 @@ impl Calendar {
     }
 
     /// Returns the encoded size in the log. bincode's legacy format uses 8 bytes for a length, 4 for a date and 16 for a span.
-    #[must_use]
     pub fn encoded_bytes(&self) -> usize {
         let texts = 8 + self.description.len() + 1 + self.time_zone.as_ref().map_or(0, |zone| 8 + zone.len());
         texts + 8 + 4 * self.dates.len() + 8 + 16 * self.spans.len()
     }
 
     /// Returns the dates and the spans that have not ended. A date has ended when it has in every zone.
-    #[must_use]
     pub fn remaining(&self, now: Timestamp) -> (&[i32], &[(Timestamp, Timestamp)]) {
         let first = (now.as_millis() / 1000 - DAY / 2).div_euclid(DAY);
         let dates = self.dates.partition_point(|date| i64::from(*date) < first);
@@ -163,8 +158,6 @@ impl Calendar {
     }
 
     /// Resolves the dates in the calendar's own zone, or in `time_zone` if it has none.
-    ///
-    /// # Errors
     /// Fails if the tz data does not have the zone.
     pub fn resolve(&self, time_zone: &str) -> Result<ResolvedCalendar<'_>, UnknownZone> {
         ResolvedCalendar::of(self, time_zone)

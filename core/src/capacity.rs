@@ -160,7 +160,6 @@ pub struct SharedFill {
 
 impl Capacities {
     /// Returns capacities for tests, in which every table has `size` entries.
-    #[must_use]
     pub const fn all(size: u16) -> Self {
         let most = size as usize;
         Self {

@@ -92,27 +92,22 @@ pub struct Cron {
 
 impl Cron {
     /// Parses a pattern and its time zone.
-    ///
-    /// # Errors
     /// Fails if the text is not a valid pattern, if it never fires, or if the tz data does not have the zone.
     pub fn parse(spec: &CronSpec) -> Result<Self, CronError> {
         Ok(Self { parsed: Arc::new(CompiledCron::read(spec)?) })
     }
 
     /// Returns whether the pattern is fixed or wildcard. This decides how it behaves at a time change.
-    #[must_use]
     pub fn class(&self) -> DstClass {
         self.parsed.class
     }
 
     /// Returns the first scheduled time after `after`, or `None` if there is none up to the end of year 9999.
-    #[must_use]
     pub fn next(&self, after: Timestamp) -> Option<Occurrence> {
         self.parsed.recent.next(after, || search::next(self.parsed.as_ref(), after))
     }
 
     /// Returns the last scheduled time before `before`, or `None` if there is none since year 1.
-    #[must_use]
     pub fn prev(&self, before: Timestamp) -> Option<Occurrence> {
         search::prev(self.parsed.as_ref(), before)
     }
@@ -123,7 +118,6 @@ impl Cron {
     }
 
     /// Returns the number of scheduled times in (`after`, `until`]. The work grows with the number of months, not of times.
-    #[must_use]
     pub fn count(&self, after: Timestamp, until: Timestamp) -> u64 {
         count::count(self.parsed.as_ref(), after, until)
     }
@@ -138,14 +132,12 @@ impl Cron {
 
     /// Returns whether this pattern, used as an exclusion, covers `at`. Five fields compare minutes, six fields compare
     /// seconds. Rules for gaps and overlaps have no effect.
-    #[must_use]
     pub fn excludes(&self, at: Timestamp) -> bool {
         exclusion::covers(&self.parsed, at)
     }
 
     /// Returns the first time at or after `at` that the exclusion does not cover. `None` means that it covers
     /// everything up to the end of year 9999.
-    #[must_use]
     pub fn uncovered_from(&self, at: Timestamp) -> Option<Timestamp> {
         exclusion::uncovered_from(&self.parsed, at)
     }
@@ -157,14 +149,12 @@ impl Cron {
 
     /// Returns warnings about a valid pattern that is probably a mistake. Checks time changes up to one year after
     /// `now`.
-    #[must_use]
     pub fn warnings(&self, now: Timestamp) -> Vec<CronWarning> {
         lint::warnings(&self.parsed, now)
     }
 
     /// Returns a description in English, such as `At 02:30 every day, Berlin time`. Two patterns with the same
     /// description have the same scheduled times, from the year of the tz data on.
-    #[must_use]
     pub fn describe(&self) -> String {
         self.parsed.description.get_or_init(|| describe::describe(&self.parsed)).clone()
     }

@@ -50,7 +50,6 @@ pub struct DeadLetterRecord {
 
 impl DeadLetterRecord {
     /// Returns the scheduled time of the first firing of its chain, if it was a follow-up or repeated one.
-    #[must_use]
     pub fn chain_time(&self) -> Option<Timestamp> {
         self.chain_at.0.or(self.kind.cause().map(|cause| cause.scheduled_at))
     }
@@ -68,19 +67,16 @@ pub struct DeadLetters {
 
 impl DeadLetters {
     /// Returns the dead letter of a firing.
-    #[must_use]
     pub fn get(&self, firing: FiringId) -> Option<&Arc<DeadLetterRecord>> {
         self.by_firing.get(&firing)
     }
 
     /// Returns the number of dead letters.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.by_firing.len()
     }
 
     /// Returns true if there are no dead letters.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_firing.is_empty()
     }

@@ -104,7 +104,6 @@ fn read_labels<'de, D: Deserializer<'de>>(input: D) -> Result<LiteMap<Box<str>, 
 
 impl Definition {
     /// Returns a definition with these specs and this target, and defaults for everything else.
-    #[must_use]
     pub fn new(specs: Vec<Spec>, target: Target) -> Self {
         Self {
             specs: specs.into(),
@@ -125,7 +124,6 @@ impl Definition {
 
     /// Returns true if the next scheduled times are found in microseconds: the schedule has one interval, or one cron
     /// pattern that restricts no dates, and nothing is excluded.
-    #[must_use]
     pub fn has_frequent_times(&self) -> bool {
         let is_frequent = match &*self.specs {
             [Spec::Cron(cron)] => cron.allows_every_date(),
@@ -147,13 +145,11 @@ impl Definition {
     }
 
     /// Returns the function that runs its firings, if the target names one.
-    #[must_use]
     pub fn handler(&self) -> Option<&str> {
         self.target.queue_target()?.handler()
     }
 
     /// Returns the schedules that it runs after.
-    #[must_use]
     pub fn upstream(&self) -> &[ScheduleName] {
         self.policy.after.0.as_ref().map_or(&[], |after| &after.schedules)
     }
@@ -196,7 +192,6 @@ impl Definition {
     }
 
     /// Returns the approximate size in the log, in bytes.
-    #[must_use]
     pub fn encoded_size(&self) -> usize {
         let pairs = |map: &LiteMap<Box<str>, Box<str>>| -> usize {
             map.iter().map(|(k, v)| k.len() + v.len() + 16).sum()

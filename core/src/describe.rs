@@ -15,7 +15,6 @@ use crate::time::{Span, Timestamp};
 const MAX_DATES: usize = 12;
 
 /// Returns when a schedule runs.
-#[must_use]
 pub fn describe_definition(definition: &Definition, texts: &mut ParseCache) -> String {
     match &definition.policy.after.0 {
         Some(after) => describe_after(after, texts),
@@ -27,7 +26,6 @@ pub fn describe_definition(definition: &Definition, texts: &mut ParseCache) -> S
 }
 
 /// Returns a description such as `After etl/load and etl/index, once a day`.
-#[must_use]
 pub fn describe_after(after: &After, texts: &mut ParseCache) -> String {
     let names: Vec<&str> = after.schedules.iter().map(ScheduleName::as_str).collect();
     match &after.period {
@@ -39,7 +37,6 @@ pub fn describe_after(after: &After, texts: &mut ParseCache) -> String {
 }
 
 /// Returns the end of a description: where excluded times move. Empty if they are dropped.
-#[must_use]
 pub const fn describe_moves(rule: IfExcluded) -> &'static str {
     match rule {
         IfExcluded::Drop => "",
@@ -49,7 +46,6 @@ pub const fn describe_moves(rule: IfExcluded) -> &'static str {
 }
 
 /// Returns the full description, such as `At 02:30 every day, Berlin time, but not on 2026-12-25`.
-#[must_use]
 pub fn describe(specs: &[Spec], exclude: &[Exclusion], texts: &mut ParseCache) -> String {
     // Exclusions remove scheduled times only.
     if specs.is_empty() {
@@ -87,7 +83,6 @@ fn of_cron(cron: &CronSpec, texts: &mut ParseCache) -> String {
 }
 
 /// Returns the description of an exclusion, for a text after "but not", such as `on 2026-12-25`.
-#[must_use]
 pub fn describe_exclusion(exclusion: &Exclusion, texts: &mut ParseCache) -> String {
     let in_zone =
         |zone: &Option<Box<str>>| zone.as_ref().map_or_else(String::new, |zone| format!(" ({zone})"));

@@ -205,7 +205,6 @@ impl DueIndex {
     }
 
     /// Returns when the next timer fires, and its schedule.
-    #[must_use]
     pub fn next_timer(&self) -> Option<(Timestamp, ScheduleUid)> {
         self.timers.get_min().copied()
     }
@@ -228,7 +227,6 @@ impl DueIndex {
     }
 
     /// Returns when the next tick has something to decide, without follow-ups.
-    #[must_use]
     pub fn next_tick(&self) -> Option<Timestamp> {
         let schedule = self.schedules.get_min().map(|(at, _)| *at);
         let lease = self.leases.get_min().map(|(at, _)| *at);
@@ -240,13 +238,11 @@ impl DueIndex {
     }
 
     /// Returns a schedule that should have succeeded by `now`.
-    #[must_use]
     pub fn success_missing_at(&self, now: Timestamp) -> Option<ScheduleUid> {
         self.successes.get_min().filter(|(at, _)| *at <= now).map(|(_, uid)| *uid)
     }
 
     /// Returns a secret whose replaced text must be removed by `now`.
-    #[must_use]
     pub fn secret_that_ends_by(&self, now: Timestamp) -> Option<Arc<str>> {
         self.secrets.get_min().filter(|(at, _)| *at <= now).map(|(_, name)| name.clone())
     }
@@ -295,7 +291,6 @@ impl DueIndex {
     }
 
     /// Returns the number of blocked firings.
-    #[must_use]
     pub fn blocked_count(&self) -> usize {
         self.held.len()
     }
@@ -316,13 +311,11 @@ impl DueIndex {
     }
 
     /// Returns the firings that nodes send.
-    #[must_use]
     pub fn sends(&self) -> &DispatchIndex {
         &self.sends
     }
 
     /// Returns the firings in queues.
-    #[must_use]
     pub fn queued(&self) -> &QueueIndex {
         &self.queued
     }

@@ -103,7 +103,6 @@ pub enum FiringKind {
 
 impl FiringKind {
     /// Returns the name in the API, the CLI and the metrics.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Scheduled => "scheduled",
@@ -118,13 +117,11 @@ impl FiringKind {
     }
 
     /// Returns true if the firing was due at its scheduled time, so that a later start is a delay.
-    #[must_use]
     pub const fn has_own_time(self) -> bool {
         matches!(self, Self::Scheduled | Self::CatchUp | Self::Timer(_))
     }
 
     /// Returns the firing whose end created this one.
-    #[must_use]
     pub const fn cause(self) -> Option<FiringId> {
         match self {
             Self::FollowUp(cause) | Self::Notification(cause) => Some(cause),
@@ -174,7 +171,6 @@ pub struct RunsFor {
 
 impl UpstreamResult {
     /// Returns the time that the firing ran for. A chain that passes midnight still belongs to the day of its start.
-    #[must_use]
     pub fn logical_time(&self) -> Timestamp {
         self.chain_at.0.unwrap_or(self.firing.scheduled_at)
     }
@@ -268,7 +264,6 @@ pub enum MayHaveRun {
 
 impl MayHaveRun {
     /// Returns true if work with this definition is in doubt.
-    #[must_use]
     pub fn is_in_doubt(self, definition: &Definition) -> bool {
         let must_not_repeat = definition.policy.delivery == Delivery::AtMostOnce
             || matches!(definition.target, Target::Ping(..) | Target::Backup(..));
@@ -320,7 +315,6 @@ pub enum FiringResult {
 
 impl FiringResult {
     /// Returns true if the firing becomes a dead letter.
-    #[must_use]
     pub const fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::TimedOut | Self::Unknown)
     }
@@ -337,7 +331,6 @@ pub enum ConcurrencyGroup {
 
 impl ConcurrencyGroup {
     /// Returns the concurrency group for the firings of a definition.
-    #[must_use]
     pub fn of(uid: ScheduleUid, definition: &Definition) -> Self {
         definition.concurrency_key.as_ref().map_or(Self::Own(uid), |key| Self::Key(key.clone()))
     }
@@ -350,20 +343,17 @@ impl Firing {
     }
 
     /// Returns its concurrency group.
-    #[must_use]
     pub fn concurrency_group(&self) -> ConcurrencyGroup {
         ConcurrencyGroup::of(self.id.uid, &self.definition)
     }
 
     /// Returns true if this is a notification about another firing. Notifications do not count for the
     /// overlap rule, consecutive failures or follow-up jobs of the schedule.
-    #[must_use]
     pub const fn is_notification(&self) -> bool {
         matches!(self.kind, FiringKind::Notification(_))
     }
 
     /// Returns the lease of the running attempt.
-    #[must_use]
     pub const fn lease(&self) -> Option<&Lease> {
         match &self.phase {
             Phase::Running(lease) => Some(lease),
@@ -372,7 +362,6 @@ impl Firing {
     }
 
     /// Returns the time at which every lease ends at the latest. [`Timestamp::NEVER`] without a `deadline`.
-    #[must_use]
     pub fn deadline(&self) -> Timestamp {
         match self.definition.policy.deadline {
             Deadline::After(after) => self.decided.at + after,
@@ -381,27 +370,23 @@ impl Firing {
     }
 
     /// Returns when the running attempt is reported as slow.
-    #[must_use]
     pub fn slow_at(&self) -> Option<Timestamp> {
         let expected = self.definition.policy.expect_duration.0.filter(|_| !self.is_slow.0)?;
         Some(self.lease()?.started_at + expected)
     }
 
     /// Returns the time that it runs for, see [`UpstreamResult::logical_time`].
-    #[must_use]
     pub fn logical_time(&self) -> Timestamp {
         self.chain_at().unwrap_or(self.id.scheduled_at)
     }
 
     /// Returns the scheduled time of the first firing of its chain, if it is a follow-up or repeats one.
-    #[must_use]
     pub fn chain_at(&self) -> Option<Timestamp> {
         let repeated = || self.runs_for.0.as_ref()?.chain_at;
         self.cause.as_ref().map(|cause| cause.logical_time()).or_else(repeated)
     }
 
     /// Returns its period, see [`RunsFor::period`].
-    #[must_use]
     pub fn period(&self) -> Option<Period> {
         self.runs_for.0.as_ref()?.period
     }
@@ -435,7 +420,6 @@ impl Firing {
     }
 
     /// Returns from when on its next attempt can start. `None` if it runs, or if another firing or a pause holds it.
-    #[must_use]
     pub fn ready_at(&self) -> Option<Timestamp> {
         match self.phase {
             _ if self.is_on_hold.0 => None,
@@ -447,7 +431,6 @@ impl Firing {
 
     /// Returns true if a worker continues when it cannot extend its lease. Either no other attempt follows, or
     /// attempts can run at the same time.
-    #[must_use]
     pub fn may_outlive_lease(&self) -> bool {
         let Definition { policy, concurrency_key, .. } = &*self.definition;
         let can_overlap = policy.overlap == Overlap::Allow && concurrency_key.is_none();
@@ -457,7 +440,6 @@ impl Firing {
     }
 
     /// Returns true if the lease of this attempt of a worker has ended without a report, and no later one has started.
-    #[must_use]
     pub fn has_lost(&self, attempt: AttemptNumber) -> bool {
         self.attempt == attempt
             && self.lease().is_none()
@@ -467,20 +449,17 @@ impl Firing {
 
     /// Returns true if its function may kill the process that runs it: the last attempt that has ended was a retry, and got
     /// no report. One crash makes no suspects, because it would slow down all retries after it.
-    #[must_use]
     pub fn is_suspect(&self) -> bool {
         let ended = self.attempt.0 - u32::from(self.lease().is_some());
         ended > 1 && self.last_end == Some(AttemptEnd::LeaseEnded) && self.definition.handler().is_some()
     }
 
     /// Returns the time from the scheduled time to the decision.
-    #[must_use]
     pub fn lateness(&self) -> Span {
         self.decided.at.since(self.id.scheduled_at)
     }
 
     /// Returns the payload to send: the trigger's, or the definition's.
-    #[must_use]
     pub fn payload(&self) -> &str {
         self.payload.as_deref().unwrap_or(&self.definition.payload)
     }

@@ -36,7 +36,6 @@ impl FormatVersion {
     pub const NEWEST: Self = Self(7);
 
     /// Returns true if this program reads and writes this version.
-    #[must_use]
     pub fn is_known(self) -> bool {
         (Self::OLDEST..=Self::NEWEST).contains(&self)
     }

@@ -65,7 +65,6 @@ pub(crate) struct Survivor {
 
 impl Gap {
     /// Returns true if `at` is after the backup, and not after the restore.
-    #[must_use]
     pub fn covers(&self, at: Timestamp) -> bool {
         self.from < at && at <= self.until
     }

@@ -1,7 +1,6 @@
 //! Spreads numbers evenly, in the same way on every replica.
 
 /// The finalizer of SplitMix64 (Steele, Lea, Flood 2014): every input bit affects every output bit.
-#[must_use]
 pub const fn mix(seed: u64) -> u64 {
     let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -51,7 +51,6 @@ impl State {
     pub const ALL: [Self; 3] = [Self::Healthy, Self::Held, Self::Unhealthy];
 
     /// Returns the name in the API and the metrics.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -61,7 +60,6 @@ impl State {
     }
 
     /// Returns the state for the result of [`of`].
-    #[must_use]
     pub fn of(trouble: Option<&Trouble>) -> Self {
         trouble.map_or(
             Self::Healthy,
@@ -101,7 +99,6 @@ pub struct Judge<'a> {
 }
 
 /// Returns why a schedule is not healthy, or `None` if it is. Reads a bounded part of the state.
-#[must_use]
 pub fn of(judge: Judge<'_>, schedule: &Schedule) -> Option<Trouble> {
     let own = judge.own(schedule);
     let trouble =
@@ -116,7 +113,6 @@ pub fn of(judge: Judge<'_>, schedule: &Schedule) -> Option<Trouble> {
 
 /// Returns true if the reported problem of a schedule has ended. `trouble` is the result of [`of`]. A hold repairs nothing,
 /// so a problem outlasts it, unless the work that was under way has succeeded.
-#[must_use]
 pub fn ends(problem: &Problem, schedule: &Schedule, trouble: Option<&Trouble>) -> bool {
     let has_succeeded = schedule.last_success_at().is_some_and(|at| at >= problem.since)
         && schedule.consecutive_failures == 0

@@ -86,7 +86,6 @@ impl Kind {
     pub const ALL: &[Self] = Self::VARIANTS;
 
     /// Returns what holds of this kind do.
-    #[must_use]
     pub const fn effects(self) -> Effects {
         let (times, timers, delays_retries, deadlines_run, excuses) = match self {
             Self::Pause => (Times::Skipped, Timers::Stay, false, true, true),
@@ -103,7 +102,6 @@ impl Kind {
 
     /// Returns what becomes of a time of this definition. An unlimited catch-up loses no time to a pause or a freeze, and a
     /// job that runs elsewhere cannot wait.
-    #[must_use]
     pub fn times_of(self, definition: &Definition) -> Times {
         let keeps_all = definition.policy.catch_up == CatchUp::UNLIMITED;
         match self {
@@ -115,7 +113,6 @@ impl Kind {
     }
 
     /// Returns the kind of a freeze.
-    #[must_use]
     pub const fn of_freeze(catch_up: bool) -> Self {
         if catch_up { Self::FreezeWithCatchUp } else { Self::Freeze }
     }
@@ -144,7 +141,6 @@ pub enum Hold<'a> {
 
 impl Hold<'_> {
     /// Returns its kind.
-    #[must_use]
     pub const fn kind(self) -> Kind {
         match self {
             Self::Pause(_) => Kind::Pause,
@@ -159,7 +155,6 @@ impl Hold<'_> {
     }
 
     /// Returns its planned end. [`Timestamp::NEVER`] if it has none.
-    #[must_use]
     pub const fn until(self) -> Timestamp {
         match self {
             Self::Pause(Some(until)) => until,
@@ -169,7 +164,6 @@ impl Hold<'_> {
     }
 
     /// Returns true if it holds at `at`, as far as is planned. `at` is not in the past, unless it is a freeze.
-    #[must_use]
     pub fn covers(self, at: Timestamp) -> bool {
         if let Self::Freeze(freeze) = self { freeze.covers(at) } else { at < self.until() }
     }
@@ -193,7 +187,6 @@ pub fn planned<'a>(state: &'a MachineState, schedule: &'a Schedule) -> impl Iter
 
 /// Returns what holds a scheduled time of a schedule. Of several holds, it is one that skips the time, or else the one that
 /// ends last.
-#[must_use]
 pub fn of_schedule<'a>(state: &'a MachineState, schedule: &'a Schedule, at: Timestamp) -> Option<Hold<'a>> {
     let weight =
         |hold: &Hold<'_>| (hold.kind().times_of(&schedule.definition) == Times::Skipped, hold.until());
@@ -201,7 +194,6 @@ pub fn of_schedule<'a>(state: &'a MachineState, schedule: &'a Schedule, at: Time
 }
 
 /// Returns what would hold the next time or period of a schedule if it were due at `now`, also without a person.
-#[must_use]
 pub fn of_next<'a>(state: &'a MachineState, schedule: &'a Schedule, now: Timestamp) -> Option<Hold<'a>> {
     let is_full = || state.is_at_firing_limit(schedule, now);
     let upstream = || {
@@ -214,7 +206,6 @@ pub fn of_next<'a>(state: &'a MachineState, schedule: &'a Schedule, now: Timesta
 }
 
 /// Returns what keeps the next attempt of a firing from starting at `now`.
-#[must_use]
 pub fn of_firing<'a>(state: &'a MachineState, firing: &'a Firing, now: Timestamp) -> Option<Hold<'a>> {
     match firing.phase {
         _ if firing.is_on_hold.0 => Some(Hold::Pause(None)),

@@ -50,8 +50,6 @@ pub const MAX_TEXT: usize = 1024 * 1024;
 /// Converts a text into a calendar, with warnings about the parts that were not used, and the titles of the next events.
 ///
 /// The calendar has no time zone. Its dates apply in the zone of each schedule that uses it.
-///
-/// # Errors
 /// Fails if the text is not iCalendar, is cut off or wrongly nested, or has more entries than a calendar can hold.
 pub fn read(text: &str, now: Timestamp) -> Result<(Calendar, Vec<IcalWarning>, Titles), IcalError> {
     if text.len() > MAX_TEXT {

@@ -94,7 +94,6 @@ impl RerunNumber {
 
     /// Returns the number for the timer at `place` among those of its millisecond. It never equals that of a scheduled
     /// time, or of a re-run of another timer.
-    #[must_use]
     pub const fn of_timer(place: u32) -> Self {
         Self(Self::TIMER | place << Self::RERUN_BITS)
     }
@@ -105,20 +104,17 @@ impl RerunNumber {
     }
 
     /// Returns true for the firing of a timer, for a follow-up that shares its millisecond, and for their re-runs.
-    #[must_use]
     pub const fn has_place(self) -> bool {
         self.0 & Self::TIMER != 0
     }
 
     /// Returns the numbers of all runs of the same scheduled time, or of the same timer.
-    #[must_use]
     pub const fn all_runs(self) -> RangeInclusive<u32> {
         let reruns = if self.has_place() { (1 << Self::RERUN_BITS) - 1 } else { Self::TIMER - 1 };
         self.0 & !reruns..=self.0 | reruns
     }
 
     /// Returns the number that users see: 0 for the first run, and one more for each re-run.
-    #[must_use]
     pub const fn shown(self) -> u32 {
         self.0 - *self.all_runs().start()
     }
@@ -133,14 +129,12 @@ impl ScheduleUid {
     ///
     /// # Panics
     /// If `place` is not below [`MAX_CREATES_PER_ENTRY`]. The proposer guarantees this bound.
-    #[must_use]
     pub fn of(index: LogIndex, place: usize) -> Self {
         assert!(place < MAX_CREATES_PER_ENTRY, "an entry creates at most {MAX_CREATES_PER_ENTRY} schedules");
         Self((place as u64) << INDEX_BITS | index.0)
     }
 
     /// Returns the log index of the entry that created or staged the schedule.
-    #[must_use]
     pub const fn index(self) -> LogIndex {
         LogIndex(self.0 & (LogIndex::LIMIT.0 - 1))
     }
@@ -155,14 +149,12 @@ impl FencingToken {
     ///
     /// # Panics
     /// If `place` is not below [`MAX_LEASES_PER_ENTRY`]. The decoder of the command guarantees this bound.
-    #[must_use]
     pub fn of(index: LogIndex, place: usize) -> Self {
         assert!(place < MAX_LEASES_PER_ENTRY, "an entry grants at most {MAX_LEASES_PER_ENTRY} leases");
         Self(index.0 * MAX_LEASES_PER_ENTRY as u64 + place as u64)
     }
 
     /// Returns the log index of the entry that granted the lease.
-    #[must_use]
     pub const fn index(self) -> LogIndex {
         LogIndex(self.0 / MAX_LEASES_PER_ENTRY as u64)
     }

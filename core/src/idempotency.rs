@@ -76,9 +76,6 @@ pub enum Precondition {
 impl Precondition {
     /// Checks the condition. `tag` is the log index of the last change, or `None` if the object does not
     /// exist. The proposer and the state machine both use this check.
-    ///
-    /// # Errors
-    /// Returns the rejection if the condition does not hold.
     pub fn check(self, tag: Option<LogIndex>) -> Result<(), Rejection> {
         match (self, tag) {
             (Self::Absent, Some(_)) => Err(Rejection::AlreadyExists),
@@ -121,9 +118,7 @@ pub(crate) enum Rooms {
 
 impl IdempotencyCache {
     /// Returns the cached reply of this request, if there is one.
-    ///
-    /// # Errors
-    /// [`Rejection::KeyReused`] if the key was used for another request.
+    /// Fails with [`Rejection::KeyReused`] if the key was used for another request.
     pub fn lookup(&self, request: &RequestMeta) -> Result<Option<Reply>, Rejection> {
         let Some(key) = &request.key else { return Ok(None) };
         match self.by_key.get(full_key(request, &key.text).as_str()) {
@@ -149,9 +144,7 @@ impl IdempotencyCache {
     }
 
     /// Like [`IdempotencyCache::lookup`], for a request that is about to be applied.
-    ///
-    /// # Errors
-    /// Also [`Rejection::Limit`] if its reply could not be kept.
+    /// Also fails with [`Rejection::Limit`] if its reply could not be kept.
     pub(crate) fn admit(&self, request: &RequestMeta, rooms: Rooms) -> Result<Option<Reply>, Rejection> {
         let cached = self.lookup(request)?;
         let is_short = request.key.as_ref().is_some_and(|key| key.keep <= SHORT_KEEP);
@@ -209,31 +202,26 @@ impl IdempotencyCache {
     }
 
     /// Returns the number of replies in the room for short keys.
-    #[must_use]
     pub fn short_len(&self) -> usize {
         self.by_key.len() - self.long.len()
     }
 
     /// Returns the number of replies in the room for long keys.
-    #[must_use]
     pub const fn long_len(&self) -> usize {
         self.long.len()
     }
 
     /// Returns when the oldest long key expires.
-    #[must_use]
     pub fn oldest_long_until(&self) -> Option<Timestamp> {
         self.long.lowest().map(|(until, _)| *until)
     }
 
     /// Returns when the oldest long key of the user with the most expires. A full room drops it next.
-    #[must_use]
     pub fn next_evicted_until(&self) -> Option<Timestamp> {
         self.long.next_to_evict().map(|(until, _)| *until)
     }
 
     /// Returns true if enough replies have expired to propose a command that only removes them.
-    #[must_use]
     pub fn has_many_ended(&self, at: Timestamp) -> bool {
         let is_ended = |(until, _): &(Timestamp, Arc<str>)| *until <= at;
         // The first one is found quickly, and has usually not expired.
@@ -255,13 +243,11 @@ impl IdempotencyCache {
     }
 
     /// Returns the number of cached replies.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.by_key.len()
     }
 
     /// Returns true if no replies are cached.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_key.is_empty()
     }

@@ -11,9 +11,7 @@ use crate::machine::Machine;
 use crate::spec::Exclusion;
 
 /// Checks all invariants.
-///
-/// # Errors
-/// Returns a description of the first violation.
+/// Fails with a description of the first violation.
 pub fn check(machine: &Machine) -> Result<(), String> {
     names_and_schedules_agree(machine)?;
     schedules_are_valid(machine)?;

@@ -70,7 +70,6 @@ impl Join {
     }
 
     /// Returns true if it has its firing.
-    #[must_use]
     pub fn has_started(&self) -> bool {
         self.state == JoinState::Started
     }
@@ -107,7 +106,6 @@ impl Join {
     }
 
     /// Returns the upstream schedules of a definition that have not succeeded.
-    #[must_use]
     pub fn missing(&self, definition: &Definition) -> Vec<ScheduleName> {
         definition.upstream().iter().filter(|name| !self.succeeded.contains(name)).cloned().collect()
     }
@@ -139,7 +137,6 @@ impl Joins {
     }
 
     /// Returns the period of a schedule that contains `at`.
-    #[must_use]
     pub fn at(&self, uid: ScheduleUid, at: Timestamp) -> Option<&Arc<Join>> {
         self.of(uid).rfind(|join| join.period.covers(at))
     }
@@ -152,7 +149,6 @@ impl Joins {
     }
 
     /// Returns the next check: its time, its schedule and its period.
-    #[must_use]
     pub fn next_check(&self) -> Option<(Timestamp, ScheduleUid, &Arc<Join>)> {
         let (at, key) = self.checks.get_min()?;
         Some((*at, key.0, self.periods.get(key)?))

@@ -128,7 +128,6 @@ impl Deref for Machine {
 
 impl Machine {
     /// Returns an empty machine that writes this format version. The default writes the oldest one.
-    #[must_use]
     pub fn at_version(format_level: FormatVersion) -> Self {
         Self::of(MachineState { format_level, ..MachineState::default() })
     }

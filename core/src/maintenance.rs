@@ -34,7 +34,6 @@ pub enum MaintenanceKind {
 
 impl MaintenanceKind {
     /// Returns the name in the API and the command line.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Freeze => "freeze",
@@ -54,13 +53,11 @@ pub struct Selector {
 
 impl Selector {
     /// Returns true if it selects the schedule.
-    #[must_use]
     pub fn selects(&self, schedule: &Schedule) -> bool {
         self.matches(schedule.name.namespace(), &schedule.definition)
     }
 
     /// Returns true if it selects a schedule of a namespace with this definition.
-    #[must_use]
     pub fn matches(&self, namespace: &str, definition: &Definition) -> bool {
         let labels = &definition.about.labels;
         self.namespace.as_deref().is_none_or(|own| own == namespace)
@@ -95,13 +92,11 @@ pub struct Maintenance {
 
 impl Maintenance {
     /// Returns true if `at` is inside it.
-    #[must_use]
     pub fn covers(&self, at: Timestamp) -> bool {
         (self.from..self.until).contains(&at)
     }
 
     /// Returns the time in which it defers decisions, if it is a freeze that catches up.
-    #[must_use]
     pub fn deferral(&self) -> Option<Deferral> {
         self.catch_up.0.then_some(Deferral { from: self.from, until: self.until, run_once: self.run_once.0 })
     }
@@ -124,7 +119,6 @@ pub struct Windows(OrdMap<(MaintenanceKind, Arc<str>), Arc<Maintenance>>);
 
 impl Windows {
     /// Returns the window with this name.
-    #[must_use]
     pub fn get(&self, kind: MaintenanceKind, name: &str) -> Option<&Arc<Maintenance>> {
         self.0.get(&(kind, Arc::from(name)))
     }
@@ -135,13 +129,11 @@ impl Windows {
     }
 
     /// Returns true if there is no window.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the window that applies to a schedule at `at`. Of several, it is the one that ends last.
-    #[must_use]
     pub fn of(&self, kind: MaintenanceKind, schedule: &Schedule, at: Timestamp) -> Option<&Arc<Maintenance>> {
         if self.is_empty() {
             return None;

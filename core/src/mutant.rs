@@ -96,7 +96,6 @@ impl Mutant {
     ];
 
     /// Returns the name on command lines and in reports.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::NoDuplicateRefusal => "no-duplicate-refusal",
@@ -125,7 +124,6 @@ impl Mutant {
     }
 
     /// Returns the mutant with this name.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mutant| mutant.name() == name)
     }
@@ -133,7 +131,6 @@ impl Mutant {
 
 /// Returns true if this bug is active. Always false without the feature `mutants`.
 #[cfg(not(feature = "mutants"))]
-#[must_use]
 pub const fn is_on(_: Mutant) -> bool {
     false
 }

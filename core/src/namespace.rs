@@ -43,7 +43,6 @@ pub struct Quota {
 
 impl Quota {
     /// Returns true if the namespace can have no further firing.
-    #[must_use]
     pub fn has_all_firings(&self) -> bool {
         self.limits.firings.is_some_and(|most| self.usage.firings >= most)
     }

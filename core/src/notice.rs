@@ -116,7 +116,6 @@ pub struct ReportedNotice {
 
 impl Notice {
     /// Returns the identity of the notice with all its events.
-    #[must_use]
     pub fn reported(&self) -> ReportedNotice {
         ReportedNotice { uid: self.uid, kind: self.kind, since: self.since, count: self.count }
     }
@@ -139,7 +138,6 @@ impl Notices {
     }
 
     /// Returns the notice of a schedule.
-    #[must_use]
     pub fn get(&self, uid: ScheduleUid, kind: NoticeKind) -> Option<&Arc<Notice>> {
         self.entries.get(&(uid, kind))
     }
@@ -156,20 +154,17 @@ impl Notices {
     }
 
     /// Returns the number of notices.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Returns true if there are no notices.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Returns the number of events that were not recorded, because they had no room. It never
     /// decreases.
-    #[must_use]
     pub fn dropped(&self) -> u64 {
         self.dropped
     }

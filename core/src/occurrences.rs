@@ -44,9 +44,7 @@ pub struct Occurrences {
 
 impl Occurrences {
     /// Compiles the specs and exclusions of a definition. `texts` caches parsed patterns.
-    ///
-    /// # Errors
-    /// Returns the first spec or exclusion that cannot be evaluated.
+    /// Fails with the first spec or exclusion that cannot be evaluated.
     pub fn of(
         definition: &Definition,
         calendars: &impl CalendarLookup,
@@ -56,9 +54,7 @@ impl Occurrences {
     }
 
     /// Compiles specs, exclusions and a window.
-    ///
-    /// # Errors
-    /// Returns the first spec or exclusion that cannot be evaluated.
+    /// Fails with the first spec or exclusion that cannot be evaluated.
     pub fn of_specs(
         specs: &[Spec],
         exclude: &[Exclusion],
@@ -80,34 +76,29 @@ impl Occurrences {
     }
 
     /// Returns the log position of the last change of calendars or zones that is included.
-    #[must_use]
     pub fn rules_at(&self) -> LogIndex {
         self.rules_at
     }
 
     /// Returns the first scheduled time after `after`.
-    #[must_use]
     pub fn next(&self, after: Timestamp) -> Option<Occurrence> {
         self.next_of(after, &SearchBudget::up_to(u64::MAX)).map(|(_, occurrence)| occurrence)
     }
 
     /// Returns the first scheduled time after `after`, and the index of the first spec that has it. Adds the cost to
     /// `work`.
-    #[must_use]
     pub fn next_of(&self, after: Timestamp, work: &SearchBudget) -> Option<(usize, Occurrence)> {
         let (after, last) = self.in_window(after, Timestamp::NEVER);
         self.first_up_to(after, last.min(after + NEAR), work).or_else(|| self.first_up_to(after, last, work))
     }
 
     /// Returns the last scheduled time before `before`.
-    #[must_use]
     pub fn prev(&self, before: Timestamp) -> Option<Occurrence> {
         let until = before - Span::from_millis(1);
         self.last_in(until - NEAR, until).or_else(|| self.last_in(Timestamp::from_millis(i64::MIN), until))
     }
 
     /// Returns the last scheduled time in `(after, until]`. Does not search outside this range.
-    #[must_use]
     pub fn last_in(&self, after: Timestamp, until: Timestamp) -> Option<Occurrence> {
         let (mut after, until) = self.in_window(after, until);
         let (before, mut last) = (until.next_millis(), None);
@@ -126,7 +117,6 @@ impl Occurrences {
     }
 
     /// Returns the first and the last scheduled time in `(after, until]`. Does not search outside this range.
-    #[must_use]
     pub fn first_and_last_in(&self, after: Timestamp, until: Timestamp) -> Option<(Timestamp, Timestamp)> {
         let (after, until) = self.in_window(after, until);
         let (_, first) = self.first_up_to(after, until, &SearchBudget::up_to(u64::MAX))?;
@@ -162,14 +152,12 @@ impl Occurrences {
     }
 
     /// Returns where an excluded time has moved.
-    #[must_use]
     pub fn moved_to(&self, at: Timestamp) -> Option<Timestamp> {
         let movers = self.movers.iter().filter(|(_, mover)| mover.has(at));
         movers.filter_map(|(_, mover)| mover.moved(at)).find(|moved| self.contains(*moved))
     }
 
     /// Returns the excluded times that have moved to `at`, in order.
-    #[must_use]
     pub fn moved_from(&self, at: Timestamp) -> BTreeSet<Timestamp> {
         let moves = self.movers.iter().flat_map(|(_, mover)| mover.all_in(at - Span::from_millis(1), at));
         moves.map(|(_, from)| from).collect()
@@ -187,13 +175,11 @@ impl Occurrences {
     }
 
     /// Returns whether `at` is a scheduled time.
-    #[must_use]
     pub fn contains(&self, at: Timestamp) -> bool {
         self.next(at - Span::from_millis(1)).is_some_and(|occurrence| occurrence.at == at)
     }
 
     /// Does the same as [`Occurrences::count`], and adds the cost to `work`.
-    #[must_use]
     pub fn count_with(&self, after: Timestamp, until: Timestamp, work: &SearchBudget) -> u64 {
         let is_arithmetic = matches!(&*self.parts, [part] if part.masks.is_empty());
         let days = until.since(after).as_millis() / NEAR.as_millis() + 1;
@@ -203,7 +189,6 @@ impl Occurrences {
 
     /// Returns the number of scheduled times in `(after, until]`. For one spec without exclusions it is computed
     /// directly. Otherwise it is counted in sets of seconds, one day at a time.
-    #[must_use]
     pub fn count(&self, after: Timestamp, until: Timestamp) -> u64 {
         let (after, until) = self.in_window(after, until);
         match &*self.parts {

@@ -17,7 +17,6 @@ pub struct Period {
 
 impl Period {
     /// Returns the period that contains `at`, if periods begin at the times of `spec`. `apply` never calls this.
-    #[must_use]
     pub fn of(spec: &Spec, at: Timestamp, texts: &mut ParseCache) -> Option<Self> {
         let starts =
             Occurrences::of_specs(std::slice::from_ref(spec), &[], Window::default(), &NoCalendars, texts)
@@ -26,7 +25,6 @@ impl Period {
     }
 
     /// Returns true if `at` is inside it.
-    #[must_use]
     pub fn covers(self, at: Timestamp) -> bool {
         (self.from..self.until).contains(&at)
     }

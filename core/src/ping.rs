@@ -85,7 +85,6 @@ impl PingLog {
 }
 
 /// Returns what a ping for a schedule belongs to.
-#[must_use]
 pub fn owner(state: &MachineState, uid: ScheduleUid, request: Request) -> Owner<'_> {
     let open = || state.live_firings_of(uid).filter(|firing| firing.definition.target.ping().is_some());
     let started = || open().filter(|firing| firing.lease().is_some());

@@ -24,37 +24,31 @@ pub struct Places {
 
 impl Places {
     /// Creates this number of free places.
-    #[must_use]
     pub const fn new(size: usize) -> Self {
         Self { size, taken: 0, held: BTreeMap::new() }
     }
 
     /// Creates as many places as give `most` to a namespace that is alone.
-    #[must_use]
     pub const fn for_one(most: usize) -> Self {
         Self::new(Self::size_for_one(most))
     }
 
     /// Returns the number of places of [`Places::for_one`].
-    #[must_use]
     pub const fn size_for_one(most: usize) -> usize {
         most + most / FOR_EACH_FREE
     }
 
     /// Returns the number of places that all namespaces have.
-    #[must_use]
     pub const fn taken(&self) -> usize {
         self.taken
     }
 
     /// Returns how many more places a namespace can take now.
-    #[must_use]
     pub fn room_for(&self, namespace: &str) -> usize {
         self.share_of(namespace).max(usize::from(self.held_by(namespace) == 0))
     }
 
     /// Like [`Places::room_for`], without the slot above the total. It is for holders whose number has no limit.
-    #[must_use]
     pub fn share_of(&self, namespace: &str) -> usize {
         let limit = self.size.saturating_sub(self.taken).saturating_mul(FOR_EACH_FREE);
         limit.saturating_sub(self.held_by(namespace)).div_ceil(FOR_EACH_FREE + 1)

@@ -71,7 +71,6 @@ pub struct Planner {
 
 impl Planner {
     /// Creates a planner with these options.
-    #[must_use]
     pub fn new(options: PlannerOptions) -> Self {
         Self {
             options,
@@ -291,9 +290,7 @@ impl Planner {
     }
 
     /// Returns the scheduled times of a definition, with the current calendars.
-    ///
-    /// # Errors
-    /// Returns the first spec that cannot be evaluated.
+    /// Fails with the first spec that cannot be evaluated.
     pub fn series(
         &mut self,
         state: &MachineState,

@@ -76,19 +76,16 @@ impl Reason {
     pub const ALL: &[Self] = Self::VARIANTS;
 
     /// Returns the name in the API and the metrics.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         self.into()
     }
 
     /// Returns true if a person asked for it.
-    #[must_use]
     pub const fn is_intended(self) -> bool {
         matches!(self, Self::Paused | Self::Frozen | Self::QueuePaused | Self::Ended)
     }
 
     /// Returns the event that reports it. Whatever has none of its own is `missing`.
-    #[must_use]
     pub const fn event(self) -> NoticeKind {
         match self {
             Self::Failed => NoticeKind::Failed,
@@ -164,20 +161,17 @@ pub struct Problems {
 
 impl Problems {
     /// Returns what a schedule has not done since its last success.
-    #[must_use]
     pub fn arrears_of(&self, uid: ScheduleUid) -> Option<&Arrears> {
         self.arrears.get(&uid)
     }
 
     /// Returns the reported problem of a schedule.
-    #[must_use]
     pub fn of(&self, uid: ScheduleUid) -> Option<&Problem> {
         self.reported.get(&uid)
     }
 
     /// Returns the name that a renamed task had when its open alerts were sent. A pager identifies an incident by that name,
     /// so it stays until the end of the last of them has been sent too.
-    #[must_use]
     pub fn incident_name(&self, uid: ScheduleUid) -> Option<&ScheduleName> {
         self.incident_names.0.get(&uid)
     }
@@ -188,7 +182,6 @@ impl Problems {
     }
 
     /// Returns the reported problems of the cluster.
-    #[must_use]
     pub fn of_cluster(&self) -> &[ClusterProblem] {
         &self.of_cluster
     }

@@ -15,7 +15,6 @@ use crate::state::MachineState;
 use crate::time::Timestamp;
 
 /// Returns when the next tick has something to decide.
-#[must_use]
 pub fn next_due(state: &MachineState) -> Option<Timestamp> {
     // Follow-ups are due at once.
     if state.follow_ups().next().is_some() {
@@ -25,14 +24,12 @@ pub fn next_due(state: &MachineState) -> Option<Timestamp> {
 }
 
 /// Returns when the next firing is ready for a node to send. Reads one firing per host.
-#[must_use]
 pub fn next_work(state: &MachineState) -> Option<Timestamp> {
     state.due().sends().first_at()
 }
 
 /// Returns the firings that nodes can send now, the longest waiting first. It iterates over all of them, so
 /// it is only for tests. The dispatcher queries host by host ([`crate::due::DispatchIndex`]).
-#[must_use]
 pub fn work_now(state: &MachineState, now: Timestamp) -> Vec<&Arc<Firing>> {
     let mut work: Vec<_> = state.due().sends().iter().filter(|(at, _)| *at <= now).collect();
     work.sort_unstable();
@@ -56,7 +53,6 @@ pub(crate) fn next_in_queue(
 
 /// Returns when a firing of a queue can be leased, by this worker or by any. `None` if that first needs a change of the
 /// state.
-#[must_use]
 pub fn queue_opens_at(
     state: &MachineState,
     name: &Arc<str>,
@@ -76,13 +72,11 @@ pub fn queue_opens_at(
 }
 
 /// Returns from when on the first firing of a queue can start, without its pause and its limits.
-#[must_use]
 pub fn queue_ready_at(state: &MachineState, name: &Arc<str>) -> Option<Timestamp> {
     state.due().queued().next_ready_at(name, None, Served::ALL)
 }
 
 /// Returns the functions of a worker with the other names that its tasks have or had, sorted. `None` if there are none.
-#[must_use]
 pub fn with_other_names(
     state: &MachineState,
     queue: &str,
@@ -101,7 +95,6 @@ pub fn with_other_names(
 }
 
 /// Returns the functions of a worker whose firings it leases first, at most as many as a log entry has room for.
-#[must_use]
 pub fn next_functions(
     state: &MachineState,
     queue: &Arc<str>,
@@ -161,7 +154,6 @@ pub enum QueueLimit {
 }
 
 /// Returns the pause or the limit of a queue that holds the firings of a definition.
-#[must_use]
 pub fn queue_limit(state: &MachineState, definition: &Definition, now: Timestamp) -> Option<QueueLimit> {
     let (name, queued) = (definition.target.queue()?, state.due().queued());
     let of_settings = state.queue(name).and_then(|queue| {
@@ -178,7 +170,6 @@ pub fn queue_limit(state: &MachineState, definition: &Definition, now: Timestamp
 const WAITING_READ: usize = 1_000;
 
 /// Returns the firing of a schedule that has been ready in its queue for the longest time, and since when.
-#[must_use]
 pub fn longest_waiting<'a>(
     state: &'a MachineState,
     schedule: &Schedule,
@@ -195,14 +186,12 @@ pub fn longest_waiting<'a>(
 }
 
 /// Returns since when no worker has taken the firings of a schedule. Those that `catch_up` has cancelled count.
-#[must_use]
 pub fn waiting_since(state: &MachineState, schedule: &Schedule, now: Timestamp) -> Option<Timestamp> {
     let ready = longest_waiting(state, schedule, now).map(|(at, _)| at);
     ready.into_iter().chain(state.roster().missed_since(schedule.uid)).min()
 }
 
 /// Returns up to `limit` schedules of a namespace (or of all) after `after`, in the order of their names.
-#[must_use]
 pub fn page(
     state: &MachineState,
     namespace: Option<&str>,
@@ -225,20 +214,17 @@ pub fn page(
 }
 
 /// Returns when a backfill can take its next step.
-#[must_use]
 pub fn next_backfill(state: &MachineState) -> Option<Timestamp> {
     state.due().backfills().next().map(|(at, _)| at)
 }
 
 /// Returns the running backfill of a schedule, if there is one.
-#[must_use]
 pub fn running_backfill(state: &MachineState, uid: ScheduleUid) -> Option<&Arc<Backfill>> {
     state.backfills().find(|backfill| backfill.uid == uid && backfill.is_running())
 }
 
 /// Returns up to `limit` backfills before `before`, the newest first. `name` limits them to schedules of that
 /// name.
-#[must_use]
 pub fn page_backfills(
     state: &MachineState,
     name: Option<&ScheduleName>,

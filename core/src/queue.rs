@@ -44,13 +44,11 @@ impl Namespaces {
     pub const MAX: usize = 32;
 
     /// Returns true if there is no restriction.
-    #[must_use]
     pub fn is_all(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns true if this namespace is served.
-    #[must_use]
     pub fn includes(&self, namespace: &str) -> bool {
         self.is_all() || self.0.iter().any(|own| **own == *namespace)
     }
@@ -140,7 +138,6 @@ impl TokenBucket {
 
 impl Queue {
     /// Returns when the rate allows the next lease, or `None` if it allows one now.
-    #[must_use]
     pub fn next_available_at(&self, now: Timestamp) -> Option<Timestamp> {
         self.bucket?.next_at(self.settings.rate?, now)
     }
@@ -148,9 +145,7 @@ impl Queue {
 
 impl QueueSettings {
     /// Checks the bounds of the settings.
-    ///
-    /// # Errors
-    /// Returns the invalid field, the problem and a hint.
+    /// Fails with the invalid field, the problem and a hint.
     pub fn check(&self) -> Result<(), (&'static str, String, &'static str)> {
         if self.max_in_flight == Some(0) {
             return Err(("/max_in_flight", "0 would never lease".into(), "at least 1, or pause the queue"));

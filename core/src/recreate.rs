@@ -43,7 +43,6 @@ pub struct Recreated {
 /// Returns a new state machine with the calendars, secrets, queues, schedules, timers and settings of `old`. Each
 /// object is created at `at` by its own log entry, starting after `after`. Paused schedules stay paused. Tokens are
 /// copied without a log entry, and stay valid. Firings, backfills and dead letters are not copied.
-#[must_use]
 pub fn recreate(old: &MachineState, after: LogIndex, at: Timestamp) -> Recreated {
     // Continues the node ids. A node of the old cluster that still runs is then not mistaken for a new one.
     let next_node = old.next_node;

@@ -27,7 +27,6 @@ pub struct Repair {
 }
 
 /// Returns the repair of a firing. `chain_at` is the time that it ran for, if another firing has started it.
-#[must_use]
 pub fn of(state: &MachineState, firing: FiringId, chain_at: Option<Timestamp>) -> Repair {
     let Some((at, (period, missing))) = chain_at.and_then(|at| Some((at, blocked(state, firing.uid, at)?)))
     else {
@@ -54,7 +53,6 @@ pub fn of(state: &MachineState, firing: FiringId, chain_at: Option<Timestamp>) -
 
 /// Returns an unfinished re-run of the same scheduled time or timer, or another firing of the same period. With a worker, it
 /// must be for that one.
-#[must_use]
 pub fn unfinished_rerun(
     state: &MachineState,
     firing: FiringId,
@@ -75,7 +73,6 @@ pub fn unfinished_rerun(
 }
 
 /// Returns the schedules that run after one, directly or not, the nearest first.
-#[must_use]
 pub fn downstream(state: &MachineState, name: &ScheduleName) -> Vec<ScheduleName> {
     let (mut found, mut seen) = (vec![name.clone()], BTreeSet::new());
     for place in 0..MAX_VISITED {

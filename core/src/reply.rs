@@ -125,7 +125,6 @@ impl TimersChanged {
     }
 
     /// Returns true if the key of the change at `place` had a timer before.
-    #[must_use]
     pub fn existed(&self, place: usize) -> bool {
         self.existed.get(place / 8).is_some_and(|byte| byte >> (place % 8) & 1 == 1)
     }
@@ -257,7 +256,6 @@ pub(crate) const TRY_AGAIN: &str = "try again";
 
 impl Rejection {
     /// Returns true for a limit that a retry meets again, until someone changes something or work ends.
-    #[must_use]
     pub fn is_lasting_limit(&self) -> bool {
         matches!(self, Self::Limit(why) if !why.ends_with(TRY_AGAIN))
     }

@@ -14,7 +14,6 @@ pub const MAX_RETRY_AFTER: Span = Span::from_secs(3600);
 /// Returns the delay after the failure of `attempt`. The ceiling is `initial × factor^(attempt-1)`, at most
 /// `max`. The delay is uniformly distributed between 1 ms and the ceiling. So receivers that failed together
 /// are not all called at once.
-#[must_use]
 pub fn wait_after(policy: &RetryPolicy, firing: FiringId, attempt: AttemptNumber) -> Span {
     let growth = u64::from(policy.factor).saturating_pow(attempt.0.saturating_sub(1));
     let ceiling = policy.initial.as_millis().saturating_mul(growth).min(policy.max.as_millis());

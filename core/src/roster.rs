@@ -33,7 +33,6 @@ pub struct WorkerProfile {
 
 impl WorkerProfile {
     /// Returns true if the worker can run the firings of a schedule of its queue.
-    #[must_use]
     pub fn serves(&self, schedule: &Schedule) -> bool {
         let selection = schedule.definition.target.queue_target().and_then(|target| target.workers.as_ref());
         self.namespaces.includes(schedule.name.namespace())
@@ -79,7 +78,6 @@ pub(crate) struct RosterSnapshot {
 
 impl Roster {
     /// Returns all permanent workers, by queue and name.
-    #[must_use]
     pub fn workers(&self) -> &OrdMap<WorkerKey, Arc<PermanentWorker>> {
         &self.workers
     }
@@ -114,7 +112,6 @@ impl Roster {
     }
 
     /// Returns since when the last of [`Roster::away_for`] is away.
-    #[must_use]
     pub fn away_since(&self, schedule: &Schedule) -> Option<Timestamp> {
         let queue = schedule.definition.target.queue()?;
         self.away_for(schedule)
@@ -123,13 +120,11 @@ impl Roster {
     }
 
     /// Returns true if the wait of a schedule for a worker was reported, and has not ended.
-    #[must_use]
     pub fn is_reported(&self, uid: ScheduleUid) -> bool {
         self.reported.contains(&uid)
     }
 
     /// Returns since when `catch_up` cancels the firings of a schedule, because no worker takes them.
-    #[must_use]
     pub fn missed_since(&self, uid: ScheduleUid) -> Option<Timestamp> {
         self.missed.get(&uid).copied()
     }
@@ -148,7 +143,6 @@ impl Roster {
     }
 
     /// Returns true if a queue can get another permanent worker.
-    #[must_use]
     pub fn admits(&self, queue: &str, room: Room) -> bool {
         self.shares.admits(holder_of(queue), room)
     }

@@ -77,8 +77,6 @@ pub struct Rule {
 
 impl Rule {
     /// Parses a rule, its start and its time zone.
-    ///
-    /// # Errors
     /// Fails if the rule is invalid, not supported (see the module docs) or never matches, if the start is not a date
     /// and time, or if the tz data does not have the zone. The column counts the characters of the rule, or of the start.
     pub fn parse(spec: &RRuleSpec) -> Result<Self, CronError> {
@@ -86,13 +84,11 @@ impl Rule {
     }
 
     /// Returns the first scheduled time after `after`, or `None` if there is none up to the end of year 9999.
-    #[must_use]
     pub fn next(&self, after: Timestamp) -> Option<Occurrence> {
         self.walls.next(after)
     }
 
     /// Returns the last scheduled time before `before`.
-    #[must_use]
     pub fn prev(&self, before: Timestamp) -> Option<Occurrence> {
         self.walls.prev(before)
     }
@@ -103,7 +99,6 @@ impl Rule {
     }
 
     /// Returns the number of scheduled times in (`after`, `until`]. The work grows with the number of years, not of times.
-    #[must_use]
     pub fn count(&self, after: Timestamp, until: Timestamp) -> u64 {
         self.walls.count(after, until)
     }
@@ -119,13 +114,11 @@ impl Rule {
     }
 
     /// Returns a description such as `On the last Friday of every month at 09:00, Berlin time, from 2026-01-30`.
-    #[must_use]
     pub fn describe(&self) -> String {
         describe::describe(&self.walls)
     }
 
     /// Returns warnings about a valid rule that is probably a mistake. Checks time changes up to one year after `now`.
-    #[must_use]
     pub fn warnings(&self, now: Timestamp) -> Vec<CronWarning> {
         lint::warnings(&self.walls, now)
     }

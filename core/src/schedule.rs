@@ -110,7 +110,6 @@ pub struct RecentFiring {
 
 impl RecentFiring {
     /// Returns its id, if it belongs to this schedule.
-    #[must_use]
     pub const fn id(&self, uid: ScheduleUid) -> FiringId {
         FiringId { uid, scheduled_at: self.scheduled_at, run: self.run }
     }
@@ -152,7 +151,6 @@ impl Schedule {
     }
 
     /// Returns when a firing last succeeded, or `None` if none has.
-    #[must_use]
     pub fn last_success_at(&self) -> Option<Timestamp> {
         Some(self.last_success).filter(|at| *at != Timestamp::EPOCH)
     }
@@ -165,26 +163,22 @@ impl Schedule {
     /// Returns the exclusive lower bound for the scheduled time of a manual firing. Later times up to `now`
     /// are free, unless the schedule itself has an occurrence there. If a user has set the watermark ahead of
     /// the clock, nothing has been decided since that change.
-    #[must_use]
     pub fn manual_time_after(&self, now: Timestamp) -> Timestamp {
         let decided = if self.watermark > now { self.updated_at } else { self.watermark };
         decided.max(self.last_manual_time)
     }
 
     /// Returns the version, for a command that is planned from this state.
-    #[must_use]
     pub fn seen(&self) -> ScheduleVersion {
         ScheduleVersion { uid: self.uid, updated_index: self.updated_index }
     }
 
     /// Returns true if a user, a rule or the definition has paused it.
-    #[must_use]
     pub fn is_paused(&self) -> bool {
         matches!(self.state, ScheduleState::Paused { .. })
     }
 
     /// Returns true if its failures have paused it, and no person has.
-    #[must_use]
     pub fn is_paused_by_rule(&self) -> bool {
         let ScheduleState::Paused { note, until: None } = &self.state else { return false };
         let after_number = note.trim_start_matches(|letter: char| letter.is_ascii_digit());
@@ -192,7 +186,6 @@ impl Schedule {
     }
 
     /// Returns true if it has a pause that ends later than `until`. `None` is a pause without an end.
-    #[must_use]
     pub fn is_paused_beyond(&self, until: Option<Timestamp>) -> bool {
         let end = |until: Option<Timestamp>| until.unwrap_or(Timestamp::NEVER);
         matches!(self.state, ScheduleState::Paused { until: own, .. } if end(own) > end(until))
@@ -200,7 +193,6 @@ impl Schedule {
 
     /// Returns true if the schedule is paused after `definition` is applied. A definition ends only a pause
     /// that a definition started.
-    #[must_use]
     pub fn is_paused_after(&self, definition: &Definition) -> bool {
         definition.paused
             || matches!(&self.state, ScheduleState::Paused { note, .. } if &**note != PAUSED_BY_DEFINITION)
@@ -208,7 +200,6 @@ impl Schedule {
 
     /// Returns true if putting `definition` changes nothing. Any edit releases an errored schedule, even one
     /// with an equal definition.
-    #[must_use]
     pub fn is_as_defined_by(&self, definition: &Definition) -> bool {
         let is_same = || match self.definition.paused == definition.paused {
             true => *self.definition == *definition,
@@ -225,19 +216,16 @@ impl Schedule {
     }
 
     /// Returns true if it is a [task](crate::task).
-    #[must_use]
     pub fn is_task(&self) -> bool {
         crate::task::is_task(&self.name, &self.definition)
     }
 
     /// Returns true if it has or will get firings.
-    #[must_use]
     pub fn needs_workers(&self) -> bool {
         self.is_active() || self.unfinished > 0
     }
 
     /// Returns true if its scheduled times are decided.
-    #[must_use]
     pub fn is_active(&self) -> bool {
         self.state == ScheduleState::Active
     }

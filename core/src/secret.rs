@@ -22,13 +22,11 @@ pub struct SecretText(Box<str>);
 
 impl SecretText {
     /// Wraps a text.
-    #[must_use]
     pub fn new(text: &str) -> Self {
         Self(text.into())
     }
 
     /// Returns the text.
-    #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
     }

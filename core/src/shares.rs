@@ -20,7 +20,6 @@ pub(crate) use recent::{Holder, Keyed, Recent};
 pub const ADMIN: &str = "";
 
 /// Returns the holder of a name such as `shop.db`. `shop` and `shop.eu` are one, because `shop` can create names of both.
-#[must_use]
 pub fn holder_of(name: &str) -> &str {
     name.split_once('.').map_or(ADMIN, |(prefix, _)| prefix)
 }
@@ -51,7 +50,6 @@ impl Room {
     }
 
     /// Returns the most entries that all holders can add together.
-    #[must_use]
     pub const fn most(self) -> usize {
         if self.has_shares { 2 * self.size + self.of_admin() } else { self.size }
     }

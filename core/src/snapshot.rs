@@ -158,7 +158,6 @@ impl std::error::Error for InvalidSnapshot {}
 
 impl MachineSnapshot {
     /// Creates a snapshot of a machine.
-    #[must_use]
     pub fn of(machine: &Machine) -> Self {
         let state: &MachineState = machine;
         Self {
@@ -219,7 +218,6 @@ impl MachineSnapshot {
     }
 
     /// Returns the index of the last applied log entry.
-    #[must_use]
     pub fn applied(&self) -> LogIndex {
         self.applied
     }
@@ -237,9 +235,7 @@ impl MachineSnapshot {
     ///
     /// The rules of [`crate::invariant`] are not among it. A state that breaks one has run until the snapshot, so it can
     /// run after it, and refusing it would stop every replica.
-    ///
-    /// # Errors
-    /// [`InvalidSnapshot`] if no machine has this content.
+    /// Fails if no machine can have this content.
     pub fn check(&self) -> Result<(), InvalidSnapshot> {
         let (schedules, firings) = (&self.schedules.0, &self.firings.0);
         let schedule =
@@ -267,9 +263,7 @@ impl MachineSnapshot {
     }
 
     /// Restores the machine, and computes everything that is derived.
-    ///
-    /// # Errors
-    /// As [`MachineSnapshot::check`].
+    /// Fails as [`MachineSnapshot::check`] does.
     pub fn into_machine(self) -> Result<Machine, InvalidSnapshot> {
         self.check()?;
         let mut state = MachineState {

@@ -61,7 +61,6 @@ pub enum Exclusion {
 
 impl Spec {
     /// Returns the time zone of this spec. It is UTC for intervals and single times.
-    #[must_use]
     pub fn time_zone(&self) -> &str {
         match self {
             Self::Cron(cron) => &cron.time_zone,
@@ -73,7 +72,6 @@ impl Spec {
 
 impl Exclusion {
     /// Returns the approximate size in the log, in bytes.
-    #[must_use]
     pub(crate) fn encoded_size(&self) -> usize {
         match self {
             Self::Cron(_) => 400,
@@ -83,7 +81,6 @@ impl Exclusion {
     }
 
     /// Returns the name of the calendar that this exclusion uses, if any.
-    #[must_use]
     pub fn calendar(&self) -> Option<&str> {
         match self {
             Self::Calendar { name, .. } => Some(name),

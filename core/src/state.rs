@@ -240,7 +240,6 @@ impl Default for MachineState {
 
 impl MachineState {
     /// Returns true if a newer deployment of the same application runs at `now`.
-    #[must_use]
     pub fn is_superseded(&self, deployment: &DeploymentId, now: Timestamp) -> bool {
         self.deployments.is_superseded(deployment, self.current_leader.since, now)
     }
@@ -255,43 +254,36 @@ impl MachineState {
     }
 
     /// Returns true if another deployment runs, and this one will apply its schedules again when that one has stopped.
-    #[must_use]
     pub fn can_wait_for_another(&self, deployment: &DeploymentId, now: Timestamp) -> bool {
         self.deployments.can_wait_for_another(deployment, self.current_leader.since, now)
     }
 
     /// Returns the index of the last applied log entry.
-    #[must_use]
     pub fn applied(&self) -> LogIndex {
         self.applied
     }
 
     /// Returns the log's time.
-    #[must_use]
     pub fn clock(&self) -> Timestamp {
         self.clock
     }
 
     /// Returns the current leader.
-    #[must_use]
     pub fn current_leader(&self) -> Leader {
         self.current_leader
     }
 
     /// Returns the epoch of the current leader.
-    #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.current_leader.epoch
     }
 
     /// Returns the schedule with this uid.
-    #[must_use]
     pub fn schedule(&self, uid: ScheduleUid) -> Option<&Arc<Schedule>> {
         self.schedules.get(&uid)
     }
 
     /// Returns the schedule with this name.
-    #[must_use]
     pub fn named(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
         self.schedules.get(&self.names.get(name)?)
     }
@@ -302,13 +294,11 @@ impl MachineState {
     }
 
     /// Returns the number of schedules.
-    #[must_use]
     pub fn schedule_count(&self) -> usize {
         self.schedules.len()
     }
 
     /// Returns the firing with this id, if it has not ended.
-    #[must_use]
     pub fn firing(&self, id: FiringId) -> Option<&Arc<Firing>> {
         self.firings.get(&id)
     }
@@ -333,7 +323,6 @@ impl MachineState {
     }
 
     /// Returns the number of unfinished firings.
-    #[must_use]
     pub fn live_count(&self) -> usize {
         self.firings.len()
     }
@@ -345,31 +334,26 @@ impl MachineState {
     }
 
     /// Returns the due index.
-    #[must_use]
     pub fn due(&self) -> &DueIndex {
         &self.due
     }
 
     /// Returns the permanent workers, and the schedules that wait for a worker.
-    #[must_use]
     pub fn roster(&self) -> &Roster {
         &self.roster
     }
 
     /// Returns the progress of the schedules that run after others.
-    #[must_use]
     pub const fn joins(&self) -> &Joins {
         &self.joins
     }
 
     /// Returns the freezes and silences.
-    #[must_use]
     pub const fn windows(&self) -> &Windows {
         &self.windows
     }
 
     /// Returns the freeze that keeps an attempt of a firing from starting at `at`. None holds a notification or a ping.
-    #[must_use]
     pub fn freeze_of(&self, firing: &Firing, at: Timestamp) -> Option<&Arc<Maintenance>> {
         if self.windows.is_empty() || firing.is_notification() || firing.definition.target.ping().is_some() {
             return None;
@@ -378,7 +362,6 @@ impl MachineState {
     }
 
     /// Returns the gap of a restore, while its freeze holds the cluster.
-    #[must_use]
     pub fn held_gap(&self) -> Option<&Gap> {
         let gap = self.gap.as_ref()?;
         self.windows
@@ -388,7 +371,6 @@ impl MachineState {
     }
 
     /// Like [`MachineState::held_gap`], unless the freeze has expired by `now`.
-    #[must_use]
     pub fn held_gap_at(&self, now: Timestamp) -> Option<&Gap> {
         let freeze = self.windows.get(MaintenanceKind::Freeze, gap::FREEZE)?;
         self.held_gap().filter(|_| now < freeze.until)
@@ -400,25 +382,21 @@ impl MachineState {
     }
 
     /// Returns the ids of the cluster and of its disks.
-    #[must_use]
     pub const fn identities(&self) -> &Identities {
         &self.identities
     }
 
     /// Returns true if format version 4 has applied this log entry.
-    #[must_use]
     pub fn is_of_version_4(&self, index: LogIndex) -> bool {
         self.format_level == FormatVersion::OLDEST || index <= self.version_4_until
     }
 
     /// Returns the sizes of the tables.
-    #[must_use]
     pub fn capacities(&self) -> &Capacities {
         &self.capacities
     }
 
     /// Returns the room of a table of this size that namespaces share.
-    #[must_use]
     pub const fn room(&self, size: usize) -> Room {
         Room { size, has_shares: self.format_level.0 >= 6 }
     }

@@ -31,7 +31,6 @@ pub enum Work {
 }
 
 /// Returns true if a schedule with this name and definition is a task.
-#[must_use]
 pub fn is_task(name: &ScheduleName, definition: &Definition) -> bool {
     definition.specs.is_empty()
         && definition.upstream().is_empty()
@@ -39,7 +38,6 @@ pub fn is_task(name: &ScheduleName, definition: &Definition) -> bool {
 }
 
 /// Returns the definition with another handler.
-#[must_use]
 pub fn with_handler(definition: &Definition, handler: &str) -> Definition {
     let mut definition = definition.clone();
     if let Some(workers) = definition.target.queue_target_mut().and_then(|target| target.workers.as_mut()) {

@@ -27,16 +27,13 @@ impl fmt::Display for NotText {
 impl std::error::Error for NotText {}
 
 /// Returns the text of a file, with `\n` as its line end.
-///
-/// # Errors
-/// Returns the first line that is not text.
+/// Fails with the first line that is not text.
 pub fn decode(file: &[u8]) -> Result<String, NotText> {
     String::from_utf8(normalize(file))
         .or_else(|_| Ok(lines(file).into_iter().collect::<Result<Vec<_>, _>>()?.join("\n")))
 }
 
 /// Returns each line of a file, for readers that continue after a wrong one.
-#[must_use]
 pub fn lines(file: &[u8]) -> Vec<Result<String, NotText>> {
     let decode = |(line, bytes): (usize, &[u8])| match str::from_utf8(bytes) {
         Ok(text) => Ok(text.to_owned()),
@@ -51,7 +48,6 @@ pub fn lines(file: &[u8]) -> Vec<Result<String, NotText>> {
 }
 
 /// Converts UTF-16 and line ends, and removes the byte order mark. Keeps bytes that are not UTF-8.
-#[must_use]
 pub fn normalize(file: &[u8]) -> Vec<u8> {
     let mut bytes = match file {
         [0xef, 0xbb, 0xbf, rest @ ..] => rest.to_vec(),

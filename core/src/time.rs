@@ -18,26 +18,22 @@ impl Timestamp {
     pub const NEVER: Self = Self(i64::MAX);
 
     /// Creates a timestamp from milliseconds since the Unix epoch.
-    #[must_use]
     pub const fn from_millis(millis: i64) -> Self {
         Self(millis)
     }
 
     /// Returns the milliseconds since the Unix epoch.
-    #[must_use]
     pub const fn as_millis(self) -> i64 {
         self.0
     }
 
     /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
-    #[must_use]
     pub const fn since(self, earlier: Self) -> Span {
         let distance = self.0.saturating_sub(earlier.0);
         Span(if distance > 0 { distance as u64 } else { 0 })
     }
 
     /// Returns the timestamp one millisecond later.
-    #[must_use]
     pub const fn next_millis(self) -> Self {
         Self(self.0.saturating_add(1))
     }
@@ -74,19 +70,16 @@ impl Span {
     pub const ZERO: Self = Self(0);
 
     /// Creates a duration from milliseconds.
-    #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis)
     }
 
     /// Creates a duration from seconds; saturates.
-    #[must_use]
     pub const fn from_secs(secs: u64) -> Self {
         Self(secs.saturating_mul(1000))
     }
 
     /// Returns the duration in milliseconds.
-    #[must_use]
     pub const fn as_millis(self) -> u64 {
         self.0
     }

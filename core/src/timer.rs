@@ -40,7 +40,6 @@ pub struct Timer<'a> {
 
 impl<'a> Timer<'a> {
     /// Returns the bytes that it counts against the limits.
-    #[must_use]
     pub fn size(&self) -> u64 {
         let trace = self.trace.map_or(0, |_| size_of_val(&TRACE_MARK) + TraceContext::BYTES);
         (2 * (RECORD_HEADER + size_of::<Timestamp>() + self.key.len()) + trace + self.payload.len()) as u64
@@ -104,31 +103,26 @@ pub(crate) type SkimmedTimers = (SkimmedMap, SkimmedMap, (Timestamp, u32));
 
 impl TimerSet {
     /// Returns the number of timers.
-    #[must_use]
     pub const fn len(&self) -> usize {
         self.by_key.len()
     }
 
     /// Returns true if there is no timer.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Returns the bytes that count against the limits.
-    #[must_use]
     pub const fn bytes(&self) -> u64 {
         if self.is_empty() { 0 } else { SET_BYTES + (self.by_time.bytes() + self.by_key.bytes()) as u64 }
     }
 
     /// Returns the timer with this key.
-    #[must_use]
     pub fn get<'a>(&'a self, key: &'a str) -> Option<Timer<'a>> {
         self.with_payload(key, read_time(self.by_key.get(key.as_bytes())?))
     }
 
     /// Returns the timer that fires next.
-    #[must_use]
     pub fn first(&self) -> Option<Timer<'_>> {
         self.by_time.first().map(timer_of)
     }

@@ -41,7 +41,6 @@ pub enum Scope {
 
 impl Scope {
     /// Returns true if this scope includes `needed`.
-    #[must_use]
     pub fn includes(&self, needed: &Self) -> bool {
         match (self, needed) {
             (Self::Admin, _) | (Self::Worker(None), Self::Worker(_)) => true,
@@ -106,31 +105,26 @@ pub struct Access {
 
 impl Access {
     /// Returns the access to everything.
-    #[must_use]
     pub fn admin() -> Self {
         Self { scopes: vec![Scope::Admin], namespaces: Vec::new() }
     }
 
     /// Returns true if there is a scope, and neither list has more than [`MAX_TOKEN_ENTRIES`].
-    #[must_use]
     pub fn is_within_limits(&self) -> bool {
         (1..=MAX_TOKEN_ENTRIES).contains(&self.scopes.len()) && self.namespaces.len() <= MAX_TOKEN_ENTRIES
     }
 
     /// Returns true if one of the scopes includes `needed`.
-    #[must_use]
     pub fn allows(&self, needed: &Scope) -> bool {
         self.scopes.iter().any(|scope| scope.includes(needed))
     }
 
     /// Returns true if the user can see this namespace.
-    #[must_use]
     pub fn covers(&self, namespace: &str) -> bool {
         self.covers_all() || self.namespaces.iter().any(|own| **own == *namespace)
     }
 
     /// Returns true if the user can see all namespaces.
-    #[must_use]
     pub fn covers_all(&self) -> bool {
         self.namespaces.is_empty()
     }
@@ -159,7 +153,6 @@ pub struct Token {
 
 impl Token {
     /// Returns true if the token has expired.
-    #[must_use]
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires_at.is_some_and(|at| at <= now)
     }

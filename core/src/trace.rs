@@ -13,7 +13,6 @@ impl TraceContext {
     pub const BYTES: usize = 25;
 
     /// Reads a `traceparent`. Returns `None` if it is invalid: the standard asks receivers to ignore it then.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.trim().split('-');
         let mut next = |bytes: usize| parts.next().filter(|it| it.len() == 2 * bytes).and_then(from_hex);

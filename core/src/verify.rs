@@ -80,7 +80,6 @@ impl CheckerState {
 
 impl Verifier {
     /// Creates a verifier for an empty ledger.
-    #[must_use]
     pub fn new(scope: Scope) -> Self {
         let order = MonotonicChecks::new(scope.patience);
         Self {
@@ -132,7 +131,6 @@ impl Verifier {
     }
 
     /// Completes the verification after the last row.
-    #[must_use]
     pub fn finish(mut self) -> Report {
         self.close_entry();
         let horizon = self.checker.order.horizon(self.checker.scope.until);

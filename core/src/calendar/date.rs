@@ -4,7 +4,6 @@ use crate::cron::wall::LocalTime;
 use crate::cron::zone::day_number;
 
 /// Parses a date such as `2026-12-25` to days since 1970-01-01. Returns `None` if it is not valid or not between 1970 and 9999.
-#[must_use]
 pub fn parse_date(text: &str) -> Option<i32> {
     let digit = |(place, byte): (usize, u8)| {
         if matches!(place, 4 | 7) { byte == b'-' } else { byte.is_ascii_digit() }
@@ -18,7 +17,6 @@ pub fn parse_date(text: &str) -> Option<i32> {
 }
 
 /// Returns the text of a day since 1970-01-01, such as `2026-12-25`.
-#[must_use]
 pub fn date_text(date: i32) -> String {
     let (year, month, day, ..) = LocalTime::at(i64::from(date), 0).parts();
     format!("{year:04}-{month:02}-{day:02}")

@@ -26,14 +26,12 @@ impl<'a> ResolvedCalendar<'a> {
     }
 
     /// Returns whether the calendar excludes `at`.
-    #[must_use]
     pub fn excludes(&self, at: Timestamp) -> bool {
         self.in_date(at) || self.span_at(at).is_some()
     }
 
     /// Returns the first time at or after `at` that is not excluded. The work grows with the number of dates and spans
     /// that directly follow each other.
-    #[must_use]
     pub fn next_allowed(&self, at: Timestamp) -> Timestamp {
         let mut free = at;
         loop {

@@ -27,9 +27,7 @@ pub struct OnCalendar {
 
 impl OnCalendar {
     /// Converts a calendar event.
-    ///
-    /// # Errors
-    /// Says why no pattern has the same meaning.
+    /// The error says why no cron pattern has the same meaning.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let time_zone = words.pop_if(|last| known_zone(last)).map(str::to_owned);

@@ -25,7 +25,6 @@ pub struct CronSpec {
 
 impl CronSpec {
     /// Returns a pattern in a time zone, with the default rules.
-    #[must_use]
     pub fn new(text: &str, time_zone: &str) -> Self {
         Self {
             text: text.into(),
@@ -44,7 +43,6 @@ impl CronSpec {
 }
 
 /// Returns the first step that has a start instead of a range, such as `5/10`.
-#[must_use]
 pub fn open_ended_step(pattern: &str) -> Option<&str> {
     let mut items = pattern.split(|letter: char| letter == ',' || letter.is_whitespace());
     items.find(|item| item.split_once('/').is_some_and(|(start, _)| !start.contains(['*', '-'])))
@@ -129,7 +127,6 @@ pub enum DstEffect {
 
 impl DstEffect {
     /// Returns the name in the HTTP API and the command line.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Normal => "normal",

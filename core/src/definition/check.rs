@@ -24,8 +24,6 @@ pub struct ValidationError {
 
 impl Definition {
     /// Checks the limits that apply to every definition. [`crate::cron`] checks cron patterns.
-    ///
-    /// # Errors
     /// Returns all errors, in the order of the fields.
     pub fn check(&self) -> Result<(), Vec<ValidationError>> {
         let mut errors = Vec::new();

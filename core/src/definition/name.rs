@@ -13,9 +13,6 @@ pub struct ScheduleName(SmolStr);
 
 impl ScheduleName {
     /// Joins a namespace and a name. Each has 1 to 200 characters from `[A-Za-z0-9._-]`.
-    ///
-    /// # Errors
-    /// Fails if one of them is not valid. The error contains the reason.
     pub fn new(namespace: &str, name: &str) -> Result<Self, NameError> {
         check_segment(namespace).map_err(|why| NameError { segment: "namespace", why })?;
         check_segment(name).map_err(|why| NameError { segment: "name", why })?;
@@ -23,8 +20,6 @@ impl ScheduleName {
     }
 
     /// Parses `namespace/name`. A text without a slash is a name in the namespace `default`.
-    ///
-    /// # Errors
     /// Fails as [`ScheduleName::new`] does, and if there is a second slash.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         let (namespace, name) = text.split_once('/').unwrap_or(("default", text));
@@ -32,26 +27,22 @@ impl ScheduleName {
     }
 
     /// Returns a value that sorts before every name in the namespace. Listings start from it.
-    #[must_use]
     pub fn namespace_start(namespace: &str) -> Option<Self> {
         check_segment(namespace).ok()?;
         Some(Self(format_smolstr!("{namespace}/")))
     }
 
     /// Returns `namespace/name`.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Returns the part before the slash.
-    #[must_use]
     pub fn namespace(&self) -> &str {
         self.0.split_once('/').map_or("", |(namespace, _)| namespace)
     }
 
     /// Returns the part after the slash.
-    #[must_use]
     pub fn name(&self) -> &str {
         self.0.split_once('/').map_or("", |(_, name)| name)
     }
@@ -79,9 +70,7 @@ pub struct NameError {
 }
 
 /// Checks one part of a name: 1 to 200 characters from `[A-Za-z0-9._-]`, and not only dots.
-///
-/// # Errors
-/// Returns the reason, as the end of a sentence.
+/// The error is the reason, worded as the end of a sentence.
 pub fn check_segment(text: &str) -> Result<(), &'static str> {
     if text.is_empty() {
         return Err("is empty");

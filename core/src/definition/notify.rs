@@ -53,7 +53,6 @@ impl NoticeKind {
     pub const DEFAULT: [Self; 3] = [Self::Failed, Self::Recovered, Self::Missing];
 
     /// Returns the name in the API, the configuration and the messages.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Failed => "failed",
@@ -89,7 +88,6 @@ impl Channel {
     pub const ALL: [Self; 3] = [Self::Slack, Self::PagerDuty, Self::Webhook];
 
     /// Returns the name in the API and the configuration.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Slack => "slack",
@@ -135,13 +133,11 @@ impl Default for NotifySettings {
 
 impl NotifySettings {
     /// Returns true if there is no recipient.
-    #[must_use]
     pub fn is_silent(&self) -> bool {
         self.email.is_empty() && self.texts().next().is_none()
     }
 
     /// Returns the URL or key of a channel, unless it is in a secret.
-    #[must_use]
     pub fn address(&self, channel: Channel) -> Option<&str> {
         match channel {
             Channel::Slack => self.slack.as_deref(),
@@ -151,25 +147,21 @@ impl NotifySettings {
     }
 
     /// Returns true if it names nothing, as `notify: {}` does. That turns messages off.
-    #[must_use]
     pub fn is_off(&self) -> bool {
         self.is_silent() && !self.names_events() && self.after_failures.0.is_none()
     }
 
     /// Returns true if it has other events than the default ones. Otherwise it inherits them.
-    #[must_use]
     pub fn names_events(&self) -> bool {
         *self.on != NoticeKind::DEFAULT
     }
 
     /// Returns true if a recipient gets messages about this kind of event.
-    #[must_use]
     pub fn includes(&self, kind: NoticeKind) -> bool {
         self.selects(kind) && !self.is_silent()
     }
 
     /// Returns true if its events include this kind, whoever gets them.
-    #[must_use]
     pub fn selects(&self, kind: NoticeKind) -> bool {
         use NoticeKind::{Failed, Late, Missing, Recovered, Skipped};
         let has = |kind| self.on.contains(&kind);

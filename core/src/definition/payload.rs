@@ -6,8 +6,6 @@ pub const MAX_PAYLOAD: usize = 64 * 1024;
 pub const MAX_PAYLOAD_DEPTH: usize = 64;
 
 /// Checks the payload of a definition or a firing.
-///
-/// # Errors
 /// Fails if it is larger or nested more deeply than allowed. Returns the error and a hint.
 pub fn check_payload(text: &str) -> Result<(), (String, &'static str)> {
     if text.len() > MAX_PAYLOAD {
@@ -23,7 +21,6 @@ pub fn check_payload(text: &str) -> Result<(), (String, &'static str)> {
 }
 
 /// Returns the deepest nesting of arrays and objects in a JSON text.
-#[must_use]
 pub fn json_depth(text: &str) -> usize {
     let (mut depth, mut deepest) = (0_usize, 0);
     let (mut in_string, mut is_escaped) = (false, false);

@@ -45,14 +45,12 @@ pub struct Policy {
 impl Policy {
     /// Returns how many firings can wait for the active one with [`Overlap::QueueAll`]. More are skipped as `overlap`.
     /// The default is 1,000.
-    #[must_use]
     pub fn max_blocked(&self) -> u32 {
         self.queue_limit.unwrap_or(1_000)
     }
 
     /// Returns how many on-time firings can wait for the host of a webhook with [`Overlap::Allow`]. More scheduled
     /// times are skipped as `backlog`. The default is 100.
-    #[must_use]
     pub fn max_unsent(&self) -> u32 {
         self.queue_limit.unwrap_or(100)
     }
@@ -94,7 +92,6 @@ impl Overlap {
     };
 
     /// Returns the name in the API and the command line.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Allow => "allow",
@@ -164,7 +161,6 @@ impl CatchUp {
     pub const UNLIMITED: Self = Self::new(CatchUpMode::All, None);
 
     /// Returns a rule that applies only to the decision.
-    #[must_use]
     pub const fn new(mode: CatchUpMode, window: Option<Span>) -> Self {
         Self { mode, window, in_queue: Since(false) }
     }
@@ -236,7 +232,6 @@ impl RetryOn {
     pub const TEMPORARY_FAILURE: u8 = 75;
 
     /// Returns true if a command that ended with this code is tried again.
-    #[must_use]
     pub fn includes(&self, code: u8) -> bool {
         match self {
             Self::Any => code != 0,

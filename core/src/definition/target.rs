@@ -162,7 +162,6 @@ pub enum Action {
 
 impl Target {
     /// Returns the name of the secret that signs its requests, if any.
-    #[must_use]
     pub fn secret(&self) -> Option<&Arc<str>> {
         match self {
             Self::Webhook(webhook) => webhook.secret.as_ref(),
@@ -171,7 +170,6 @@ impl Target {
     }
 
     /// Returns the secrets whose values it gets, as variables or headers.
-    #[must_use]
     pub fn secret_refs(&self) -> Option<&SecretRefs> {
         match self {
             Self::Webhook(webhook) => Some(&webhook.secret_headers.0),
@@ -186,7 +184,6 @@ impl Target {
     }
 
     /// Returns where a node sends the firings, and the longest duration of an attempt. `None` if no node does.
-    #[must_use]
     pub fn host(&self) -> Option<(&str, Span)> {
         match self {
             Self::Webhook(webhook) => Some((webhook.host(), webhook.timeout)),
@@ -196,7 +193,6 @@ impl Target {
     }
 
     /// Returns the expected request, if the target is one.
-    #[must_use]
     pub const fn ping(&self) -> Option<Ping> {
         match self {
             Self::Ping(ping, _) => Some(*ping),
@@ -205,13 +201,11 @@ impl Target {
     }
 
     /// Returns the name of the queue from which workers lease the firings. `None` if no worker runs them.
-    #[must_use]
     pub fn queue(&self) -> Option<&Arc<str>> {
         self.queue_target().map(|target| &target.queue)
     }
 
     /// Returns the queue from which workers lease the firings, with the priority.
-    #[must_use]
     pub fn queue_target(&self) -> Option<&QueueTarget> {
         match self {
             Self::Webhook(_) | Self::Ping(..) | Self::Backup(..) => None,
@@ -230,14 +224,12 @@ impl Target {
     }
 
     /// Returns true if each live worker gets a firing of its own.
-    #[must_use]
     pub fn is_for_every_worker(&self) -> bool {
         let selection = self.queue_target().and_then(|target| target.workers.as_deref());
         selection.is_some_and(|selection| selection.deliver == DeliverTo::EveryWorker)
     }
 
     /// Returns the command, if the target is one.
-    #[must_use]
     pub fn command(&self) -> Option<&Command> {
         match self {
             Self::Command(command) => Some(command),
@@ -278,13 +270,11 @@ impl Target {
 
 impl QueueTarget {
     /// Returns a queue target for any one worker.
-    #[must_use]
     pub fn new(queue: &str, priority: i8) -> Self {
         Self { queue: queue.into(), priority, workers: None }
     }
 
     /// Returns the function that runs the firings, if the target names one.
-    #[must_use]
     pub fn handler(&self) -> Option<&str> {
         self.workers.as_ref()?.handler.0.as_deref()
     }
@@ -297,14 +287,12 @@ impl QueueTarget {
 
 impl WorkerSelection {
     /// Returns the selection for a target. It is `None` if any one worker can lease the firings.
-    #[must_use]
     pub fn of(labels: WorkerLabels, deliver: DeliverTo, handler: Option<Box<str>>) -> Option<Arc<Self>> {
         let selection = Self { labels, deliver, handler: Since(handler) };
         (selection != Self::default()).then(|| Arc::new(selection))
     }
 
     /// Returns true if a worker with these labels has all that are required.
-    #[must_use]
     pub fn matches(&self, labels: &WorkerLabels) -> bool {
         self.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
     }
@@ -322,7 +310,6 @@ impl fmt::Display for WorkerSelection {
 
 impl Command {
     /// Returns a shell command for the workers of `queue`, with the default settings.
-    #[must_use]
     pub fn new(run: &str, queue: &str) -> Self {
         Self {
             run: run.into(),
@@ -345,7 +332,6 @@ impl Command {
 
 impl Webhook {
     /// Returns a POST request to `url` with the default settings.
-    #[must_use]
     pub fn new(url: &str) -> Self {
         Self {
             url: url.into(),
@@ -360,7 +346,6 @@ impl Webhook {
     }
 
     /// Returns the host and port as written in the URL, without user and password. Two spellings of one host count as two hosts.
-    #[must_use]
     pub fn host(&self) -> &str {
         let rest = self.url.split_once("://").map_or(&*self.url, |(_, rest)| rest);
         let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
@@ -370,7 +355,6 @@ impl Webhook {
 
 impl Action {
     /// Returns the actions of a list, or else this one.
-    #[must_use]
     pub fn items(&self) -> &[Self] {
         match self {
             Self::All(actions, _) => actions,
@@ -379,7 +363,6 @@ impl Action {
     }
 
     /// Returns the target that is notified, if any.
-    #[must_use]
     pub const fn target(&self) -> Option<&Target> {
         match self {
             Self::Notify(target) => Some(target),
@@ -388,7 +371,6 @@ impl Action {
     }
 
     /// Returns the schedule that is triggered, if any.
-    #[must_use]
     pub const fn schedule(&self) -> Option<&ScheduleName> {
         match self {
             Self::Notify(_) | Self::All(..) => None,

@@ -111,7 +111,6 @@ pub struct WorkerRef<'a> {
 
 impl WorkerRef<'_> {
     /// Returns true if it takes the firings of a handler, or of a schedule without one.
-    #[must_use]
     pub fn has_handler(&self, name: &str) -> bool {
         match self.handlers.len() {
             0 => true,
@@ -337,7 +336,6 @@ impl QueueIndex {
     }
 
     /// Returns the numbers of firings in a queue.
-    #[must_use]
     pub fn counts(&self, queue: &str) -> Counts {
         self.counts.get(queue).copied().unwrap_or_default()
     }
@@ -356,7 +354,6 @@ impl QueueIndex {
     }
 
     /// Returns true if another firing with this concurrency key can be leased.
-    #[must_use]
     pub fn has_room(&self, queue: &Arc<str>, key: &Arc<str>) -> bool {
         self.leased_of_key.get(&(queue.clone(), key.clone())).copied().unwrap_or(0)
             < self.limit_per_key(queue)
@@ -364,7 +361,6 @@ impl QueueIndex {
 
     /// Returns the firing that a worker leases next, if one can start at `now`. Of equal priorities, timers come last if
     /// more than `flood` of them wait.
-    #[must_use]
     pub fn next_ready(
         &self,
         queue: &Arc<str>,
@@ -393,7 +389,6 @@ impl QueueIndex {
 
     /// Returns when the next firing can be leased: by this worker, or by any worker that meets its
     /// requirement. Does not consider pauses, rates and limits of the queue.
-    #[must_use]
     pub fn next_ready_at(
         &self,
         queue: &Arc<str>,

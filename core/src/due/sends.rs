@@ -82,14 +82,12 @@ impl DispatchIndex {
     }
 
     /// Returns the numbers of firings of a schedule that wait for a host.
-    #[must_use]
     pub fn length(&self, host: &str, schedule: &Schedule) -> WaitingCounts {
         let index = self.namespaces.get(schedule.name.namespace()).and_then(|hosts| hosts.get(host));
         index.map(|index| index.length(schedule.uid)).unwrap_or_default()
     }
 
     /// Returns the number of firings that wait for a host.
-    #[must_use]
     pub fn waiting_for(&self, host: &str) -> u64 {
         self.namespaces
             .values()
@@ -106,13 +104,11 @@ impl DispatchIndex {
     }
 
     /// Returns when the first firing can start. Visits every host.
-    #[must_use]
     pub fn first_at(&self) -> Option<Timestamp> {
         self.hosts().filter_map(|index| index.heads.get_min()).map(|((at, _), _)| *at).min()
     }
 
     /// Returns the number of firings. Visits every host.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.hosts().map(|index| index.firings.len()).sum()
     }

@@ -30,7 +30,6 @@ pub enum DropReason {
 
 impl DropReason {
     /// Returns the name in the API, the CLI and the metrics.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::NoSchedule => "no_schedule",
@@ -114,7 +113,6 @@ impl SkipReason {
     ];
 
     /// Returns the name in the API, the CLI and the metrics.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::PausedGap => "paused_gap",

@@ -17,7 +17,6 @@ pub enum Subject {
 
 impl Event {
     /// Returns the object that the event belongs to.
-    #[must_use]
     pub fn subject(&self) -> Subject {
         match self {
             Self::Fired { firing, .. }
@@ -79,7 +78,6 @@ impl Event {
     }
 
     /// Returns the schedule that the event belongs to, if there is one.
-    #[must_use]
     pub fn uid(&self) -> Option<ScheduleUid> {
         match self.subject() {
             Subject::Firing(firing) => Some(firing.uid),

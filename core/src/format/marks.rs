@@ -38,8 +38,6 @@ impl std::error::Error for NeedsUpgrade {}
 
 impl FormatVersion {
     /// Calls `code`, which encodes or decodes values at this version.
-    ///
-    /// # Errors
     /// Fails if `code` tried to encode something that this version does not have.
     pub fn scope<T>(self, code: impl FnOnce() -> T) -> Result<T, NeedsUpgrade> {
         let outer = VERSION.replace(Some(self));

@@ -87,7 +87,6 @@ fn cut(text: &str, mark: char) -> Option<(&str, &str)> {
 
 /// Returns the text of a file. Lines are unfolded first, because a fold can split a letter (RFC 5545, 3.1). A line that is
 /// not UTF-8 is read as Latin-1. All lines keep their numbers.
-#[must_use]
 pub fn decode(file: &[u8]) -> String {
     let bytes = text::normalize(file);
     let mut raw = bytes.split(|byte| *byte == b'\n').peekable();

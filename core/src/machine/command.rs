@@ -88,14 +88,12 @@ macro_rules! operations {
             pub const NAMES: &[&str] = Self::VARIANTS;
 
             /// Returns the name in the audit log, such as `put_schedule`.
-            #[must_use]
             pub fn name(&self) -> &'static str {
                 self.into()
             }
 
             /// Returns the user's request, which contains the idempotency key. `None` for operations of the
             /// leader, and for [`Operation::LeaseOps`], whose parts have their own requests.
-            #[must_use]
             pub fn request(&self) -> Option<&RequestMeta> {
                 match self {
                     $(Self::$name(data) => request!(data by $who),)*

@@ -70,7 +70,6 @@ pub struct LeaseFromQueue {
 
 impl LeaseFromQueue {
     /// Returns what decides which firings the worker can lease.
-    #[must_use]
     pub fn taker(&self) -> Taker<'_> {
         (
             WorkerRef { name: &self.worker, labels: &self.labels, handlers: &self.handlers.0 },

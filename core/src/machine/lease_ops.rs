@@ -30,19 +30,16 @@ pub struct LeaseOps {
 
 impl LeaseOps {
     /// Creates a batch in which one holder starts these attempts.
-    #[must_use]
     pub fn begin(holder: Holder, items: Vec<BeginAttempt>) -> Self {
         Self { begins: vec![BeginAttempts { holder, items }], ..Self::default() }
     }
 
     /// Creates a batch with these reports.
-    #[must_use]
     pub fn settle(settles: Vec<SettleAttempt>) -> Self {
         Self { settles, ..Self::default() }
     }
 
     /// Returns true if the batch contains no operations.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.settles.is_empty()
             && self.extends.is_empty()

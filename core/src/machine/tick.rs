@@ -52,7 +52,6 @@ impl Tick {
     }
 
     /// Returns true if the tick decides nothing.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.on_time.is_empty()
             && self.decisions.is_empty()

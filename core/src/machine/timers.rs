@@ -67,7 +67,6 @@ pub struct SetTimer {
 
 impl SetTimer {
     /// Returns the timer that this sets at `now`.
-    #[must_use]
     pub fn timer<'a>(&'a self, key: &'a str, now: Timestamp) -> Timer<'a> {
         Timer { key, at: self.when.resolve(now), payload: &self.payload, trace: self.trace.0 }
     }
@@ -85,7 +84,6 @@ pub enum When {
 impl When {
     /// Returns the time of a timer that is set at `now`. It is always later, so all timers of one millisecond are known
     /// before the first of them fires, and can be numbered.
-    #[must_use]
     pub fn resolve(self, now: Timestamp) -> Timestamp {
         let at = match self {
             Self::At(at) => at,
@@ -97,7 +95,6 @@ impl When {
 
 impl TimerChange {
     /// Returns at least its size in a log entry, in bytes.
-    #[must_use]
     pub fn encoded_size(&self) -> usize {
         let trace = |set: &SetTimer| set.trace.0.map_or(0, |_| TraceContext::BYTES);
         self.key.len() + self.set.as_ref().map_or(0, |set| set.payload.len() + trace(set)) + 33

@@ -19,7 +19,6 @@ thread_local! {
 }
 
 /// Returns true if this bug is active in this thread.
-#[must_use]
 pub fn is_on(mutant: Mutant) -> bool {
     ON.get() == Some(mutant)
 }

@@ -32,16 +32,12 @@ impl Default for ParseCache {
 
 impl ParseCache {
     /// Returns the parsed form of a cron spec from the cache, or parses it.
-    ///
-    /// # Errors
     /// Fails as [`Cron::parse`] does.
     pub fn cron(&mut self, spec: &CronSpec) -> Result<Cron, CronError> {
         self.crons.get(spec, Cron::parse)
     }
 
     /// Returns the parsed form of a recurrence rule from the cache, or parses it.
-    ///
-    /// # Errors
     /// Fails as [`Rule::parse`] does.
     pub fn rule(&mut self, spec: &RRuleSpec) -> Result<Rule, CronError> {
         self.rules.get(spec, Rule::parse)

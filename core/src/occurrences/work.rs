@@ -17,7 +17,6 @@ pub(super) const BLOCK: u64 = 10;
 
 impl SearchBudget {
     /// Allows this number of units. A search that has started is completed.
-    #[must_use]
     pub const fn up_to(units: u64) -> Self {
         Self { left: Cell::new(units), is_cancelled: || false }
     }
@@ -29,7 +28,6 @@ impl SearchBudget {
     }
 
     /// Returns whether the limit is reached. No further search should start then.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         self.left.get() == 0 || (self.is_cancelled)()
     }

@@ -72,9 +72,6 @@ pub struct BackfillPreview {
 
 impl Planner {
     /// Previews a backfill without creating it.
-    ///
-    /// # Errors
-    /// Returns the reason if the backfill cannot be created.
     pub fn preview_backfill(
         &mut self,
         state: &MachineState,
@@ -93,9 +90,6 @@ impl Planner {
 
     /// Plans the creation of a backfill. Shortens the range to the watermark or to `at`, because later times
     /// belong to ticks.
-    ///
-    /// # Errors
-    /// Returns the reason if the backfill cannot be created.
     pub fn create_backfill(
         &mut self,
         state: &MachineState,

@@ -56,7 +56,6 @@ pub(super) fn decide(
 
 /// Returns the first time that runs at the end of the freezes that defer the time `at`. All later ones run too, and earlier
 /// ones are skipped. `freezes` are those that select the schedule.
-#[must_use]
 pub fn first_run_after(
     freezes: &[Deferral],
     options: &PlannerOptions,

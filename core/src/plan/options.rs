@@ -48,9 +48,6 @@ impl PlannerOptions {
     }
 
     /// Checks that the time zones of all specs are known.
-    ///
-    /// # Errors
-    /// Returns the first spec in the unknown time zone.
     pub(super) fn check_zones(&self, definition: &Definition) -> Result<(), SpecError> {
         let Some(unknown) = self.lacks_zone else { return Ok(()) };
         match definition.specs.iter().position(|spec| spec.time_zone() == unknown) {

@@ -36,7 +36,6 @@ impl Planner {
 impl Prepared {
     /// Returns the command adjusted to the time `at`, without evaluating specs. Returns `None` if it must be
     /// planned again.
-    #[must_use]
     pub fn at(self, at: Timestamp, state: &MachineState) -> Option<Operation> {
         let Self { mut body, planned_at, valid_until } = self;
         if at < planned_at || at >= valid_until {

@@ -45,7 +45,6 @@ pub enum PlanError {
 
 impl PlanError {
     /// Returns the name in the API and the metrics.
-    #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::NoSchedule => "no_schedule",

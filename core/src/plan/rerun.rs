@@ -26,9 +26,6 @@ pub struct FiringOverrides {
 impl Planner {
     /// Plans a re-run of a firing's scheduled time, with the current definition. With `deliver: every_worker`, it
     /// runs only on the worker of this firing.
-    ///
-    /// # Errors
-    /// Returns the reason if the firing cannot be run again.
     pub fn rerun(
         &mut self,
         state: &MachineState,
@@ -65,9 +62,6 @@ impl Planner {
     ///
     /// Up to the watermark, it gets run zero if nothing has fired at that time. After the watermark, run zero
     /// is reserved for ticks: a change of calendars or time zones can make it a regular scheduled time.
-    ///
-    /// # Errors
-    /// Returns the reason if the trigger is not possible.
     pub fn trigger_at(
         &mut self,
         state: &MachineState,

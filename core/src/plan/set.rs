@@ -26,9 +26,7 @@ pub struct BulkWrite {
 
 impl Planner {
     /// Plans one command that puts and deletes a set of schedules.
-    ///
-    /// # Errors
-    /// Returns the position of the first definition that cannot be evaluated, and the reason.
+    /// Fails with the index of the first definition that cannot be evaluated, and the reason.
     pub fn apply(
         &mut self,
         state: &MachineState,
@@ -49,9 +47,7 @@ impl Planner {
 
     /// Plans a command that stores one part of a set. `set` is the log index of the first part; `None` starts
     /// a new set.
-    ///
-    /// # Errors
-    /// As [`Planner::apply`].
+    /// Fails as [`Planner::apply`] does.
     pub fn stage(
         &mut self,
         state: &MachineState,

@@ -27,9 +27,6 @@ pub struct WatermarkPreview {
 impl Planner {
     /// Plans a change of the watermark. A later value decides what is due now and skips the rest up to it. An
     /// earlier value runs everything after it again.
-    ///
-    /// # Errors
-    /// Returns the reason if the change is not possible.
     pub fn set_watermark(
         &mut self,
         state: &MachineState,
@@ -58,9 +55,6 @@ impl Planner {
     }
 
     /// Previews [`Planner::set_watermark`] without changing anything.
-    ///
-    /// # Errors
-    /// Returns the reason if the change is not possible.
     pub fn preview_watermark(
         &mut self,
         state: &MachineState,
@@ -85,9 +79,6 @@ impl Planner {
 
     /// Plans to run everything in `(to, watermark]` again, with the schedule's own overlap rule. This is a
     /// backfill, because a watermark never moves back.
-    ///
-    /// # Errors
-    /// Returns the reason if this is not possible.
     pub fn rewind(
         &mut self,
         state: &MachineState,

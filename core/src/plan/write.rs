@@ -52,9 +52,7 @@ pub enum ResumeFrom {
 
 impl Planner {
     /// Plans to create or replace a schedule.
-    ///
-    /// # Errors
-    /// Returns the spec that cannot be evaluated.
+    /// Fails if a spec cannot be evaluated.
     pub fn put(
         &mut self,
         state: &MachineState,
@@ -210,7 +208,6 @@ impl Planner {
 
     /// Returns true if the time of an `at` spec would still fire. It must be in the future, or be the only
     /// spec and within the catch-up window or the failover grace.
-    #[must_use]
     pub fn reaches(&self, definition: &Definition, scheduled_at: Timestamp, now: Timestamp) -> bool {
         let window = definition.policy.catch_up.window;
         let reached = scheduled_at + self.options.failover_grace >= now

@@ -52,7 +52,6 @@ pub struct CalendarEntry {
 impl CalendarEntry {
     /// Returns the last scheduled time for which the content may be unknown. Once [`KEPT_VERSIONS`] earlier
     /// contents are kept, older ones may have been removed.
-    #[must_use]
     pub fn forgotten(&self) -> Option<Timestamp> {
         self.before.first().filter(|_| self.before.len() >= KEPT_VERSIONS).map(|(_, last)| *last)
     }
@@ -74,13 +73,11 @@ impl CalendarLookup for MachineState {
 
 impl MachineState {
     /// Returns the state of calendars and time zones.
-    #[must_use]
     pub fn rules(&self) -> &CalendarState {
         &self.rules
     }
 
     /// Returns the log index of the last change of calendars or time zones.
-    #[must_use]
     pub fn rules_at(&self) -> LogIndex {
         self.rules.changed_at
     }

@@ -19,14 +19,12 @@ pub(crate) struct Deferred {
 
 impl MachineState {
     /// Returns the first scheduled time that is not decided yet. It is before `next_at` if a freeze defers it.
-    #[must_use]
     pub fn first_undecided(&self, schedule: &Schedule) -> Option<Timestamp> {
         let next_at = schedule.next_at?;
         Some(self.deferred.times.get(&schedule.uid).map_or(next_at, |first| next_at.min(*first)))
     }
 
     /// Returns the end of the last hold that has kept timers of a schedule from firing.
-    #[must_use]
     pub fn timers_deferred_until(&self, uid: ScheduleUid) -> Option<Timestamp> {
         self.deferred.timers.get(&uid).copied()
     }

@@ -63,7 +63,6 @@ impl EndedFirings {
 
 impl MachineState {
     /// Returns the number of ended firings by namespace and result.
-    #[must_use]
     pub fn ended_firings(&self) -> &EndedFirings {
         &self.ended
     }

@@ -12,7 +12,6 @@ const REFUSING: [&str; 7] =
 
 impl MachineState {
     /// Returns the fill of every table. Reads all of them.
-    #[must_use]
     pub fn fills(&self) -> Vec<Fill> {
         /// A capacity without a line does not compile.
         macro_rules! fills {
@@ -69,7 +68,6 @@ impl MachineState {
     }
 
     /// Returns who fills the tables that all namespaces share. Reads only the backfills and the windows.
-    #[must_use]
     pub fn shared_fills(&self) -> Vec<SharedFill> {
         let (mut backfills, mut windows, sizes) = (Shares::default(), Shares::default(), &self.capacities);
         for backfill in self.backfills().filter(|backfill| backfill.is_running()) {

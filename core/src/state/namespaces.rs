@@ -16,13 +16,11 @@ const BEHIND: Span = Span::from_secs(60);
 
 impl MachineState {
     /// Returns the namespaces that have limits.
-    #[must_use]
     pub const fn quotas(&self) -> &OrdMap<Arc<str>, Quota> {
         &self.quotas
     }
 
     /// Returns the recipients that were set through the API, by namespace. `None` is the cluster.
-    #[must_use]
     pub const fn recipients(&self) -> &OrdMap<Option<Arc<str>>, Recipients> {
         &self.recipients
     }
@@ -44,7 +42,6 @@ impl MachineState {
     }
 
     /// Counts what a namespace has. Reads all its schedules.
-    #[must_use]
     pub fn count_usage(&self, namespace: &str) -> Usage {
         self.in_namespace(namespace).fold(Usage::default(), |sum, schedule| Usage {
             schedules: sum.schedules + 1,

@@ -9,19 +9,16 @@ use crate::time::Timestamp;
 
 impl MachineState {
     /// Returns the events that were not reported to people yet.
-    #[must_use]
     pub fn notices(&self) -> &Notices {
         &self.notices
     }
 
     /// Returns true if a schedule has not succeeded within its `expect_success_within`.
-    #[must_use]
     pub fn is_missing(&self, uid: ScheduleUid) -> bool {
         self.success_due.get(&uid) == Some(&Timestamp::NEVER)
     }
 
     /// Returns when a success was due, if it is missing. A pause that a person asked for ends that.
-    #[must_use]
     pub fn missing_since(&self, schedule: &Schedule) -> Option<Timestamp> {
         let within = schedule.definition.policy.expect_success_within?;
         let from = schedule.last_success_at().map_or(schedule.updated_at, |at| at.max(schedule.updated_at));
@@ -30,7 +27,6 @@ impl MachineState {
     }
 
     /// Returns the lost work and the reported problems.
-    #[must_use]
     pub const fn problems(&self) -> &Problems {
         &self.problems
     }

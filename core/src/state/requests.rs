@@ -7,7 +7,6 @@ use crate::reply::{Rejection, Reply};
 
 impl MachineState {
     /// Returns the cached replies.
-    #[must_use]
     pub fn requests(&self) -> &IdempotencyCache {
         &self.requests
     }

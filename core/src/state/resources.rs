@@ -31,7 +31,6 @@ pub struct RefCounts(OrdMap<Arc<str>, u32>);
 
 impl RefCounts {
     /// Returns the number of schedules that use this name.
-    #[must_use]
     pub fn of(&self, name: &str) -> u32 {
         self.0.get(name).copied().unwrap_or(0)
     }
@@ -53,7 +52,6 @@ impl RefCounts {
 
 impl MachineState {
     /// Returns the backfill with this id, if it is still kept.
-    #[must_use]
     pub fn backfill(&self, id: BackfillId) -> Option<&Arc<Backfill>> {
         self.backfills.get(&id)
     }
@@ -64,7 +62,6 @@ impl MachineState {
     }
 
     /// Returns the calendar with this name.
-    #[must_use]
     pub fn calendar(&self, name: &str) -> Option<&Arc<CalendarEntry>> {
         self.calendars.get(name)
     }
@@ -78,13 +75,11 @@ impl MachineState {
     }
 
     /// Returns the number of schedules that use a calendar.
-    #[must_use]
     pub fn calendar_users(&self, name: &str) -> u32 {
         self.calendar_users.of(name)
     }
 
     /// Returns the queue with this name, if it has its own settings.
-    #[must_use]
     pub fn queue(&self, name: &str) -> Option<&Arc<Queue>> {
         self.queues.get(name)
     }
@@ -96,7 +91,6 @@ impl MachineState {
 
     /// Returns up to `most` queue names after `after`, in order. Includes queues that have their own
     /// settings, contain firings or are used by a schedule.
-    #[must_use]
     pub fn queue_names_after(&self, after: Option<&str>, most: usize) -> Vec<Arc<str>> {
         let put = self.queues.range::<_, str>(behind(after)).map(|(name, _)| name).take(most);
         let named = self.queue_users.0.range::<_, str>(behind(after)).map(|(name, _)| name).take(most);
@@ -106,25 +100,21 @@ impl MachineState {
     }
 
     /// Returns the settings of a queue, or the defaults.
-    #[must_use]
     pub fn queue_settings(&self, name: &str) -> QueueSettings {
         self.queue(name).map(|queue| queue.settings.clone()).unwrap_or_default()
     }
 
     /// Returns all tokens by name, including expired ones.
-    #[must_use]
     pub fn tokens(&self) -> &OrdMap<Arc<str>, Arc<Token>> {
         &self.tokens
     }
 
     /// Returns the token with this name.
-    #[must_use]
     pub fn token(&self, name: &str) -> Option<&Arc<Token>> {
         self.tokens.get(name)
     }
 
     /// Returns the dead letters.
-    #[must_use]
     pub fn dead_letters(&self) -> &DeadLetters {
         &self.dead_letters
     }
@@ -154,7 +144,6 @@ impl MachineState {
     }
 
     /// Returns the schedule that a name in `on_success` or `on_failure` stands for. That includes a task that had the name.
-    #[must_use]
     pub fn follower_named(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
         let follows_renames = self.format_level.0 >= 7 && !mutant::is_on(Mutant::FollowUpByName);
         if follows_renames { self.named_now_or_before(name) } else { self.named(name) }

@@ -44,13 +44,11 @@ pub struct Checkpoint {
 
 impl MachineState {
     /// Returns the retention state of the ledger.
-    #[must_use]
     pub fn keeping(&self) -> &RetentionState {
         &self.keeping
     }
 
     /// Returns the format version for new commands, events and snapshots.
-    #[must_use]
     pub fn format_level(&self) -> FormatVersion {
         self.format_level
     }

@@ -20,13 +20,11 @@ pub struct RemovedSecrets {
 
 impl RemovedSecrets {
     /// Returns the log index before which snapshots may contain a removed text.
-    #[must_use]
     pub fn snapshots_before(&self) -> LogIndex {
         self.last_removal
     }
 
     /// Returns the last log entry that may contain a removed text.
-    #[must_use]
     pub fn log_up_to(&self) -> LogIndex {
         self.last_removal.min(self.last_put)
     }
@@ -34,7 +32,6 @@ impl RemovedSecrets {
 
 impl MachineState {
     /// Returns the secret with this name.
-    #[must_use]
     pub fn secret(&self, name: &str) -> Option<&Arc<Secret>> {
         self.secrets.get(name)
     }
@@ -48,13 +45,11 @@ impl MachineState {
     }
 
     /// Returns the number of schedules and lists of recipients that use a secret.
-    #[must_use]
     pub fn secret_users(&self, name: &str) -> u32 {
         self.secret_users.of(name)
     }
 
     /// Returns where the texts of removed secrets may still be stored.
-    #[must_use]
     pub fn removed_secrets(&self) -> RemovedSecrets {
         self.removed_secrets
     }

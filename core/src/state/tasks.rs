@@ -13,7 +13,6 @@ use crate::task::{Settings, Work, with_handler};
 
 impl MachineState {
     /// Returns the work for which a prune spares a schedule: any work of a task, and the timers of others.
-    #[must_use]
     pub fn work_of(&self, schedule: &Schedule) -> Option<Work> {
         if self.timers.contains_key(&schedule.uid) {
             Some(Work::Timers)
@@ -33,13 +32,11 @@ impl MachineState {
     }
 
     /// Returns the schedule with this name, or else the task that had it.
-    #[must_use]
     pub fn named_now_or_before(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
         self.named(name).or_else(|| self.schedule(self.former_names.get(name)?))
     }
 
     /// Returns true if a task has a former name.
-    #[must_use]
     pub fn has_former_names(&self) -> bool {
         !self.former_names.of_tasks.is_empty()
     }

@@ -23,7 +23,6 @@ pub struct ByteUsage {
 
 impl ByteUsage {
     /// Returns the bytes of a namespace.
-    #[must_use]
     pub fn bytes_of(&self, namespace: &str) -> u64 {
         self.by_namespace.get(namespace).copied().unwrap_or(0)
     }
@@ -42,13 +41,11 @@ impl ByteUsage {
 
 impl MachineState {
     /// Returns the timers of a schedule. `None` if none waits.
-    #[must_use]
     pub fn timers_of(&self, uid: ScheduleUid) -> Option<&TimerSet> {
         self.timers.get(&uid).map(|set| &**set)
     }
 
     /// Returns how many timers wait, and their size.
-    #[must_use]
     pub const fn timer_usage(&self) -> &ByteUsage {
         &self.timer_usage
     }
@@ -57,7 +54,6 @@ impl MachineState {
     ///
     /// A timer that fires keeps its payload in memory until a worker has done the work. So the payloads of unfinished firings
     /// count too, or a queue without a worker would fill the memory of every node.
-    #[must_use]
     pub fn exceeded_byte_quota(&self, namespace: &str, added: u64, limits: TimerLimits) -> Option<String> {
         let counts_payloads = self.format_level.0 >= 7 && !mutant::is_on(Mutant::PayloadsNotCounted);
         let payloads = Some(&self.payload_usage).filter(|_| counts_payloads);
@@ -83,7 +79,6 @@ impl MachineState {
     }
 
     /// Returns the bytes that count against [`TimerLimits`]: those of the cluster, and of the namespace with the most.
-    #[must_use]
     pub fn byte_quota_usage(&self) -> (u64, u64) {
         let both = [&self.timer_usage, &self.payload_usage];
         let namespaces = both.iter().flat_map(|usage| usage.by_namespace.keys());

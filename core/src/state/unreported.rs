@@ -9,7 +9,6 @@ use crate::unreported::LostFiring;
 impl MachineState {
     /// Returns the deadline of an attempt that has lost its lease, if its worker can continue: the firing allows it, and
     /// no later attempt has started.
-    #[must_use]
     pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
         let deadline = match self.firing(firing) {
             _ if self.format_level.0 < 5 => None,
@@ -21,7 +20,6 @@ impl MachineState {
     }
 
     /// Returns true if a worker can still report the result of this attempt, which ended without a report.
-    #[must_use]
     pub fn awaits_report(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
         self.unreported.get((firing, attempt)).is_some()
             || self.lost.get((firing, attempt)).is_some()

@@ -31,7 +31,6 @@ impl MachineState {
     }
 
     /// Returns the live workers of a group. `None` if the leader has not collected them yet.
-    #[must_use]
     pub fn live_workers(&self, group: &WorkerGroup) -> Option<&Arc<[Arc<str>]>> {
         self.live_workers.get(group)
     }
@@ -43,7 +42,6 @@ impl MachineState {
     }
 
     /// Returns the namespaces that a live worker serves. `None` is all.
-    #[must_use]
     pub fn live_namespaces(&self, group: &WorkerGroup, name: &str) -> Option<&Namespaces> {
         self.live_namespaces.get(group)?.get(name)
     }
@@ -70,7 +68,6 @@ impl MachineState {
 
     /// Returns the number of firings that a scheduled time of the schedule creates. `None` if it must wait for
     /// the list of its workers.
-    #[must_use]
     pub fn firings_per_time(&self, schedule: &Schedule) -> Option<usize> {
         if !schedule.definition.target.is_for_every_worker() {
             return Some(1);

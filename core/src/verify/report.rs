@@ -45,7 +45,6 @@ impl ViolationKind {
         [Self::Missing, Self::Doubled, Self::Phantom, Self::Early, Self::NeverStarted, Self::OutOfOrder];
 
     /// Returns the name in the API and the CLI.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Missing => "missing",
@@ -118,7 +117,6 @@ pub struct Counts {
 
 impl Counts {
     /// Returns the counter of one kind of violation.
-    #[must_use]
     pub const fn of(&self, fault: ViolationKind) -> u64 {
         match fault {
             ViolationKind::Missing => self.missing,
@@ -161,7 +159,6 @@ pub struct Report {
 
 impl Report {
     /// Returns true if there are no violations.
-    #[must_use]
     pub fn is_clean(&self) -> bool {
         ViolationKind::ALL.iter().all(|fault| self.counts.of(*fault) == 0)
     }

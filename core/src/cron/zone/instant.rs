@@ -9,7 +9,6 @@ use crate::time::Timestamp;
 /// Returns a timestamp as RFC 3339 in UTC, such as `2026-12-01T02:30:00Z`. Milliseconds appear only if they are not zero.
 ///
 /// RFC 3339 has no text for years outside 0 to 9999. They get a sign and at least six digits, as in ISO 8601.
-#[must_use]
 pub fn timestamp_text(at: Timestamp) -> String {
     let mut text = wall_text(at.as_millis());
     text.push('Z');
@@ -56,7 +55,6 @@ fn push_digits(text: &mut String, number: u32, width: u32) {
 /// Parses an RFC 3339 text with any offset. Returns `None` if it is not valid.
 ///
 /// Fractions below a millisecond are dropped. A leap second (`:60`) is not valid, because a `Timestamp` cannot hold one.
-#[must_use]
 pub fn parse_timestamp(text: &str) -> Option<Timestamp> {
     let bytes = text.as_bytes();
     let (date, rest) = bytes.split_at_checked(10)?;
