@@ -1,133 +1,46 @@
 //! The domain logic of Campanile: schedules, firings and the replicated state machine.
 //!
-//! [`plan`] creates proposals, [`machine`] applies them, and [`query`] reads the state. [`verify`] checks the
-//! ledger rows that they produce. The same command at the same log index gives the same state, reply and
-//! events on every replica.
+//! The crate has nine layers, and each depends only on those before it:
 //!
-//! This crate has no IO, async code, clock, randomness or hash order. `clippy.toml` and `Cargo.toml` enforce
-//! that. The modules are declared in reading order.
+//! | layer | job |
+//! |---|---|
+//! | [`primitives`] | time, ids and format versions |
+//! | [`collections`] | data structures that know nothing about schedules |
+//! | [`recurrence`] | calendar arithmetic: cron, RRULE, iCalendar and time zones |
+//! | [`model`] | definitions, schedules, firings, replies and ledger events |
+//! | [`state`] | the replicated state, with its tables and indexes |
+//! | [`query`] | reads the state: what is due, what holds it, and whether it is healthy |
+//! | [`machine`] | defines the commands of the log, and applies them to the state |
+//! | [`plan`] | turns the state and the current time into commands, on the proposer |
+//! | [`verify`] | checks the resulting ledger, without using the planner or the state machine |
+//!
+//! The same command at the same log index gives the same state, reply and events on every replica. So this crate has no
+//! IO, async code, clock, randomness or hash order, which `clippy.toml` and `Cargo.toml` enforce.
 
-pub mod time;
-
-pub mod id;
-
-pub mod hash;
-
-pub mod text;
-
-mod lru;
-
-mod packed;
-
-pub mod shares;
-
-pub mod places;
-
-pub mod mutant;
-
-pub mod cron;
-
-pub mod rrule;
-
-pub mod calendar;
-
-pub mod ical;
-
-pub mod spec;
-
-pub mod definition;
-
-pub mod occurrences;
-
-pub mod describe;
-
-pub mod trace;
-
-pub mod attempt;
-
-pub mod firing;
-
-pub mod timer;
-
-pub mod queue;
-
-pub mod secret;
-
-pub mod token;
-
-pub mod namespace;
-
-pub mod maintenance;
-
-pub mod follow_up;
-
-pub mod join;
-
-pub mod earliest;
-
-pub mod period;
-pub mod ping;
-
-pub mod gap;
-
-pub mod dead_letter;
-
-pub mod problem;
-
-pub mod notice;
-
-pub mod unreported;
-
-pub mod roster;
-
-pub mod identities;
-
-pub mod deployment;
-
-pub mod schedule;
-
-pub mod task;
-
-pub mod retry;
-
-pub mod backfill;
-
-pub mod reply;
-
-pub mod format;
-
-pub mod idempotency;
-
-pub mod staged;
-
-pub mod capacity;
-
-pub mod event;
-
-pub mod due;
-
-pub mod intern;
-
-pub mod state;
-
+pub mod collections;
 pub mod machine;
-pub use machine::command;
-
-pub mod recreate;
-
+pub mod model;
 pub mod plan;
-
+pub mod primitives;
 pub mod query;
-
-pub mod hold;
-
-pub mod repair;
-
-pub mod health;
-
-mod in_doubt;
-pub mod invariant;
-
+pub mod recurrence;
+pub mod state;
 pub mod verify;
 
-pub mod snapshot;
+// Released programs import these modules from the top of the crate. Code in this crate uses the paths of the layers.
+#[doc(hidden)]
+pub use self::{
+    collections::{fair_semaphore as places, fair_share as shares},
+    machine::{command, invariant, recreate, snapshot},
+    model::{
+        attempt, backfill, definition, describe, event, firing, follow_up, idempotency, identities,
+        maintenance, namespace, queue, reply, retry, schedule, secret, task, timer, token, trace,
+    },
+    primitives::{format, hash, id, mutant, text, time},
+    query::{health, hold, repair, start_estimate as earliest},
+    recurrence::{calendar, cron, ical, occurrences, period, rrule, spec},
+    state::{
+        capacity, dead_letter, deployment, due, intern, join, late_reports as unreported, notice, ping,
+        problem, recovery_window as gap, roster, staged_sets as staged,
+    },
+};

@@ -1,14 +1,14 @@
 //! The replicated state machine. It applies the commands of the log, with the same result on every replica.
 //!
-//! Each file here has one group of commands: their data and the functions that apply them. [`command`] lists
-//! all commands. This module has no clock, time zones, randomness or IO: the proposer puts such values into
-//! the command. A rejection is a [`Reply`]. A broken invariant is a panic, which stops this node while the
-//! others continue.
+//! Each private module has one group of commands: their data and the functions that apply them. [`command`] lists all
+//! commands. [`snapshot`] saves and loads a machine, [`invariant`] checks it, and [`recreate`] copies its definitions
+//! into a new one. This module has no clock, time zones, randomness or IO: the proposer puts such values into the
+//! command. A rejection is a [`Reply`]. A broken invariant is a panic, which stops this node while the others continue.
 //!
 //! # The life of a firing
 //!
-//! A tick (`decide`, `timers`, `follow_up`), a user (`trigger`, `rerun`, `backfill`) or a ping asks for a firing. `start`
-//! creates it, unless the overlap rule, a limit or the lack of workers refuses it. It then is in one [`Phase`] at a time:
+//! A tick (`decide`, `timers`, `follow_up`), a user (`manual`, `backfill`) or a ping asks for a firing. `start` creates
+//! it, unless the overlap rule, a limit or the lack of workers refuses it. It then is in one [`Phase`] at a time:
 //!
 //! ```text
 //!                                 start
@@ -27,31 +27,29 @@
 //!                           └──└─────────┘
 //! ```
 //! The arrows are the functions of `phase`. A pause can also hold a firing that does not run; that keeps its phase.
-//! [`crate::hold`] has all reasons to wait. Times and timers can wait before they have a firing (`defer`).
+//! [`crate::query::hold`] has all reasons to wait. Times and timers can wait before they have a firing (`defer`).
 //!
 //! | it ends, in `finish` | from | as |
 //! |---|---|---|
 //! | after its last attempt (`settle`) | `Running` | `succeeded`, `failed`, `timed_out`, `cancelled` or `unknown` |
-//! | by the late report of a worker (`late`) | `Waiting` | `succeeded` or `failed` |
+//! | by the late report of a worker (`late_report`) | `Waiting` | `succeeded` or `failed` |
 //! | because it did not start in time (`settle`) | any other than `Running` | `timed_out`; `failed` without a ping |
 //! | by a user, a newer firing, `catch_up` or a deletion | any | `cancelled` |
 //! | because it may have run before a restore (`restore`) | any | `unknown` or `cancelled` |
 //!
-//! An ended firing leaves the state, and the ledger keeps its rows. Its end counts in the results of its schedule, creates
-//! the dead letter and the follow-ups, and unblocks the next firing of its concurrency group.
+//! An ended firing leaves the state, and the ledger keeps its rows. Its end counts in the results of its schedule,
+//! creates the dead letter and the follow-ups, and unblocks the next firing of its concurrency group.
 //!
-//! [`Phase`]: crate::firing::Phase
+//! [`Phase`]: crate::model::firing::Phase
 
-// A new variant must not compile until each rule here has an answer for it.
+// A new variant must not compile until each rule here handles it.
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
-mod arrears;
 mod backfill;
 mod bulk;
 mod calendar;
-mod cancel;
+mod cluster;
 pub mod command;
-mod context;
 mod cycle;
 mod decide;
 mod defer;
@@ -60,16 +58,15 @@ mod dismiss;
 mod dropped;
 mod finish;
 mod follow_up;
-mod format;
-mod grant;
-mod identities;
+#[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
+pub mod invariant;
 mod join;
-mod late;
-mod leader;
+mod late_report;
 mod lease;
-mod lease_ops;
 mod lifecycle;
 mod maintenance;
+mod manual;
+mod missed_work;
 mod namespace;
 mod notice;
 mod overlap;
@@ -77,40 +74,37 @@ mod phase;
 mod ping;
 mod problem;
 mod queue;
-mod refusal;
+#[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
+pub mod recreate;
 mod release;
-mod rerun;
 mod restore;
-mod results;
 mod retention;
-mod roster;
 mod schedule;
 mod settle;
-mod staged;
+#[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
+pub mod snapshot;
 mod start;
-mod task;
 mod tick;
 mod timers;
 mod token;
-mod trigger;
 mod waiting;
-mod watermark;
 mod workers;
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use crate::capacity::Capacities;
-use crate::event::{Event, EventRow};
-use crate::firing::CommitPoint;
-use crate::format::FormatVersion;
-use crate::id::LogIndex;
-use crate::idempotency::RequestMeta;
-use crate::mutant::{self, Mutant};
-use crate::reply::{Rejection, Reply};
+use crate::collections::fair_share::Room;
+use crate::model::event::{Event, EventRow};
+use crate::model::firing::CommitPoint;
+use crate::model::idempotency::RequestMeta;
+use crate::model::reply::{Rejection, Reply};
+use crate::primitives::format::FormatVersion;
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
-
+use crate::state::capacity::Capacities;
 use command::{Command, Operation};
-use context::ApplyContext;
 
 /// The replicated state machine. It dereferences to its [`MachineState`]; only [`Machine::apply`] changes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -129,7 +123,7 @@ impl Deref for Machine {
 impl Machine {
     /// Returns an empty machine that writes this format version. The default writes the oldest one.
     pub fn at_version(format_level: FormatVersion) -> Self {
-        Self::of(MachineState { format_level, ..MachineState::default() })
+        Self::from_state(MachineState { format_level, ..MachineState::default() })
     }
 
     /// Returns the machine with tables of these sizes.
@@ -139,7 +133,7 @@ impl Machine {
         self
     }
 
-    pub(crate) fn of(state: MachineState) -> Self {
+    pub(crate) fn from_state(state: MachineState) -> Self {
         Self { state }
     }
 
@@ -238,5 +232,47 @@ fn record_request(cx: &mut ApplyContext<'_>, request: &RequestMeta, operation: &
             origin: origin.clone(),
             operation: operation.into(),
         });
+    }
+}
+
+/// The context of one command.
+struct ApplyContext<'a> {
+    /// The time, the log index and the epoch of the command.
+    commit: CommitPoint,
+    /// The log's time before the command.
+    before: Timestamp,
+    state: &'a mut MachineState,
+    events: Vec<Event>,
+    /// The number of leases that this log entry has granted.
+    leases_given: usize,
+    /// The number of follow-ups that this log entry has created.
+    chained: u32,
+    /// The last millisecond of each schedule that follow-ups of this log entry have taken, and how many of them.
+    followed: BTreeMap<ScheduleUid, (Timestamp, u32)>,
+}
+
+impl ApplyContext<'_> {
+    /// Returns true if the log has reached this format version. Every change to the behaviour of a command is guarded
+    /// by this, because old nodes and old logs must get the old result.
+    fn since(&self, version: u16) -> bool {
+        self.state.format_level.0 >= version
+    }
+
+    fn capacities(&self) -> &Capacities {
+        &self.state.capacities
+    }
+
+    /// Returns the quota rule for a table that namespaces share.
+    fn room(&self, size: impl FnOnce(&Capacities) -> usize) -> Room {
+        self.state.room(size(self.capacities()))
+    }
+
+    /// Returns true if this log entry can grant another lease.
+    fn can_grant(&self) -> bool {
+        self.leases_given < self.capacities().leases_per_entry
+    }
+
+    fn emit(&mut self, event: Event) {
+        self.events.push(event);
     }
 }

@@ -7,54 +7,46 @@
 
 mod backfill;
 mod catch_up;
-mod chain;
-mod gap;
-mod jitter;
-mod options;
-#[cfg(feature = "mutants")]
-mod plant;
+mod error;
+mod follow_up;
 mod prepared;
 mod recompute;
-mod refusal;
 mod rerun;
 mod restore;
-mod set;
 mod watermark;
 mod write;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::command::{Decision, OnTime, PauseEnd, Tick};
-use crate::definition::{CatchUp, Definition, Jitter};
-use crate::firing::MayHaveRun;
-use crate::format::Since;
-use crate::gap::Gap;
-use crate::id::{LogIndex, ScheduleUid};
-use crate::in_doubt::Origin;
-use crate::maintenance::Deferral;
-use crate::mutant::{self, Mutant};
-use crate::occurrences::{Occurrences, ParseCache, SpecError};
-use crate::schedule::{Schedule, ScheduleState};
-use crate::spec::Exclusion;
+use crate::machine::command::{Decision, OnTime, PauseEnd, Tick};
+use crate::model::definition::{CatchUp, Definition, Jitter};
+use crate::model::firing::MayHaveRun;
+use crate::model::maintenance::Deferral;
+use crate::model::schedule::{Schedule, ScheduleState};
+use crate::primitives::format::Since;
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::cron::unknown_zone;
+use crate::recurrence::occurrences::{Occurrences, ParseCache, SpecError, SpecList};
+use crate::recurrence::spec::Exclusion;
 use crate::state::MachineState;
-use crate::time::{Span, Timestamp};
+use crate::state::recovery_window::{Gap, Origin};
 
 pub use backfill::{BackfillPreview, FiringHistory};
 pub use catch_up::first_run_after;
-pub use gap::GapWork;
-pub use options::PlannerOptions;
+pub use error::PlanError;
 pub use prepared::Prepared;
-pub use refusal::PlanError;
 pub use rerun::FiringOverrides;
-pub use set::BulkWrite;
+pub use restore::GapWork;
 pub use watermark::{REWIND_MAX_IN_FLIGHT, WatermarkPreview};
-pub use write::{PauseOptions, ResumeFrom, WriteTarget};
+pub use write::{BulkWrite, PauseOptions, ResumeFrom, WriteTarget};
 
 /// Ended leases can take one eighth of a tick, and deadlines another eighth. They are planned before the
 /// schedules, which could fill the whole tick.
 const LEASE_SHARE: usize = 8;
-/// A tick fires a third as many timers as scheduled times. They take no room in its log entry, only time.
+/// A tick fires a third as many timers as scheduled times. They take time to apply, but no space in its log entry.
 const TIMER_SHARE: usize = 3;
 
 /// Plans commands. Caches parsed specs, which does not affect the results.
@@ -70,7 +62,6 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// Creates a planner with these options.
     pub fn new(options: PlannerOptions) -> Self {
         Self {
             options,
@@ -141,7 +132,7 @@ impl Planner {
         &mut self,
         state: &MachineState,
         now: Timestamp,
-        room: usize,
+        budget: usize,
         taken: &BTreeSet<ScheduleUid>,
         tick: &mut Tick,
     ) {
@@ -152,23 +143,23 @@ impl Planner {
         // Schedules that are due now come first and get up to half of the tick. So a backlog of a million
         // schedules does not delay the others.
         let fresh = state.due().schedules_from(missed_before).take_while(|(at, _)| *at <= now);
-        let fresh_room = if backlog.peek().is_some() { room.div_ceil(2) } else { room };
-        let used = self.plan_all(state, fresh.filter(is_free), now, fresh_room, tick);
-        self.plan_all(state, backlog, now, room.saturating_sub(used), tick);
+        let fresh_budget = if backlog.peek().is_some() { budget.div_ceil(2) } else { budget };
+        let used = self.plan_all(state, fresh.filter(is_free), now, fresh_budget, tick);
+        self.plan_all(state, backlog, now, budget.saturating_sub(used), tick);
     }
 
-    /// Plans schedules in order until `room` is used up. Returns how much of it they use.
+    /// Plans schedules in order until `budget` is used up. Returns how much of it they use.
     fn plan_all(
         &mut self,
         state: &MachineState,
         due: impl Iterator<Item = (Timestamp, ScheduleUid)>,
         now: Timestamp,
-        room: usize,
+        budget: usize,
         tick: &mut Tick,
     ) -> usize {
         let mut used = 0;
         for (_, uid) in due {
-            if used >= room {
+            if used >= budget {
                 break;
             }
             used += self.plan_schedule(state, uid, now, tick);
@@ -244,7 +235,8 @@ impl Planner {
         self.guard(state, schedule, |planner, schedule| {
             let series = planner.series(state, &schedule.definition)?;
             let from = undecided_after(state, schedule);
-            let (options, freezes) = (planner.options.of(state, schedule), run_once_freezes(state, schedule));
+            let (options, freezes) =
+                (planner.options.for_schedule(state, schedule), run_once_freezes(state, schedule));
             let is_skipped = |gap: &&Gap| {
                 gap.skipped_by.is_some()
                     && gap.classify(state, schedule, Origin::ScheduledTime(from.next_millis()))
@@ -268,7 +260,8 @@ impl Planner {
         tick: &mut Tick,
     ) -> usize {
         let decision = self.guard(state, schedule, |planner, schedule| {
-            let (options, freezes) = (planner.options.of(state, schedule), run_once_freezes(state, schedule));
+            let (options, freezes) =
+                (planner.options.for_schedule(state, schedule), run_once_freezes(state, schedule));
             let series = planner.series(state, &schedule.definition)?;
             // An unlimited catch-up also covers the pause.
             if schedule.definition.policy.catch_up == CatchUp::UNLIMITED {
@@ -297,7 +290,7 @@ impl Planner {
         definition: &Definition,
     ) -> Result<Occurrences, SpecError> {
         self.options.check_zones(definition)?;
-        Occurrences::of(definition, state, &mut self.texts)
+        Occurrences::from_definition(definition, state, &mut self.texts)
     }
 
     /// Returns the planned decision, or one that makes the schedule errored.
@@ -373,5 +366,172 @@ fn errored(schedule: &Schedule, rules_at: LogIndex, reason: String) -> Decision 
     }
 }
 
+/// Cluster settings that affect planning. Commands do not contain them, only the results.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PlannerOptions {
+    /// Scheduled times that are at most this late never count as missed. Separates a failover from an outage.
+    pub failover_grace: Span,
+    /// The maximum number of missed times of one schedule that fire at once. Older ones are skipped with the
+    /// reason `limit`.
+    pub max_catch_up: usize,
+    /// The maximum number of scheduled times in one tick. Keeps the log entry small.
+    pub instants_per_tick: usize,
+    /// A time zone that this node treats as unknown. Tests use it for clusters whose nodes have different
+    /// time zone data: an older leader cannot evaluate a schedule that a newer node has accepted.
+    pub lacks_zone: Option<&'static str>,
+}
+
+impl Default for PlannerOptions {
+    fn default() -> Self {
+        Self {
+            failover_grace: Span::from_secs(30),
+            max_catch_up: 1_000,
+            instants_per_tick: 3_000,
+            lacks_zone: None,
+        }
+    }
+}
+
+impl PlannerOptions {
+    /// Returns the options for a schedule. With `deliver: every_worker`, fewer scheduled times fire at once, so
+    /// that the number of firings stays the same.
+    fn for_schedule(self, state: &MachineState, schedule: &Schedule) -> Self {
+        match state.firings_per_time(schedule).unwrap_or(1) {
+            1 => self,
+            firings => Self {
+                max_catch_up: (self.max_catch_up / firings).max(1),
+                instants_per_tick: (self.instants_per_tick / firings).max(1),
+                ..self
+            },
+        }
+    }
+
+    /// Checks that the time zones of all specs are known.
+    fn check_zones(&self, definition: &Definition) -> Result<(), SpecError> {
+        let Some(unknown) = self.lacks_zone else { return Ok(()) };
+        match definition.specs.iter().position(|spec| spec.time_zone() == unknown) {
+            Some(index) => Err(SpecError { list: SpecList::Specs, index, error: unknown_zone(unknown) }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The planner's part of [`Mutant::NoDuplicateRefusal`]: a new leader repeats the last decision of the previous one.
+#[cfg(feature = "mutants")]
+impl Planner {
+    /// Returns the last decided time of a schedule again, once per planner.
+    fn repeat_last_decision(&mut self, schedule: &Schedule, series: &Occurrences) -> Option<OnTime> {
+        if !mutant::is_on(Mutant::NoDuplicateRefusal) {
+            return None;
+        }
+        let scheduled_at = series.prev(schedule.watermark.next_millis())?.at;
+        let next_at = schedule.next_at?;
+        (scheduled_at == schedule.watermark && self.repeated.insert(schedule.uid)).then_some(OnTime {
+            uid: schedule.uid,
+            revision: schedule.revision,
+            scheduled_at,
+            next_at,
+        })
+    }
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::machine::Machine;
+    use crate::machine::command::{Command, LeaderEpoch, Operation, Precondition, RequestMeta};
+    use crate::model::definition::{ScheduleName, Target, Webhook};
+    use crate::primitives::id::{Epoch, NodeId, Term};
+    use crate::recurrence::cron::{DayMatch, DstGap, DstOverlap};
+    use crate::recurrence::spec::{CronSpec, Spec};
+
+    fn commit(machine: &mut Machine, at: Timestamp, body: Operation) {
+        let index = LogIndex(machine.applied().0 + 1);
+        machine.apply(index, &Command { at, epoch: machine.epoch(), body });
+    }
+
+    fn definition(spec: Spec) -> Arc<Definition> {
+        let webhook = Webhook { timeout: Span::from_secs(1), ..Webhook::new("http://receiver") };
+        Arc::new(Definition::new(vec![spec], Target::Webhook(Box::new(webhook))))
+    }
+
+    /// Returns a machine with a leader and these schedules, each due every ten seconds.
+    fn machine_with(names: &[ScheduleName], planner: &mut Planner, specs: &[Spec]) -> Machine {
+        let mut machine = Machine::default();
+        let start = LeaderEpoch {
+            node: NodeId(1),
+            incarnation: 1,
+            term: Term(1),
+            ledger: None,
+            leaderless_since: None,
+        };
+        commit(&mut machine, Timestamp::EPOCH, Operation::LeaderEpoch(start));
+        assert_eq!(machine.epoch(), Epoch(1));
+        for (name, spec) in names.iter().zip(specs) {
+            let request = RequestMeta { origin: None, by: "ann".into(), key: None };
+            let target = WriteTarget { name: name.clone(), condition: Precondition::None, request };
+            let body = planner
+                .put(&machine, Timestamp::EPOCH, target, definition(spec.clone()))
+                .expect("a valid spec");
+            commit(&mut machine, Timestamp::EPOCH, body);
+        }
+        machine
+    }
+
+    fn tick_until(machine: &mut Machine, planner: &mut Planner, ends: [i64; 2]) {
+        for now in ends.map(Timestamp::from_millis) {
+            while let Some(tick) = planner.tick(machine, now) {
+                commit(machine, now, Operation::Tick(tick));
+            }
+        }
+    }
+
+    fn every_ten_seconds() -> Spec {
+        Spec::Every { every: Span::from_secs(10), anchor: Timestamp::EPOCH }
+    }
+
+    fn cron_in(time_zone: &str) -> Spec {
+        Spec::Cron(Box::new(CronSpec {
+            text: "*/10 * * * * *".into(),
+            time_zone: time_zone.into(),
+            day_match: DayMatch::Any,
+            dst_gap: DstGap::RunAfter,
+            dst_overlap: DstOverlap::First,
+        }))
+    }
+
+    #[test]
+    fn a_panic_while_planning_makes_only_that_schedule_errored() {
+        let mut planner = Planner::new(PlannerOptions::default());
+        let names = ["a", "poison", "z"].map(|name| ScheduleName::parse(name).expect("a name"));
+        let mut machine = machine_with(&names, &mut planner, &[(); 3].map(|()| every_ten_seconds()));
+        planner.poison = machine.named(&names[1]).map(|schedule| schedule.uid);
+        tick_until(&mut machine, &mut planner, [10_000, 20_000]);
+        let [a, poison, z] = names.map(|name| machine.named(&name).expect("an existing schedule").clone());
+        assert_eq!((a.fired, z.fired, poison.fired), (2, 2, 0));
+        assert_eq!(poison.state, ScheduleState::Errored { reason: "planning it panicked".into() });
+    }
+
+    #[test]
+    fn a_schedule_in_an_unknown_time_zone_becomes_errored_and_its_put_is_rejected() {
+        let (mut newer, mut older) = (Planner::new(PlannerOptions::default()), PlannerOptions::default());
+        older.lacks_zone = Some("America/Coyhaique");
+        let mut older = Planner::new(older);
+        let names = ["utc", "coyhaique"].map(|name| ScheduleName::parse(name).expect("a name"));
+        let specs = ["UTC", "America/Coyhaique"].map(cron_in);
+        let mut machine = machine_with(&names, &mut newer, &specs);
+        tick_until(&mut machine, &mut newer, [10_000, 20_000]);
+        tick_until(&mut machine, &mut older, [30_000, 40_000]);
+        let [utc, coyhaique] =
+            names.clone().map(|name| machine.named(&name).expect("an existing schedule").clone());
+        assert_eq!((utc.fired, coyhaique.fired), (4, 2));
+        let ScheduleState::Errored { reason } = &coyhaique.state else { panic!("{:?}", coyhaique.state) };
+        assert!(reason.contains("unknown time zone `America/Coyhaique`"), "{reason}");
+        let request = RequestMeta { origin: None, by: "ann".into(), key: None };
+        let target = WriteTarget { name: names[1].clone(), condition: Precondition::None, request };
+        let [_, spec] = specs;
+        assert!(older.put(&machine, Timestamp::from_millis(40_000), target, definition(spec)).is_err());
+    }
+}

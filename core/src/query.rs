@@ -1,18 +1,27 @@
-//! Read-only queries on the replicated state.
+//! Read-only questions about the replicated state.
+//!
+//! This file finds the work that is due, and lists schedules and backfills. The submodules answer the larger questions:
+//! why work waits ([`hold`]), whether it gets done ([`health`]), what to run again after a failure ([`repair`]), and
+//! when a dependent schedule can start ([`start_estimate`]).
+
+pub mod health;
+pub mod hold;
+pub mod repair;
+pub mod start_estimate;
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::backfill::Backfill;
-use crate::definition::{Definition, ScheduleName};
-use crate::due::{LOGGED_HANDLERS, Served, WorkerRef};
-use crate::firing::{Firing, FiringId};
-use crate::id::{BackfillId, ScheduleUid};
-use crate::queue::Namespaces;
-use crate::schedule::Schedule;
+use crate::model::backfill::Backfill;
+use crate::model::definition::{Definition, ScheduleName};
+use crate::model::firing::{Firing, FiringId};
+use crate::model::queue::Namespaces;
+use crate::model::schedule::Schedule;
+use crate::primitives::id::{BackfillId, ScheduleUid};
+use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
-use crate::time::Timestamp;
+use crate::state::due::{LOGGED_HANDLERS, Served, WorkerRef};
 
 /// Returns when the next tick has something to decide.
 pub fn next_due(state: &MachineState) -> Option<Timestamp> {
@@ -29,7 +38,7 @@ pub fn next_work(state: &MachineState) -> Option<Timestamp> {
 }
 
 /// Returns the firings that nodes can send now, the longest waiting first. It iterates over all of them, so
-/// it is only for tests. The dispatcher queries host by host ([`crate::due::DispatchIndex`]).
+/// it is only for tests. The dispatcher queries host by host ([`crate::state::due::DispatchIndex`]).
 pub fn work_now(state: &MachineState, now: Timestamp) -> Vec<&Arc<Firing>> {
     let mut work: Vec<_> = state.due().sends().iter().filter(|(at, _)| *at <= now).collect();
     work.sort_unstable();
@@ -65,7 +74,7 @@ pub fn queue_opens_at(
         state.due().queued().next_ready_at(name, worker, Served { namespaces, accepts: &accepts })?.max(now);
     let Some(queue) = state.queue(name) else { return Some(at) };
     let leased = state.due().queued().counts(name).leased;
-    if queue.paused.is_some() || queue.settings.max_in_flight.is_some_and(|most| leased >= most) {
+    if queue.paused.is_some() || queue.settings.max_in_flight.is_some_and(|max| leased >= max) {
         return None;
     }
     Some(queue.next_available_at(now).map_or(at, |opens| opens.max(at)))
@@ -94,7 +103,7 @@ pub fn with_other_names(
     })
 }
 
-/// Returns the functions of a worker whose firings it leases first, at most as many as a log entry has room for.
+/// Returns the functions of a worker whose firings it leases first, at most as many as fit into a log entry.
 pub fn next_functions(
     state: &MachineState,
     queue: &Arc<str>,
@@ -157,7 +166,7 @@ pub enum QueueLimit {
 pub fn queue_limit(state: &MachineState, definition: &Definition, now: Timestamp) -> Option<QueueLimit> {
     let (name, queued) = (definition.target.queue()?, state.due().queued());
     let of_settings = state.queue(name).and_then(|queue| {
-        let is_full = |most: &u32| queued.counts(name).leased >= *most;
+        let is_full = |max: &u32| queued.counts(name).leased >= *max;
         (queue.paused.as_ref().map(|_| QueueLimit::Paused))
             .or_else(|| queue.settings.max_in_flight.filter(is_full).map(QueueLimit::InFlight))
             .or_else(|| queue.next_available_at(now).map(QueueLimit::Rate))

@@ -1,24 +1,33 @@
-//! The replicated state and its indexes.
+//! The replicated state: [`MachineState`], its tables, and the indexes that are derived from them.
 //!
-//! All changes go through methods such as `update` and `change_firing`, which keep the indexes consistent.
-//! The rules are in [`crate::machine`]. The maps are persistent, so a clone is a shallow copy. Readers and
-//! snapshots use such clones.
+//! The public modules define tables and indexes; the private ones add the methods of [`MachineState`] for one subject.
+//! Changes go through methods such as `update` and `change_firing`, which keep the indexes consistent, while the rules
+//! for when to change something are in [`crate::machine`]. The maps are persistent, so readers and snapshots can work
+//! on a cheap clone.
 
 mod calendars;
+pub mod capacity;
+pub mod dead_letter;
 mod deferred;
-mod ended;
-mod fills;
+pub mod deployment;
+pub mod due;
 mod firings;
+pub mod intern;
+pub mod join;
+pub mod late_reports;
 mod names;
 mod namespaces;
-mod notices;
-mod requests;
+pub mod notice;
+pub mod ping;
+pub mod problem;
+pub mod recovery_window;
 mod resources;
 mod retention;
+pub mod roster;
 mod secrets;
+pub mod staged_sets;
 mod tasks;
 mod timers;
-mod unreported;
 mod workers;
 
 use std::ops::Bound;
@@ -26,50 +35,51 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::backfill::Backfill;
-use crate::capacity::Capacities;
-use crate::dead_letter::DeadLetters;
-use crate::definition::{Definition, ScheduleName, Target};
-use crate::deployment::{DeploymentId, Deployments};
-use crate::due::DueIndex;
-use crate::firing::{Firing, FiringId};
-use crate::follow_up::FollowUps;
-use crate::format::FormatVersion;
-use crate::gap::{self, Gap};
-use crate::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
-use crate::idempotency::IdempotencyCache;
-use crate::identities::Identities;
-use crate::intern::Interner;
-use crate::join::Joins;
-use crate::maintenance::{Maintenance, MaintenanceKind, Windows};
-use crate::namespace::{Quota, Recipients};
-use crate::notice::Notices;
-use crate::ping::PingLog;
-use crate::problem::Problems;
-use crate::queue::Queue;
-use crate::roster::Roster;
-use crate::schedule::Schedule;
-use crate::secret::Secret;
-use crate::shares::{Named, Recent, Room};
-use crate::spec::Exclusion;
-use crate::staged::StagedSets;
-use crate::task::{Callers, FormerNames};
-use crate::time::Timestamp;
-use crate::timer::TimerSet;
-use crate::token::Token;
-use crate::unreported::{AttemptKey, LostFiring};
+use crate::collections::fair_share::{Named, Recent, Room};
+use crate::model::backfill::Backfill;
+use crate::model::definition::{Definition, ScheduleName, Target};
+use crate::model::firing::{Firing, FiringId};
+use crate::model::follow_up::FollowUps;
+use crate::model::idempotency::{IdempotencyCache, KeyPools, RequestMeta};
+use crate::model::identities::Identities;
+use crate::model::maintenance::{Maintenance, MaintenanceKind, Windows};
+use crate::model::namespace::{Quota, Recipients};
+use crate::model::queue::Queue;
+use crate::model::reply::{Rejection, Reply};
+use crate::model::schedule::Schedule;
+use crate::model::secret::Secret;
+use crate::model::task::{Callers, FormerNames};
+use crate::model::timer::TimerSet;
+use crate::model::token::Token;
+use crate::primitives::format::FormatVersion;
+use crate::primitives::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::Timestamp;
+use crate::recurrence::spec::Exclusion;
+use capacity::Capacities;
+use dead_letter::DeadLetters;
+use deployment::{DeploymentId, Deployments};
+use due::DueIndex;
+use intern::Interner;
+use join::Joins;
+use late_reports::{AttemptKey, LostFiring};
+use notice::Notices;
+use ping::PingLog;
+use problem::Problems;
+use recovery_window::Gap;
+use roster::Roster;
+use staged_sets::StagedSets;
 
 pub use calendars::{CalendarEntry, CalendarState, KEPT_VERSIONS, RecomputeProgress};
+pub use capacity::{KEPT_CHECKPOINTS, MAX_HANDLERS, MAX_LIVE_WORKERS, MAX_WORKER_SELECTIONS};
 pub(crate) use deferred::Deferred;
-pub use ended::EndedFirings;
+pub use firings::EndedFirings;
 pub use resources::RefCounts;
 pub use retention::{Checkpoint, CheckpointProgress, RetentionState};
 pub use secrets::RemovedSecrets;
 pub use timers::ByteUsage;
 pub use workers::WorkerGroup;
 pub(crate) use workers::{LiveNamespaces, group_of};
-
-pub use crate::capacity::{KEPT_CHECKPOINTS, MAX_HANDLERS, MAX_LIVE_WORKERS, MAX_WORKER_SELECTIONS};
 
 /// The first id for a node that joins later. The nodes of the initial configuration have lower ids.
 pub const FIRST_JOINED_NODE: u64 = 1000;
@@ -81,7 +91,6 @@ pub struct MachineState {
     pub(crate) applied: LogIndex,
     /// The log's time: the `at` of the last command that advanced it.
     pub(crate) clock: Timestamp,
-    /// The current leader.
     pub(crate) current_leader: Leader,
     /// The id for the next node that joins.
     pub(crate) next_node: NodeId,
@@ -110,18 +119,18 @@ pub struct MachineState {
     pub(crate) lost: Recent<LostFiring>,
     pub(crate) roster: Roster,
     /// Pending follow-ups of ended firings.
-    pub(crate) chains: FollowUps,
+    pub(crate) follow_ups: FollowUps,
     pub(crate) joins: Joins,
     pub(crate) windows: Windows,
-    /// The elapsed parts of the last freezes that were removed or replaced, the newest first. A time can be decided long
-    /// after it was due, for example after an outage, and is still skipped if it was inside one.
+    /// The elapsed parts of the last freezes that were removed or replaced, the newest first. A time can be decided
+    /// long after it was due, for example after an outage, and is still skipped if it was inside one.
     pub(crate) removed_freezes: Vec<Arc<Maintenance>>,
     pub(crate) deferred: Deferred,
     pub(crate) pings: OrdMap<ScheduleUid, PingLog>,
     pub(crate) gap: Option<Gap>,
     pub(crate) quotas: OrdMap<Arc<str>, Quota>,
     pub(crate) recipients: OrdMap<Option<Arc<str>>, Recipients>,
-    /// Events that were not reported to people yet.
+    /// Events that have not been sent as alerts yet.
     pub(crate) notices: Notices,
     pub(crate) problems: Problems,
     /// When schedules with `expect_success_within` must have succeeded. `NEVER` after they were reported.
@@ -134,7 +143,7 @@ pub struct MachineState {
     /// Calendars and time zones, on which planning depends.
     pub(crate) rules: CalendarState,
     /// The retention state of the ledger.
-    pub(crate) keeping: RetentionState,
+    pub(crate) retention: RetentionState,
     pub(crate) format_level: FormatVersion,
     /// The last log entry that format version 4 has applied, once a newer version writes.
     pub(crate) version_4_until: LogIndex,
@@ -169,9 +178,7 @@ pub struct MachineState {
 pub struct Leader {
     /// Its epoch; zero before the first leader.
     pub epoch: Epoch,
-    /// Its node id.
     pub node: NodeId,
-    /// Its Raft term.
     pub term: Term,
     /// When its epoch began, in the log's time.
     pub since: Timestamp,
@@ -204,7 +211,7 @@ impl Default for MachineState {
             unreported: Recent::default(),
             lost: Recent::default(),
             roster: Roster::default(),
-            chains: FollowUps::default(),
+            follow_ups: FollowUps::default(),
             joins: Joins::default(),
             windows: Windows::default(),
             removed_freezes: Vec::new(),
@@ -220,7 +227,7 @@ impl Default for MachineState {
             live_workers: OrdMap::new(),
             live_namespaces: OrdMap::new(),
             rules: CalendarState::default(),
-            keeping: RetentionState::default(),
+            retention: RetentionState::default(),
             format_level: FormatVersion::OLDEST,
             version_4_until: LogIndex(0),
             capacities: Arc::default(),
@@ -268,17 +275,14 @@ impl MachineState {
         self.clock
     }
 
-    /// Returns the current leader.
     pub fn current_leader(&self) -> Leader {
         self.current_leader
     }
 
-    /// Returns the epoch of the current leader.
     pub fn epoch(&self) -> Epoch {
         self.current_leader.epoch
     }
 
-    /// Returns the schedule with this uid.
     pub fn schedule(&self, uid: ScheduleUid) -> Option<&Arc<Schedule>> {
         self.schedules.get(&uid)
     }
@@ -293,7 +297,6 @@ impl MachineState {
         self.names.iter_from(from).filter_map(|uid| self.schedules.get(&uid))
     }
 
-    /// Returns the number of schedules.
     pub fn schedule_count(&self) -> usize {
         self.schedules.len()
     }
@@ -333,7 +336,6 @@ impl MachineState {
         self.schedules.range((from, Bound::Unbounded)).map(|(_, schedule)| schedule)
     }
 
-    /// Returns the due index.
     pub fn due(&self) -> &DueIndex {
         &self.due
     }
@@ -361,18 +363,18 @@ impl MachineState {
         self.windows.of(MaintenanceKind::Freeze, self.schedule(firing.id.uid)?, at)
     }
 
-    /// Returns the gap of a restore, while its freeze holds the cluster.
+    /// Returns the recovery window of a restore, while its freeze holds the cluster.
     pub fn held_gap(&self) -> Option<&Gap> {
         let gap = self.gap.as_ref()?;
         self.windows
-            .get(MaintenanceKind::Freeze, gap::FREEZE)
+            .get(MaintenanceKind::Freeze, recovery_window::FREEZE)
             .filter(|freeze| freeze.from == gap.from)
             .and(Some(gap))
     }
 
     /// Like [`MachineState::held_gap`], unless the freeze has expired by `now`.
     pub fn held_gap_at(&self, now: Timestamp) -> Option<&Gap> {
-        let freeze = self.windows.get(MaintenanceKind::Freeze, gap::FREEZE)?;
+        let freeze = self.windows.get(MaintenanceKind::Freeze, recovery_window::FREEZE)?;
         self.held_gap().filter(|_| now < freeze.until)
     }
 
@@ -391,12 +393,11 @@ impl MachineState {
         self.format_level == FormatVersion::OLDEST || index <= self.version_4_until
     }
 
-    /// Returns the sizes of the tables.
     pub fn capacities(&self) -> &Capacities {
         &self.capacities
     }
 
-    /// Returns the room of a table of this size that namespaces share.
+    /// Returns the quota rule for a table of this size that namespaces share.
     pub const fn room(&self, size: usize) -> Room {
         Room { size, has_shares: self.format_level.0 >= 6 }
     }
@@ -525,5 +526,32 @@ impl MachineState {
         change: impl FnOnce(&mut Schedule) -> T,
     ) -> Option<T> {
         Some(change(Arc::make_mut(self.schedules.get_mut(&uid)?)))
+    }
+}
+
+impl MachineState {
+    /// Returns the cached replies.
+    pub fn requests(&self) -> &IdempotencyCache {
+        &self.requests
+    }
+
+    /// Returns the reply if the request was applied before, and `None` if it is to be applied now.
+    pub(crate) fn earlier_reply(&self, request: &RequestMeta) -> Result<Option<Reply>, Rejection> {
+        self.requests.admit(request, self.pools())
+    }
+
+    pub(crate) fn remember_reply(&mut self, request: &RequestMeta, reply: &Reply) {
+        self.requests.store(self.clock, request, reply, self.pools());
+    }
+
+    pub(crate) fn expire_replies(&mut self) {
+        self.requests.expire(self.clock, self.pools());
+    }
+
+    fn pools(&self) -> KeyPools {
+        match self.format_level.0 < 6 || mutant::is_on(Mutant::OwnKeysEvicted) {
+            true => KeyPools::One(self.capacities.replies),
+            false => KeyPools::Two { short: self.capacities.short_replies, long: self.capacities.replies },
+        }
     }
 }

@@ -1,43 +1,39 @@
 //! Verifies a ledger: every scheduled time must be decided exactly once, and nothing else may fire.
 //!
 //! The verifier only reads ledger rows. It computes the scheduled times one by one with
-//! [`crate::occurrences`]. It does not use [`crate::plan`] or [`crate::machine`], because it checks their
-//! results. It keeps only current schedules, waiting timers and unfinished firings, so it verifies a ledger of any length in
-//! one pass.
+//! [`crate::recurrence::occurrences`]. It does not use [`crate::plan`] or [`crate::machine`], because it checks their
+//! results. It keeps only current schedules, waiting timers and unfinished firings, so it verifies a ledger of any
+//! length in one pass.
 
 mod attempts;
 mod calendars;
-mod context;
 mod decide;
 mod joins;
-mod lifecycle;
 mod monotonic;
 mod on_demand;
-mod range;
 mod report;
 mod rows;
 mod schedule;
-mod scope;
 mod timers;
 
 use std::collections::BTreeMap;
 
-use crate::event::EventRow;
-use crate::id::{LogIndex, ScheduleUid};
-use crate::time::Timestamp;
-
+use crate::model::definition::ScheduleName;
+use crate::model::event::EventRow;
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::cron::timestamp_text;
+use crate::state::capacity::Capacities;
 use attempts::AttemptTracker;
 use calendars::CalendarTracker;
-use context::CheckContext;
+use decide::Parts;
 use monotonic::MonotonicChecks;
 use on_demand::Backfills;
-use range::Parts;
 use report::Findings;
 use schedule::{ScheduleTracker, TrackedState};
 use timers::TimerTrackers;
 
 pub use report::{Counts, MAX_VIOLATIONS, Report, RowPosition, Violation, ViolationKind};
-pub use scope::Scope;
 
 /// Verifies a ledger, row by row.
 #[derive(Debug)]
@@ -72,16 +68,16 @@ struct CheckerState {
 }
 
 impl CheckerState {
-    fn context(&mut self, at: Timestamp, place: Option<RowPosition>) -> CheckContext<'_> {
+    fn context(&mut self, at: Timestamp, position: Option<RowPosition>) -> CheckContext<'_> {
         let Self { scope, findings, order, rules, work } = self;
-        CheckContext { scope, findings, order, rules, work, at, place }
+        CheckContext { scope, findings, order, rules, work, at, position }
     }
 }
 
 impl Verifier {
     /// Creates a verifier for an empty ledger.
     pub fn new(scope: Scope) -> Self {
-        let order = MonotonicChecks::new(scope.patience);
+        let order = MonotonicChecks::new(scope.grace_period);
         Self {
             schedules: BTreeMap::new(),
             backfills: Backfills::default(),
@@ -112,22 +108,22 @@ impl Verifier {
     }
 
     /// Adds the next row, in log order. The decisions of a log entry are checked when the next one starts.
-    pub fn push(&mut self, place: RowPosition, row: &EventRow) {
-        if place.index != self.entry {
+    pub fn push(&mut self, position: RowPosition, row: &EventRow) {
+        if position.index != self.entry {
             if self.checker.findings.counts.rows == 0 {
-                self.first_index = place.index;
+                self.first_index = position.index;
             }
             self.close_entry();
-            self.entry = place.index;
+            self.entry = position.index;
         }
         self.checker.findings.counts.rows += 1;
         if let Some(first_row_at) = &mut self.first_row_at {
             *first_row_at = row.at.min(*first_row_at);
         }
-        self.checker.order.record(place, row, &mut self.checker.findings);
-        self.track_timers(place, row);
-        self.track_joins(place, row);
-        self.handle_row(place, row);
+        self.checker.order.record(position, row, &mut self.checker.findings);
+        self.track_timers(position, row);
+        self.track_joins(position, row);
+        self.handle_row(position, row);
     }
 
     /// Completes the verification after the last row.
@@ -144,5 +140,127 @@ impl Verifier {
         let end = checker.scope.until.map_or(end, |until| until.min(end));
         let overdue_at = checker.order.overdue_at(end);
         checker.findings.close(end, overdue_at, checker.rules.zones_differ())
+    }
+}
+
+/// The scope of a verification. The default is everything.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Scope {
+    /// Only schedules in these namespaces. Empty for all.
+    pub namespaces: Vec<Box<str>>,
+    /// Only scheduled times after this one.
+    pub after: Option<Timestamp>,
+    /// Only scheduled times up to this one. If it is later than the last row, the ledger counts as complete
+    /// up to it. Then times without a decision are missing, even if nothing was written since.
+    pub until: Option<Timestamp>,
+    /// How late a decision may be. Until then, an undecided time is `pending`; later it is missing.
+    ///
+    /// The limit counts from the latest of these:
+    /// * the scheduled time
+    /// * the start of a new leader
+    /// * the first row after a longer time without rows
+    /// * the last decision that was later than this
+    ///
+    /// After an outage, a backlog is decided in parts. The limit only applies at the end of the ledger. A
+    /// time is missing at once if its schedule has a later decision.
+    pub grace_period: Span,
+    /// The sizes of the tables of the cluster that wrote the ledger.
+    pub capacities: Capacities,
+}
+
+impl Scope {
+    /// The default of [`Scope::grace_period`]: 60 seconds. Ticks lag by seconds, and a leader change takes a few
+    /// more. Recomputing a million schedules after a calendar change takes ten.
+    pub const GRACE_PERIOD: Span = Span::from_secs(60);
+
+    /// Returns true if a namespace is in the scope.
+    fn includes(&self, namespace: &str) -> bool {
+        self.namespaces.is_empty() || self.namespaces.iter().any(|wanted| **wanted == *namespace)
+    }
+
+    /// Returns true if a scheduled time is in the scope.
+    fn covers(&self, scheduled_at: Timestamp) -> bool {
+        self.after.is_none_or(|after| scheduled_at > after)
+            && self.until.is_none_or(|until| scheduled_at <= until)
+    }
+}
+
+impl Default for Scope {
+    fn default() -> Self {
+        Self {
+            namespaces: Vec::new(),
+            after: None,
+            until: None,
+            grace_period: Self::GRACE_PERIOD,
+            capacities: Capacities::default(),
+        }
+    }
+}
+
+/// The context of a check, without the schedule.
+struct CheckContext<'a> {
+    scope: &'a Scope,
+    findings: &'a mut Findings,
+    order: &'a mut MonotonicChecks,
+    rules: &'a mut CalendarTracker,
+    work: &'a AttemptTracker,
+    /// The log's time at the row.
+    at: Timestamp,
+    /// The current row; `None` at the end of the ledger.
+    position: Option<RowPosition>,
+}
+
+/// Identifies a schedule in a violation.
+#[derive(Clone, Copy)]
+struct ScheduleRef<'a> {
+    uid: ScheduleUid,
+    name: Option<&'a ScheduleName>,
+}
+
+impl ScheduleRef<'_> {
+    /// Returns the name, or the uid if the name is unknown.
+    fn shown(&self) -> String {
+        self.name.map_or_else(|| format!("schedule {}", self.uid), ToString::to_string)
+    }
+}
+
+impl CheckContext<'_> {
+    /// Adds a violation. `what` continues a sentence that starts with the schedule.
+    fn report(
+        &mut self,
+        fault: ViolationKind,
+        times: u64,
+        schedule: ScheduleRef<'_>,
+        scheduled_at: Option<Timestamp>,
+        what: impl FnOnce() -> String,
+    ) {
+        let position = self.position;
+        self.findings
+            .report(fault, times, || schedule_violation(fault, position, schedule, scheduled_at, &what()));
+    }
+}
+
+/// Creates a violation whose description starts with the schedule and the scheduled time.
+fn schedule_violation(
+    fault: ViolationKind,
+    position: Option<RowPosition>,
+    schedule: ScheduleRef<'_>,
+    scheduled_at: Option<Timestamp>,
+    what: &str,
+) -> Violation {
+    let mut detail = schedule.shown();
+    if let Some(scheduled_at) = scheduled_at {
+        detail.push_str(" at ");
+        detail.push_str(&timestamp_text(scheduled_at));
+    }
+    detail.push(' ');
+    detail.push_str(what);
+    Violation {
+        kind: fault,
+        position,
+        schedule: schedule.name.cloned(),
+        uid: Some(schedule.uid),
+        scheduled_at,
+        detail,
     }
 }

@@ -65,7 +65,7 @@ fn replicas_of_one_log_have_the_same_state() {
         for (index, command) in &world.log {
             rows.extend(replica.apply(*index, command).1);
             if dice.one_in(20) {
-                replica = MachineSnapshot::of(&replica).into_machine().unwrap();
+                replica = MachineSnapshot::from_machine(&replica).into_machine().unwrap();
             }
         }
         invariant::check(&replica).unwrap();

@@ -7,39 +7,34 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::start::{self, NewFiring};
-use super::{lifecycle, schedule};
-use crate::backfill::{Backfill, BackfillPlan, BackfillState, FIRES_PER_STEP};
-use crate::definition::ScheduleName;
-use crate::event::Event;
-use crate::firing::{FiringId, FiringKind};
-use crate::id::{BackfillId, LogIndex, RerunNumber, Revision, ScheduleUid};
-use crate::idempotency::{Precondition, RequestMeta};
-use crate::reply::{Rejection, Reply};
-use crate::schedule::ScheduleVersion;
-use crate::shares::ADMIN;
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, lifecycle, schedule};
+use crate::collections::fair_share::ADMIN;
+use crate::model::backfill::{Backfill, BackfillPlan, BackfillState, FIRES_PER_STEP};
+use crate::model::definition::ScheduleName;
+use crate::model::event::Event;
+use crate::model::firing::{FiringId, FiringKind};
+use crate::model::idempotency::{Precondition, RequestMeta};
+use crate::model::reply::{Rejection, Reply};
+use crate::model::schedule::ScheduleVersion;
+use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, Revision, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
 
 /// Creates a backfill for the scheduled times in `(after, until]`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateBackfill {
-    /// The name of the schedule.
     pub name: ScheduleName,
     /// The version of the schedule that the proposer used.
     pub seen: Option<ScheduleVersion>,
-    /// The options.
     pub plan: BackfillPlan,
     /// The number of scheduled times in the range.
     pub instants: u64,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// The next step of a backfill, planned from the definition and the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepBackfill {
-    /// The backfill.
     pub id: BackfillId,
     /// The position of the backfill at planning. If it differs, the step is stale.
     pub after: Timestamp,
@@ -64,9 +59,7 @@ pub struct StepBackfill {
 /// Cancels a backfill. Its existing firings continue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelBackfill {
-    /// The backfill.
     pub id: BackfillId,
-    /// The request.
     pub request: RequestMeta,
 }
 
@@ -118,7 +111,7 @@ fn check_plan(plan: &BackfillPlan, decided: Timestamp) -> Result<(), Rejection> 
     Ok(())
 }
 
-/// Checks that no other backfill of the schedule runs, and that its namespace has room.
+/// Checks that no other backfill of the schedule runs, and that its namespace is within its quota.
 fn check_limit(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Result<(), Rejection> {
     let running = || cx.state.backfills().filter(|backfill| backfill.is_running());
     if let Some(other) = running().find(|backfill| backfill.uid == uid) {
@@ -165,8 +158,8 @@ fn current<'a>(cx: &'a ApplyContext<'_>, command: &StepBackfill) -> Option<&'a B
 /// Checks that a step respects the range, the pace and the limit of its backfill.
 fn is_valid_step(cx: &ApplyContext<'_>, backfill: &Backfill, command: &StepBackfill) -> bool {
     let plan = &backfill.plan;
-    let room = (plan.max_in_flight.saturating_sub(backfill.unfinished) as usize).min(FIRES_PER_STEP);
-    let most = if plan.pace == Span::ZERO { room } else { room.min(1) };
+    let free = (plan.max_in_flight.saturating_sub(backfill.unfinished) as usize).min(FIRES_PER_STEP);
+    let max = if plan.pace == Span::ZERO { free } else { free.min(1) };
     let in_range = command.to <= plan.until
         && if command.done { command.to == plan.until } else { command.to > command.after };
     let in_order = command.fire.windows(2).all(|pair| pair[0].0 < pair[1].0);
@@ -178,7 +171,7 @@ fn is_valid_step(cx: &ApplyContext<'_>, backfill: &Backfill, command: &StepBackf
             && cx.state.firing(id).is_none()
     };
     cx.commit.at >= backfill.next_at
-        && command.fire.len() <= most
+        && command.fire.len() <= max
         && in_range
         && in_order
         && command.fire.iter().all(is_new)
@@ -207,7 +200,7 @@ fn fire(cx: &mut ApplyContext<'_>, id: BackfillId, scheduled_at: Timestamp, run:
     let (uid, mode) = (backfill.uid, backfill.plan.overlap);
     let firing = FiringId { uid, scheduled_at, run };
     // A schedule with `deliver: every_worker` has no backfills, so this is one firing.
-    if start::admit_and_start(cx, NewFiring::of(firing, FiringKind::Backfill(id)), mode).is_err() {
+    if start::admit_and_start(cx, NewFiring::new(firing, FiringKind::Backfill(id)), mode).is_err() {
         cx.state.change_backfill(id, |backfill| backfill.skipped += 1);
         return;
     }

@@ -7,38 +7,31 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::lifecycle;
-use crate::calendar::Calendar;
-use crate::event::Event;
-use crate::id::{LogIndex, Revision, ScheduleUid};
-use crate::idempotency::{Precondition, RequestMeta};
-use crate::reply::{Change, Rejection, Reply};
-use crate::schedule::ScheduleState;
+use super::{ApplyContext, lifecycle};
+use crate::model::event::Event;
+use crate::model::idempotency::{Precondition, RequestMeta};
+use crate::model::reply::{Change, Rejection, Reply};
+use crate::model::schedule::ScheduleState;
+use crate::primitives::id::{LogIndex, Revision, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::recurrence::calendar::Calendar;
 use crate::state::{CalendarEntry, KEPT_VERSIONS, RecomputeProgress};
-use crate::time::Timestamp;
 
 /// Creates or replaces a calendar.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutCalendar {
     /// The name: one segment, like those of schedule names.
     pub name: Box<str>,
-    /// The content.
     pub calendar: Arc<Calendar>,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Deletes a calendar. Rejected while a schedule uses it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteCalendar {
-    /// Its name.
     pub name: Box<str>,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
 }
 
@@ -66,7 +59,6 @@ pub struct RecomputeNext {
 /// A schedule whose next time changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NextChange {
-    /// The schedule.
     pub uid: ScheduleUid,
     /// The revision at planning.
     pub revision: Revision,
@@ -87,7 +79,7 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutCalendar) -> Result<Re
         Some(_) => Change::Changed,
         None => {
             let room = cx.room(|sizes| sizes.calendars);
-            cx.state.calendars.check_room(&command.name, room, "calendars").map_err(Rejection::Limit)?;
+            cx.state.calendars.check_capacity(&command.name, room, "calendars").map_err(Rejection::Limit)?;
             Change::Created
         }
     };

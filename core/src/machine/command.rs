@@ -4,37 +4,33 @@
 //! and random numbers. The list at the end of this file defines [`Operation`] and names the function that
 //! applies each command. The data and the function are in one file next to this one.
 //!
-//! New lines go at the end. [`crate::format`] says how to mark a new command or field with its version.
+//! New lines go at the end. [`crate::primitives::format`] says how to mark a new command or field with its version.
 
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
-use super::context::ApplyContext;
 use super::{
-    backfill, bulk, calendar, cancel, deployment, dismiss, format, identities, leader, lease_ops,
-    maintenance, namespace, notice, ping, problem, queue, rerun, restore, retention, roster, schedule,
-    staged, task, tick, token, trigger, watermark, workers,
+    ApplyContext, backfill, bulk, calendar, cluster, deployment, dismiss, lease, maintenance, manual,
+    namespace, notice, ping, problem, queue, restore, retention, schedule, tick, token, workers,
 };
-use crate::event::LedgerDigest;
-use crate::format::FormatVersion;
-use crate::id::Epoch;
-use crate::reply::Reply;
-use crate::time::Timestamp;
+use crate::model::event::LedgerDigest;
+use crate::model::reply::Reply;
+use crate::primitives::format::FormatVersion;
+use crate::primitives::id::Epoch;
+use crate::primitives::time::Timestamp;
 
 pub use super::backfill::{CancelBackfill, CreateBackfill, StepBackfill};
-pub use super::bulk::BulkApply;
+pub use super::bulk::{ApplyStaged, BulkApply, StageSchedules};
 pub use super::calendar::{DeleteCalendar, NextChange, PutCalendar, RecomputeNext, SetTzdbVersion};
-pub use super::cancel::CancelFiring;
+pub use super::cluster::{AdmitNode, LeaderEpoch, RecordIdentities};
 pub use super::decide::{Decision, Fire};
-pub use super::deployment::ClaimDeployment;
+pub use super::deployment::{ClaimDeployment, RenameTask};
 pub use super::dismiss::DismissFailure;
 pub use super::dropped::Skip;
 pub use super::follow_up::FireFollowUp;
-pub use super::identities::RecordIdentities;
-pub use super::leader::{AdmitNode, LeaderEpoch};
-pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue};
-pub use super::lease_ops::LeaseOps;
+pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps};
 pub use super::maintenance::{DeleteMaintenance, PutMaintenance};
+pub use super::manual::{CancelFiring, Rerun, Trigger};
 pub use super::namespace::{SetLimits, SetRecipients};
 pub use super::notice::RemoveNotices;
 pub use super::ping::RecordPing;
@@ -43,23 +39,18 @@ pub use super::queue::{
     DeleteQueue, DeleteSecret, DiscardDeadLetters, PauseQueue, PutQueue, PutSecret, ReencryptSecrets,
     ReencryptedSecret, ResumeQueue,
 };
-pub use super::rerun::Rerun;
 pub use super::restore::{RecordRestore, ReleaseRestore};
 pub use super::retention::{TruncateLedger, WriteCheckpoint};
-pub use super::roster::{ForgetWorker, UpdateRoster};
-pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule};
+pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule, SetWatermark};
 pub use super::settle::SettleAttempt;
-pub use super::staged::{ApplyStaged, StageSchedules};
-pub use super::task::RenameTask;
 pub use super::tick::{OnTime, PauseEnd, Tick};
-pub use super::timers::{ChangeTimers, SetTimer, TimerChange, When};
+pub use super::timers::ChangeTimers;
 pub use super::token::{CreateToken, DeleteToken, RecordAction, RotateToken};
-pub use super::trigger::Trigger;
 pub use super::waiting::WaitingFirings;
-pub use super::watermark::SetWatermark;
-pub use super::workers::UpdateWorkers;
-pub use crate::idempotency::{IdempotencyKey, Origin, Precondition, RequestMeta};
-pub use crate::schedule::ScheduleVersion;
+pub use super::workers::{ForgetWorker, UpdateRoster, UpdateWorkers};
+pub use crate::model::idempotency::{IdempotencyKey, Origin, Precondition, RequestMeta};
+pub use crate::model::schedule::ScheduleVersion;
+pub use crate::model::timer::{SetTimer, TimerChange, When};
 
 /// A command, as stored in one log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +60,6 @@ pub struct Command {
     pub at: Timestamp,
     /// The proposer's epoch. Rejected unless it is the current one.
     pub epoch: Epoch,
-    /// The operation.
     pub body: Operation,
 }
 
@@ -123,11 +113,11 @@ macro_rules! request {
 
 operations! {
     /// Starts the epoch of a new leader.
-    LeaderEpoch(LeaderEpoch) by leader => leader::start_epoch;
+    LeaderEpoch(LeaderEpoch) by leader => cluster::start_epoch;
     /// Decides everything that is due.
     Tick(Tick) by leader => tick::tick;
     /// Applies a batch of lease operations (begin, acquire, extend and settle), and changes of timers.
-    LeaseOps(LeaseOps) by leader => lease_ops::apply;
+    LeaseOps(LeaseOps) by leader => lease::apply_batch;
     /// Creates or replaces a schedule.
     PutSchedule(PutSchedule) by user => schedule::put;
     /// Deletes a schedule.
@@ -137,17 +127,17 @@ operations! {
     /// Resumes a schedule.
     ResumeSchedule(ResumeSchedule) by user => schedule::resume;
     /// Fires a schedule once, now.
-    Trigger(Trigger) by user => trigger::trigger;
+    Trigger(Trigger) by user => manual::trigger;
     /// Allocates an id for a new node.
-    AdmitNode(AdmitNode) by user => leader::admit_node;
+    AdmitNode(AdmitNode) by user => cluster::admit_node;
     /// Puts and deletes a set of schedules, all or none.
     BulkApply(BulkApply) by user => bulk::apply;
     /// Moves the watermark of a schedule forward.
-    SetWatermark(SetWatermark) by user => watermark::set_watermark;
+    SetWatermark(SetWatermark) by user => schedule::set_watermark;
     /// Runs a past scheduled time again.
-    Rerun(Rerun) by user => rerun::rerun;
+    Rerun(Rerun) by user => manual::rerun;
     /// Cancels a firing.
-    CancelFiring(CancelFiring) by user => cancel::cancel;
+    CancelFiring(CancelFiring) by user => manual::cancel;
     /// Creates a backfill.
     CreateBackfill(CreateBackfill) by user => backfill::create;
     /// Applies the next step of a backfill.
@@ -177,19 +167,19 @@ operations! {
     /// Discards dead letters.
     DiscardDeadLetters(DiscardDeadLetters) by user => queue::discard;
     /// Distributes the end of the leader's ledger, so that every replica compares its own.
-    CompareLedger(LedgerDigest) by leader => retention::check;
+    CompareLedger(LedgerDigest) by leader => retention::compare_ledger;
     /// Writes the next part of a ledger checkpoint.
     WriteCheckpoint(WriteCheckpoint) by leader => retention::write_checkpoint;
     /// Deletes the oldest rows of the ledger.
     TruncateLedger(TruncateLedger) by leader => retention::drop_rows;
     /// Sets the format version for new data. All members must be able to read it.
-    SetFormatVersion(FormatVersion) by leader => format::set_level;
-    /// Removes notices that were reported to people.
+    SetFormatVersion(FormatVersion) by leader => cluster::set_format_version;
+    /// Removes notices that were sent.
     RemoveNotices(RemoveNotices) by leader => notice::remove;
     /// Stores one part of a set of schedules or timers that is too large for one log entry.
-    StageSchedules(StageSchedules) by leader => staged::stage;
+    StageSchedules(StageSchedules) by leader => bulk::stage;
     /// Applies a staged set of schedules, all or none.
-    ApplyStaged(ApplyStaged) by user => staged::apply;
+    ApplyStaged(ApplyStaged) by user => bulk::apply_staged;
     /// Updates the live workers for schedules with `deliver: every_worker`.
     UpdateWorkers(UpdateWorkers) by leader => workers::update;
     /// Creates a token.
@@ -203,11 +193,11 @@ operations! {
     /// Replaces the stored texts of secrets after their encryption key changed.
     ReencryptSecrets(ReencryptSecrets) by leader => queue::reencrypt_secrets;
     /// Records changes of permanent workers, and of the schedules that wait for one.
-    UpdateRoster(UpdateRoster) by leader => roster::update;
+    UpdateRoster(UpdateRoster) by leader => workers::update_roster;
     /// Forgets a permanent worker.
-    ForgetWorker(ForgetWorker) by user => roster::forget;
+    ForgetWorker(ForgetWorker) by user => workers::forget;
     /// Records the ids of the cluster and of its disks.
-    RecordIdentities(RecordIdentities) by leader => identities::record;
+    RecordIdentities(RecordIdentities) by leader => cluster::record_identities;
     /// Records that a deployment of an application runs.
     ClaimDeployment(ClaimDeployment) by user => deployment::claim;
     /// Creates or replaces a freeze or a silence.
@@ -227,7 +217,7 @@ operations! {
     /// Ends the hold of a restored cluster.
     ReleaseRestore(ReleaseRestore) by user => restore::release;
     /// Gives a task another name.
-    RenameTask(RenameTask) by user => task::rename;
+    RenameTask(RenameTask) by user => deployment::rename_task;
     /// Forgets the failures and the lost work of a schedule.
     DismissFailure(DismissFailure) by user => dismiss::dismiss;
 }

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use super::context::ApplyContext;
-use crate::definition::{Action, Definition, ScheduleName};
-use crate::follow_up::MAX_FOLLOW_UP_DEPTH;
-use crate::reply::Rejection;
+use super::ApplyContext;
+use crate::model::definition::{Action, Definition, ScheduleName};
+use crate::model::follow_up::MAX_FOLLOW_UP_DEPTH;
+use crate::model::reply::Rejection;
 
 /// Searches for cycles. The definitions of one log entry share it, so that each schedule is visited once.
 #[derive(Default)]

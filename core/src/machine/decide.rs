@@ -4,23 +4,21 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::dropped::{self, Skip};
 use super::start::{NewFiring, admit_and_start};
-use super::{arrears, maintenance, waiting};
-use crate::definition::{Overlap, Target};
-use crate::event::{Event, SkipReason};
-use crate::firing::{FiringId, FiringKind};
-use crate::format::Needs;
-use crate::id::{LogIndex, RerunNumber, Revision, ScheduleUid};
-use crate::reply::TickResult;
-use crate::schedule::{Schedule, ScheduleState};
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, maintenance, missed_work, waiting};
+use crate::model::definition::{Overlap, Target};
+use crate::model::event::{Event, SkipReason};
+use crate::model::firing::{FiringId, FiringKind};
+use crate::model::reply::TickResult;
+use crate::model::schedule::{Schedule, ScheduleState};
+use crate::primitives::format::Needs;
+use crate::primitives::id::{LogIndex, RerunNumber, Revision, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
 
 /// A decision about the undecided scheduled times of one schedule, up to `mark`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
-    /// The schedule.
     pub uid: ScheduleUid,
     /// The revision at planning.
     pub revision: Revision,
@@ -60,9 +58,7 @@ impl Decision {
 /// A scheduled time that fires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fire {
-    /// The scheduled time.
     pub scheduled_at: Timestamp,
-    /// The reason for the firing.
     pub kind: FiringKind,
     /// The delay of the start after the scheduled time (`jitter`).
     pub delay: Span,
@@ -88,7 +84,7 @@ fn is_within(decision: &Decision, scheduled_at: Timestamp) -> bool {
 
 /// Applies a current decision: first the skips, then the firings, in order. The state of the schedule does
 /// not matter.
-pub(super) fn carry_out(cx: &mut ApplyContext<'_>, decision: &Decision, ticked: &mut TickResult) {
+pub(super) fn apply_decision(cx: &mut ApplyContext<'_>, decision: &Decision, ticked: &mut TickResult) {
     if let Some(reason) = &decision.error {
         return error(cx, decision.uid, reason);
     }
@@ -97,8 +93,8 @@ pub(super) fn carry_out(cx: &mut ApplyContext<'_>, decision: &Decision, ticked: 
         dropped::times(cx, (decision.uid, decision.revision), skip, None);
     }
     if !skip_for_backlog(cx, decision.uid, &decision.fire, &decision.skips, ticked) {
-        for (place, fire) in decision.fire.iter().enumerate() {
-            let overtaken_at = match decision.fire.get(place + 1) {
+        for (index, fire) in decision.fire.iter().enumerate() {
+            let overtaken_at = match decision.fire.get(index + 1) {
                 Some(next) => Some(next.scheduled_at),
                 None => decision.next_at,
             };
@@ -125,12 +121,12 @@ pub(super) fn fire_time(
         // scheduled time.
         return;
     }
-    if schedule.definition.max_firings.is_some_and(|most| schedule.fired >= most) {
+    if schedule.definition.max_firings.is_some_and(|max| schedule.fired >= max) {
         return;
     }
     let (revision, overlap) = (schedule.revision, schedule.definition.policy.overlap);
     if let Some((freeze, until)) = maintenance::skips(cx, schedule, fire.scheduled_at) {
-        arrears::time_frozen(cx, id, until, overtaken_at);
+        missed_work::time_frozen(cx, id, until, overtaken_at);
         ticked.skipped += 1;
         return skip_one(
             cx,
@@ -143,7 +139,7 @@ pub(super) fn fire_time(
     }
     let has_unfinished = schedule.unfinished > 0;
     let overtaken_at = if fire.kind == FiringKind::Scheduled { overtaken_at } else { None };
-    let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::of(id, fire.kind) };
+    let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::new(id, fire.kind) };
     if has_unfinished {
         waiting::keep_only_latest(cx, uid);
     }
@@ -184,13 +180,13 @@ pub(super) fn skip_for_backlog(
 /// `max_in_flight` for backfills.
 fn is_backlog_full(cx: &ApplyContext<'_>, schedule: &Schedule) -> bool {
     let policy = &schedule.definition.policy;
-    let most = policy.max_unsent();
+    let max = policy.max_unsent();
     // A fast check that covers nearly every schedule without reading the index.
-    if policy.overlap != Overlap::Allow || schedule.unfinished < most {
+    if policy.overlap != Overlap::Allow || schedule.unfinished < max {
         return false;
     }
     let Target::Webhook(webhook) = &schedule.definition.target else { return false };
-    cx.state.due().sends().length(webhook.host(), schedule).scheduled >= most
+    cx.state.due().sends().length(webhook.host(), schedule).scheduled >= max
 }
 
 /// Skips one scheduled time. Extends the previous ledger row if it has the same reason and nothing in between
@@ -231,7 +227,7 @@ pub(super) fn move_watermark(
         assert!(mark >= schedule.watermark, "a watermark moved backwards");
         schedule.watermark = mark;
         schedule.next_at = next_at;
-        let used_up = schedule.definition.max_firings.is_some_and(|most| schedule.fired >= most);
+        let used_up = schedule.definition.max_firings.is_some_and(|max| schedule.fired >= max);
         let has_times = !schedule.definition.specs.is_empty();
         let finished = schedule.is_active() && has_times && (next_at.is_none() || used_up);
         if finished {

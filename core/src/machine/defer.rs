@@ -1,16 +1,16 @@
 //! Keeps scheduled times and timers out of the ticks while a hold lasts, and returns them when it changes.
 //!
-//! The tick that finds due work in a hold moves it to the planned end. A change of the hold makes it due at once, and the next
-//! tick asks again. So only [`crate::hold`] decides what is held.
+//! The tick that finds due work in a hold moves it to the planned end. A change of the hold makes it due at once, and
+//! the next tick asks again. So only [`crate::query::hold`] decides what is held.
 
-use super::context::ApplyContext;
-use crate::event::Event;
-use crate::format::Needs;
-use crate::hold::{self, Hold, Timers, Times};
-use crate::id::ScheduleUid;
-use crate::mutant::{self, Mutant};
-use crate::schedule::Schedule;
-use crate::time::Timestamp;
+use super::ApplyContext;
+use crate::model::event::Event;
+use crate::model::schedule::Schedule;
+use crate::primitives::format::Needs;
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::Timestamp;
+use crate::query::hold::{self, Hold, Timers, Times};
 
 /// Defers the due times of an active schedule, if a hold leaves them to `catch_up`. Returns true if one does.
 pub(super) fn times(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {

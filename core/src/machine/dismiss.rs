@@ -1,24 +1,21 @@
-//! Dismisses the failure of a schedule whose work a person has done in another way. The ledger keeps the results.
+//! Dismisses the failure of a schedule, for example after someone has done its work by hand. The ledger keeps the
+//! results.
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::{arrears, notice, problem};
-use crate::definition::ScheduleName;
-use crate::event::{DISMISS_FAILURE, Event};
-use crate::format::Needs;
-use crate::id::ScheduleUid;
-use crate::idempotency::RequestMeta;
-use crate::reply::{Rejection, Reply};
+use super::{ApplyContext, missed_work, notice, problem};
+use crate::model::definition::ScheduleName;
+use crate::model::event::{DISMISS_FAILURE, Event};
+use crate::model::idempotency::RequestMeta;
+use crate::model::reply::{Rejection, Reply};
+use crate::primitives::format::Needs;
+use crate::primitives::id::ScheduleUid;
 
 /// Forgets the failures and the lost work of a schedule, so that it is healthy until the next of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DismissFailure {
-    /// The schedule.
     pub name: ScheduleName,
-    /// The request.
     pub request: RequestMeta,
-    /// The format version that has this command.
     pub needs: Needs<7>,
 }
 
@@ -38,7 +35,7 @@ pub(super) fn dead_letter_discarded(cx: &mut ApplyContext<'_>, uid: ScheduleUid,
 /// Returns false if there was nothing to forget.
 fn forget_failures(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) -> bool {
     let Some(schedule) = cx.state.schedule(uid).cloned() else { return false };
-    let (has_lost_work, is_missing) = (arrears::write_off(cx, uid), cx.state.is_missing(uid));
+    let (has_lost_work, is_missing) = (missed_work::clear_loss(cx, uid), cx.state.is_missing(uid));
     if schedule.consecutive_failures == 0 && !has_lost_work && !is_missing {
         return false;
     }

@@ -1,32 +1,28 @@
 //! Drops work: scheduled times, follow-ups and firings that will not run.
 //!
-//! No other file writes the ledger rows that say so, and each function here also tells [`super::arrears`], from which health
-//! is judged. So a new reason to drop work cannot stay invisible: it needs an arm in one of the matches there.
+//! No other file writes the ledger rows that say so, and each function here also informs [`super::missed_work`], on
+//! which health is based. So a new reason to drop work cannot go unnoticed: it needs an arm in one of the matches
+//! there.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::{arrears, notice};
-use crate::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
-use crate::firing::Firing;
-use crate::follow_up::{FollowUp, FollowUpAction};
-use crate::format::Since;
-use crate::id::{Revision, ScheduleUid};
-use crate::problem::Reason;
-use crate::time::Timestamp;
+use super::{ApplyContext, missed_work, notice};
+use crate::model::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
+use crate::model::firing::Firing;
+use crate::model::follow_up::{FollowUp, FollowUpAction};
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::{Revision, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::state::problem::Reason;
 
 /// Consecutive skipped times with the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skip {
-    /// The reason.
     pub reason: SkipReason,
-    /// The first skipped time.
     pub from: Timestamp,
-    /// The last skipped time.
     pub to: Timestamp,
-    /// The number of skipped times.
     pub count: u64,
 }
 
@@ -44,6 +40,34 @@ pub(super) enum Canceller<'a> {
     EarlyPing,
 }
 
+/// Why a firing that was asked for is not created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Refusal {
+    Overlap,
+    NoWorker,
+    NamespaceLimit,
+}
+
+impl From<Refusal> for SkipReason {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Overlap => Self::Overlap,
+            Refusal::NoWorker => Self::NoWorker,
+            Refusal::NamespaceLimit => Self::NamespaceLimit(Needs),
+        }
+    }
+}
+
+impl From<Refusal> for DropReason {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Overlap => Self::Overlap,
+            Refusal::NoWorker => Self::NoWorker,
+            Refusal::NamespaceLimit => Self::NamespaceLimit(Needs),
+        }
+    }
+}
+
 /// Records that a firing is cancelled. `finish::cancel` ends it.
 pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canceller<'_>) {
     let (by, loss) = match canceller {
@@ -54,7 +78,7 @@ pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canc
         Canceller::EarlyPing => (BY_EARLY_PING, None),
     };
     cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
-    loss.into_iter().for_each(|reason| arrears::firing_cancelled(cx, firing, reason));
+    loss.into_iter().for_each(|reason| missed_work::firing_cancelled(cx, firing, reason));
 }
 
 /// Asks the holder of a running firing to stop, so that a newer one can start.
@@ -63,7 +87,7 @@ pub(super) fn request_stop(cx: &mut ApplyContext<'_>, firing: &Firing) {
         let at = cx.commit.at;
         cx.state.change_firing(firing.id, |firing| firing.cancel_requested_at = Some(at));
         cx.emit(Event::CancelRequested { firing: firing.id });
-        arrears::firing_cancelled(cx, firing, Reason::Replaced);
+        missed_work::firing_cancelled(cx, firing, Reason::Replaced);
     }
 }
 
@@ -80,7 +104,7 @@ pub(super) fn times(
 
 /// Drops a follow-up.
 pub(super) fn follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {
-    arrears::follow_up_dropped(cx, follow_up, reason);
+    missed_work::follow_up_dropped(cx, follow_up, reason);
     emit_follow_up(cx, follow_up, reason);
 }
 

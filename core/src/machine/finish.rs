@@ -1,25 +1,30 @@
 //! Ends firings: records the result and the dead letter, creates follow-ups and releases blocked firings.
+//!
+//! The result also counts in the recent results of the schedule, in its consecutive failures and for
+//! `pause_after_failures`. With `deliver: every_worker`, each worker has its own consecutive failures, and the schedule
+//! has the highest number, so that the success of one machine does not hide the failure of another.
 
 use std::sync::Arc;
 
-use super::context::ApplyContext;
 use super::dropped::{self, Canceller};
-use super::{lifecycle, notice, release, results};
-use crate::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
-use crate::dead_letter::DeadLetterRecord;
-use crate::definition::{
+use super::{ApplyContext, lifecycle, notice, release};
+use crate::model::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
+use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, LEASE_WITHIN, Overlap, Policy, RetryPolicy,
     SEND_WITHIN, ScheduleName, Target,
 };
-use crate::event::{AfterAttempt, Event};
-use crate::firing::{
-    Firing, FiringKind, FiringResult, Followers, MAX_ERROR_BYTES, MayHaveRun, UpstreamResult,
+use crate::model::event::{AfterAttempt, Event};
+use crate::model::firing::{
+    Firing, FiringId, FiringKind, FiringResult, Followers, MAX_ERROR_BYTES, MayHaveRun, UpstreamResult,
 };
-use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
-use crate::format::{Needs, Since};
-use crate::gap::MAY_HAVE_RUN;
-use crate::id::{BackfillId, Revision, ScheduleUid};
-use crate::unreported::LostFiring;
+use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
+use crate::model::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::{BackfillId, Revision, ScheduleUid};
+use crate::primitives::time::Span;
+use crate::state::dead_letter::DeadLetterRecord;
+use crate::state::late_reports::LostFiring;
+use crate::state::recovery_window::MAY_HAVE_RUN;
 
 /// Ends a firing. Then deletes the schedule if it was only kept for that firing.
 pub(super) fn end_firing(
@@ -47,19 +52,20 @@ pub(super) fn finish_firing(
 ) {
     remove(cx, firing, report, state);
     if cx.since(5) && report.is_none() && state.is_failure() && is_unreported(firing) {
-        cx.state.add_lost(LostFiring::of(firing, state, cx.since(6)));
+        cx.state.add_lost(LostFiring::new(firing, state, cx.since(6)));
     }
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
     if !firing.is_notification() {
         report.into_iter().for_each(|report| notice::output_reported(cx, firing.id, report));
-        results::count(cx, firing, state);
+        count_result(cx, firing, state);
         release::release_after(cx, firing);
     }
 }
 
-/// Ends a firing whose only worker is gone. The absence of a permanent worker is reported once, and that of another is no
-/// problem, so only the ledger and dependents learn of it.
+/// Ends a firing whose only worker is gone. It is not counted as a failure, because the absence of a permanent worker
+/// has its own alert, and an ephemeral worker is expected to leave. Only the ledger, the metrics and dependent
+/// schedules see the result.
 pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
     remove(cx, firing, None, FiringResult::TimedOut);
     cx.state.count_end(firing.id.uid, FiringResult::TimedOut);
@@ -145,7 +151,7 @@ fn record_end(
     // A notification has no follow-ups.
     if !firing.is_notification() {
         let mut cause = UpstreamResult { status, error, ..result_of(cx, firing, name, state) };
-        // A worker that reports to this cluster has hardly reported to the lost one.
+        // A worker that has reported to this cluster is unlikely to have reported to the lost one too.
         if report.is_some() {
             cause.may_have_run.0 = cause.may_have_run.0.min(MayHaveRun::Unlikely);
         }
@@ -174,7 +180,8 @@ fn result_of(
     }
 }
 
-/// Creates the follow-ups for this result: those of the definition, and one for each dependent. The schedule must exist.
+/// Creates the follow-ups for this result: those of the definition, and one for each dependent. The schedule must
+/// exist.
 pub(super) fn create_follow_up(
     cx: &mut ApplyContext<'_>,
     (definition, revision): (&Definition, Revision),
@@ -289,4 +296,91 @@ fn shorten(text: &mut Box<str>) {
     if text.len() > MAX_STORED_TEXT {
         *text = tail(text, MAX_STORED_TEXT).into();
     }
+}
+
+/// Counts the result of a firing that has just ended.
+fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult) {
+    let (uid, now) = (firing.id.uid, cx.commit.at);
+    let worker = firing.worker.as_deref().filter(|_| cx.since(5));
+    let before = failures(cx, uid, worker);
+    notice::firing_ended(cx, firing.id, worker, state, before);
+    if state == FiringResult::Succeeded {
+        notice::caught_up(cx, uid, firing.lease().map_or(Span::ZERO, |lease| now.since(lease.started_at)));
+    }
+    cx.state.count_end(uid, state);
+    let outcome = RecentFiring {
+        scheduled_at: firing.id.scheduled_at,
+        run: firing.id.run,
+        state,
+        attempts: firing.attempt.0.try_into().unwrap_or(u16::MAX),
+        lateness_ms: firing.lateness().as_millis().try_into().unwrap_or(u32::MAX),
+    };
+    let after = match state {
+        FiringResult::Succeeded => 0,
+        FiringResult::Cancelled => before,
+        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => before.saturating_add(1),
+    };
+    // A cancellation says nothing about the job, so it does not reset any consecutive failures.
+    let is_result = state != FiringResult::Cancelled || !cx.since(6);
+    let highest = if is_result { set_failures(cx, uid, worker, after) } else { failures(cx, uid, None) };
+    let limit = cx.state.update_unindexed(uid, |schedule| {
+        schedule.record_result(outcome, now);
+        schedule.consecutive_failures = highest;
+        schedule.definition.policy.pause_after_failures
+    });
+    if state.is_failure() && limit.flatten().is_some_and(|limit| after >= limit) {
+        let location = worker.map(|worker| format!(" on worker {worker}")).unwrap_or_default();
+        lifecycle::pause_by_rule(cx, uid, &format!("{after}{PAUSED_AFTER_FAILURES}{location}"));
+    }
+}
+
+/// Replaces the result of a firing, which was counted as a failure. A success ends the failures in a row, unless a
+/// later firing has failed.
+pub(super) fn correct_result(cx: &mut ApplyContext<'_>, lost: &LostFiring, state: FiringResult) {
+    let (FiringId { uid, scheduled_at, .. }, worker, now) = (lost.id, lost.worker.as_ref(), cx.commit.at);
+    let Some(schedule) = cx.state.schedule(uid) else { return };
+    let failed_later =
+        schedule.newest_outcomes().any(|past| past.scheduled_at > scheduled_at && past.state.is_failure());
+    let recovers = state == FiringResult::Succeeded && !failed_later;
+    // The firing itself is one of the failures in a row.
+    let before = match state {
+        FiringResult::Succeeded if !recovers => 0,
+        FiringResult::Succeeded => failures(cx, uid, worker),
+        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown | FiringResult::Cancelled => {
+            failures(cx, uid, worker).saturating_sub(1)
+        }
+    };
+    notice::firing_ended(cx, lost.id, worker, state, before);
+    if state == FiringResult::Succeeded {
+        notice::caught_up(cx, uid, Span::ZERO);
+    }
+    let highest = recovers.then(|| set_failures(cx, uid, worker, 0));
+    cx.state.update_unindexed(uid, |schedule| {
+        schedule.correct_result(lost.id, state, now);
+        schedule.consecutive_failures = highest.unwrap_or(schedule.consecutive_failures);
+    });
+}
+
+/// Returns the failures in a row of a schedule, or of one of its workers.
+fn failures(cx: &ApplyContext<'_>, uid: ScheduleUid, worker: Option<&Arc<str>>) -> u32 {
+    match worker {
+        Some(worker) => {
+            cx.state.roster.failures_of(uid).find(|(name, _)| *name == worker).map_or(0, |(_, count)| count)
+        }
+        None => cx.state.schedule(uid).map_or(0, |schedule| schedule.consecutive_failures),
+    }
+}
+
+/// Sets the failures in a row of a worker, and returns those of the schedule. Forgets workers that no longer get its
+/// firings.
+fn set_failures(cx: &mut ApplyContext<'_>, uid: ScheduleUid, worker: Option<&Arc<str>>, count: u32) -> u32 {
+    let schedule = worker.and_then(|_| cx.state.schedule(uid));
+    let (Some(worker), Some(schedule)) = (worker, schedule) else {
+        cx.state.roster.retain_failures(uid, |_| false);
+        return count;
+    };
+    let current = cx.state.workers_of(&schedule.definition).cloned().unwrap_or_default();
+    cx.state.roster.retain_failures(uid, |name| current.contains(name));
+    cx.state.roster.set_failures(uid, worker, count);
+    cx.state.roster.failures_of(uid).map(|(_, count)| count).max().unwrap_or(0)
 }

@@ -3,28 +3,26 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::overlap::Admission;
 use super::start::{self, NewFiring};
-use super::{dropped, join, lifecycle, settle};
-use crate::definition::Overlap;
-use crate::event::DropReason;
-use crate::firing::{FiringId, FiringKind, MayHaveRun, RunsFor};
-use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
-use crate::format::{Needs, Since};
-use crate::id::RerunNumber;
-use crate::in_doubt::Origin;
-use crate::join::JoinState;
-use crate::period::Period;
-use crate::schedule::{Schedule, ScheduleState};
-use crate::time::Timestamp;
+use super::{ApplyContext, dropped, join, lifecycle, settle};
+use crate::model::definition::Overlap;
+use crate::model::event::DropReason;
+use crate::model::firing::{FiringId, FiringKind, MayHaveRun, RunsFor};
+use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
+use crate::model::schedule::{Schedule, ScheduleState};
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::RerunNumber;
+use crate::primitives::time::Timestamp;
+use crate::recurrence::period::Period;
+use crate::state::join::JoinState;
+use crate::state::recovery_window::Origin;
 
 /// Decides a pending follow-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FireFollowUp {
-    /// The follow-up.
     pub id: FollowUpId,
-    /// The scheduled time of the new firing, chosen as for a [`super::trigger::Trigger`]. `None` drops the
+    /// The scheduled time of the new firing, chosen as for a [`super::manual::Trigger`]. `None` drops the
     /// follow-up, because its schedule does not exist or cannot fire.
     pub scheduled_at: Option<Timestamp>,
     /// For a schedule that runs after others: the period of the firing that ended. `None` if it cannot be evaluated.
@@ -35,7 +33,7 @@ pub struct FireFollowUp {
 /// it is stale: already decided, its schedule changed, or its scheduled time is taken. Then the leader plans
 /// it again.
 pub(super) fn fire(cx: &mut ApplyContext<'_>, item: &FireFollowUp) -> bool {
-    let Some(follow_up) = cx.state.chains.get(item.id).cloned() else { return false };
+    let Some(follow_up) = cx.state.follow_ups.get(item.id).cloned() else { return false };
     let is_decided = match (cx.state.follower(&follow_up).cloned(), &follow_up.next) {
         (None, _) => {
             dropped::follow_up(cx, &follow_up, DropReason::NoSchedule);
@@ -84,7 +82,7 @@ fn new_firing(
     let scheduled_at = item.scheduled_at?;
     let earlier = cx.followed.get(&schedule.uid).filter(|(at, _)| *at == scheduled_at);
     let earlier = earlier.filter(|_| cx.state.can_share_time(follow_up, schedule, scheduled_at));
-    let run = earlier.map_or(RerunNumber(0), |(_, place)| RerunNumber::of_follow_up(*place));
+    let run = earlier.map_or(RerunNumber(0), |(_, ordinal)| RerunNumber::for_follow_up(*ordinal));
     let id = FiringId { uid: schedule.uid, scheduled_at, run };
     // An edit after planning may have made it a regular scheduled time. Those start at `next_at`.
     if schedule.next_at.is_some_and(|next_at| scheduled_at >= next_at)
@@ -115,7 +113,7 @@ fn new_firing(
         }
         (FollowUpAction::Notify { .. }, _) => Origin::Notification,
     });
-    Some(NewFiring { cause: Some(follow_up.cause.clone()), runs_for, origin, ..NewFiring::of(id, kind) })
+    Some(NewFiring { cause: Some(follow_up.cause.clone()), runs_for, origin, ..NewFiring::new(id, kind) })
 }
 
 /// Returns whether a cluster that was lost before a restore may have had this follow-up too.

@@ -2,23 +2,22 @@
 
 use std::sync::Arc;
 
-use super::context::ApplyContext;
-use super::finish;
-use crate::cron::timestamp_text;
-use crate::definition::ScheduleName;
-use crate::event::Event;
-use crate::firing::{FiringId, FiringResult, UpstreamResult};
-use crate::follow_up::{FollowUp, FollowUpAction, Follower};
-use crate::format::Needs;
-use crate::id::ScheduleUid;
-use crate::join::{Join, JoinState};
-use crate::period::Period;
-use crate::schedule::Schedule;
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, finish};
+use crate::model::definition::ScheduleName;
+use crate::model::event::Event;
+use crate::model::firing::{FiringId, FiringResult, UpstreamResult};
+use crate::model::follow_up::{FollowUp, FollowUpAction, Follower};
+use crate::model::schedule::Schedule;
+use crate::primitives::format::Needs;
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::cron::timestamp_text;
+use crate::recurrence::period::Period;
+use crate::state::join::{Join, JoinState};
 
 /// The longest time between two checks of a period that is over, while an upstream firing is on its way.
 const CHECK_EVERY: Span = Span::from_secs(60);
-/// The most checks that one tick begins.
+/// The maximum number of checks that one tick begins.
 const CHECKS_PER_TICK: usize = 500;
 
 /// Returns a period after a follow-up. `None` if that changes nothing.
@@ -73,8 +72,8 @@ fn waiting(period: Period, cause: &Arc<UpstreamResult>, now: Timestamp) -> JoinS
     JoinState::Waiting { check_at, cause: cause.clone() }
 }
 
-/// Returns true if a success of an upstream schedule does not count yet: other machines have not ended, or the dependent
-/// waits for its last time.
+/// Returns true if a success of an upstream schedule does not count yet: other machines have not ended, or the
+/// dependent waits for its last time.
 fn is_pending(
     cx: &ApplyContext<'_>,
     dependent: &Schedule,
@@ -100,7 +99,7 @@ fn is_pending(
             && counts(other.cause.firing, other.cause.logical_time())
     };
     cx.state.live_firings_of(upstream.uid).any(|it| it.worker.is_some() && counts(it.id, it.logical_time()))
-        || cx.state.chains.of_follower(&Follower::Known(dependent.uid)).any(is_undecided)
+        || cx.state.follow_ups.for_follower(&Follower::Known(dependent.uid)).any(is_undecided)
 }
 
 /// Returns true if an upstream schedule has a scheduled time, a firing or a result for the period that is still open.
@@ -125,8 +124,8 @@ fn can_still_succeed(cx: &ApplyContext<'_>, name: &ScheduleName, period: Period,
         || own_period.is_some_and(|join| {
             matches!(join.state, JoinState::Waiting { .. }) && join.period.until <= period.until
         })
-        || followers.iter().flat_map(|follower| cx.state.chains.of_follower(follower)).any(is_on_its_way)
-        || cx.state.chains.of_origin(upstream.uid).any(is_on_its_way)
+        || followers.iter().flat_map(|follower| cx.state.follow_ups.for_follower(follower)).any(is_on_its_way)
+        || cx.state.follow_ups.caused_by(upstream.uid).any(is_on_its_way)
 }
 
 /// Stores a period, and records it with the firing that it has caused.

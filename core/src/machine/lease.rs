@@ -2,44 +2,47 @@
 //!
 //! A node or worker must not start before its lease is committed. The lease names the holder and the end, and
 //! has a fencing token that receivers compare.
+//!
+//! Lease operations are batched into one log entry ([`LeaseOps`]). Changes of timers are just as frequent and small, so
+//! they share these entries.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::grant::grant;
-use super::phase::{self, Wait};
-use super::{late, maintenance, restore, settle};
-use crate::attempt::{Holder, Lease};
-use crate::definition::WorkerLabels;
-use crate::due::WorkerRef;
-use crate::event::MIN_OUTAGE;
-use crate::firing::{Firing, FiringId, Phase};
-use crate::format::Since;
-use crate::id::AttemptNumber;
-use crate::idempotency::RequestMeta;
+use super::phase::{self, Wait, grant};
+use super::settle::{self, SettleAttempt};
+use super::timers::{self, ChangeTimers};
+use super::{ApplyContext, late_report, maintenance, restore};
+use crate::model::attempt::{Holder, Lease};
+use crate::model::definition::WorkerLabels;
+use crate::model::event::MIN_OUTAGE;
+use crate::model::firing::{Firing, FiringId, Phase};
+use crate::model::idempotency::RequestMeta;
+use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
+use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
+use crate::primitives::format::Since;
+use crate::primitives::id::AttemptNumber;
+use crate::primitives::time::Span;
 use crate::query::{self, Taker};
-use crate::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
-use crate::reply::{LeaseError, LeaseExtension, LeasedFiring, Rejection, Reply};
-use crate::time::Span;
+use crate::state::due::WorkerRef;
 
 /// How long a [suspect](Firing::is_suspect) waits after a worker that runs another one has asked for it.
 const SUSPECT_WAITS: Span = Span::from_millis(250);
 
+/// The time that workers get at least after an outage, to find the new leader.
+const AFTER_OUTAGE: Span = Span::from_secs(10);
+
 /// Requests leases on attempts for one holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginAttempts {
-    /// The holder.
     pub holder: Holder,
-    /// The attempts.
     pub items: Vec<BeginAttempt>,
 }
 
 /// Requests a lease on one attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginAttempt {
-    /// The firing.
     pub firing: FiringId,
     /// The attempt: one more than the last.
     pub attempt: AttemptNumber,
@@ -50,9 +53,7 @@ pub struct BeginAttempt {
 /// Leases the next firings of a queue for a worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseFromQueue {
-    /// The queue.
     pub queue: Arc<str>,
-    /// The worker.
     pub worker: Arc<str>,
     /// The labels of the worker. It gets only firings whose required labels it has.
     pub labels: WorkerLabels,
@@ -60,7 +61,7 @@ pub struct LeaseFromQueue {
     pub namespaces: Since<5, Namespaces>,
     /// The functions of the worker, see [`WorkerRef::handlers`].
     pub handlers: Since<5, Vec<Box<str>>>,
-    /// The maximum number of firings, at most [`crate::queue::MAX_LEASES`].
+    /// How many firings to lease, at most [`crate::model::queue::MAX_LEASES`].
     pub most: u32,
     /// The duration of each lease.
     pub ttl: Span,
@@ -81,7 +82,6 @@ impl LeaseFromQueue {
 /// Extends a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtendLease {
-    /// The firing.
     pub firing: FiringId,
     /// The attempt. Rejected unless it is the running one.
     pub attempt: AttemptNumber,
@@ -89,6 +89,43 @@ pub struct ExtendLease {
     pub ttl: Span,
     /// A JSON text that later attempts receive. `None` keeps the one that the firing has.
     pub checkpoint: Since<7, Option<Box<str>>>,
+}
+
+/// A batch of lease operations. They are applied in the order of the fields, so that the batch can lease what
+/// the reports release.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct LeaseOps {
+    /// Reports on attempts, in the order of their arrival.
+    pub settles: Vec<SettleAttempt>,
+    /// Extensions of leases.
+    pub extends: Vec<ExtendLease>,
+    /// Requests of workers for firings of a queue. The firings are chosen when the entry is applied.
+    pub takes: Vec<LeaseFromQueue>,
+    /// Requests of nodes to start attempts on chosen firings. Together with the firings of `takes`, at most
+    /// [`crate::primitives::id::MAX_LEASES_PER_ENTRY`].
+    pub begins: Vec<BeginAttempts>,
+    /// Requests of users that set and cancel timers.
+    pub timers: Since<5, Vec<ChangeTimers>>,
+}
+
+impl LeaseOps {
+    /// Creates a batch in which one holder starts these attempts.
+    pub fn begin(holder: Holder, items: Vec<BeginAttempt>) -> Self {
+        Self { begins: vec![BeginAttempts { holder, items }], ..Self::default() }
+    }
+
+    /// Creates a batch with these reports.
+    pub fn settle(settles: Vec<SettleAttempt>) -> Self {
+        Self { settles, ..Self::default() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.settles.is_empty()
+            && self.extends.is_empty()
+            && self.takes.is_empty()
+            && self.begins.is_empty()
+            && self.timers.0.is_empty()
+    }
 }
 
 /// Starts attempts on firings that a node has chosen to send.
@@ -135,18 +172,19 @@ pub(super) fn take(
         return Ok(leased);
     }
     let ttl = command.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
-    let most = command.most.min(MAX_LEASES);
+    let max = command.most.min(MAX_LEASES);
     let mut leased = Vec::new();
     // Each iteration leases a firing, makes one wait or ends an overdue one. The number of the last two is bounded.
-    for _ in 0..most + MAX_LEASES {
-        if leased.len() >= most as usize || !cx.can_grant() {
+    for _ in 0..max + MAX_LEASES {
+        if leased.len() >= max as usize || !cx.can_grant() {
             break;
         }
         let Some(firing) = next_firing(cx, command) else { break };
         if maintenance::hold(cx, &firing) || settle::end_overdue(cx, firing.id) {
             continue;
         }
-        // Otherwise one firing that kills its process would use up the attempts of those that are retried with it.
+        // A worker runs one suspect at a time. Otherwise a firing that crashes the worker would use up the attempts of
+        // all firings that are retried with it.
         if cx.since(6) && firing.is_suspect() && cx.state.due().has_suspect(&command.worker) {
             phase::postpone(cx, firing.id, cx.commit.at + SUSPECT_WAITS, Wait::Own);
             continue;
@@ -168,13 +206,14 @@ pub(super) fn take(
 /// Returns the next firing for a worker, unless the queue is paused or at its limit.
 fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Firing>> {
     let (queued, name) = (cx.state.due().queued(), &command.queue);
-    // In a flood of timers, other firings get every second lease. The time decides for an entry with a single lease.
-    let is_turn_of_others = (cx.commit.at.as_millis() % 2 == 0) == cx.leases_given.is_multiple_of(2);
-    let flood = if cx.since(6) && is_turn_of_others { cx.capacities().queued_timers } else { usize::MAX };
+    // In a flood of timers, other firings get every second lease. The parity of the time alternates the start, so that
+    // this also holds when each entry grants a single lease.
+    let prefers_others = (cx.commit.at.as_millis() % 2 == 0) == cx.leases_given.is_multiple_of(2);
+    let flood = if cx.since(6) && prefers_others { cx.capacities().queued_timers } else { usize::MAX };
     let id = query::next_in_queue(cx.state, name, command.taker(), cx.commit.at, flood)?;
     let leased = queued.counts(name).leased;
     let is_open = cx.state.queue(name).is_none_or(|queue| {
-        queue.paused.is_none() && queue.settings.max_in_flight.is_none_or(|most| leased < most)
+        queue.paused.is_none() && queue.settings.max_in_flight.is_none_or(|max| leased < max)
     });
     cx.state.firing(id).filter(|_| is_open).cloned()
 }
@@ -207,7 +246,7 @@ fn renew(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension
         if restore::heartbeat(cx, item.firing, item.attempt, requested) {
             return Ok(LeaseExtension { until: requested, stop: false });
         }
-        let until = late::heartbeat(cx, item.firing, item.attempt, requested).ok_or(error)?;
+        let until = late_report::heartbeat(cx, item.firing, item.attempt, requested).ok_or(error)?;
         return Ok(LeaseExtension { until, stop: false });
     }
     let firing = cx.state.firing(item.firing).cloned().ok_or(LeaseError::NotLive)?;
@@ -223,9 +262,6 @@ fn renew(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension
     Ok(LeaseExtension { until, stop: firing.cancel_requested_at.is_some() })
 }
 
-/// The time that workers get at least after an outage, to find the new leader.
-const AFTER_OUTAGE: Span = Span::from_secs(10);
-
 /// Extends the leases of all workers by a time without a leader, in which they could not do so themselves.
 pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
     let at_least = cx.commit.at + if gap > MIN_OUTAGE { AFTER_OUTAGE } else { Span::ZERO };
@@ -234,4 +270,13 @@ pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
     for (until, id) in cx.state.due().leases().filter(|(_, id)| is_of_worker(*id)).collect::<Vec<_>>() {
         phase::extend_lease(cx, id, (until + gap).max(at_least));
     }
+}
+
+pub(super) fn apply_batch(cx: &mut ApplyContext<'_>, command: &LeaseOps) -> Reply {
+    let settled = command.settles.iter().map(|item| settle::settle(cx, item)).collect();
+    let extended = command.extends.iter().map(|item| extend(cx, item)).collect();
+    let taken = command.takes.iter().map(|item| take(cx, item)).collect();
+    let begun = command.begins.iter().map(|item| begin(cx, item)).collect();
+    let timers = Since(command.timers.0.iter().map(|item| timers::change(cx, item)).collect());
+    Reply::LeaseOpsResult(LeaseOpsResult { settled, extended, taken, started: begun, timers })
 }

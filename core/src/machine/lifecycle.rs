@@ -2,14 +2,13 @@
 //!
 //! All other files of the state machine can call this one; it calls only those for notices and dropped work.
 
-use super::context::ApplyContext;
-use super::{arrears, dropped, notice};
-use crate::backfill::BackfillState;
-use crate::definition::AfterCompletion;
-use crate::event::{DropReason, Event};
-use crate::id::{BackfillId, LogIndex, ScheduleUid};
-use crate::schedule::{Schedule, ScheduleState};
-use crate::time::Timestamp;
+use super::{ApplyContext, dropped, missed_work, notice};
+use crate::model::backfill::BackfillState;
+use crate::model::definition::AfterCompletion;
+use crate::model::event::{DropReason, Event};
+use crate::model::schedule::{Schedule, ScheduleState};
+use crate::primitives::id::{BackfillId, LogIndex, ScheduleUid};
+use crate::primitives::time::Timestamp;
 
 /// Pauses an active schedule because of a rule. Scheduled times that are still undecided belong to the pause.
 pub(super) fn pause_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid, note: &str) {
@@ -24,13 +23,13 @@ pub(super) fn stop(cx: &mut ApplyContext<'_>, uid: ScheduleUid, paused: Schedule
     let ScheduleState::Paused { note, until } = &paused else { return };
     cx.emit(Event::Paused { uid, note: note.clone(), until: *until, by: by.into() });
     if let Some(next_at) = cx.state.schedule(uid).and_then(|schedule| schedule.next_at) {
-        arrears::held(cx, uid, next_at);
+        missed_work::held(cx, uid, next_at);
     }
-    let moment = cx.commit;
+    let commit = cx.commit;
     cx.state.update(uid, |schedule| {
         schedule.state = paused;
         schedule.next_at = None;
-        stamp(schedule, moment.at, moment.index, by);
+        stamp(schedule, commit.at, commit.index, by);
     });
 }
 

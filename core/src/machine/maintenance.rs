@@ -4,59 +4,47 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::phase::{self, Wait};
-use super::{defer, notice};
-use crate::event::Event;
-use crate::firing::Firing;
-use crate::format::{Needs, Since};
-use crate::hold::{self, Hold, Times};
-use crate::idempotency::{Precondition, RequestMeta};
-use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
-use crate::reply::{Change, Rejection, Reply};
-use crate::schedule::Schedule;
-use crate::shares::holder_of;
-use crate::time::Timestamp;
+use super::{ApplyContext, defer, notice};
+use crate::collections::fair_share::tenant_of;
+use crate::model::event::Event;
+use crate::model::firing::Firing;
+use crate::model::idempotency::{Precondition, RequestMeta};
+use crate::model::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
+use crate::model::reply::{Change, Rejection, Reply};
+use crate::model::schedule::Schedule;
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::time::Timestamp;
+use crate::query::hold::{self, Hold, Times};
 
 /// Creates or replaces a freeze or a silence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutMaintenance {
-    /// What it does.
     pub kind: MaintenanceKind,
-    /// Its name.
     pub name: Arc<str>,
     /// The schedules that it applies to.
     pub selector: Selector,
-    /// The reason, for people.
+    /// A human-readable reason.
     pub note: Box<str>,
     /// Its start. Without one, or with a past one, it starts now or continues.
     pub from: Option<Timestamp>,
-    /// Its end.
     pub until: Timestamp,
     /// See [`Maintenance::catch_up`].
     pub catch_up: Since<6, bool>,
     /// See [`Maintenance::run_once`].
     pub run_once: Since<7, bool>,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
-    /// The format version that has this command.
     pub needs: Needs<5>,
 }
 
 /// Deletes a freeze or a silence, which also ends it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteMaintenance {
-    /// What it does.
     pub kind: MaintenanceKind,
-    /// Its name.
     pub name: Arc<str>,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
-    /// The format version that has this command.
     pub needs: Needs<5>,
 }
 
@@ -104,17 +92,17 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
     }
     let is_other = |window: &&Arc<Maintenance>| (window.kind, &window.name) != (new.kind, &new.name);
     let open = || cx.state.windows.iter().filter(is_other).filter(|window| window.until > cx.commit.at);
-    let (room, holder) = (cx.room(|sizes| sizes.windows), holder_of(&new.name));
-    let own = || open().filter(|other| !room.has_shares || holder_of(&other.name) == holder);
-    let (namespace, most) = (new.selector.namespace.as_ref(), cx.capacities().windows_per_namespace);
+    let (room, tenant) = (cx.room(|sizes| sizes.windows), tenant_of(&new.name));
+    let own = || open().filter(|other| !room.has_shares || tenant_of(&other.name) == tenant);
+    let (namespace, max) = (new.selector.namespace.as_ref(), cx.capacities().windows_per_namespace);
     let of_namespace =
         own().filter(|other| namespace.is_some() && other.selector.namespace.as_ref() == namespace);
-    let why = if of_namespace.count() >= most {
-        format!("the namespace has {most} freezes and silences; delete one").into()
-    } else if room.admits(holder, own().count(), open().count()) {
+    let why = if of_namespace.count() >= max {
+        format!("the namespace has {max} freezes and silences; delete one").into()
+    } else if room.admits(tenant, own().count(), open().count()) {
         return Ok(());
     } else if room.has_shares {
-        room.refusal(holder, own().count(), "freezes and silences")
+        room.refusal(tenant, own().count(), "freezes and silences")
     } else {
         format!("the cluster has {} freezes and silences; delete one", room.size).into()
     };
@@ -155,7 +143,8 @@ fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
     }
 }
 
-/// Returns the name and the end of the freeze for which a scheduled time is skipped. That is also one in which it would wait, if too many do.
+/// Returns the name and the end of the freeze that skips a scheduled time. A freeze in which firings would wait also
+/// skips it, once the schedule has too many unfinished firings.
 pub(super) fn skips(
     cx: &ApplyContext<'_>,
     schedule: &Schedule,

@@ -4,24 +4,20 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use crate::definition::NotifySettings;
-use crate::event::Event;
-use crate::format::Needs;
-use crate::idempotency::{Precondition, RequestMeta};
-use crate::namespace::{Limits, Recipients};
-use crate::reply::{Change, Rejection, Reply};
+use super::ApplyContext;
+use crate::model::definition::NotifySettings;
+use crate::model::event::Event;
+use crate::model::idempotency::{Precondition, RequestMeta};
+use crate::model::namespace::{Limits, Recipients};
+use crate::model::reply::{Change, Rejection, Reply};
+use crate::primitives::format::Needs;
 
-/// Sets the limits of a namespace. What it already has above them stays.
+/// Sets the limits of a namespace. Existing objects above the new limits are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLimits {
-    /// The namespace.
     pub namespace: Arc<str>,
-    /// The new limits.
     pub limits: Limits,
-    /// The request.
     pub request: RequestMeta,
-    /// The format version that has this command.
     pub needs: Needs<5>,
 }
 
@@ -32,11 +28,8 @@ pub struct SetRecipients {
     pub namespace: Option<Arc<str>>,
     /// The new recipients. `None` removes them.
     pub settings: Option<Arc<NotifySettings>>,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
-    /// The format version that has this command.
     pub needs: Needs<5>,
 }
 

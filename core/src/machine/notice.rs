@@ -1,26 +1,25 @@
-//! Collects notices, which the leader reports to people, and removes them after that.
+//! Adds notices, which the leader sends as alerts, and removes them once they are sent.
 //!
-//! [`super::problem`] has those that follow the health of a schedule. A firing that succeeds after a success adds none. Notifications of `on_failure` and `on_success` do not
-//! count.
+//! [`super::problem`] has those that follow the health of a schedule. A success after a success adds none, and neither
+//! do the notification firings of `on_failure` and `on_success`.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::{arrears, problem};
-use crate::attempt::AttemptReport;
-use crate::definition::NoticeKind;
-use crate::event::SkipReason;
-use crate::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
-use crate::format::{Needs, Since};
-use crate::id::{RerunNumber, ScheduleUid};
-use crate::maintenance::{Maintenance, MaintenanceKind};
-use crate::notice::{About, Notice, ReportedNotice};
-use crate::problem::{Problem, Reason};
-use crate::reply::Reply;
-use crate::schedule::ScheduleState;
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, missed_work, problem};
+use crate::model::attempt::AttemptReport;
+use crate::model::definition::NoticeKind;
+use crate::model::event::SkipReason;
+use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
+use crate::model::maintenance::{Maintenance, MaintenanceKind};
+use crate::model::reply::Reply;
+use crate::model::schedule::ScheduleState;
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::{RerunNumber, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
+use crate::state::notice::{About, Notice, ReportedNotice};
+use crate::state::problem::{Problem, Reason};
 
 /// A firing that starts later than this after its scheduled time is reported as late.
 const LATE_AFTER: Span = Span::from_secs(60);
@@ -43,8 +42,8 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, command: &RemoveNotices) -> Repl
     Reply::Changed(changed)
 }
 
-/// Adds a notice for a firing that failed, or that succeeded after a failure. `worker` is its only worker, and `failures`
-/// the number in a row before it.
+/// Adds a notice for a firing that failed, or that succeeded after a failure. `worker` is its only worker, and
+/// `failures` the number in a row before it.
 pub(super) fn firing_ended(
     cx: &mut ApplyContext<'_>,
     firing: FiringId,
@@ -113,18 +112,18 @@ pub(super) fn follow_up_lost(cx: &mut ApplyContext<'_>, firing: FiringId) {
     report(cx, (firing.uid, Reason::FollowUpMissing), Some(firing), None, (1, 0));
 }
 
-/// Clears the arrears of a schedule after a success, whose attempt `took` this long.
+/// Clears the missed work of a schedule after a success, whose attempt `took` this long.
 pub(super) fn caught_up(cx: &mut ApplyContext<'_>, uid: ScheduleUid, took: Span) {
-    if arrears::succeeded(cx, uid, took) {
+    if missed_work::succeeded(cx, uid, took) {
         add(cx, uid, NoticeKind::CaughtUp(Needs), None, None, 1);
     }
 }
 
-/// Ends everything that was reported about a schedule that is about to be deleted.
+/// Resolves all open alerts of a schedule that is about to be deleted.
 pub(super) fn schedule_deleted(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     problem::close(cx, uid, Some("it was deleted"));
     caught_up(cx, uid, Span::ZERO);
-    arrears::forget(cx, uid);
+    missed_work::forget(cx, uid);
     let away = cx.state.schedule(uid).and_then(|schedule| cx.state.roster.away_for(schedule).next().cloned());
     if away.is_some() && cx.since(6) {
         add(cx, uid, NoticeKind::CaughtUp(Needs), None, away.as_ref(), 1);
@@ -160,7 +159,7 @@ pub(super) fn times_skipped(
     to: Timestamp,
     count: u64,
 ) {
-    arrears::times_skipped(cx, uid, reason, count);
+    missed_work::times_skipped(cx, uid, reason, count);
     let last = Some(FiringId { uid, scheduled_at: to, run: RerunNumber(0) });
     match reason {
         SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded | SkipReason::Frozen(_) => {}
@@ -234,11 +233,12 @@ pub(super) fn add(
     let Some(notice) = problem::notice_of(cx, uid, kind) else { return };
     problem::add(cx, Notice { firing, workers: problem::workers(cx, worker), count, ..notice });
     if matches!(kind, NoticeKind::Late | NoticeKind::Skipped) {
-        arrears::lapsed(cx, uid);
+        missed_work::alert_opened(cx, uid);
     }
 }
 
-/// Like [`add`], for something that makes a schedule unhealthy at once. Since version 6, it opens a problem.
+/// Like [`add`], for a condition that makes a schedule unhealthy without a grace period. Since version 6, it opens a
+/// problem.
 fn report(
     cx: &mut ApplyContext<'_>,
     (uid, reason): (ScheduleUid, Reason),

@@ -3,13 +3,12 @@
 
 use std::sync::Arc;
 
-use super::context::ApplyContext;
 use super::dropped::{self, Canceller};
 use super::release::is_idle;
-use super::{finish, lifecycle};
-use crate::definition::Overlap;
-use crate::firing::{ConcurrencyGroup, Firing, Phase};
-use crate::id::ScheduleUid;
+use super::{ApplyContext, finish, lifecycle};
+use crate::model::definition::Overlap;
+use crate::model::firing::{ConcurrencyGroup, Firing, Phase};
+use crate::primitives::id::ScheduleUid;
 
 /// What happens to a new firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,8 +47,8 @@ pub(super) fn admit(cx: &mut ApplyContext<'_>, uid: ScheduleUid, mode: Overlap) 
     }
 }
 
-fn hold_up_to(cx: &ApplyContext<'_>, group: &ConcurrencyGroup, most: u32) -> Admission {
-    let full = cx.state.due().blocked_in(group).nth(most.saturating_sub(1) as usize).is_some();
+fn hold_up_to(cx: &ApplyContext<'_>, group: &ConcurrencyGroup, max: u32) -> Admission {
+    let full = cx.state.due().blocked_in(group).nth(max.saturating_sub(1) as usize).is_some();
     if full { Admission::Skip } else { Admission::Hold }
 }
 
@@ -69,7 +68,7 @@ fn terminate(cx: &mut ApplyContext<'_>, uid: ScheduleUid, group: &ConcurrencyGro
     }
 }
 
-/// Cancels a firing so that one of `uid` can take its place.
+/// Cancels a firing so that one of `uid` can replace it.
 fn cancel_running(cx: &mut ApplyContext<'_>, uid: ScheduleUid, firing: &Firing) {
     finish::cancel(cx, firing, Canceller::Overlap);
     if firing.id.uid != uid {

@@ -1,18 +1,21 @@
-//! The transitions between the phases of a firing. Each asserts the phase that it leaves.
+//! The transitions between the phases of a firing, including the grant of a lease that starts an attempt.
 //!
-//! No other file changes the phase of an existing firing. [`crate::machine`] draws them.
+//! Each transition asserts the phase that it leaves. No other file changes the phase of an existing firing.
+//! [`crate::machine`] has the diagram.
 
-use super::context::ApplyContext;
-use crate::attempt::{AttemptEnd, Lease};
-use crate::firing::{Firing, FiringId, Phase};
-use crate::format::Since;
-use crate::mutant::{self, Mutant};
-use crate::time::Timestamp;
+use super::{ApplyContext, notice};
+use crate::model::attempt::{AttemptEnd, Holder, Lease};
+use crate::model::event::Event;
+use crate::model::firing::{Firing, FiringId, Phase};
+use crate::primitives::format::Since;
+use crate::primitives::id::{AttemptNumber, FencingToken};
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::{Span, Timestamp};
 
 /// Why a firing waits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// For a time of its own, such as its retry.
+    /// For a reason of its own, such as the backoff before a retry.
     Own,
     /// For the end of a freeze or a pause, which can come earlier than planned.
     Hold,
@@ -38,7 +41,8 @@ pub(super) fn postpone(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp
     });
 }
 
-/// `Ready` or `Waiting` to `Running`. A job that runs elsewhere does not ask, so its ping also starts a `Blocked` firing.
+/// `Ready` or `Waiting` to `Running`. A job that only sends pings runs regardless of the overlap rule, so its ping also
+/// starts a `Blocked` firing.
 pub(super) fn start_attempt(cx: &mut ApplyContext<'_>, id: FiringId, lease: Lease) {
     let held = cx.state.schedule(id.uid).map(|schedule| schedule.held);
     cx.state.change_firing(id, |firing| {
@@ -81,4 +85,27 @@ fn wait(firing: &mut Firing, until: Timestamp, is_own: bool) {
     firing.phase = Phase::Waiting { until };
     firing.has_own_wait = Since(is_own);
     firing.begin_by = firing.begin_by_from(until);
+}
+
+/// Grants a lease on the next attempt of a waiting firing.
+pub(super) fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, ttl: Span) -> Lease {
+    let now = cx.commit.at;
+    let lease = Lease {
+        attempt: AttemptNumber(firing.attempt.0 + 1),
+        holder,
+        started_at: now,
+        until: lease_end(firing, now, ttl),
+        fencing_token: FencingToken::of(cx.commit.index, cx.leases_given),
+    };
+    cx.leases_given += 1;
+    notice::firing_started(cx, firing);
+    cx.state.roster.clear_missed(firing.id.uid);
+    start_attempt(cx, firing.id, lease.clone());
+    cx.emit(Event::AttemptStarted { firing: firing.id, lease: lease.clone() });
+    lease
+}
+
+/// Returns the end of a new lease. It is never after the deadline of the firing.
+fn lease_end(firing: &Firing, now: Timestamp, ttl: Span) -> Timestamp {
+    (now + ttl).min(firing.deadline()).max(now.next_millis())
 }

@@ -4,30 +4,26 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::start::NewFiring;
-use super::{grant, phase, settle, trigger};
-use crate::attempt::{AttemptReport, Holder};
-use crate::firing::{Firing, FiringId, FiringKind, Phase};
-use crate::format::{Needs, Since};
-use crate::id::{RerunNumber, ScheduleUid};
-use crate::idempotency::RequestMeta;
-use crate::maintenance::MaintenanceKind;
-use crate::ping::{self, Owner, Request};
-use crate::reply::{LeasedFiring, Rejection, Reply};
+use super::{ApplyContext, manual, phase, settle};
+use crate::model::attempt::{AttemptReport, Holder};
+use crate::model::firing::{Firing, FiringId, FiringKind, Phase};
+use crate::model::idempotency::RequestMeta;
+use crate::model::maintenance::MaintenanceKind;
+use crate::model::reply::{LeasedFiring, Rejection, Reply};
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::{RerunNumber, ScheduleUid};
+use crate::state::ping::{self, Owner, Request};
 
 /// Records the start or the end of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordPing {
-    /// The schedule.
     pub uid: ScheduleUid,
     /// The result. `None` is the start.
     pub report: Option<AttemptReport>,
     /// A hash of the id that the job has given its run.
     pub run: Since<6, Option<u64>>,
-    /// The request.
     pub request: RequestMeta,
-    /// The format version that has this command.
     pub needs: Needs<5>,
 }
 
@@ -57,7 +53,7 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordPing) -> Result<
         }
         Phase::Running(lease) => lease.clone(),
         Phase::Ready | Phase::Waiting { .. } | Phase::Blocked => {
-            grant::grant(cx, &firing, Holder::Node(cx.state.current_leader.node), ping.grace)
+            phase::grant(cx, &firing, Holder::Node(cx.state.current_leader.node), ping.grace)
         }
     };
     if let Some(report) = &command.report {
@@ -85,7 +81,7 @@ fn unexpected(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> Result<Option<Arc<
     {
         return Err(Rejection::StalePlan);
     }
-    trigger::fire_by_request(cx, NewFiring::of(id, FiringKind::Manual), None)?;
+    manual::fire_by_request(cx, NewFiring::new(id, FiringKind::Manual), None)?;
     cx.state.update_unindexed(uid, |schedule| schedule.last_manual_time = now);
     Ok(cx.state.firing(id).cloned())
 }

@@ -1,34 +1,37 @@
-//! Opens and closes the problems of schedules and of the cluster. Each start and each end adds one notice.
+//! Opens and closes the problems (open alerts) of schedules and of the cluster. Each start and each end adds one
+//! notice.
 //!
-//! The leader compares [`crate::health`] with the open problems, and commits the differences. What is unhealthy at once,
-//! such as a failure, also opens its problem in the log entry itself. So it is reported even if a success follows at once.
+//! The leader compares [`crate::query::health`] with the open problems, and commits the differences. A condition
+//! without a grace period, such as a failure, also opens its problem in the log entry that causes it. So it is reported
+//! even if a success follows before the leader looks.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use crate::definition::{NoticeKind, ScheduleName};
-use crate::event::Event;
-use crate::firing::{FiringId, FiringResult};
-use crate::format::{Needs, Since};
-use crate::id::{LogIndex, ScheduleUid};
-use crate::maintenance::MaintenanceKind;
-use crate::notice::{About, Notice};
-use crate::problem::{ClusterProblem, Problem, Reason};
-use crate::reply::Reply;
-use crate::shares::Room;
-use crate::time::{Span, Timestamp};
+use super::ApplyContext;
+use crate::collections::fair_share::Room;
+use crate::model::definition::{NoticeKind, ScheduleName};
+use crate::model::event::Event;
+use crate::model::firing::{FiringId, FiringResult};
+use crate::model::maintenance::MaintenanceKind;
+use crate::model::reply::Reply;
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
+use crate::state::notice::{About, Notice};
+use crate::state::problem::{ClusterProblem, Problem, Reason};
 
-/// The shortest outage that is reported to people. A failover or a restart takes less.
+/// The shortest outage that causes an alert. A failover or a restart takes less.
 const REPORTED_OUTAGE: Span = Span::from_secs(60);
 
 /// The changes of health that the leader has found.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateProblems {
-    /// Problems that are new, have a new event, or outlast a silence.
+    /// Problems that are new, have a new event, or are still open after a silence.
     pub opened: Vec<OpenProblem>,
-    /// Schedules that are healthy again, each with [`Problem::confirmed`] at planning. If it differs, the problem stays.
+    /// Schedules that are healthy again, each with [`Problem::confirmed`] at planning. If it differs, the problem
+    /// stays.
     pub closed: Vec<(ScheduleUid, LogIndex)>,
     /// Schedules with a problem that a silence has begun to select.
     pub muted: Vec<ScheduleUid>,
@@ -36,22 +39,18 @@ pub struct UpdateProblems {
     pub cluster: Option<Vec<ClusterProblem>>,
     /// Since when no job could start, if that has just ended.
     pub outage_from: Option<Timestamp>,
-    /// The format version that has this command.
     pub needs: Needs<6>,
 }
 
 /// A schedule that is unhealthy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenProblem {
-    /// The schedule.
     pub uid: ScheduleUid,
-    /// The reason.
     pub reason: Reason,
-    /// Since when.
     pub since: Timestamp,
     /// The firing to look at.
     pub firing: Option<FiringId>,
-    /// What is wrong, for people.
+    /// A human-readable description of what is wrong.
     pub text: Box<str>,
 }
 
@@ -119,7 +118,8 @@ pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
     let is_end =
         matches!(notice.kind, NoticeKind::Recovered | NoticeKind::Served(_) | NoticeKind::CaughtUp(_));
     let is_wanted = match notice.notify.as_deref() {
-        // An end also resolves incidents, and settings without events inherit them.
+        // The end of a problem is always kept, because it also resolves incidents. Settings that list no events inherit
+        // them, so they cannot be filtered here.
         Some(own) if cx.since(6) => {
             !own.is_off() && (is_end || !own.names_events() || own.selects(notice.kind))
         }
@@ -131,16 +131,17 @@ pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
     }
 }
 
-fn has_room_for(cx: &ApplyContext<'_>, notice: &Notice) -> bool {
-    cx.state.notices.has_room_for(notice, cx.room(|sizes| sizes.notices))
+fn can_store(cx: &ApplyContext<'_>, notice: &Notice) -> bool {
+    cx.state.notices.can_store(notice, cx.room(|sizes| sizes.notices))
 }
 
 /// Reports that a schedule is unhealthy, unless its problem already has this event. Failures are counted in any case.
 ///
-/// In a silence, and while its namespace has no room for notices, the problem does not open. The leader finds it afterwards.
+/// In a silence, and while its namespace is at its quota of notices, the problem does not open. The leader finds it
+/// afterwards.
 pub(super) fn open(cx: &mut ApplyContext<'_>, mut notice: Notice, reason: Reason, since: Timestamp) {
     let (uid, kind, index) = (notice.uid, notice.kind, cx.commit.index);
-    let can_report = !notice.is_silenced.0 && has_room_for(cx, &notice);
+    let can_report = !notice.is_silenced.0 && can_store(cx, &notice);
     let known = cx.state.problems.of(uid).cloned();
     let is_new = known.as_ref().is_none_or(|problem| problem.is_muted || !problem.events.contains(&kind));
     let reported_in_a_row = known.as_ref().filter(|_| !is_new).map_or(0, |problem| problem.in_a_row);
@@ -161,14 +162,14 @@ pub(super) fn open(cx: &mut ApplyContext<'_>, mut notice: Notice, reason: Reason
     }
 }
 
-/// Reports the end of the problem of a schedule. `text` says why, if it was no success. Without room for the notice,
-/// the problem stays.
+/// Reports the end of the problem of a schedule. `text` says why, if it was no success. If the notice cannot be stored,
+/// the problem stays open.
 pub(super) fn close(cx: &mut ApplyContext<'_>, uid: ScheduleUid, text: Option<&str>) {
     let Some(problem) = cx.state.problems.of(uid).cloned() else { return };
     let only_waited = problem.events == [NoticeKind::Waiting(Needs)];
     let kind = if only_waited { NoticeKind::Served(Needs) } else { NoticeKind::Recovered };
     let notice = notice_of(cx, uid, kind);
-    if text.is_none() && notice.as_ref().is_some_and(|notice| !has_room_for(cx, notice)) {
+    if text.is_none() && notice.as_ref().is_some_and(|notice| !can_store(cx, notice)) {
         return;
     }
     cx.state.problems.reported.remove(&uid);
@@ -179,13 +180,13 @@ pub(super) fn close(cx: &mut ApplyContext<'_>, uid: ScheduleUid, text: Option<&s
         schedule.newest_outcomes().find(|past| has_succeeded && past.state == FiringResult::Succeeded);
     let about =
         About { texts: text.map(Box::from).into_iter().collect(), ended: problem.events, ..About::default() };
-    // People know of the problem, so its end is sent also after a silence.
+    // The start of the problem was sent, so its end is sent even during a silence.
     let (firing, in_a_row, is_silenced) =
         (success.map(|past| past.id(uid)), Since(problem.in_a_row), Since(false));
     add(cx, Notice { firing, in_a_row, is_silenced, about: Since(about), ..notice });
 }
 
-/// Opens the problems that format version 5 has reported, so that their ends are too. Reads all schedules.
+/// Opens a problem for each alert that format version 5 has sent, so that its end is reported too. Reads all schedules.
 pub(super) fn adopt_reported(cx: &mut ApplyContext<'_>) {
     for schedule in cx.state.schedules.clone().values() {
         let (uid, in_a_row) = (schedule.uid, schedule.consecutive_failures);
@@ -237,7 +238,7 @@ pub(super) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
 fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, text: &str) {
     let name = ScheduleName::parse("campanile/cluster").expect("a valid name");
     let about = Since(About { texts: vec![text.into()], ..About::default() });
-    // The notices of the cluster have room also in a full table.
+    // The notices of the cluster are stored even if the table is full.
     cx.state.notices.add(Notice { about, ..blank(cx, Notice::CLUSTER, name, kind) }, Room::UNLIMITED);
 }
 

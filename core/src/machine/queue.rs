@@ -4,58 +4,47 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::{defer, dismiss, lifecycle};
-use crate::event::Event;
-use crate::firing::FiringId;
-use crate::id::LogIndex;
-use crate::idempotency::{Precondition, RequestMeta};
-use crate::queue::{Queue, QueuePause, QueueSettings, TokenBucket};
-use crate::reply::{Change, Rejection, Reply};
-use crate::secret::{MAX_KEEP_PREVIOUS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText};
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, defer, dismiss, lifecycle};
+use crate::model::event::Event;
+use crate::model::firing::FiringId;
+use crate::model::idempotency::{Precondition, RequestMeta};
+use crate::model::queue::{Queue, QueuePause, QueueSettings, TokenBucket};
+use crate::model::reply::{Change, Rejection, Reply};
+use crate::model::secret::{MAX_KEEP_PREVIOUS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText};
+use crate::primitives::id::LogIndex;
+use crate::primitives::time::{Span, Timestamp};
 
 /// Sets the settings of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutQueue {
     /// The name: one segment, like those of schedule names.
     pub name: Arc<str>,
-    /// The new settings.
     pub settings: QueueSettings,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Resets a queue to the default settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteQueue {
-    /// Its name.
     pub name: Arc<str>,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Pauses a queue. Existing leases continue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseQueue {
-    /// Its name.
     pub name: Arc<str>,
-    /// The reason, for people. Can be empty.
+    /// A human-readable reason. Can be empty.
     pub note: Box<str>,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Resumes a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumeQueue {
-    /// Its name.
     pub name: Arc<str>,
-    /// The request.
     pub request: RequestMeta,
 }
 
@@ -68,38 +57,30 @@ pub struct PutSecret {
     pub text: SecretText,
     /// How long the replaced text still signs next to the new one.
     pub keep_previous: Span,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Deletes a secret. Rejected while a schedule uses it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteSecret {
-    /// Its name.
     pub name: Arc<str>,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Replaces the stored texts of secrets, because they were in plain text or encrypted with an older key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReencryptSecrets {
-    /// The secrets.
     pub secrets: Vec<ReencryptedSecret>,
 }
 
 /// The new stored texts of a secret. Nothing else of it changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReencryptedSecret {
-    /// Its name.
     pub name: Arc<str>,
     /// The log index of its last change at planning. If it differs, the secret stays as it is.
     pub seen: LogIndex,
-    /// The current text.
     pub current: SecretText,
     /// The previous text. `None` leaves it as it is.
     pub previous: Option<SecretText>,
@@ -110,7 +91,6 @@ pub struct ReencryptedSecret {
 pub struct DiscardDeadLetters {
     /// The firings. Those without a dead letter are ignored.
     pub firings: Vec<FiringId>,
-    /// The request.
     pub request: RequestMeta,
 }
 
@@ -187,49 +167,49 @@ fn change_queue(
     by: &str,
     change: impl FnOnce(&mut Queue, Timestamp),
 ) -> Result<(), Rejection> {
-    let moment = cx.commit;
+    let commit = cx.commit;
     let mut queue = match cx.state.queue(name) {
         Some(known) => Queue::clone(known),
         None => {
             let room = cx.room(|sizes| sizes.queues);
-            cx.state.queues.check_room(name, room, "queues with settings").map_err(Rejection::Limit)?;
+            cx.state.queues.check_capacity(name, room, "queues with settings").map_err(Rejection::Limit)?;
             Queue {
                 settings: QueueSettings::default(),
                 paused: None,
                 bucket: None,
-                updated_at: moment.at,
-                updated_index: moment.index,
+                updated_at: commit.at,
+                updated_index: commit.index,
                 updated_by: by.into(),
             }
         }
     };
-    change(&mut queue, moment.at);
-    let queue = Queue { updated_at: moment.at, updated_index: moment.index, updated_by: by.into(), ..queue };
+    change(&mut queue, commit.at);
+    let queue = Queue { updated_at: commit.at, updated_index: commit.index, updated_by: by.into(), ..queue };
     cx.state.insert_queue(name, queue);
     Ok(())
 }
 
 pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Result<Reply, Rejection> {
-    let most = if cx.since(5) { MAX_STORED_SECRET_5 } else { MAX_STORED_SECRET };
-    if !(1..=most).contains(&command.text.expose().len()) {
-        return Err(Rejection::Invalid(format!("a secret must have 1-{most} bytes").into()));
+    let max = if cx.since(5) { MAX_STORED_SECRET_5 } else { MAX_STORED_SECRET };
+    if !(1..=max).contains(&command.text.expose().len()) {
+        return Err(Rejection::Invalid(format!("a secret must have 1-{max} bytes").into()));
     }
-    let moment = cx.commit;
+    let commit = cx.commit;
     let current = cx.state.secret(&command.name).cloned();
     command.condition.check(current.as_ref().map(|known| known.updated_index))?;
-    let keep_until = moment.at + command.keep_previous.min(MAX_KEEP_PREVIOUS);
+    let keep_until = commit.at + command.keep_previous.min(MAX_KEEP_PREVIOUS);
     let (change, previous, created_at) = match &current {
         Some(known) if known.current == command.text => {
             return Ok(Reply::Secret(Change::Unchanged, known.updated_index));
         }
         Some(known) => {
             let previous = (known.current.clone(), keep_until);
-            (Change::Changed, Some(previous).filter(|(_, until)| *until > moment.at), known.created_at)
+            (Change::Changed, Some(previous).filter(|(_, until)| *until > commit.at), known.created_at)
         }
         None => {
             let room = cx.room(|sizes| sizes.secrets);
-            cx.state.secrets.check_room(&command.name, room, "secrets").map_err(Rejection::Limit)?;
-            (Change::Created, None, moment.at)
+            cx.state.secrets.check_capacity(&command.name, room, "secrets").map_err(Rejection::Limit)?;
+            (Change::Created, None, commit.at)
         }
     };
     let by = &command.request.by;
@@ -242,12 +222,12 @@ pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Resu
         current: command.text.clone(),
         previous,
         created_at,
-        rotated_at: moment.at,
-        updated_index: moment.index,
+        rotated_at: commit.at,
+        updated_index: commit.index,
         updated_by: by.clone(),
     };
     cx.state.replace_secret(&command.name, Some(secret));
-    Ok(Reply::Secret(change, moment.index))
+    Ok(Reply::Secret(change, commit.index))
 }
 
 /// Deletes a secret. Succeeds if it does not exist; rejected while a schedule uses it.

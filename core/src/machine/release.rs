@@ -8,10 +8,10 @@
 //! schedule block its new firings in every group. So a change of the concurrency key does not start a second
 //! one at the same time.
 
-use super::context::ApplyContext;
+use super::ApplyContext;
 use super::phase::unblock;
-use crate::firing::{ConcurrencyGroup, Firing, Phase};
-use crate::id::ScheduleUid;
+use crate::model::firing::{ConcurrencyGroup, Firing, Phase};
+use crate::primitives::id::ScheduleUid;
 
 /// Releases the next firing that was blocked by one that has ended: in its concurrency group, and of its
 /// schedule in any group.

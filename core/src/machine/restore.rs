@@ -1,16 +1,16 @@
 //! Records a restore, and resolves the work that is in doubt after it.
 //!
-//! [`Gap::classify`] marks each firing of the backup, and each firing that is created later. One that is in doubt passes
-//! [`resolve`]:
+//! [`Gap::classify`] marks each firing of the backup, and each firing that is created later. One that is in doubt
+//! passes [`resolve`]:
 //!
 //! | the firing | becomes |
 //! |---|---|
 //! | its worker has called, with a heartbeat or a result | that attempt |
-//! | an operator has skipped the gap, it waits for a ping, or it writes a backup | `cancelled` |
+//! | an operator has skipped the in-doubt work, it waits for a ping, or it writes a backup | `cancelled` |
 //! | `at_most_once` | `unknown`; its worker can still report |
 //! | any other | runs |
 //!
-//! A restore with a hold adds a freeze of all schedules that ends like an outage. It needs no rules of its own.
+//! A restore with a hold adds a freeze with `catch_up` for all schedules, so the hold needs no rules of its own.
 
 mod version_6;
 
@@ -18,24 +18,22 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::dropped::Canceller;
-use super::{finish, grant, late, lifecycle, maintenance, settle};
-use crate::attempt::{AttemptReport, AttemptResult, Holder};
-use crate::definition::{Delivery, Target};
-use crate::event::{BY_RESTORE, Event};
-use crate::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun};
-use crate::format::{Needs, Since};
-use crate::gap::{BackupAnalysis, FREEZE, Gap, Survivor};
-use crate::id::AttemptNumber;
-use crate::idempotency::RequestMeta;
-use crate::in_doubt::Origin;
-use crate::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
-use crate::queue::LEASE_TTL;
-use crate::reply::{Rejection, Reply, SettleResult};
-use crate::shares::Recent;
-use crate::time::{Span, Timestamp};
-use crate::unreported::LostFiring;
+use super::{ApplyContext, finish, late_report, lifecycle, maintenance, phase, settle};
+use crate::collections::fair_share::Recent;
+use crate::model::attempt::{AttemptReport, AttemptResult, Holder};
+use crate::model::definition::{Delivery, Target};
+use crate::model::event::{BY_RESTORE, Event};
+use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun};
+use crate::model::idempotency::RequestMeta;
+use crate::model::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
+use crate::model::queue::LEASE_TTL;
+use crate::model::reply::{Rejection, Reply, SettleResult};
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::AttemptNumber;
+use crate::primitives::time::{Span, Timestamp};
+use crate::state::late_reports::LostFiring;
+use crate::state::recovery_window::{BackupAnalysis, FREEZE, Gap, Origin, Survivor};
 
 /// The holder of an attempt that the lost cluster has started. A heartbeat does not name its worker.
 const SURVIVING_WORKER: &str = "(from before the restore)";
@@ -49,27 +47,25 @@ pub struct RecordRestore {
     pub hold: bool,
     /// What the planner has found in the backup. Without it, the rules of format version 6 apply.
     pub analysis: Since<7, Option<Arc<BackupAnalysis>>>,
-    /// The format version that has this command.
     pub needs: Needs<6>,
 }
 
 /// Ends the hold of a restored cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseRestore {
-    /// Whether the times, timers and firings of the gap are left out.
+    /// Whether the times, timers and firings of the recovery window are skipped.
     pub skip: bool,
-    /// The request.
     pub request: RequestMeta,
-    /// The format version that has this command.
     pub needs: Needs<6>,
 }
 
 /// What becomes of a firing whose worker has not called.
 enum Resolution {
     Run,
-    /// The operator has skipped the gap.
+    /// The operator has chosen to skip the in-doubt work.
     Skip,
-    /// A ping of the past cannot come. A backup would have the restored state, and push out the file that it came from.
+    /// A ping for a past time can no longer arrive. A new backup would contain the restored state, and could rotate out
+    /// the file that it was restored from.
     Cancel,
     Unknown,
 }
@@ -186,21 +182,21 @@ pub(super) fn is_skipped(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
     cx.state.gap.as_ref().is_some_and(|gap| matches!(resolution(gap, firing), Resolution::Skip))
 }
 
-/// Accepts the heartbeat of an attempt that only the lost cluster knew. Returns false if it is not one.
+/// Accepts the heartbeat of an orphaned attempt, which only the lost cluster knew. Returns false for any other attempt.
 pub(super) fn heartbeat(
     cx: &mut ApplyContext<'_>,
     id: FiringId,
     attempt: AttemptNumber,
     until: Timestamp,
 ) -> bool {
-    survive(cx, id, Survivor { attempt, until, report: None, is_adopted: false })
+    record_orphan(cx, id, Survivor { attempt, until, report: None, is_adopted: false })
 }
 
-/// Accepts the report of such an attempt.
+/// Accepts the report of an orphaned attempt.
 pub(super) fn report(cx: &mut ApplyContext<'_>, item: &settle::SettleAttempt) -> Option<SettleResult> {
     let report = Some(finish::shortened(&item.report));
-    let survivor = Survivor { attempt: item.attempt, until: cx.commit.at, report, is_adopted: false };
-    survive(cx, item.firing, survivor).then(|| {
+    let orphan = Survivor { attempt: item.attempt, until: cx.commit.at, report, is_adopted: false };
+    record_orphan(cx, item.firing, orphan).then(|| {
         match cx.state.firing(item.firing).and_then(|it| it.ready_at()) {
             Some(at) => SettleResult::Retry(at),
             None if item.report.result == AttemptResult::Succeeded => {
@@ -211,11 +207,11 @@ pub(super) fn report(cx: &mut ApplyContext<'_>, item: &settle::SettleAttempt) ->
     })
 }
 
-fn survive(cx: &mut ApplyContext<'_>, id: FiringId, survivor: Survivor) -> bool {
-    let is_known = cx.state.may_have_survived(id, survivor.attempt);
+fn record_orphan(cx: &mut ApplyContext<'_>, id: FiringId, orphan: Survivor) -> bool {
+    let is_known = cx.state.may_be_orphaned(id, orphan.attempt);
     let Some(gap) = cx.state.gap.as_mut().filter(|_| is_known) else { return false };
     if gap.survivors.get(&id).is_none_or(|known| known.report.is_none()) {
-        gap.survivors.insert(id, survivor);
+        gap.survivors.insert(id, orphan);
     }
     resolve(cx, id);
     true
@@ -224,10 +220,10 @@ fn survive(cx: &mut ApplyContext<'_>, id: FiringId, survivor: Survivor) -> bool 
 /// Decides about an unfinished firing that the lost cluster may have run.
 fn resolve(cx: &mut ApplyContext<'_>, id: FiringId) {
     let (Some(firing), Some(gap)) = (cx.state.firing(id).cloned(), cx.state.gap.as_mut()) else { return };
-    if let Some(survivor) = gap.survivors.get_mut(&id).filter(|survivor| !survivor.is_adopted) {
-        survivor.is_adopted = true;
-        let (attempt, report) = ((survivor.attempt, survivor.until), survivor.report.take());
-        // Its worker shows that it has run, whatever the backup suggested.
+    if let Some(orphan) = gap.survivors.get_mut(&id).filter(|orphan| !orphan.is_adopted) {
+        orphan.is_adopted = true;
+        let (attempt, report) = ((orphan.attempt, orphan.until), orphan.report.take());
+        // Its worker has contacted us, so it has run, whatever the backup suggested.
         let may_have_run = Since(if gap.analysis.0.is_some() { MayHaveRun::Likely } else { MayHaveRun::No });
         cx.state.change_firing(id, |firing| firing.may_have_run = may_have_run);
         return adopt(cx, &Firing { may_have_run, ..Firing::clone(&firing) }, attempt, report.as_ref());
@@ -258,8 +254,8 @@ fn resolution(gap: &Gap, firing: &Firing) -> Resolution {
     }
 }
 
-/// Continues a firing with the attempt of the lost cluster. The ledger numbers attempts without gaps, so any other than the
-/// first one counts as lost, and its report as a late one.
+/// Continues a firing with the attempt of the lost cluster. The ledger numbers attempts without gaps, so any other than
+/// the first one counts as lost, and its report as a late one.
 fn adopt(
     cx: &mut ApplyContext<'_>,
     firing: &Firing,
@@ -270,14 +266,14 @@ fn adopt(
     let can_start = firing.ready_at().is_some() && firing.deadline() > now && cx.can_grant();
     if can_start && (firing.attempt.0, attempt.0) == (0, 1) {
         let ttl = until.since(now).clamp(Span::from_secs(10), LEASE_TTL.1);
-        grant::grant(cx, firing, Holder::Worker(Arc::from(SURVIVING_WORKER)), ttl);
+        phase::grant(cx, firing, Holder::Worker(Arc::from(SURVIVING_WORKER)), ttl);
         if report.is_some() {
             settle::end_attempt(cx, firing.id, report);
         }
     } else {
         end_as_unknown(cx, firing, attempt);
         if let Some(report) = report {
-            late::report(cx, firing.id, attempt, report);
+            late_report::report(cx, firing.id, attempt, report);
         }
     }
 }
@@ -286,7 +282,7 @@ fn adopt(
 fn end_as_unknown(cx: &mut ApplyContext<'_>, firing: &Firing, attempt: AttemptNumber) {
     finish::end_firing(cx, firing, None, FiringResult::Unknown);
     if firing.definition.target.queue().is_some() {
-        let lost = LostFiring::of(firing, FiringResult::Unknown, true);
+        let lost = LostFiring::new(firing, FiringResult::Unknown, true);
         let lost = LostFiring { attempt, continues_until: Some(Timestamp::NEVER), ..lost };
         cx.state.lost.remove((firing.id, firing.attempt));
         cx.state.add_lost(lost);

@@ -7,12 +7,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::defer;
-use crate::event::{Event, LedgerDigest};
-use crate::id::{LogIndex, ScheduleUid};
-use crate::reply::Reply;
-use crate::schedule::Schedule;
+use super::{ApplyContext, defer};
+use crate::model::event::{Event, LedgerDigest};
+use crate::model::reply::Reply;
+use crate::model::schedule::Schedule;
+use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::state::{Checkpoint, CheckpointProgress};
 
 /// Writes the next part of a ledger checkpoint: all calendars, then schedules by uid. A checkpoint spans
@@ -36,20 +35,21 @@ pub struct TruncateLedger {
 /// The approximate size of the definitions in one part of a checkpoint: 1 MiB.
 const DEFINITIONS: usize = 1 << 20;
 
-pub(super) fn check(cx: &mut ApplyContext<'_>, end: &LedgerDigest) -> Reply {
-    cx.state.keeping.last_digest = Some(*end);
+/// Records the end of the leader's ledger, with which every replica compares its own.
+pub(super) fn compare_ledger(cx: &mut ApplyContext<'_>, end: &LedgerDigest) -> Reply {
+    cx.state.retention.last_digest = Some(*end);
     cx.emit(Event::LedgerCompared { end: *end });
     Reply::Changed(true)
 }
 
 /// Writes the next part of a checkpoint, or starts one. Has no effect if the command is stale.
 pub(super) fn write_checkpoint(cx: &mut ApplyContext<'_>, command: &WriteCheckpoint) -> Reply {
-    let in_flight = match (cx.state.keeping.restating, command.after) {
+    let progress = match (cx.state.retention.restating, command.after) {
         (None, None) => begin(cx),
-        (Some(in_flight), Some(after)) if in_flight.after == after => in_flight,
+        (Some(progress), Some(after)) if progress.after == after => progress,
         _ => return Reply::Changed(false),
     };
-    let part = part_of(cx, in_flight, command.most.max(1) as usize);
+    let part = part_of(cx, progress, command.most.max(1) as usize);
     let last = part.last().map(|schedule| schedule.uid);
     for schedule in &part {
         cx.emit(schedule_checkpoint(schedule));
@@ -57,9 +57,9 @@ pub(super) fn write_checkpoint(cx: &mut ApplyContext<'_>, command: &WriteCheckpo
     }
     let more = last.is_some_and(|last| cx.state.schedules_after(Some(last)).next().is_some());
     if more {
-        cx.state.keeping.restating = Some(CheckpointProgress { after: last, ..in_flight });
+        cx.state.retention.restating = Some(CheckpointProgress { after: last, ..progress });
     } else {
-        end(cx, in_flight);
+        end(cx, progress);
     }
     Reply::Changed(true)
 }
@@ -81,14 +81,14 @@ fn begin(cx: &mut ApplyContext<'_>) -> CheckpointProgress {
     CheckpointProgress { from: cx.commit.index, at: cx.commit.at, after: None }
 }
 
-fn part_of(cx: &ApplyContext<'_>, in_flight: CheckpointProgress, most: usize) -> Vec<Arc<Schedule>> {
+fn part_of(cx: &ApplyContext<'_>, progress: CheckpointProgress, max: usize) -> Vec<Arc<Schedule>> {
     let mut bytes = 0;
     let fits = |schedule: &&Arc<Schedule>| {
         let before = bytes;
         bytes += schedule.definition.encoded_size();
         before < DEFINITIONS
     };
-    cx.state.schedules_after(in_flight.after).take(most).take_while(fits).cloned().collect()
+    cx.state.schedules_after(progress.after).take(max).take_while(fits).cloned().collect()
 }
 
 fn schedule_checkpoint(schedule: &Schedule) -> Event {
@@ -104,27 +104,27 @@ fn schedule_checkpoint(schedule: &Schedule) -> Event {
     }
 }
 
-fn end(cx: &mut ApplyContext<'_>, in_flight: CheckpointProgress) {
-    let CheckpointProgress { from, at, .. } = in_flight;
-    let keeping = &mut cx.state.keeping;
-    keeping.restating = None;
-    keeping.restated.push(Checkpoint { from, at });
-    let surplus = keeping.restated.len().saturating_sub(cx.state.capacities.checkpoints);
-    keeping.restated.drain(..surplus);
+fn end(cx: &mut ApplyContext<'_>, progress: CheckpointProgress) {
+    let CheckpointProgress { from, at, .. } = progress;
+    let retention = &mut cx.state.retention;
+    retention.restating = None;
+    retention.restated.push(Checkpoint { from, at });
+    let surplus = retention.restated.len().saturating_sub(cx.state.capacities.checkpoints);
+    retention.restated.drain(..surplus);
     cx.emit(Event::CheckpointCompleted { from });
 }
 
 /// Deletes all rows before a completed checkpoint.
 pub(super) fn drop_rows(cx: &mut ApplyContext<'_>, command: &TruncateLedger) -> Reply {
-    let keeping = &mut cx.state.keeping;
+    let retention = &mut cx.state.retention;
     let before: LogIndex = command.before;
-    let is_checkpoint =
-        before > keeping.first_index && keeping.restated.iter().any(|place| place.from == before);
+    let is_checkpoint = before > retention.first_index
+        && retention.restated.iter().any(|checkpoint| checkpoint.from == before);
     if !is_checkpoint {
         return Reply::Changed(false);
     }
-    keeping.first_index = before;
-    keeping.restated.retain(|place| place.from >= before);
+    retention.first_index = before;
+    retention.restated.retain(|checkpoint| checkpoint.from >= before);
     cx.emit(Event::LedgerTruncated { before });
     Reply::Changed(true)
 }

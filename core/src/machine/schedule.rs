@@ -1,36 +1,34 @@
-//! Operations of users on schedules: put, delete, pause and resume.
+//! Operations of users on schedules: put, delete, pause, resume, and moving the watermark forward.
 //!
-//! Each first decides what was due, with the current definition. So no scheduled time is lost or fires twice.
+//! Each first decides what was due, with the current definition. So no scheduled time is lost or fires twice. A
+//! watermark never moves back; a backfill runs past times again.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::cycle::CycleCheck;
 use super::decide::{self, Decision};
+use super::dropped::{self, Skip};
 use super::lifecycle::{self, stamp, stop};
 use super::waiting::{self, WaitingFirings};
-use super::{defer, finish, namespace, notice, release, workers};
-use crate::definition::{Definition, Overlap, ScheduleName};
-use crate::event::Event;
-use crate::firing::{FiringResult, Phase};
-use crate::format::Since;
-use crate::id::{LogIndex, Revision, ScheduleUid};
-use crate::idempotency::{Precondition, RequestMeta};
-use crate::reply::{Change, Rejection, Reply, TickResult, WriteResult};
-use crate::schedule::{PAUSED_BY_DEFINITION, Schedule, ScheduleState, ScheduleVersion};
-use crate::spec::Exclusion;
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, defer, finish, namespace, notice, release, workers};
+use crate::model::definition::{Definition, Overlap, ScheduleName};
+use crate::model::event::{Event, SkipReason};
+use crate::model::firing::{FiringResult, Phase};
+use crate::model::idempotency::{Precondition, RequestMeta};
+use crate::model::reply::{Change, Rejection, Reply, TickResult, WriteResult};
+use crate::model::schedule::{PAUSED_BY_DEFINITION, Schedule, ScheduleState, ScheduleVersion};
+use crate::primitives::format::Since;
+use crate::primitives::id::{LogIndex, Revision, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::spec::Exclusion;
 
 /// Creates or replaces a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutSchedule {
-    /// Its name.
     pub name: ScheduleName,
-    /// The full definition.
     pub definition: Arc<Definition>,
-    /// The precondition.
     pub condition: Precondition,
     /// The version of the schedule that the proposer used.
     pub seen: Option<ScheduleVersion>,
@@ -43,35 +41,30 @@ pub struct PutSchedule {
     pub next_at: Option<Timestamp>,
     /// The log index of the last calendar change when `next_at` was computed.
     pub rules_at: LogIndex,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Deletes a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteSchedule {
-    /// Its name.
     pub name: ScheduleName,
-    /// The precondition.
     pub condition: Precondition,
     /// The version of the schedule that the proposer used.
     pub seen: Option<ScheduleVersion>,
     /// The decision for everything that is due up to `at`.
     pub before: Option<Decision>,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Pauses a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseSchedule {
-    /// Its name.
     pub name: ScheduleName,
     /// The version of the schedule that the proposer used.
     pub seen: Option<ScheduleVersion>,
     /// The decision for everything that is due up to `at`.
     pub before: Option<Decision>,
-    /// The reason, for people. Can be empty.
+    /// A human-readable reason. Can be empty.
     pub note: Box<str>,
     /// When it resumes automatically.
     pub until: Option<Timestamp>,
@@ -79,20 +72,35 @@ pub struct PauseSchedule {
     pub replace: Since<5, bool>,
     /// What happens to the firings that wait.
     pub waiting: Since<5, WaitingFirings>,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Resumes a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumeSchedule {
-    /// Its name.
     pub name: ScheduleName,
     /// The version of the schedule that the proposer used.
     pub seen: Option<ScheduleVersion>,
     /// The decision for the scheduled times in the pause, with the first time after `at`.
     pub decision: Option<Decision>,
-    /// The request.
+    pub request: RequestMeta,
+}
+
+/// Moves the watermark to `to` and skips the undecided times before it. To run past times again, use a
+/// [`super::backfill::CreateBackfill`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetWatermark {
+    pub name: ScheduleName,
+    /// The version of the schedule that the proposer used.
+    pub seen: Option<ScheduleVersion>,
+    /// The decision for everything that is due up to `at`, if the schedule is active.
+    pub before: Option<Decision>,
+    /// The new watermark. Must be later than the current one.
+    pub to: Timestamp,
+    /// The skipped times, if there are any.
+    pub skip: Option<Skip>,
+    /// The first scheduled time after `to`.
+    pub next_at: Option<Timestamp>,
     pub request: RequestMeta,
 }
 
@@ -131,7 +139,7 @@ fn check_limits(
     command: &PutSchedule,
 ) -> Result<(), Rejection> {
     let quota = cx.state.quotas.get(command.name.namespace()).filter(|_| before.is_none());
-    if quota.is_some_and(|quota| quota.limits.schedules.is_some_and(|most| quota.usage.schedules >= most)) {
+    if quota.is_some_and(|quota| quota.limits.schedules.is_some_and(|max| quota.usage.schedules >= max)) {
         return Err(namespace::limit_reached(command.name.namespace(), "schedules"));
     }
     let others =
@@ -224,18 +232,18 @@ fn edit(
     decide_before(cx, before, command.before.as_ref())?;
     let uid = before.uid;
     let revision = Revision(before.revision.0 + 1);
-    let moment = cx.commit;
+    let commit = cx.commit;
     let stays_paused = before.is_paused() && before.is_paused_after(&command.definition);
     cx.state.update(uid, |schedule| {
         schedule.revision = revision;
-        stamp(schedule, moment.at, moment.index, &command.request.by);
+        stamp(schedule, commit.at, commit.index, &command.request.by);
         if !stays_paused {
             schedule.state = ScheduleState::Active;
         }
     });
     cx.state.redefine(uid, &command.definition);
     notice::expect_success(cx, uid);
-    let mark = moment.at.max(before.watermark);
+    let mark = commit.at.max(before.watermark);
     emit_defined(cx, uid, command, revision, mark);
     if before.is_paused() && !stays_paused {
         cx.emit(Event::Resumed { uid, mark, by: command.request.by.clone() });
@@ -252,7 +260,7 @@ fn edit(
     defer::review_one(cx, uid);
     pause_by_definition(cx, command, uid);
     lifecycle::remove_if_done(cx, uid);
-    Ok(WriteResult { uid, revision, updated_index: moment.index, change: Change::Changed })
+    Ok(WriteResult { uid, revision, updated_index: commit.index, change: Change::Changed })
 }
 
 fn emit_defined(
@@ -333,17 +341,17 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, command: &ResumeSchedule) -> Res
 
 /// Ends a pause: decides the scheduled times in it and continues from there.
 pub(super) fn end_pause(cx: &mut ApplyContext<'_>, decision: &Decision, by: &str, ticked: &mut TickResult) {
-    let moment = cx.commit;
+    let commit = cx.commit;
     if decision.error.is_none() {
         cx.state.update(decision.uid, |schedule| {
             schedule.state = ScheduleState::Active;
-            stamp(schedule, moment.at, moment.index, by);
+            stamp(schedule, commit.at, commit.index, by);
         });
         notice::expect_success(cx, decision.uid);
         waiting::resume(cx, decision.uid);
         cx.emit(Event::Resumed { uid: decision.uid, mark: decision.mark, by: by.into() });
     }
-    decide::carry_out(cx, decision, ticked);
+    decide::apply_decision(cx, decision, ticked);
 }
 
 /// Checks the precondition, and that the proposer used the current version.
@@ -357,7 +365,7 @@ pub(super) fn check(
 }
 
 /// Applies the proposer's decision for everything that an active schedule was due for.
-pub(super) fn decide_before(
+fn decide_before(
     cx: &mut ApplyContext<'_>,
     schedule: &Schedule,
     before: Option<&Decision>,
@@ -367,7 +375,7 @@ pub(super) fn decide_before(
         Some(decision)
             if schedule.is_active() && decision.uid == schedule.uid && decide::is_current(cx, decision) =>
         {
-            decide::carry_out(cx, decision, &mut TickResult::default());
+            decide::apply_decision(cx, decision, &mut TickResult::default());
             Ok(())
         }
         _ => Err(Rejection::StalePlan),
@@ -383,8 +391,52 @@ fn write_result(schedule: &Schedule, change: Change) -> WriteResult {
     }
 }
 
-pub(super) fn reply_now(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Reply {
+fn reply_now(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Reply {
     cx.state.schedule(uid).map_or(Reply::Rejected(Rejection::NotFound), |schedule| {
         Reply::Schedule(write_result(schedule, Change::Changed))
     })
+}
+
+/// Decides everything that is due now, with the catch-up rule. Then skips the later times up to `to`. The
+/// watermark can be ahead of the log's time afterwards.
+pub(super) fn set_watermark(cx: &mut ApplyContext<'_>, command: &SetWatermark) -> Result<Reply, Rejection> {
+    let schedule = cx.state.named(&command.name).cloned().ok_or(Rejection::NotFound)?;
+    check(Some(&schedule), Precondition::None, command.seen)?;
+    if !schedule.is_active() {
+        return Err(Rejection::Invalid("only an active schedule's watermark can be moved".into()));
+    }
+    // Checks everything before the first change, because a rejected command must have no effect.
+    check_watermark(&schedule, command)?;
+    decide_before(cx, &schedule, command.before.as_ref())?;
+    // The schedule can have finished with its last due time.
+    if cx.state.schedule(schedule.uid).is_some_and(|schedule| schedule.is_active()) {
+        skip_ahead(cx, &schedule, command);
+    }
+    let reply = reply_now(cx, schedule.uid);
+    lifecycle::remove_if_done(cx, schedule.uid);
+    Ok(reply)
+}
+
+fn check_watermark(schedule: &Schedule, command: &SetWatermark) -> Result<(), Rejection> {
+    let mark = command.before.as_ref().map_or(schedule.watermark, |before| before.mark);
+    let is_valid = command.to > mark.max(schedule.watermark)
+        && command.next_at.is_none_or(|next_at| next_at > command.to)
+        && command
+            .skip
+            .as_ref()
+            .is_none_or(|skip| skip.from > mark && skip.from <= skip.to && skip.to <= command.to);
+    if is_valid { Ok(()) } else { Err(Rejection::StalePlan) }
+}
+
+fn skip_ahead(cx: &mut ApplyContext<'_>, schedule: &Schedule, command: &SetWatermark) {
+    let uid = schedule.uid;
+    cx.emit(Event::WatermarkSet { uid, to: command.to, by: command.request.by.clone() });
+    if let Some(skip) = &command.skip {
+        dropped::times(cx, (uid, schedule.revision), &Skip { reason: SkipReason::Superseded, ..*skip }, None);
+    }
+    decide::move_watermark(cx, uid, command.to, command.next_at);
+    let commit = cx.commit;
+    cx.state.update(uid, |schedule| {
+        stamp(schedule, commit.at, commit.index, &command.request.by);
+    });
 }

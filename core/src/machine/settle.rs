@@ -3,36 +3,32 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::dropped::Canceller;
 use super::finish::{self, emit_attempt_ended, end_firing};
-use super::phase;
-use super::{grant, late, lifecycle, notice, restore, waiting};
-use crate::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
-use crate::definition::Delivery;
-use crate::event::AfterAttempt;
-use crate::firing::{Firing, FiringId, FiringResult, MayHaveRun, Phase};
-use crate::format::Since;
-use crate::id::AttemptNumber;
-use crate::mutant::{self, Mutant};
-use crate::ping;
-use crate::reply::{LeaseError, SettleResult};
-use crate::retry::{MAX_RETRY_AFTER, wait_after};
-use crate::schedule::PAUSED_AS_GONE;
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, late_report, lifecycle, notice, phase, restore, waiting};
+use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
+use crate::model::definition::Delivery;
+use crate::model::event::AfterAttempt;
+use crate::model::firing::{Firing, FiringId, FiringResult, MayHaveRun, Phase};
+use crate::model::reply::{LeaseError, SettleResult};
+use crate::model::retry::{MAX_RETRY_AFTER, wait_after};
+use crate::model::schedule::PAUSED_AS_GONE;
+use crate::primitives::format::Since;
+use crate::primitives::id::AttemptNumber;
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::{Span, Timestamp};
+use crate::state::ping;
 
 /// Reports the result of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettleAttempt {
-    /// The firing.
     pub firing: FiringId,
     /// The attempt. Rejected unless it is the running one.
     pub attempt: AttemptNumber,
-    /// The report.
     pub report: AttemptReport,
 }
 
-/// Applies a report. A repeated report gets the same reply while the firing waits for its retry. [`late`]
+/// Applies a report. A repeated report gets the same reply while the firing waits for its retry. [`late_report`]
 /// handles a report after the end of the attempt.
 pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<SettleResult, LeaseError> {
     if let Some(until) = is_repeated_report(cx, item) {
@@ -47,7 +43,9 @@ pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<
             Ok(end_attempt(cx, item.firing, Some(&item.report)))
         }
         Err(error) => restore::report(cx, item)
-            .or_else(|| late::report(cx, item.firing, item.attempt, &item.report).map(SettleResult::End))
+            .or_else(|| {
+                late_report::report(cx, item.firing, item.attempt, &item.report).map(SettleResult::End)
+            })
             .ok_or(error),
     }
 }
@@ -84,7 +82,7 @@ pub(super) fn fail(cx: &mut ApplyContext<'_>, firing: &Firing, error: &str) -> b
     if !cx.can_grant() {
         return false;
     }
-    grant::grant(cx, firing, Holder::Node(cx.state.current_leader.node), Span::ZERO);
+    phase::grant(cx, firing, Holder::Node(cx.state.current_leader.node), Span::ZERO);
     let report = own_report(AttemptResult::NotSent, cx.commit.at, error);
     if let Some(firing) = cx.state.firing(firing.id).cloned() {
         end_firing(cx, &firing, Some(&report), FiringResult::Failed);
@@ -182,7 +180,7 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
                 return Err(final_result);
             }
             AttemptEnd::Reported(AttemptResult::NotSent) => {}
-            // A worker knows that it has stopped the work.
+            // A worker that reports a timeout has stopped the job, so the result is not `unknown`.
             AttemptEnd::Reported(AttemptResult::TimedOut)
                 if cx.since(5) && firing.definition.target.queue().is_some() =>
             {

@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use super::context::ApplyContext;
+use super::dropped::Refusal;
 use super::overlap::{self, Admission};
-use super::refusal::Refusal;
 use super::workers::{self, Recipients};
-use super::{finish, maintenance, restore};
-use crate::definition::{Definition, Overlap};
-use crate::event::Event;
-use crate::firing::{Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
-use crate::format::{Needs, Since};
-use crate::id::{AttemptNumber, Revision};
-use crate::in_doubt::Origin;
-use crate::time::{Span, Timestamp};
-use crate::trace::TraceContext;
+use super::{ApplyContext, finish, maintenance, restore};
+use crate::model::definition::{Definition, Overlap};
+use crate::model::event::Event;
+use crate::model::firing::{Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
+use crate::model::trace::TraceContext;
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::{AttemptNumber, Revision};
+use crate::primitives::time::{Span, Timestamp};
+use crate::state::recovery_window::Origin;
 
 /// The data of a new firing.
 #[derive(Clone)]
@@ -37,7 +36,7 @@ pub(super) struct NewFiring {
 
 impl NewFiring {
     /// Returns a firing that starts at once, with the payload of the definition.
-    pub(super) fn of(id: FiringId, kind: FiringKind) -> Self {
+    pub(super) fn new(id: FiringId, kind: FiringKind) -> Self {
         Self {
             id,
             kind,

@@ -6,18 +6,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{defer, join, lease, lifecycle, problem, schedule, settle, timers};
-use crate::event::{Event, SkipReason};
-use crate::firing::{FiringId, FiringKind};
-use crate::format::Since;
-use crate::id::{AttemptNumber, LogIndex, Revision, ScheduleUid};
-use crate::mutant::{self, Mutant};
-use crate::reply::{Reply, TickResult};
-use crate::schedule::ScheduleState;
-use crate::time::{Span, Timestamp};
+use super::{ApplyContext, defer, join, lease, lifecycle, problem, schedule, settle, timers};
+use crate::model::event::{Event, SkipReason};
+use crate::model::firing::{FiringId, FiringKind};
+use crate::model::reply::{Reply, TickResult};
+use crate::model::schedule::ScheduleState;
+use crate::primitives::format::Since;
+use crate::primitives::id::{AttemptNumber, LogIndex, Revision, ScheduleUid};
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::{Span, Timestamp};
 
 /// Everything that the leader found due, in a bounded batch.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -39,7 +38,7 @@ pub struct Tick {
     pub chains: Vec<FireFollowUp>,
     /// How long the leader stood still before this tick. That time does not count against the leases of workers.
     pub stalled_for: Since<5, Span>,
-    /// The most timers to fire. The state says which ones are due.
+    /// The maximum number of timers to fire. The state says which ones are due.
     pub timers: Since<5, u32>,
 }
 
@@ -66,7 +65,6 @@ impl Tick {
 /// One scheduled time that fires on time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OnTime {
-    /// The schedule.
     pub uid: ScheduleUid,
     /// The revision at planning. If it differs, this item has no effect.
     pub revision: Revision,
@@ -79,7 +77,6 @@ pub struct OnTime {
 /// A pause whose `until` has come.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseEnd {
-    /// The schedule.
     pub uid: ScheduleUid,
     /// The `until` at planning.
     pub until: Timestamp,
@@ -184,7 +181,7 @@ fn decide_one(cx: &mut ApplyContext<'_>, decision: &Decision, ticked: &mut TickR
     if !(active && decide::is_current(cx, decision)) {
         ticked.stale += 1;
     } else if decision.mark == decision.after || !defer::times(cx, decision.uid) {
-        decide::carry_out(cx, decision, ticked);
+        decide::apply_decision(cx, decision, ticked);
     }
 }
 

@@ -6,24 +6,24 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
 use super::overlap::{self, Admission};
 use super::start::{self, NewFiring};
-use super::{defer, lifecycle, namespace};
-use crate::definition::ScheduleName;
-use crate::event::Event;
-use crate::firing::{FiringId, FiringKind};
-use crate::format::{Needs, Since};
-use crate::id::{LogIndex, MAX_TIMERS_PER_SCHEDULE, RerunNumber, ScheduleUid};
-use crate::idempotency::RequestMeta;
-use crate::reply::{Rejection, Reply, TimersChanged};
-use crate::schedule::Schedule;
-use crate::staged::StagedSet;
-use crate::time::{Span, Timestamp};
-use crate::timer::{Change, DueTimer, MAX_CHANGES, MAX_KEY, Timer, TimerLimits, TimerSet};
-use crate::trace::TraceContext;
+use super::{ApplyContext, defer, lifecycle, namespace};
+use crate::model::definition::ScheduleName;
+use crate::model::event::Event;
+use crate::model::firing::{FiringId, FiringKind};
+use crate::model::idempotency::RequestMeta;
+use crate::model::reply::{Rejection, Reply, TimersChanged};
+use crate::model::schedule::Schedule;
+use crate::model::timer::{
+    Change, DueTimer, MAX_CHANGES, MAX_KEY, SetTimer, Timer, TimerChange, TimerLimits, TimerSet,
+};
+use crate::primitives::format::Needs;
+use crate::primitives::id::{LogIndex, MAX_TIMERS_PER_SCHEDULE, RerunNumber, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::state::staged_sets::StagedSet;
 
-/// The most keys in one row of the ledger.
+/// The maximum number of keys in one row of the ledger.
 const KEYS_PER_ROW: usize = 256;
 /// A tick fires no further timers after this many bytes of payloads.
 const BYTES_PER_TICK: usize = 1 << 20;
@@ -31,7 +31,6 @@ const BYTES_PER_TICK: usize = 1 << 20;
 /// Sets and cancels timers of one schedule, all or none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeTimers {
-    /// The name of the schedule.
     pub name: ScheduleName,
     /// The staged set with the first changes, if they do not fit into one log entry.
     pub staged: Option<LogIndex>,
@@ -39,69 +38,11 @@ pub struct ChangeTimers {
     pub changes: Arc<[TimerChange]>,
     /// The limits of the leader. A request that adds bytes beyond them is rejected.
     pub limits: TimerLimits,
-    /// The request.
     pub request: RequestMeta,
 }
 
-/// A change of one timer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimerChange {
-    /// Its key.
-    pub key: Box<str>,
-    /// The new timer. `None` cancels it.
-    pub set: Option<SetTimer>,
-}
-
-/// A new or moved timer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetTimer {
-    /// When it fires.
-    pub when: When,
-    /// The JSON text for its firing. Empty means the payload of the schedule.
-    pub payload: Box<str>,
-    /// Whether a timer with this key stays as it is.
-    pub if_absent: bool,
-    /// The trace of the request.
-    pub trace: Since<7, Option<TraceContext>>,
-}
-
-impl SetTimer {
-    /// Returns the timer that this sets at `now`.
-    pub fn timer<'a>(&'a self, key: &'a str, now: Timestamp) -> Timer<'a> {
-        Timer { key, at: self.when.resolve(now), payload: &self.payload, trace: self.trace.0 }
-    }
-}
-
-/// When a timer fires.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum When {
-    /// At this time.
-    At(Timestamp),
-    /// This long after the command.
-    After(Span),
-}
-
-impl When {
-    /// Returns the time of a timer that is set at `now`. It is always later, so all timers of one millisecond are known
-    /// before the first of them fires, and can be numbered.
-    pub fn resolve(self, now: Timestamp) -> Timestamp {
-        let at = match self {
-            Self::At(at) => at,
-            Self::After(delay) => now + delay,
-        };
-        at.max(now.next_millis())
-    }
-}
-
-impl TimerChange {
-    /// Returns at least its size in a log entry, in bytes.
-    pub fn encoded_size(&self) -> usize {
-        let trace = |set: &SetTimer| set.trace.0.map_or(0, |_| TraceContext::BYTES);
-        self.key.len() + self.set.as_ref().map_or(0, |set| set.payload.len() + trace(set)) + 33
-    }
-}
-
-/// Applies a request. A retry with the same key gets the first reply, and does not set a timer again that has fired since.
+/// Applies a request. A retry with the same key gets the first reply, and does not set a timer again that has fired
+/// since.
 pub(super) fn change(cx: &mut ApplyContext<'_>, command: &ChangeTimers) -> Result<TimersChanged, Rejection> {
     let staged = command.staged.map(|set| cx.state.staged.take(set).ok_or(Rejection::StalePlan));
     if let Some(reply) = cx.state.earlier_reply(&command.request)? {
@@ -173,7 +114,8 @@ fn check_limits(
     }
 }
 
-/// Rejects further timers of a namespace that is at its limit of timers or firings. No limit holds a timer that is set.
+/// Rejects further timers of a namespace that is at its limit of timers or firings. A timer that is already set is
+/// never held back by these limits.
 fn check_quota(
     cx: &ApplyContext<'_>,
     schedule: &Schedule,
@@ -190,7 +132,7 @@ fn check_quota(
     let added = count(true).saturating_sub(count(false)) as u64;
     let what = match quota.limits.timers {
         _ if added == 0 => return Ok(()),
-        Some(most) if quota.usage.timers + added > most => "timers",
+        Some(max) if quota.usage.timers + added > max => "timers",
         _ if quota.has_all_firings() => "firings",
         _ => return Ok(()),
     };
@@ -201,11 +143,11 @@ fn check_quota(
 fn apply_to(timers: &mut TimerSet, changes: &[&TimerChange], now: Timestamp) -> Vec<bool> {
     let keys: Vec<&str> = changes.iter().map(|change| &*change.key).collect();
     let mut existed = vec![false; changes.len()];
-    timers.change(&keys, |place, exists| {
-        existed[place] = exists;
-        match &changes[place].set {
+    timers.change(&keys, |index, exists| {
+        existed[index] = exists;
+        match &changes[index].set {
             Some(SetTimer { if_absent: true, .. }) if exists => Change::Keep,
-            Some(set) => Change::Set(set.timer(keys[place], now)),
+            Some(set) => Change::Set(set.timer(keys[index], now)),
             None => Change::Cancel,
         }
     });
@@ -229,10 +171,10 @@ fn record(cx: &mut ApplyContext<'_>, uid: ScheduleUid, changes: &[&TimerChange],
     }
 }
 
-/// Fires up to `most` timers that are due, and returns their number. Begins with the schedule of the oldest one.
-pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
+/// Fires up to `max` timers that are due, and returns their number. Begins with the schedule of the oldest one.
+pub(super) fn fire_due(cx: &mut ApplyContext<'_>, max: u32) -> u32 {
     let (now, mut fired, mut deferred, mut bytes) = (cx.commit.at, 0, 0, 0);
-    while fired.max(deferred) < most
+    while fired.max(deferred) < max
         && bytes < BYTES_PER_TICK
         && let Some((_, uid)) = cx.state.due().next_timer().filter(|(at, _)| *at <= now)
         && let Some(unfinished) = cx.state.schedule(uid).map(|schedule| schedule.unfinished)
@@ -241,9 +183,9 @@ pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
             deferred += 1;
             continue;
         }
-        let mut room = 0..(most - fired).min(cx.capacities().unfinished - unfinished);
+        let mut slots = 0..(max - fired).min(cx.capacities().unfinished - unfinished);
         let is_due = |timer: &Timer<'_>| {
-            let is_due = timer.at <= now && bytes < BYTES_PER_TICK && room.next().is_some();
+            let is_due = timer.at <= now && bytes < BYTES_PER_TICK && slots.next().is_some();
             bytes += if is_due { timer.payload.len() } else { 0 };
             is_due
         };
@@ -256,21 +198,26 @@ pub(super) fn fire_due(cx: &mut ApplyContext<'_>, most: u32) -> u32 {
     fired
 }
 
-fn fire(cx: &mut ApplyContext<'_>, uid: ScheduleUid, DueTimer { key, at, place, payload, trace }: DueTimer) {
-    let id_of = |place| FiringId { uid, scheduled_at: at, run: RerunNumber::of_timer(place) };
+fn fire(
+    cx: &mut ApplyContext<'_>,
+    uid: ScheduleUid,
+    DueTimer { key, at, ordinal, payload, trace }: DueTimer,
+) {
+    let id_of = |ordinal| FiringId { uid, scheduled_at: at, run: RerunNumber::of_timer(ordinal) };
     let id = match &cx.state.gap {
-        // An earlier restore can have chosen the same place.
+        // An earlier restore can have chosen the same ordinal.
         Some(gap) => {
-            (0..=gap.timer_place(at, place)).rev().map(id_of).find(|id| cx.state.firing(*id).is_none())
+            (0..=gap.timer_ordinal(at, ordinal)).rev().map(id_of).find(|id| cx.state.firing(*id).is_none())
         }
         None => None,
     };
     let mode = cx.state.schedule(uid).map(|schedule| schedule.definition.policy.overlap).unwrap_or_default();
-    // Where the overlap rule would skip a scheduled time, a timer waits for its turn.
+    // Where the overlap rule would skip a scheduled time, a timer's firing is blocked instead, because timers are never
+    // skipped.
     let admission = match overlap::admit(cx, uid, mode) {
         Admission::Skip => Admission::Hold,
         admission @ (Admission::Start | Admission::Hold) => admission,
     };
-    let new = NewFiring::of(id.unwrap_or(id_of(place)), FiringKind::Timer(Needs));
+    let new = NewFiring::new(id.unwrap_or(id_of(ordinal)), FiringKind::Timer(Needs));
     start::start(cx, NewFiring { payload, timer: Some(key), trace, ..new }, admission);
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use crate::event::Event;
-use crate::idempotency::RequestMeta;
-use crate::reply::{Change, Rejection, Reply};
-use crate::time::{Span, Timestamp};
-use crate::token::{Access, MAX_KEEP_REPLACED, MAX_TOKEN_ENTRIES, Token, TokenHash};
+use super::ApplyContext;
+use crate::model::event::Event;
+use crate::model::idempotency::RequestMeta;
+use crate::model::reply::{Change, Rejection, Reply};
+use crate::model::token::{Access, MAX_KEEP_REPLACED, MAX_TOKEN_ENTRIES, Token, TokenHash};
+use crate::primitives::time::{Span, Timestamp};
 
 /// Creates a token. Rejected if the name is taken.
 ///
@@ -18,24 +18,20 @@ use crate::token::{Access, MAX_KEEP_REPLACED, MAX_TOKEN_ENTRIES, Token, TokenHas
 /// command nor [`RotateToken`] has an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateToken {
-    /// The name.
     pub name: Arc<str>,
     /// The hash of its text.
     pub hash: TokenHash,
-    /// What it allows.
     pub access: Access,
     /// From when on it is not accepted; `None` if it does not expire.
     pub expires_at: Option<Timestamp>,
     /// A random number for the client's request. Retries have the same one.
     pub request_id: u128,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Replaces the text of a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RotateToken {
-    /// The name.
     pub name: Arc<str>,
     /// The hash of the new text.
     pub hash: TokenHash,
@@ -43,16 +39,13 @@ pub struct RotateToken {
     pub keep_previous: Span,
     /// Identifies the client's request, see [`CreateToken`].
     pub request_id: u128,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// Deletes a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteToken {
-    /// The name.
     pub name: Arc<str>,
-    /// The request.
     pub request: RequestMeta,
 }
 
@@ -63,7 +56,6 @@ pub struct RecordAction {
     pub action: Box<str>,
     /// The object of the action, such as a node id. Can be empty.
     pub target: Box<str>,
-    /// The request.
     pub request: RequestMeta,
 }
 
@@ -151,10 +143,10 @@ fn insert(cx: &mut ApplyContext<'_>, name: &Arc<str>, token: Token) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, Operation};
-    use crate::id::{Epoch, LogIndex};
     use crate::machine::Machine;
-    use crate::token::MAX_TOKENS;
+    use crate::machine::command::{Command, Operation};
+    use crate::model::token::MAX_TOKENS;
+    use crate::primitives::id::{Epoch, LogIndex};
 
     #[test]
     fn the_number_of_tokens_is_limited() {

@@ -4,15 +4,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::arrears;
-use super::context::ApplyContext;
 use super::dropped::Canceller;
-use super::finish;
 use super::phase::{self, Wait};
-use crate::definition::CatchUpMode;
-use crate::firing::{Firing, Phase};
-use crate::format::Since;
-use crate::id::ScheduleUid;
+use super::{ApplyContext, finish, missed_work};
+use crate::model::definition::CatchUpMode;
+use crate::model::firing::{Firing, Phase};
+use crate::primitives::format::Since;
+use crate::primitives::id::ScheduleUid;
 
 /// What a pause does with the firings that wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -50,7 +48,7 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
 /// Releases the firings that a pause holds. The time on hold does not count as waiting.
 pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     let now = cx.commit.at;
-    arrears::resumed(cx, uid);
+    missed_work::resumed(cx, uid);
     for held in idle(cx, uid, |firing| firing.is_on_hold.0) {
         cx.state.change_firing(held.id, |firing| firing.is_on_hold = Since(false));
         if let Some(at) = cx.state.firing(held.id).and_then(|firing| firing.ready_at()) {

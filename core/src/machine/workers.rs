@@ -1,29 +1,33 @@
-//! The live workers for schedules with `deliver: every_worker`, and the ones that get a firing.
+//! What the leader observes about workers, and which of them get a firing.
+//!
+//! There are two lists: the live workers, for schedules with `deliver: every_worker`, and the roster of permanent
+//! workers, whose absence and return are reported.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::context::ApplyContext;
-use super::refusal::Refusal;
-use super::{finish, lifecycle, release};
-use crate::definition::{Definition, Overlap, WorkerSelection};
-use crate::firing::Firing;
-use crate::format::Since;
-use crate::id::ScheduleUid;
-use crate::queue::Namespaces;
-use crate::reply::{Rejection, Reply};
-use crate::schedule::Schedule;
+use super::dropped::Refusal;
+use super::{ApplyContext, finish, lifecycle, notice, release};
+use crate::model::definition::{Definition, NoticeKind, Overlap, WorkerSelection};
+use crate::model::event::Event;
+use crate::model::firing::Firing;
+use crate::model::idempotency::RequestMeta;
+use crate::model::queue::Namespaces;
+use crate::model::reply::{Rejection, Reply};
+use crate::model::schedule::Schedule;
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::id::ScheduleUid;
+use crate::query;
+use crate::state::roster::{PermanentWorker, WorkerKey, WorkerProfile};
 use crate::state::{WorkerGroup, group_of};
 
 /// Changes the list of live workers that schedules with `deliver: every_worker` use. The leader knows from all
 /// nodes which workers ask for work.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateWorkers {
-    /// The queue.
     pub queue: Arc<str>,
-    /// The selection of the schedules.
     pub selection: Arc<WorkerSelection>,
     /// The names of workers that ask for work now.
     pub added: Vec<Arc<str>>,
@@ -31,6 +35,37 @@ pub struct UpdateWorkers {
     pub removed: Vec<Arc<str>>,
     /// Listed workers that serve other namespaces than before. A new one serves all.
     pub namespaces: Since<6, Vec<(Arc<str>, Namespaces)>>,
+}
+
+/// Changes of permanent workers, and of the schedules that wait for a worker.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct UpdateRoster {
+    /// Permanent workers that are new or back, or have another profile.
+    pub present: Vec<(WorkerKey, WorkerProfile)>,
+    /// Permanent workers that have stopped asking for work.
+    pub away: Vec<WorkerKey>,
+    /// Workers that no longer count as permanent.
+    pub forgotten: Vec<WorkerKey>,
+    /// Schedules that have waited for a worker for too long.
+    pub waiting: Vec<ScheduleUid>,
+    /// Schedules that no longer wait.
+    pub served: Vec<ScheduleUid>,
+    pub needs: Needs<5>,
+}
+
+/// Forgets a permanent worker. It is known again if it asks for work.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetWorker {
+    pub worker: WorkerKey,
+    pub request: RequestMeta,
+    pub needs: Needs<5>,
+}
+
+/// The workers that get a firing of one scheduled time.
+pub(super) struct Recipients {
+    pub(super) present: Vec<Arc<str>>,
+    /// Permanent workers that are away. Their firings only record that.
+    pub(super) away: Vec<Arc<str>>,
 }
 
 pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateWorkers) -> Reply {
@@ -74,20 +109,13 @@ pub(super) fn check_selections(
         return Ok(());
     };
     let has_handler = definition.worker_selections().any(|(_, selection)| selection.handler.0.is_some());
-    let (most, what) = match (is_of_handlers, has_handler && !cx.since(6)) {
+    let (max, what) = match (is_of_handlers, has_handler && !cx.since(6)) {
         (true, _) => (cx.capacities().handlers, "handlers: use another queue"),
         (false, true) => (cx.capacities().worker_selections, "handlers and worker_labels: use another queue"),
         (false, false) => (cx.capacities().worker_selections, "worker_labels: use one of them"),
     };
-    let why = format!("the schedules of queue {queue} use {most} different {what}");
+    let why = format!("the schedules of queue {queue} use {max} different {what}");
     Err(Rejection::Limit(why.into()))
-}
-
-/// The workers that get a firing of one scheduled time.
-pub(super) struct Recipients {
-    pub(super) present: Vec<Arc<str>>,
-    /// Permanent workers that are away. Their firings only record that.
-    pub(super) away: Vec<Arc<str>>,
 }
 
 /// Returns the workers that get a firing of a schedule with `deliver: every_worker`: the live ones, or the
@@ -131,4 +159,81 @@ fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Ve
     };
     let serving = listed.filter(serves);
     serving.cloned().partition(|name| known(name).is_none_or(|worker| !worker.is_away))
+}
+
+pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -> Reply {
+    let (now, room) = (cx.commit.at, cx.room(|sizes| sizes.permanent_workers));
+    for (key, profile) in &command.present {
+        let known = cx.state.roster.workers().get(key).cloned();
+        let since = known.as_ref().filter(|known| !known.is_away).map_or(now, |known| known.since);
+        cx.state.roster.put(
+            key.clone(),
+            PermanentWorker { profile: profile.clone(), is_away: false, since },
+            room,
+        );
+        if let Some(known) = known.filter(|known| known.is_away) {
+            notify(cx, key, &known.profile, NoticeKind::Served(Needs));
+        }
+    }
+    for key in &command.away {
+        let Some(known) = cx.state.roster.workers().get(key).filter(|known| !known.is_away).cloned() else {
+            continue;
+        };
+        cx.state.roster.put(
+            key.clone(),
+            PermanentWorker { profile: known.profile.clone(), is_away: true, since: now },
+            room,
+        );
+        notify(cx, key, &known.profile, NoticeKind::WorkerAway(Needs));
+    }
+    for key in &command.forgotten {
+        forget_worker(cx, key);
+    }
+    for uid in &command.waiting {
+        let Some(schedule) = cx.state.schedule(*uid) else { continue };
+        let firing = query::longest_waiting(cx.state, schedule, now).map(|(_, firing)| firing.id);
+        if cx.state.roster.set_reported(*uid, true) {
+            notice::add(cx, *uid, NoticeKind::Waiting(Needs), firing, None, 1);
+        }
+    }
+    for uid in &command.served {
+        cx.state.roster.clear_missed(*uid);
+        if cx.state.roster.set_reported(*uid, false) {
+            notice::add(cx, *uid, NoticeKind::Served(Needs), None, None, 1);
+        }
+    }
+    Reply::Changed(true)
+}
+
+/// Returns true if the worker was known. An absence that was reported ends with it.
+fn forget_worker(cx: &mut ApplyContext<'_>, key: &WorkerKey) -> bool {
+    if let Some(away) =
+        cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.since(6)).cloned()
+    {
+        notify(cx, key, &away.profile, NoticeKind::CaughtUp(Needs));
+    }
+    cx.state.roster.forget(key)
+}
+
+/// Adds a notice about a worker to each schedule that needs it.
+fn notify(cx: &mut ApplyContext<'_>, (queue, name): &WorkerKey, profile: &WorkerProfile, kind: NoticeKind) {
+    let of_queue =
+        cx.state.by_queue.get(queue).into_iter().flatten().filter_map(|uid| cx.state.schedule(*uid));
+    let served = of_queue.filter(|schedule| schedule.needs_workers() && profile.serves(schedule));
+    for uid in served.map(|schedule| schedule.uid).collect::<Vec<_>>() {
+        notice::add(cx, uid, kind, None, Some(name), 1);
+    }
+}
+
+pub(super) fn forget(cx: &mut ApplyContext<'_>, command: &ForgetWorker) -> Result<Reply, Rejection> {
+    if !forget_worker(cx, &command.worker) {
+        return Err(Rejection::NotFound);
+    }
+    let ((queue, name), by) = (&command.worker, command.request.by.clone());
+    cx.emit(Event::ActionRecorded {
+        action: "forget_worker".into(),
+        target: format!("{queue}/{name}").into(),
+        by,
+    });
+    Ok(Reply::Deleted(true))
 }

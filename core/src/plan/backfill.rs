@@ -9,17 +9,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{PlanError, Planner, WriteTarget};
-use crate::backfill::{Backfill, BackfillPlan, FIRES_PER_STEP, INSTANTS_PER_STEP, MAX_SCHEDULED_TIMES};
-use crate::command::{CreateBackfill, Operation, StepBackfill};
-use crate::definition::ScheduleName;
-use crate::firing::FiringId;
-use crate::follow_up::MAX_FOLLOW_UP_DEPTH;
-use crate::id::{RerunNumber, ScheduleUid};
-use crate::occurrences::Occurrences;
-use crate::places::Places;
-use crate::schedule::Schedule;
+use crate::collections::fair_semaphore::FairSemaphore;
+use crate::machine::command::{CreateBackfill, Operation, StepBackfill};
+use crate::model::backfill::{
+    Backfill, BackfillPlan, FIRES_PER_STEP, INSTANTS_PER_STEP, MAX_SCHEDULED_TIMES,
+};
+use crate::model::definition::ScheduleName;
+use crate::model::firing::FiringId;
+use crate::model::follow_up::MAX_FOLLOW_UP_DEPTH;
+use crate::model::schedule::Schedule;
+use crate::primitives::id::{RerunNumber, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::occurrences::Occurrences;
 use crate::state::MachineState;
-use crate::time::{Span, Timestamp};
 
 /// Reads from the ledger which scheduled times have fired.
 ///
@@ -35,9 +37,9 @@ pub trait FiringHistory {
         None
     }
 
-    /// For a firing that [has a place](RerunNumber::has_place): returns the key of its timer, if it has one, and the highest
-    /// run number of that place. `None` if there is no such firing.
-    fn placed(&self, _firing: FiringId) -> Option<(Option<Box<str>>, RerunNumber)> {
+    /// For a firing that [has an ordinal](RerunNumber::has_place): returns the key of its timer, if it has one, and the
+    /// highest run number with that ordinal. `None` if there is no such firing.
+    fn runs_with_ordinal(&self, _firing: FiringId) -> Option<(Option<Box<str>>, RerunNumber)> {
         None
     }
 
@@ -110,22 +112,22 @@ impl Planner {
         }))
     }
 
-    /// Plans the next steps of up to `most` backfills that are due: namespaces in turn, the longest waiting first. They belong to
-    /// different schedules, so no step makes another one stale. Call it again after the steps are applied,
-    /// because more can be due.
+    /// Plans the next steps of up to `max` backfills that are due: round robin by namespace, the longest waiting first.
+    /// They belong to different schedules, so no step makes another one stale. Call it again after the steps are
+    /// applied, because more can be due.
     pub fn step_backfills(
         &mut self,
         state: &MachineState,
         now: Timestamp,
         past: &dyn FiringHistory,
-        most: usize,
+        max: usize,
     ) -> Vec<StepBackfill> {
         let due = state.due().backfills().take_while(|(at, _)| *at <= now).filter_map(|(_, id)| {
             let backfill = state.backfill(id)?;
             let schedule = state.schedule(backfill.uid)?;
             Some((schedule.name.namespace(), (backfill, schedule)))
         });
-        let chosen = Places::new(most).in_turn(due).into_iter().take(most);
+        let chosen = FairSemaphore::new(max).round_robin(due).into_iter().take(max);
         chosen.map(|(_, (backfill, schedule))| self.step(state, backfill, schedule, past)).collect()
     }
 
@@ -152,13 +154,13 @@ impl Planner {
         {
             return StepBackfill { failure: Some(error.to_string().into()), ..empty };
         }
-        let room = free_capacity(backfill);
-        let most = if backfill.plan.refire { room } else { (room * TIMES_PER_FIRING).min(INSTANTS_PER_STEP) };
+        let free = free_capacity(backfill);
+        let max = if backfill.plan.refire { free } else { (free * TIMES_PER_FIRING).min(INSTANTS_PER_STEP) };
         let instants = self.guarded(schedule, |planner, schedule| {
-            Ok(first_of(&planner.series(state, &schedule.definition)?, backfill, most))
+            Ok(first_of(&planner.series(state, &schedule.definition)?, backfill, max))
         });
         match instants {
-            Ok((instants, is_rest)) => fill_step(backfill, &instants, is_rest, room, past, empty),
+            Ok((instants, is_rest)) => fill_step(backfill, &instants, is_rest, free, past, empty),
             Err(reason) => StepBackfill { failure: Some(reason.into()), ..empty },
         }
     }
@@ -230,9 +232,9 @@ fn count(series: &Occurrences, plan: &BackfillPlan) -> Result<u64, PlanError> {
 }
 
 /// Counts the scheduled times in `(after, until]`. Ranges of up to ten years are counted by day. Longer ones
-/// are counted one by one, up to `most`.
+/// are counted one by one, up to `max`.
 pub(super) fn count_up_to(
-    most: u64,
+    max: u64,
     series: &Occurrences,
     after: Timestamp,
     until: Timestamp,
@@ -240,9 +242,9 @@ pub(super) fn count_up_to(
     if until.since(after) <= MAX_COUNTED_BY_DAY {
         return Ok(series.count(after, until));
     }
-    let bound = usize::try_from(most).unwrap_or(usize::MAX);
+    let bound = usize::try_from(max).unwrap_or(usize::MAX);
     let walked = walk(series, after, until).take(bound.saturating_add(1)).count() as u64;
-    if walked > most { Err(PlanError::TooMany(most)) } else { Ok(walked) }
+    if walked > max { Err(PlanError::TooMany(max)) } else { Ok(walked) }
 }
 
 fn walk(series: &Occurrences, after: Timestamp, until: Timestamp) -> impl Iterator<Item = Timestamp> {
@@ -272,25 +274,25 @@ fn fired_in(
 
 /// Returns how many firings the next step may create.
 fn free_capacity(backfill: &Backfill) -> usize {
-    let room = backfill.plan.max_in_flight.saturating_sub(backfill.unfinished) as usize;
-    room.min(if backfill.plan.pace == Span::ZERO { FIRES_PER_STEP } else { 1 })
+    let free = backfill.plan.max_in_flight.saturating_sub(backfill.unfinished) as usize;
+    free.min(if backfill.plan.pace == Span::ZERO { FIRES_PER_STEP } else { 1 })
 }
 
 /// Returns the next scheduled times of the backfill, and whether they are the last ones.
-fn first_of(series: &Occurrences, backfill: &Backfill, most: usize) -> (Vec<Timestamp>, bool) {
+fn first_of(series: &Occurrences, backfill: &Backfill, max: usize) -> (Vec<Timestamp>, bool) {
     let mut instants: Vec<Timestamp> =
-        walk(series, backfill.position, backfill.plan.until).take(most + 1).collect();
-    let is_rest = instants.len() <= most;
-    instants.truncate(most);
+        walk(series, backfill.position, backfill.plan.until).take(max + 1).collect();
+    let is_rest = instants.len() <= max;
+    instants.truncate(max);
     (instants, is_rest)
 }
 
-/// Adds scheduled times to the step, to fire or to leave out, until there is no room for another firing.
+/// Adds scheduled times to the step, to fire or to leave out, until it has `free` firings.
 fn fill_step(
     backfill: &Backfill,
     instants: &[Timestamp],
     is_rest: bool,
-    room: usize,
+    free: usize,
     past: &dyn FiringHistory,
     mut step: StepBackfill,
 ) -> StepBackfill {
@@ -309,7 +311,7 @@ fn fill_step(
                 continue;
             }
         };
-        if step.fire.len() == room {
+        if step.fire.len() == free {
             step.done = false;
             break;
         }

@@ -10,19 +10,25 @@
 //!
 //! After a freeze with [`Deferral::run_once`], the newest time is never too late, and it stands for the older ones.
 
-use super::{PlannerOptions, jitter};
-use crate::command::{Decision, Fire, Skip};
-use crate::definition::{CatchUp, CatchUpMode};
-use crate::event::SkipReason;
-use crate::firing::FiringKind;
-use crate::format::Needs;
-use crate::maintenance::Deferral;
-use crate::occurrences::Occurrences;
-use crate::schedule::Schedule;
-use crate::time::{Span, Timestamp};
+use super::PlannerOptions;
+use crate::machine::command::{Decision, Fire, Skip};
+use crate::model::definition::{CatchUp, CatchUpMode, Jitter};
+use crate::model::event::SkipReason;
+use crate::model::firing::FiringKind;
+use crate::model::maintenance::Deferral;
+use crate::model::schedule::Schedule;
+use crate::primitives::format::Needs;
+use crate::primitives::hash::mix;
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::occurrences::Occurrences;
 
 /// A preview assumes that the tick comes this long after the end of a freeze.
 const TICK_DELAY: Span = Span::from_secs(1);
+
+/// The maximum delay with `auto`.
+const MAX_AUTO_JITTER: Span = Span::from_secs(10);
+/// With `auto`, the maximum delay is one tenth of the time since the previous scheduled time.
+const AUTO_JITTER_DIVISOR: u64 = 10;
 
 /// What becomes of the times in a range, each list in order.
 #[derive(Default)]
@@ -48,14 +54,14 @@ pub(super) fn decide(
     let on_time = |scheduled_at| Fire {
         scheduled_at,
         kind: FiringKind::Scheduled,
-        delay: jitter::delay(schedule, series, scheduled_at),
+        delay: jitter_delay(schedule, series, scheduled_at),
     };
     let fire = outcome.late.into_iter().map(late).chain(outcome.fresh.into_iter().map(on_time)).collect();
     Decision { skips: outcome.skips, fire, ..empty(schedule, series, now.max(from)) }
 }
 
-/// Returns the first time that runs at the end of the freezes that defer the time `at`. All later ones run too, and earlier
-/// ones are skipped. `freezes` are those that select the schedule.
+/// Returns the first time that runs at the end of the freezes that defer the time `at`. All later ones run too, and
+/// earlier ones are skipped. `freezes` are those that select the schedule.
 pub fn first_run_after(
     freezes: &[Deferral],
     options: &PlannerOptions,
@@ -154,7 +160,7 @@ pub(super) fn end_pause(
     decision
 }
 
-/// Skips the times of a gap that an operator has left out. Later ones follow the catch-up rule.
+/// Skips the times of a recovery window, because an operator has chosen to. Later ones follow the catch-up rule.
 pub(super) fn skip_gap(
     freezes: &[Deferral],
     options: &PlannerOptions,
@@ -208,13 +214,33 @@ fn last_of(series: &Occurrences, after: Timestamp, until: Timestamp) -> Option<T
     series.last_in(after, until).map(|occurrence| occurrence.at)
 }
 
-/// Returns the newest scheduled times in `(after, until]`, at most `most`, in order.
-fn newest_of(series: &Occurrences, after: Timestamp, until: Timestamp, most: usize) -> Vec<Timestamp> {
+/// Returns the newest scheduled times in `(after, until]`, at most `max`, in order.
+fn newest_of(series: &Occurrences, after: Timestamp, until: Timestamp, max: usize) -> Vec<Timestamp> {
     let mut instants: Vec<Timestamp> = std::iter::successors(last_of(series, after, until), |at| {
         last_of(series, after, *at - Span::from_millis(1))
     })
-    .take(most)
+    .take(max)
     .collect();
     instants.reverse();
     instants
+}
+
+/// Returns how long jitter delays the start of a firing. Its scheduled time does not change.
+///
+/// The delay is the same on every node and for every attempt, and ends
+/// before the next scheduled time.
+fn jitter_delay(schedule: &Schedule, series: &Occurrences, scheduled_at: Timestamp) -> Span {
+    let max = match schedule.definition.policy.jitter {
+        Jitter::Fixed(Span::ZERO) => return Span::ZERO,
+        Jitter::Fixed(max) => max,
+        Jitter::Auto => series.prev(scheduled_at).map_or(Span::ZERO, |previous| {
+            let part = scheduled_at.since(previous.at).as_millis() / AUTO_JITTER_DIVISOR;
+            Span::from_millis(part.min(MAX_AUTO_JITTER.as_millis()))
+        }),
+    };
+    let until_next =
+        series.next(scheduled_at).map_or(u64::MAX, |next| next.at.since(scheduled_at).as_millis() - 1);
+    let max = max.as_millis().min(until_next);
+    let seed = schedule.uid.0 ^ (scheduled_at.as_millis() as u64).rotate_left(32);
+    Span::from_millis(mix(seed) % (max + 1))
 }

@@ -5,9 +5,9 @@
 //! is not possible.
 
 use super::Planner;
-use crate::command::{Decision, DeleteSchedule, Operation, PutSchedule};
+use crate::machine::command::{Decision, DeleteSchedule, Operation, PutSchedule};
+use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
-use crate::time::Timestamp;
 
 /// A planned command, with the time until which it is valid.
 #[derive(Debug, Clone)]

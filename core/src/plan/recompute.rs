@@ -4,9 +4,9 @@
 //! work is done in bounded parts, so that ticks do not wait for a million schedules.
 
 use super::{Planner, undecided_after};
-use crate::command::{NextChange, Operation, RecomputeNext, SetTzdbVersion};
-use crate::cron::tzdb_version;
-use crate::schedule::Schedule;
+use crate::machine::command::{NextChange, Operation, RecomputeNext, SetTzdbVersion};
+use crate::model::schedule::Schedule;
+use crate::recurrence::cron::tzdb_version;
 use crate::state::MachineState;
 
 /// The maximum number of schedules that are evaluated for one command.
@@ -26,8 +26,8 @@ impl Planner {
         let mut moved = Vec::new();
         let mut last = None;
         let mut complete = true;
-        for (place, schedule) in state.schedules_after(after).enumerate() {
-            if place == MAX_EVALUATED || moved.len() == MAX_CHANGES {
+        for (index, schedule) in state.schedules_after(after).enumerate() {
+            if index == MAX_EVALUATED || moved.len() == MAX_CHANGES {
                 complete = false;
                 break;
             }

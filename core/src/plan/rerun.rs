@@ -2,15 +2,15 @@
 
 use super::backfill::{FiringHistory, is_known};
 use super::{PlanError, Planner, WriteTarget};
-use crate::command::{Operation, RequestMeta, Rerun};
-use crate::definition::Overlap;
-use crate::firing::{FiringId, FiringKind, RunsFor};
-use crate::format::Since;
-use crate::id::RerunNumber;
-use crate::schedule::{Schedule, ScheduleState};
+use crate::machine::command::{Operation, RequestMeta, Rerun};
+use crate::model::definition::Overlap;
+use crate::model::firing::{FiringId, FiringKind, RunsFor};
+use crate::model::schedule::{Schedule, ScheduleState};
+use crate::model::trace::TraceContext;
+use crate::primitives::format::Since;
+use crate::primitives::id::RerunNumber;
+use crate::primitives::time::{Span, Timestamp};
 use crate::state::MachineState;
-use crate::time::{Span, Timestamp};
-use crate::trace::TraceContext;
 
 /// Values that a user sets for one firing.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -37,7 +37,7 @@ impl Planner {
         let schedule = state.schedule(firing.uid).ok_or(PlanError::Gone)?;
         if firing.run.has_place() {
             is_known(schedule, firing.scheduled_at - Span::from_millis(1), past)?;
-            let (key, highest) = past.placed(firing).ok_or(PlanError::NotFired)?;
+            let (key, highest) = past.runs_with_ordinal(firing).ok_or(PlanError::NotFired)?;
             if highest.0 == *highest.all_runs().end() {
                 return Err(PlanError::TooManyRuns);
             }

@@ -3,14 +3,14 @@
 
 use super::backfill::{FiringHistory, count_up_to};
 use super::{PlanError, Planner, WriteTarget};
-use crate::backfill::{BackfillPlan, MAX_SCHEDULED_TIMES};
-use crate::command::{Decision, Operation, SetWatermark, Skip};
-use crate::definition::ScheduleName;
-use crate::event::SkipReason;
-use crate::occurrences::Occurrences;
-use crate::schedule::Schedule;
+use crate::machine::command::{Decision, Operation, SetWatermark, Skip};
+use crate::model::backfill::{BackfillPlan, MAX_SCHEDULED_TIMES};
+use crate::model::definition::ScheduleName;
+use crate::model::event::SkipReason;
+use crate::model::schedule::Schedule;
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::occurrences::Occurrences;
 use crate::state::MachineState;
-use crate::time::{Span, Timestamp};
 
 /// The maximum number of unfinished firings while the watermark is moved back.
 pub const REWIND_MAX_IN_FLIGHT: u32 = 100;

@@ -1,36 +1,35 @@
-//! Plans the operations of users on schedules. Each plan includes the decision for everything that is due
-//! before it.
+//! Plans the operations of users on schedules. Each plan includes the decision for everything that is due before it. In
+//! a set of schedules, each is planned as if it were alone.
 
 use std::sync::Arc;
 
 use super::{FiringOverrides, Planner};
-use crate::command::{
-    Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RequestMeta,
-    ResumeSchedule, Trigger, WaitingFirings,
+use crate::machine::command::{
+    BulkApply, Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RequestMeta,
+    ResumeSchedule, StageSchedules, Trigger, WaitingFirings,
 };
-use crate::definition::{Definition, ScheduleName};
-use crate::format::Since;
-use crate::occurrences::SpecError;
-use crate::schedule::Schedule;
-use crate::spec::Spec;
+use crate::model::definition::{Definition, ScheduleName};
+use crate::model::schedule::Schedule;
+use crate::primitives::format::Since;
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::occurrences::SpecError;
+use crate::recurrence::spec::Spec;
 use crate::state::MachineState;
-use crate::time::{Span, Timestamp};
+use crate::state::staged_sets::{StagedPart, StagedSchedule};
 
 /// The target of a user's write.
 #[derive(Debug, Clone)]
 pub struct WriteTarget {
-    /// The name of the schedule.
     pub name: ScheduleName,
-    /// The precondition.
     pub condition: Precondition,
-    /// The request.
     pub request: RequestMeta,
 }
 
 /// The options of a pause.
 #[derive(Debug, Clone, Default)]
 pub struct PauseOptions {
-    /// The reason, for people.
+    /// A human-readable reason.
     pub note: Box<str>,
     /// When the schedule resumes automatically.
     pub until: Option<Timestamp>,
@@ -63,7 +62,7 @@ impl Planner {
         self.put_schedule(state, at, wanted, definition).map(Operation::PutSchedule)
     }
 
-    pub(super) fn put_schedule(
+    fn put_schedule(
         &mut self,
         state: &MachineState,
         at: Timestamp,
@@ -89,12 +88,11 @@ impl Planner {
         })
     }
 
-    /// Plans to delete a schedule.
     pub fn delete(&mut self, state: &MachineState, at: Timestamp, wanted: WriteTarget) -> Operation {
         Operation::DeleteSchedule(self.delete_schedule(state, at, wanted))
     }
 
-    pub(super) fn delete_schedule(
+    fn delete_schedule(
         &mut self,
         state: &MachineState,
         at: Timestamp,
@@ -110,7 +108,6 @@ impl Planner {
         }
     }
 
-    /// Plans to pause a schedule.
     pub fn pause(
         &mut self,
         state: &MachineState,
@@ -131,7 +128,6 @@ impl Planner {
         })
     }
 
-    /// Plans to resume a schedule.
     pub fn resume(
         &mut self,
         state: &MachineState,
@@ -213,5 +209,62 @@ impl Planner {
         let reached = scheduled_at + self.options.failover_grace >= now
             || window.is_none_or(|window: Span| scheduled_at + window >= now);
         scheduled_at > now || (definition.specs.len() == 1 && reached)
+    }
+}
+
+/// A set of schedules to write.
+#[derive(Debug, Clone)]
+pub struct BulkWrite {
+    pub puts: Vec<(ScheduleName, Arc<Definition>)>,
+    pub prunes: Vec<ScheduleName>,
+    pub request: RequestMeta,
+}
+
+impl Planner {
+    /// Plans one command that puts and deletes a set of schedules.
+    /// Fails with the index of the first definition that cannot be evaluated, and the reason.
+    pub fn apply(
+        &mut self,
+        state: &MachineState,
+        at: Timestamp,
+        wanted: BulkWrite,
+    ) -> Result<Operation, (usize, SpecError)> {
+        // Only the set has an idempotency key. Its parts are never retried alone.
+        let request = RequestMeta { origin: None, by: wanted.request.by.clone(), key: None };
+        let part = |name| WriteTarget { name, condition: Precondition::None, request: request.clone() };
+        let mut puts = Vec::with_capacity(wanted.puts.len());
+        for (index, (name, definition)) in wanted.puts.into_iter().enumerate() {
+            puts.push(self.put_schedule(state, at, part(name), definition).map_err(|error| (index, error))?);
+        }
+        let prunes: Vec<DeleteSchedule> =
+            wanted.prunes.into_iter().map(|name| self.delete_schedule(state, at, part(name))).collect();
+        Ok(Operation::BulkApply(BulkApply { puts, prunes, request: wanted.request }))
+    }
+
+    /// Plans a command that stores one part of a set. `set` is the log index of the first part; `None` starts
+    /// a new set.
+    /// Fails as [`Planner::apply`] does.
+    pub fn stage(
+        &mut self,
+        state: &MachineState,
+        at: Timestamp,
+        set: Option<LogIndex>,
+        puts: Vec<(ScheduleName, Arc<Definition>)>,
+        prunes: Vec<ScheduleUid>,
+    ) -> Result<Operation, (usize, SpecError)> {
+        let mut staged = Vec::with_capacity(puts.len());
+        for (index, (name, definition)) in puts.into_iter().enumerate() {
+            let series = self.series(state, &definition).map_err(|error| (index, error))?;
+            let next_at = match *definition.specs {
+                // A staged schedule begins before its only time, however old. A tick then records that it is too late.
+                [Spec::At(only)] if only <= at => Some(only),
+                // Ignores the watermark of a stored schedule, which can be deleted or rewound before the set is
+                // applied.
+                _ => series.next(at).map(|occurrence| occurrence.at),
+            };
+            staged.push(StagedSchedule { name, definition, next_at });
+        }
+        let part = StagedPart { rules_at: state.rules_at(), puts: staged, prunes, timers: Since::default() };
+        Ok(Operation::StageSchedules(StageSchedules { set, part: Arc::new(part) }))
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::MachineState;
-use crate::calendar::Calendar;
-use crate::id::{LogIndex, ScheduleUid};
-use crate::occurrences::CalendarLookup;
-use crate::time::Timestamp;
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::recurrence::calendar::Calendar;
+use crate::recurrence::occurrences::CalendarLookup;
 
 /// The state of calendars and time zones, on which planning depends.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -36,16 +36,13 @@ pub const KEPT_VERSIONS: usize = 4;
 /// A calendar in the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CalendarEntry {
-    /// The current content.
     pub calendar: Arc<Calendar>,
     /// The earlier contents, each with the last scheduled time for which it applies. The newest is last. At
     /// most [`KEPT_VERSIONS`].
     pub before: Vec<(Arc<Calendar>, Timestamp)>,
-    /// When it was last changed.
     pub updated_at: Timestamp,
     /// The log index of that change; used as the entity tag.
     pub updated_index: LogIndex,
-    /// The user who made that change.
     pub updated_by: Box<str>,
 }
 
@@ -72,7 +69,6 @@ impl CalendarLookup for MachineState {
 }
 
 impl MachineState {
-    /// Returns the state of calendars and time zones.
     pub fn rules(&self) -> &CalendarState {
         &self.rules
     }

@@ -4,11 +4,12 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::MachineState;
-use crate::id::ScheduleUid;
-use crate::schedule::Schedule;
-use crate::time::Timestamp;
+use crate::model::schedule::Schedule;
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::time::Timestamp;
 
-/// The schedules that a tick has found in a hold. A hold visits no schedule when it begins.
+/// The schedules whose due work a tick has deferred because of a hold. They are found lazily, so starting a hold does
+/// not have to visit any schedule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deferred {
     /// The first undecided time. Meanwhile, `next_at` of the schedule is the end of the hold.

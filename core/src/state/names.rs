@@ -2,9 +2,9 @@
 
 use std::ops::Bound;
 
-use crate::definition::ScheduleName;
-use crate::id::ScheduleUid;
-use crate::packed::PackedMap;
+use crate::collections::packed::PackedMap;
+use crate::model::definition::ScheduleName;
+use crate::primitives::id::ScheduleUid;
 
 /// The uids of all schedules, ordered by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

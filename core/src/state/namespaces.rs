@@ -6,12 +6,13 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::MachineState;
-use crate::id::ScheduleUid;
-use crate::namespace::{Limits, Quota, Recipients, Usage};
-use crate::schedule::Schedule;
-use crate::time::{Span, Timestamp};
+use crate::model::namespace::{Limits, Quota, Recipients, Usage};
+use crate::model::schedule::Schedule;
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::time::{Span, Timestamp};
 
-/// A schedule is behind if it has an unfinished firing that is this old. So a burst passes the default limit of firings.
+/// A schedule is behind if it has an unfinished firing that is this old. The default limit of firings applies only to
+/// such schedules, so that a short burst can exceed it.
 const BEHIND: Span = Span::from_secs(60);
 
 impl MachineState {
@@ -63,8 +64,8 @@ impl MachineState {
         if self.quotas.is_empty() { None } else { self.quotas.get(self.schedule(uid)?.name.namespace()) }
     }
 
-    /// Returns true if a schedule gets no further firing, because its namespace has too many. A namespace without a limit
-    /// has a default one for each queue, so that a queue without a worker cannot fill the memory.
+    /// Returns true if a schedule gets no further firing, because its namespace has too many. A namespace without a
+    /// limit has a default one for each queue, so that a queue without a worker cannot fill the memory.
     pub(crate) fn is_at_firing_limit(&self, schedule: &Schedule, now: Timestamp) -> bool {
         if let Some(quota) = self.quota_of(schedule.uid).filter(|quota| quota.limits.firings.is_some()) {
             return quota.has_all_firings();

@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::dead_letter::DeadLetters;
 use super::{CalendarEntry, MachineState};
-use crate::backfill::Backfill;
-use crate::dead_letter::DeadLetters;
-use crate::definition::{Action, Definition, ScheduleName};
-use crate::firing::Followers;
-use crate::follow_up::{FollowUp, FollowUpAction, FollowUpId};
-use crate::id::{BackfillId, ScheduleUid};
-use crate::mutant::{self, Mutant};
-use crate::queue::{Queue, QueueSettings};
-use crate::schedule::Schedule;
-use crate::time::Timestamp;
-use crate::token::Token;
+use crate::model::backfill::Backfill;
+use crate::model::definition::{Action, Definition, ScheduleName};
+use crate::model::firing::Followers;
+use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
+use crate::model::queue::{Queue, QueueSettings};
+use crate::model::schedule::Schedule;
+use crate::model::token::Token;
+use crate::primitives::id::{BackfillId, ScheduleUid};
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::Timestamp;
 
 /// Returns the range of all names after `after`, or of all names.
 pub(super) fn behind(after: Option<&str>) -> (Bound<&str>, Bound<&str>) {
@@ -31,7 +31,7 @@ pub struct RefCounts(OrdMap<Arc<str>, u32>);
 
 impl RefCounts {
     /// Returns the number of schedules that use this name.
-    pub fn of(&self, name: &str) -> u32 {
+    pub fn get(&self, name: &str) -> u32 {
         self.0.get(name).copied().unwrap_or(0)
     }
 
@@ -42,7 +42,7 @@ impl RefCounts {
         names.sort_unstable();
         names.dedup();
         for name in names {
-            match self.of(name).saturating_add_signed(by) {
+            match self.get(name).saturating_add_signed(by) {
                 0 => self.0.remove(name),
                 users => self.0.insert(name.into(), users),
             };
@@ -61,7 +61,6 @@ impl MachineState {
         self.backfills.values()
     }
 
-    /// Returns the calendar with this name.
     pub fn calendar(&self, name: &str) -> Option<&Arc<CalendarEntry>> {
         self.calendars.get(name)
     }
@@ -76,7 +75,7 @@ impl MachineState {
 
     /// Returns the number of schedules that use a calendar.
     pub fn calendar_users(&self, name: &str) -> u32 {
-        self.calendar_users.of(name)
+        self.calendar_users.get(name)
     }
 
     /// Returns the queue with this name, if it has its own settings.
@@ -89,14 +88,14 @@ impl MachineState {
         self.queues.iter()
     }
 
-    /// Returns up to `most` queue names after `after`, in order. Includes queues that have their own
+    /// Returns up to `max` queue names after `after`, in order. Includes queues that have their own
     /// settings, contain firings or are used by a schedule.
-    pub fn queue_names_after(&self, after: Option<&str>, most: usize) -> Vec<Arc<str>> {
-        let put = self.queues.range::<_, str>(behind(after)).map(|(name, _)| name).take(most);
-        let named = self.queue_users.0.range::<_, str>(behind(after)).map(|(name, _)| name).take(most);
-        let filled = self.due().queued().names_within(behind(after)).take(most);
+    pub fn queue_names_after(&self, after: Option<&str>, max: usize) -> Vec<Arc<str>> {
+        let put = self.queues.range::<_, str>(behind(after)).map(|(name, _)| name).take(max);
+        let named = self.queue_users.0.range::<_, str>(behind(after)).map(|(name, _)| name).take(max);
+        let filled = self.due().queued().names_within(behind(after)).take(max);
         let names: BTreeSet<&Arc<str>> = put.chain(named).chain(filled).collect();
-        names.into_iter().take(most).cloned().collect()
+        names.into_iter().take(max).cloned().collect()
     }
 
     /// Returns the settings of a queue, or the defaults.
@@ -109,24 +108,22 @@ impl MachineState {
         &self.tokens
     }
 
-    /// Returns the token with this name.
     pub fn token(&self, name: &str) -> Option<&Arc<Token>> {
         self.tokens.get(name)
     }
 
-    /// Returns the dead letters.
     pub fn dead_letters(&self) -> &DeadLetters {
         &self.dead_letters
     }
 
     /// Returns the pending follow-ups, in the order in which their firings ended.
     pub fn follow_ups(&self) -> impl Iterator<Item = &Arc<FollowUp>> {
-        self.chains.iter()
+        self.follow_ups.iter()
     }
 
-    /// Returns true if the firing of a follow-up can have the millisecond of an earlier one of the same tick. Otherwise a
-    /// schedule would get at most 1,000 a second. The firings for every worker need the run numbers, and so do the timers
-    /// of a restore.
+    /// Returns true if the firing of a follow-up can have the millisecond of an earlier one of the same tick. Otherwise
+    /// a schedule would get at most 1,000 a second. It is not possible with `deliver: every_worker` or in a recovery
+    /// window, because the firings for the workers and the timers of a restore already use the run numbers.
     pub(crate) fn can_share_time(&self, follow_up: &FollowUp, follower: &Schedule, at: Timestamp) -> bool {
         self.format_level.0 >= 6
             && !matches!(follow_up.next, FollowUpAction::Join { .. })
@@ -143,7 +140,8 @@ impl MachineState {
         }
     }
 
-    /// Returns the schedule that a name in `on_success` or `on_failure` stands for. That includes a task that had the name.
+    /// Returns the schedule that a name in `on_success` or `on_failure` stands for. That includes a task that had the
+    /// name.
     pub fn follower_named(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
         let follows_renames = self.format_level.0 >= 7 && !mutant::is_on(Mutant::FollowUpByName);
         if follows_renames { self.named_now_or_before(name) } else { self.named(name) }
@@ -191,20 +189,20 @@ impl MachineState {
         self.queues.remove(name);
     }
 
-    pub(crate) fn insert_follow_up(&mut self, chain: Arc<FollowUp>) {
-        self.update_unindexed(chain.from, |schedule| schedule.pending_follow_ups += 1);
-        self.chains.insert(chain);
+    pub(crate) fn insert_follow_up(&mut self, follow_up: Arc<FollowUp>) {
+        self.update_unindexed(follow_up.from, |schedule| schedule.pending_follow_ups += 1);
+        self.follow_ups.insert(follow_up);
     }
 
     pub(crate) fn remove_follow_up(&mut self, id: FollowUpId) -> Option<Arc<FollowUp>> {
-        let chain = self.chains.remove(id)?;
-        self.update_unindexed(chain.from, |schedule| schedule.pending_follow_ups -= 1);
-        Some(chain)
+        let follow_up = self.follow_ups.remove(id)?;
+        self.update_unindexed(follow_up.from, |schedule| schedule.pending_follow_ups -= 1);
+        Some(follow_up)
     }
 
     /// Removes and returns the pending follow-ups of a schedule that is about to be deleted.
     pub(crate) fn remove_follow_ups_of(&mut self, uid: ScheduleUid) -> Vec<Arc<FollowUp>> {
-        let ids: Vec<FollowUpId> = self.chains.of_origin(uid).map(|chain| chain.id).collect();
+        let ids: Vec<FollowUpId> = self.follow_ups.caused_by(uid).map(|follow_up| follow_up.id).collect();
         ids.into_iter().filter_map(|id| self.remove_follow_up(id)).collect()
     }
 }

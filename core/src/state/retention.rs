@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::MachineState;
-use crate::event::LedgerDigest;
-use crate::format::FormatVersion;
-use crate::id::{LogIndex, ScheduleUid};
-use crate::time::Timestamp;
+use crate::model::event::LedgerDigest;
+use crate::primitives::format::FormatVersion;
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::time::Timestamp;
 
 /// The retention state of the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -27,7 +27,6 @@ pub struct RetentionState {
 pub struct CheckpointProgress {
     /// The log index of its first entry.
     pub from: LogIndex,
-    /// When it started.
     pub at: Timestamp,
     /// The last schedule that was written; `None` at the start.
     pub after: Option<ScheduleUid>,
@@ -38,14 +37,12 @@ pub struct CheckpointProgress {
 pub struct Checkpoint {
     /// The log index of its first entry.
     pub from: LogIndex,
-    /// When it started.
     pub at: Timestamp,
 }
 
 impl MachineState {
-    /// Returns the retention state of the ledger.
     pub fn keeping(&self) -> &RetentionState {
-        &self.keeping
+        &self.retention
     }
 
     /// Returns the format version for new commands, events and snapshots.

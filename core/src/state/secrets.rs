@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineState;
 use super::resources::behind;
-use crate::id::LogIndex;
-use crate::secret::{Secret, SecretText};
+use crate::model::secret::{Secret, SecretText};
+use crate::primitives::id::LogIndex;
 
-/// The places where a node may still store the text of a secret that is no longer in the state.
+/// Tells in which log entries and snapshots a node may still store the text of a secret that is no longer in the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RemovedSecrets {
     /// The last log entry that contains the text of a secret.
@@ -31,7 +31,6 @@ impl RemovedSecrets {
 }
 
 impl MachineState {
-    /// Returns the secret with this name.
     pub fn secret(&self, name: &str) -> Option<&Arc<Secret>> {
         self.secrets.get(name)
     }
@@ -46,7 +45,7 @@ impl MachineState {
 
     /// Returns the number of schedules and lists of recipients that use a secret.
     pub fn secret_users(&self, name: &str) -> u32 {
-        self.secret_users.of(name)
+        self.secret_users.get(name)
     }
 
     /// Returns where the texts of removed secrets may still be stored.

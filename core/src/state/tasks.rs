@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use super::MachineState;
-use crate::dead_letter::DeadLetterRecord;
-use crate::definition::{Definition, ScheduleName};
-use crate::firing::Firing;
-use crate::id::ScheduleUid;
-use crate::schedule::Schedule;
-use crate::shares::Room;
-use crate::task::{Settings, Work, with_handler};
+use super::dead_letter::DeadLetterRecord;
+use crate::collections::fair_share::Room;
+use crate::model::definition::{Definition, ScheduleName};
+use crate::model::firing::Firing;
+use crate::model::schedule::Schedule;
+use crate::model::task::{Settings, Work, with_handler};
+use crate::primitives::id::ScheduleUid;
 
 impl MachineState {
-    /// Returns the work for which a prune spares a schedule: any work of a task, and the timers of others.
+    /// Returns the work that protects a schedule from being pruned: any work of a task, and the timers of others.
     pub fn work_of(&self, schedule: &Schedule) -> Option<Work> {
         if self.timers.contains_key(&schedule.uid) {
             Some(Work::Timers)
@@ -56,12 +56,12 @@ impl MachineState {
             .flat_map(|(_, names)| names)
     }
 
-    /// Returns the schedules that call a task by a former name, or follow settings that it no longer has. Each comes with
-    /// the definition that it should have.
+    /// Returns the schedules that call a task by a former name, or follow settings that it no longer has. Each comes
+    /// with the definition that it should have.
     pub fn outdated_callers(&self) -> impl Iterator<Item = (&Arc<Schedule>, Definition)> {
         let outdated = self.callers.iter().filter_map(|((name, copy), uids)| {
             let task = self.named_now_or_before(name).filter(|task| task.is_task())?;
-            let settings = copy.as_ref().and_then(|_| Settings::of(&task.definition));
+            let settings = copy.as_ref().and_then(|_| Settings::from_definition(&task.definition));
             (task.name != *name || settings != *copy).then_some((task, settings, uids))
         });
         outdated.flat_map(move |(task, settings, uids)| {
@@ -97,7 +97,8 @@ impl MachineState {
         }
     }
 
-    /// Forgets the [incident name](crate::problem::Problems::incident_name) of a schedule once no alert needs it.
+    /// Forgets the [incident name](crate::state::problem::Problems::incident_name) of a schedule once no alert needs
+    /// it.
     pub(crate) fn release_incident_name(&mut self, uid: ScheduleUid) {
         if self.problems.incident_name(uid).is_some() && !self.has_open_alert(uid) {
             self.problems.incident_names.0.remove(&uid);

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::MachineState;
-use crate::firing::Firing;
-use crate::id::ScheduleUid;
-use crate::mutant::{self, Mutant};
-use crate::time::Timestamp;
-use crate::timer::{TimerLimits, TimerSet};
+use crate::model::firing::Firing;
+use crate::model::timer::{TimerLimits, TimerSet};
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::Timestamp;
 
 /// The number and the size of all timers, or of the payloads of all unfinished firings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ByteUsage {
-    /// Their number.
     pub count: u64,
     /// The bytes of all of them.
     pub bytes: u64,
@@ -52,8 +51,8 @@ impl MachineState {
 
     /// Returns why a namespace cannot add this many bytes of timers or payloads, if it cannot.
     ///
-    /// A timer that fires keeps its payload in memory until a worker has done the work. So the payloads of unfinished firings
-    /// count too, or a queue without a worker would fill the memory of every node.
+    /// A timer that fires keeps its payload in memory until a worker has done the work. So the payloads of unfinished
+    /// firings count too, or a queue without a worker would fill the memory of every node.
     pub fn exceeded_byte_quota(&self, namespace: &str, added: u64, limits: TimerLimits) -> Option<String> {
         let counts_payloads = self.format_level.0 >= 7 && !mutant::is_on(Mutant::PayloadsNotCounted);
         let payloads = Some(&self.payload_usage).filter(|_| counts_payloads);
@@ -63,9 +62,9 @@ impl MachineState {
         let why = if all > limits.cluster {
             format!("the cluster has reached timers.max_size, {} KiB", limits.cluster >> 10)
         } else if own > limits.namespace {
-            let most = limits.namespace >> 10;
-            format!("the namespace {namespace} has reached timers.max_namespace_size, {most} KiB")
-        } else if self.format_level.0 >= 6 && limits.takes_last_room(own, all) {
+            let max = limits.namespace >> 10;
+            format!("the namespace {namespace} has reached timers.max_namespace_size, {max} KiB")
+        } else if self.format_level.0 >= 6 && limits.crowds_out_others(own, all) {
             format!("the rest of timers.max_size is for namespaces with fewer timers than {namespace}")
         } else {
             return None;
@@ -120,7 +119,8 @@ impl MachineState {
         result
     }
 
-    /// Updates when the next timer of a schedule fires. Call it when the schedule is paused, resumed, full or no longer full.
+    /// Updates when the next timer of a schedule fires. Call it when the schedule is paused, resumed, full or no longer
+    /// full.
     pub(super) fn index_timers(&mut self, uid: ScheduleUid) {
         self.due.set_next_timer(uid, self.next_timer_of(uid));
     }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::MachineState;
-use crate::definition::{Definition, DeliverTo, WorkerSelection};
-use crate::queue::Namespaces;
-use crate::schedule::Schedule;
+use crate::model::definition::{Definition, DeliverTo, WorkerSelection};
+use crate::model::queue::Namespaces;
+use crate::model::schedule::Schedule;
 
 /// A queue, and the workers that schedules select in it.
 pub type WorkerGroup = (Arc<str>, Arc<WorkerSelection>);
@@ -92,7 +92,8 @@ impl MachineState {
         })
     }
 
-    /// Returns how many selections of a queue count for [`super::MAX_WORKER_SELECTIONS`] and for [`super::MAX_HANDLERS`].
+    /// Returns how many selections of a queue count for [`super::MAX_WORKER_SELECTIONS`] and for
+    /// [`super::MAX_HANDLERS`].
     pub(super) fn count_selections(
         &self,
         groups: &OrdMap<WorkerGroup, u32>,
@@ -157,8 +158,8 @@ fn count(groups: &mut OrdMap<WorkerGroup, u32>, definition: &Definition, by: i32
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::capacity::MAX_WORKER_SELECTIONS;
-    use crate::definition::{Action, QueueTarget, Target};
+    use crate::model::definition::{Action, QueueTarget, Target};
+    use crate::state::capacity::MAX_WORKER_SELECTIONS;
 
     fn target(label: usize) -> Target {
         let labels = [("n".into(), label.to_string().into())].into();

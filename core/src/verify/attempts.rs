@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::attempt::{AttemptReport, Lease};
-use crate::cron::timestamp_text;
-use crate::event::AfterAttempt;
-use crate::firing::{FiringId, FiringResult};
-use crate::id::{AttemptNumber, RerunNumber, ScheduleUid};
-use crate::time::Timestamp;
-
 use super::report::ViolationKind;
+use crate::model::attempt::{AttemptReport, Lease};
+use crate::model::event::AfterAttempt;
+use crate::model::firing::{FiringId, FiringResult};
+use crate::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::recurrence::cron::timestamp_text;
 
 /// The unfinished firings.
 #[derive(Debug, Default)]

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::calendar::Calendar;
-use crate::cron::tzdb_version;
-use crate::definition::Definition;
-use crate::id::LogIndex;
-use crate::occurrences::{CalendarLookup, Occurrences, ParseCache};
-use crate::spec::Exclusion;
-use crate::time::Timestamp;
+use crate::model::definition::Definition;
+use crate::primitives::id::LogIndex;
+use crate::primitives::time::Timestamp;
+use crate::recurrence::calendar::Calendar;
+use crate::recurrence::cron::tzdb_version;
+use crate::recurrence::occurrences::{CalendarLookup, Occurrences, ParseCache};
+use crate::recurrence::spec::Exclusion;
 
 /// The number of earlier contents of a calendar that planners know. A scheduled time that is decided after
 /// more changes is checked as planners see it. Planners use [`crate::state::KEPT_VERSIONS`]; a test compares
@@ -103,7 +103,7 @@ impl CalendarTracker {
     /// Returns the scheduled times of a definition, or `None` if it cannot be evaluated here.
     pub(super) fn series(&mut self, definition: &Definition) -> Option<Occurrences> {
         let mut texts = std::mem::take(&mut self.texts);
-        let series = Occurrences::of(definition, self, &mut texts);
+        let series = Occurrences::from_definition(definition, self, &mut texts);
         self.texts = texts;
         series.ok()
     }

@@ -1,14 +1,15 @@
 //! Compares decisions with the scheduled times of a schedule. Each time must be decided once, in order.
+//!
+//! A log entry writes its skips before its firings, so its decisions are collected and sorted by time first.
 
-use crate::cron::timestamp_text;
-use crate::event::SkipReason;
-use crate::occurrences::Occurrences;
-use crate::time::Timestamp;
-
-use super::context::CheckContext;
-use super::range::DecisionRange;
-use super::report::ViolationKind;
+use super::CheckContext;
+use super::report::{RowPosition, ViolationKind};
 use super::schedule::{MILLI, ScheduleTracker, TrackedState, WALKED, steps};
+use crate::model::event::SkipReason;
+use crate::primitives::id::{Revision, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::recurrence::cron::timestamp_text;
+use crate::recurrence::occurrences::Occurrences;
 
 impl ScheduleTracker {
     /// Checks one decision and moves the cursor after it.
@@ -16,7 +17,7 @@ impl ScheduleTracker {
         if !self.is_in_scope {
             return;
         }
-        (cx.place, cx.at, self.held_until) = (Some(part.place), part.at, None);
+        (cx.position, cx.at, self.held_until) = (Some(part.position), part.at, None);
         if self.state == TrackedState::Unknown || self.series(cx).is_none() {
             cx.findings.counts.unverified += 1;
             self.cursor = self.cursor.max(part.to);
@@ -202,4 +203,60 @@ fn count(series: &Occurrences, after: Timestamp, until: Timestamp) -> u64 {
         (last, walked) = (scheduled_at, walked + 1);
     }
     if walked < WALKED as u64 { walked } else { walked + series.count(last, until) }
+}
+
+/// One decided time, or a range of skipped ones.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct DecisionRange {
+    pub(super) position: RowPosition,
+    /// The log's time of the row.
+    pub(super) at: Timestamp,
+    pub(super) revision: Revision,
+    /// The first scheduled time.
+    pub(super) from: Timestamp,
+    /// The last scheduled time.
+    pub(super) to: Timestamp,
+    /// The number of scheduled times in the row.
+    pub(super) count: u64,
+    /// The reason if it was skipped; `None` if it fired.
+    pub(super) skipped: Option<SkipReason>,
+}
+
+/// Decisions of one log entry that are not checked yet.
+#[derive(Debug, Default)]
+pub(super) struct Parts {
+    pub(super) uid: ScheduleUid,
+    list: Vec<DecisionRange>,
+}
+
+impl Parts {
+    pub(super) fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// Adds a decision. The caller has already taken those of other schedules.
+    pub(super) fn push(&mut self, uid: ScheduleUid, part: DecisionRange) {
+        self.uid = uid;
+        self.list.push(part);
+    }
+
+    /// Returns true if the last decision is that the schedule fired at this time.
+    pub(super) fn has_fired(&self, uid: ScheduleUid, scheduled_at: Timestamp) -> bool {
+        let is_it = |last: &DecisionRange| last.from == scheduled_at && last.skipped.is_none();
+        self.uid == uid && self.list.last().is_some_and(is_it)
+    }
+
+    /// Returns the decisions sorted by time. [`Parts::reuse`] returns the allocation.
+    pub(super) fn take(&mut self) -> Vec<DecisionRange> {
+        let mut list = std::mem::take(&mut self.list);
+        if list.len() > 1 {
+            list.sort_by_key(|part| (part.from, part.position));
+        }
+        list
+    }
+
+    pub(super) fn reuse(&mut self, mut list: Vec<DecisionRange>) {
+        list.clear();
+        self.list = list;
+    }
 }

@@ -2,18 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Verifier;
 use super::attempts::PartialViolation;
-use super::context::ScheduleRef;
 use super::report::{RowPosition, ViolationKind};
-use crate::definition::ScheduleName;
-use crate::event::{AfterAttempt, Event, EventRow};
-use crate::firing::{FiringId, FiringResult};
-use crate::id::{LogIndex, ScheduleUid};
-use crate::period::Period;
-use crate::time::Timestamp;
+use super::{ScheduleRef, Verifier};
+use crate::model::definition::ScheduleName;
+use crate::model::event::{AfterAttempt, Event, EventRow};
+use crate::model::firing::{FiringId, FiringResult};
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::recurrence::period::Period;
 
-/// The most successes of one upstream schedule that are remembered until their follow-ups are decided.
+/// The maximum number of successes of one upstream schedule that are remembered until their follow-ups are decided.
 const KEPT_SUCCESSES: usize = 10_000;
 
 /// The periods of schedules with `after`, and the results of their upstream schedules.
@@ -40,7 +39,7 @@ struct TrackedPeriod {
 
 impl Verifier {
     /// Follows the rows that concern `after`.
-    pub(super) fn track_joins(&mut self, place: RowPosition, row: &EventRow) {
+    pub(super) fn track_joins(&mut self, position: RowPosition, row: &EventRow) {
         match &row.event {
             Event::Defined { uid, name, definition, .. }
             | Event::ScheduleCheckpoint { uid, name, definition, .. } => {
@@ -64,17 +63,17 @@ impl Verifier {
             {
                 self.remember_success(*firing, true);
             }
-            Event::FollowUpDropped { .. } => self.joins.dropped_in = place.index,
+            Event::FollowUpDropped { .. } => self.joins.dropped_in = position.index,
             Event::Deleted { uid, .. } => drop(self.joins.periods.remove(uid)),
             Event::Joined { uid, period, cause, missing, firing, .. } => {
-                let is_decided = firing.is_some() || self.joins.dropped_in == place.index;
+                let is_decided = firing.is_some() || self.joins.dropped_in == position.index;
                 let violation = self.joined(*uid, *period, *cause, missing, (firing.is_some(), is_decided));
                 let tracker = self.schedules.get(uid).filter(|tracker| tracker.is_in_scope);
                 if let (Some((kind, what)), Some(tracker)) = (violation, tracker)
                     && self.checker.scope.covers(row.at)
                 {
                     let schedule = ScheduleRef { uid: *uid, name: Some(&tracker.name) };
-                    self.checker.context(row.at, Some(place)).report(
+                    self.checker.context(row.at, Some(position)).report(
                         kind,
                         1,
                         schedule,

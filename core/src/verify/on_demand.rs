@@ -6,16 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::backfill::BackfillPlan;
-use crate::cron::timestamp_text;
-use crate::event::Event;
-use crate::firing::{FiringId, FiringKind};
-use crate::id::{BackfillId, Revision, ScheduleUid};
-use crate::time::Timestamp;
-
-use super::context::CheckContext;
+use super::CheckContext;
 use super::report::ViolationKind;
 use super::schedule::{ScheduleTracker, TrackedState};
+use crate::model::backfill::BackfillPlan;
+use crate::model::event::Event;
+use crate::model::firing::{FiringId, FiringKind};
+use crate::primitives::id::{BackfillId, Revision, ScheduleUid};
+use crate::primitives::time::Timestamp;
+use crate::recurrence::cron::timestamp_text;
 
 /// The running backfills.
 #[derive(Debug, Default)]
@@ -31,7 +30,6 @@ struct BackfillProgress {
 }
 
 impl Backfills {
-    /// Adds a backfill.
     pub(super) fn begin(&mut self, id: BackfillId, uid: ScheduleUid, plan: BackfillPlan) {
         self.0.insert(id, BackfillProgress { uid, plan, last: plan.after, fired: 0 });
     }

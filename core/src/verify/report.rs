@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::definition::ScheduleName;
-use crate::event::SkipReason;
-use crate::id::{LogIndex, ScheduleUid};
-use crate::time::{Span, Timestamp};
+use crate::model::definition::ScheduleName;
+use crate::model::event::SkipReason;
+use crate::primitives::id::{LogIndex, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
 
 /// The maximum number of listed violations of each kind. All of them are counted.
 pub const MAX_VIOLATIONS: usize = 100;
@@ -15,7 +15,6 @@ pub const MAX_VIOLATIONS: usize = 100;
 /// The position of a row in the ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct RowPosition {
-    /// The log index.
     pub index: LogIndex,
     /// The number of the row in its log entry.
     pub n: u32,
@@ -60,13 +59,11 @@ impl ViolationKind {
 /// A violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The kind.
     pub kind: ViolationKind,
     /// The row that shows it; `None` if only the end of the ledger does.
-    pub place: Option<RowPosition>,
+    pub position: Option<RowPosition>,
     /// The name of the schedule, if it is known.
     pub schedule: Option<ScheduleName>,
-    /// The uid of the schedule.
     pub uid: Option<ScheduleUid>,
     /// The scheduled time, or the first of several.
     pub scheduled_at: Option<Timestamp>,
@@ -83,9 +80,7 @@ pub struct Counts {
     pub rows: u64,
     /// Decided scheduled times: `fired` and all of `skipped`.
     pub decided: u64,
-    /// Scheduled times that fired.
     pub fired: u64,
-    /// Scheduled times that were skipped.
     pub skipped: BTreeMap<SkipReason, u64>,
     /// Firings without a regular scheduled time: triggers, backfills, re-runs, follow-up jobs and
     /// notifications.
@@ -106,7 +101,7 @@ pub struct Counts {
     pub never_started: u64,
     /// Values that went back.
     pub out_of_order: u64,
-    /// Past scheduled times that need not be decided yet, see [`super::Scope::patience`].
+    /// Past scheduled times that need not be decided yet, see [`super::Scope::grace_period`].
     pub pending: u64,
     /// Firings that had not ended at the end of the ledger.
     pub undelivered: u64,
@@ -117,7 +112,7 @@ pub struct Counts {
 
 impl Counts {
     /// Returns the counter of one kind of violation.
-    pub const fn of(&self, fault: ViolationKind) -> u64 {
+    pub const fn get(&self, fault: ViolationKind) -> u64 {
         match fault {
             ViolationKind::Missing => self.missing,
             ViolationKind::Doubled => self.doubled,
@@ -128,7 +123,7 @@ impl Counts {
         }
     }
 
-    pub(super) const fn of_mut(&mut self, fault: ViolationKind) -> &mut u64 {
+    pub(super) const fn get_mut(&mut self, fault: ViolationKind) -> &mut u64 {
         match fault {
             ViolationKind::Missing => &mut self.missing,
             ViolationKind::Doubled => &mut self.doubled,
@@ -143,7 +138,6 @@ impl Counts {
 /// The result of a verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The counters.
     pub counts: Counts,
     /// The violations in log order, at most [`MAX_VIOLATIONS`] of each kind. Those that only the end of the
     /// ledger shows are last.
@@ -160,7 +154,7 @@ pub struct Report {
 impl Report {
     /// Returns true if there are no violations.
     pub fn is_clean(&self) -> bool {
-        ViolationKind::ALL.iter().all(|fault| self.counts.of(*fault) == 0)
+        ViolationKind::ALL.iter().all(|fault| self.counts.get(*fault) == 0)
     }
 }
 
@@ -180,9 +174,9 @@ impl Findings {
         self.first_pending = Some(self.first_pending.map_or(first, |before| before.min(first)));
     }
 
-    /// Adds a violation that counts `times` times. Its description is only created if the list has room.
+    /// Adds a violation that counts `times` times. Its description is only created if the list is not full.
     pub(super) fn report(&mut self, fault: ViolationKind, times: u64, violation: impl FnOnce() -> Violation) {
-        *self.counts.of_mut(fault) += times;
+        *self.counts.get_mut(fault) += times;
         let listed = self.listed.entry(fault).or_default();
         if *listed < MAX_VIOLATIONS {
             *listed += 1;
@@ -198,7 +192,7 @@ impl Findings {
         zones_differ: Option<String>,
     ) -> Report {
         // Decisions are checked at the end of their log entry, after its other rows.
-        self.violations.sort_by_key(|violation| (violation.place.is_none(), violation.place));
+        self.violations.sort_by_key(|violation| (violation.position.is_none(), violation.position));
         let until = self.first_pending.map_or(end, |first| first - Span::from_millis(1));
         let retry_at = self.first_pending.map(|_| overdue_at);
         Report { counts: self.counts, violations: self.violations, until, retry_at, zones_differ }

@@ -1,29 +1,27 @@
 //! Dispatches each ledger row to the tracker of its schedule, backfill or firing.
 
-use crate::event::{Event, EventRow};
-use crate::firing::{FiringId, FiringKind};
-use crate::id::{Revision, ScheduleUid};
-use crate::time::Timestamp;
-
-use super::Verifier;
 use super::attempts::{PartialViolation, UnknownFiring};
-use super::context::{ScheduleRef, schedule_violation};
+use super::decide::DecisionRange;
 use super::on_demand::OnDemandFiring;
-use super::range::DecisionRange;
 use super::report::{RowPosition, ViolationKind};
 use super::schedule::{ScheduleTracker, TrackedState, Version};
+use super::{ScheduleRef, Verifier, schedule_violation};
+use crate::model::event::{Event, EventRow};
+use crate::model::firing::{FiringId, FiringKind};
+use crate::primitives::id::{Revision, ScheduleUid};
+use crate::primitives::time::Timestamp;
 
 impl Verifier {
-    pub(super) fn handle_row(&mut self, place: RowPosition, row: &EventRow) {
+    pub(super) fn handle_row(&mut self, position: RowPosition, row: &EventRow) {
         match &row.event {
             Event::Fired { firing, revision, kind, .. } => {
-                self.fired(place, row.at, *firing, *revision, *kind)
+                self.fired(position, row.at, *firing, *revision, *kind)
             }
             Event::Skipped { uid, revision, reason, from, to, count, .. } => {
                 let skipped = Some(*reason);
                 let (from, to) = (*from, *to);
                 let part = DecisionRange {
-                    place,
+                    position,
                     at: row.at,
                     revision: *revision,
                     from,
@@ -36,23 +34,23 @@ impl Verifier {
             Event::AttemptStarted { firing, lease } => {
                 let unknown = self.why_unknown(*firing);
                 let violation = self.checker.work.attempt_started(*firing, lease, row.at, unknown);
-                self.report(place, *firing, violation);
+                self.report(position, *firing, violation);
             }
             Event::AttemptEnded { firing, attempt, report, outcome } => {
                 let unknown = self.why_unknown(*firing);
                 let violation =
                     self.checker.work.attempt_ended(*firing, *attempt, report.as_ref(), *outcome, unknown);
-                self.report(place, *firing, violation);
+                self.report(position, *firing, violation);
             }
-            Event::Defined { .. } | Event::ScheduleCheckpoint { .. } => self.defined(place, row),
-            Event::Deleted { uid, .. } => self.deleted(place, row.at, *uid),
+            Event::Defined { .. } | Event::ScheduleCheckpoint { .. } => self.defined(position, row),
+            Event::Deleted { uid, .. } => self.deleted(position, row.at, *uid),
             Event::Paused { uid, .. }
             | Event::Resumed { uid, .. }
             | Event::Errored { uid, .. }
             | Event::Finished { uid }
-            | Event::WatermarkSet { uid, .. } => self.state_changed(place, row, *uid),
+            | Event::WatermarkSet { uid, .. } => self.state_changed(position, row, *uid),
             Event::BackfillCreated { id, uid, plan, .. } => self.backfills.begin(*id, *uid, *plan),
-            Event::BackfillEnded { .. } => self.backfill_ended(place, row),
+            Event::BackfillEnded { .. } => self.backfill_ended(position, row),
             Event::Restored { .. } => self.checker.work.is_restored = true,
             Event::CheckpointCompleted { from } => self.is_midway &= *from < self.first_index,
             Event::CalendarPut { name, calendar, .. } => self.checker.rules.put(name, calendar, row.at),
@@ -107,10 +105,10 @@ impl Verifier {
     /// Ends a log entry: checks its decisions, and whether it decided everything that it had to.
     pub(super) fn close_entry(&mut self) {
         self.check_ranges();
-        let (at, place) = (self.checker.order.at, self.checker.order.place);
+        let (at, position) = (self.checker.order.at, self.checker.order.position);
         for uid in self.open.drain(..) {
             if let Some(tracker) = self.schedules.get_mut(&uid) {
-                tracker.settle_due(&mut self.checker.context(at, place));
+                tracker.settle_due(&mut self.checker.context(at, position));
             }
         }
         self.checker.work.next_entry();
@@ -118,7 +116,7 @@ impl Verifier {
 
     fn fired(
         &mut self,
-        place: RowPosition,
+        position: RowPosition,
         at: Timestamp,
         firing: FiringId,
         revision: Revision,
@@ -131,23 +129,23 @@ impl Verifier {
         let was_live = self.checker.work.fired(firing, is_in_scope);
         if matches!(kind, FiringKind::Scheduled | FiringKind::CatchUp) {
             if firing.run.0 > 0 {
-                return self.fired_on_next_worker(place, firing, was_live);
+                return self.fired_on_next_worker(position, firing, was_live);
             }
             let (from, to) = (firing.scheduled_at, firing.scheduled_at);
-            let part = DecisionRange { place, at, revision, from, to, count: 1, skipped: None };
+            let part = DecisionRange { position, at, revision, from, to, count: 1, skipped: None };
             return self.decided(firing.uid, part);
         }
         let Some(tracker) = tracker else {
-            return self.report_unknown(place, firing.uid, Some(firing.scheduled_at));
+            return self.report_unknown(position, firing.uid, Some(firing.scheduled_at));
         };
         let on_demand = OnDemandFiring { firing, revision, kind, was_live };
-        let mut cx = self.checker.context(at, Some(place));
+        let mut cx = self.checker.context(at, Some(position));
         tracker.check_requested(on_demand, &mut self.backfills, self.first_row_at.is_some(), &mut cx);
     }
 
     /// Checks a firing for another worker (`deliver: every_worker`). The first one of its scheduled time must be in
     /// the same log entry.
-    fn fired_on_next_worker(&mut self, place: RowPosition, firing: FiringId, was_live: bool) {
+    fn fired_on_next_worker(&mut self, position: RowPosition, firing: FiringId, was_live: bool) {
         let is_covered = self.checker.scope.covers(firing.scheduled_at);
         let is_in_scope = self.schedules.get(&firing.uid).is_some_and(|tracker| tracker.is_in_scope);
         let violation = if was_live {
@@ -158,7 +156,7 @@ impl Verifier {
         } else {
             return;
         };
-        self.report(place, firing, Some(violation).filter(|_| is_in_scope && is_covered));
+        self.report(position, firing, Some(violation).filter(|_| is_in_scope && is_covered));
     }
 
     /// Adds a decision. Decisions of one schedule are adjacent. They are checked when those of another
@@ -178,10 +176,10 @@ impl Verifier {
         let parts = self.parts.take();
         if let Some(tracker) = self.schedules.get_mut(&uid) {
             for part in &parts {
-                tracker.check(part, &mut self.checker.context(part.at, Some(part.place)));
+                tracker.check(part, &mut self.checker.context(part.at, Some(part.position)));
             }
         } else {
-            parts.iter().for_each(|part| self.report_unknown(part.place, uid, Some(part.from)));
+            parts.iter().for_each(|part| self.report_unknown(part.position, uid, Some(part.from)));
         }
         self.parts.reuse(parts);
     }
@@ -193,7 +191,7 @@ impl Verifier {
         }
     }
 
-    fn defined(&mut self, place: RowPosition, row: &EventRow) {
+    fn defined(&mut self, position: RowPosition, row: &EventRow) {
         let (Event::Defined { uid, name, revision, definition, mark, .. }
         | Event::ScheduleCheckpoint { uid, name, revision, definition, watermark: mark, .. }) = &row.event
         else {
@@ -201,9 +199,9 @@ impl Verifier {
         };
         self.check_ranges_of(*uid);
         let version = Version { revision: *revision, definition, mark: *mark };
-        let mut cx = self.checker.context(row.at, Some(place));
+        let mut cx = self.checker.context(row.at, Some(position));
         let checkpoint = match &row.event {
-            Event::ScheduleCheckpoint { state, fired, .. } => Some((TrackedState::of(state), *fired)),
+            Event::ScheduleCheckpoint { state, fired, .. } => Some((TrackedState::from_state(state), *fired)),
             _ => None,
         };
         match (self.schedules.get_mut(uid), checkpoint) {
@@ -225,31 +223,31 @@ impl Verifier {
         }
     }
 
-    fn deleted(&mut self, place: RowPosition, at: Timestamp, uid: ScheduleUid) {
+    fn deleted(&mut self, position: RowPosition, at: Timestamp, uid: ScheduleUid) {
         self.check_ranges_of(uid);
         match self.schedules.remove(&uid) {
-            Some(mut tracker) => tracker.end(&mut self.checker.context(at, Some(place))),
-            None => self.report_unknown(place, uid, None),
+            Some(mut tracker) => tracker.end(&mut self.checker.context(at, Some(position))),
+            None => self.report_unknown(position, uid, None),
         }
     }
 
-    fn state_changed(&mut self, place: RowPosition, row: &EventRow, uid: ScheduleUid) {
+    fn state_changed(&mut self, position: RowPosition, row: &EventRow, uid: ScheduleUid) {
         self.check_ranges_of(uid);
         let Some(tracker) = self.schedules.get_mut(&uid) else {
-            return self.report_unknown(place, uid, None);
+            return self.report_unknown(position, uid, None);
         };
-        if tracker.apply_state_change(&row.event, &mut self.checker.context(row.at, Some(place))) {
+        if tracker.apply_state_change(&row.event, &mut self.checker.context(row.at, Some(position))) {
             self.open.push(uid);
         }
     }
 
-    fn backfill_ended(&mut self, place: RowPosition, row: &EventRow) {
+    fn backfill_ended(&mut self, position: RowPosition, row: &EventRow) {
         let Some((uid, detail)) = self.backfills.end(&row.event) else { return };
         let name =
             self.schedules.get(&uid).filter(|tracker| tracker.is_in_scope).map(|tracker| &tracker.name);
         if let Some(name) = name {
             let schedule = ScheduleRef { uid, name: Some(name) };
-            let mut cx = self.checker.context(row.at, Some(place));
+            let mut cx = self.checker.context(row.at, Some(position));
             cx.report(ViolationKind::OutOfOrder, 1, schedule, None, || detail);
         }
     }
@@ -275,7 +273,7 @@ impl Verifier {
     /// Handles a row of a schedule that is not defined, or was deleted.
     pub(super) fn report_unknown(
         &mut self,
-        place: RowPosition,
+        position: RowPosition,
         uid: ScheduleUid,
         scheduled_at: Option<Timestamp>,
     ) {
@@ -289,13 +287,13 @@ impl Verifier {
         let what = "has a row, but no row defines the schedule, or it had been deleted";
         let schedule = ScheduleRef { uid, name: None };
         self.checker.findings.report(ViolationKind::Phantom, 1, || {
-            schedule_violation(ViolationKind::Phantom, Some(place), schedule, scheduled_at, what)
+            schedule_violation(ViolationKind::Phantom, Some(position), schedule, scheduled_at, what)
         });
     }
 
     pub(super) fn report(
         &mut self,
-        place: RowPosition,
+        position: RowPosition,
         firing: FiringId,
         violation: Option<PartialViolation>,
     ) {
@@ -307,6 +305,6 @@ impl Verifier {
         let scheduled_at = Some(firing.scheduled_at);
         self.checker
             .findings
-            .report(fault, 1, || schedule_violation(fault, Some(place), schedule, scheduled_at, &what));
+            .report(fault, 1, || schedule_violation(fault, Some(position), schedule, scheduled_at, &what));
     }
 }

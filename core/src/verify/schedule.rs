@@ -1,22 +1,31 @@
-//! Tracks one schedule from its ledger rows: its definition, its state, and the time up to which it is
-//! decided.
+//! Tracks one schedule from its ledger rows: its definition, its state, and the time up to which it is decided.
+//!
+//! A user's change comes after the decisions for everything that was due before it, in the same log entry. A pause by a
+//! rule leaves undecided times to the pause. The rows of a resume and of a skip contain the watermark that their log
+//! entry must reach.
 
 use std::sync::Arc;
 
-use crate::cron::timestamp_text;
-use crate::definition::{Definition, ScheduleName};
-use crate::event::SkipReason;
-use crate::id::{Revision, ScheduleUid};
-use crate::occurrences::Occurrences;
-use crate::schedule;
-use crate::spec::Exclusion;
-use crate::time::{Span, Timestamp};
-
-use super::context::{CheckContext, ScheduleRef};
 use super::report::ViolationKind;
+use super::{CheckContext, ScheduleRef};
+use crate::model::definition::{Definition, ScheduleName};
+use crate::model::event::{Event, SkipReason};
+use crate::model::schedule;
+use crate::primitives::id::{Revision, ScheduleUid};
+use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::cron::timestamp_text;
+use crate::recurrence::occurrences::Occurrences;
+use crate::recurrence::spec::Exclusion;
 
 /// The smallest distance between two scheduled times.
 pub(super) const MILLI: Span = Span::from_millis(1);
+
+/// The number of scheduled times that are visited one by one. The rest is counted by arithmetic; a test
+/// compares the two methods.
+pub(super) const WALKED: usize = 1_000;
+
+/// The user name that is recorded for a pause by a rule.
+const BY_RULE: &str = "campanile";
 
 /// The state of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +39,7 @@ pub(super) enum TrackedState {
 }
 
 impl TrackedState {
-    pub(super) const fn of(state: &schedule::ScheduleState) -> Self {
+    pub(super) const fn from_state(state: &schedule::ScheduleState) -> Self {
         match state {
             schedule::ScheduleState::Active => Self::Active,
             schedule::ScheduleState::Paused { .. } => Self::Paused,
@@ -122,7 +131,7 @@ impl ScheduleTracker {
     }
 
     /// Switches to another definition.
-    pub(super) fn switch_to(&mut self, version: &Version<'_>, cx: &mut CheckContext<'_>) {
+    fn switch_to(&mut self, version: &Version<'_>, cx: &mut CheckContext<'_>) {
         self.defined_at = cx.at;
         self.revision = version.revision;
         self.definition = version.definition.clone();
@@ -147,10 +156,10 @@ impl ScheduleTracker {
 
     /// Returns true if `max_firings` is reached.
     pub(super) fn is_used_up(&self) -> bool {
-        self.definition.max_firings.is_some_and(|most| self.fired >= most)
+        self.definition.max_firings.is_some_and(|max| self.fired >= max)
     }
 
-    /// Ends the duty of this log entry to decide something. Reports the times that it has not decided.
+    /// Reports the times that this log entry had to decide, and has not.
     pub(super) fn settle_due(&mut self, cx: &mut CheckContext<'_>) {
         if let Some(due) = self.due.take() {
             self.require_decided(due.until, "although this log entry had to decide it", cx);
@@ -158,7 +167,7 @@ impl ScheduleTracker {
     }
 
     /// Checks that everything before a user's change is decided.
-    pub(super) fn decided_by(&mut self, at: Timestamp, cx: &mut CheckContext<'_>) {
+    fn decided_by(&mut self, at: Timestamp, cx: &mut CheckContext<'_>) {
         if self.state == TrackedState::Active {
             self.require_decided(
                 at,
@@ -169,7 +178,7 @@ impl ScheduleTracker {
     }
 
     /// Reports undecided times up to `until` and moves the cursor there.
-    pub(super) fn require_decided(&mut self, until: Timestamp, why: &str, cx: &mut CheckContext<'_>) {
+    fn require_decided(&mut self, until: Timestamp, why: &str, cx: &mut CheckContext<'_>) {
         if until > self.cursor {
             self.report_missing(until, why, cx);
             self.cursor = until;
@@ -211,8 +220,8 @@ impl ScheduleTracker {
         }
         let mut count = 0;
         let mut first = None;
-        for (place, scheduled_at) in steps(series, after, until).enumerate() {
-            if place == WALKED {
+        for (position, scheduled_at) in steps(series, after, until).enumerate() {
+            if position == WALKED {
                 count += series.count(scheduled_at - MILLI, until);
                 break;
             }
@@ -293,10 +302,6 @@ impl ScheduleTracker {
     }
 }
 
-/// The number of scheduled times that are visited one by one. The rest is counted by arithmetic; a test
-/// compares the two methods.
-pub(super) const WALKED: usize = 1_000;
-
 /// Returns the scheduled times in `(after, until]`, one by one.
 pub(super) fn steps(
     series: &Occurrences,
@@ -305,4 +310,119 @@ pub(super) fn steps(
 ) -> impl Iterator<Item = Timestamp> + '_ {
     let next = move |after: &Timestamp| series.next(*after).map(|occurrence| occurrence.at);
     std::iter::successors(next(&after), next).take_while(move |at| *at <= until)
+}
+
+impl ScheduleTracker {
+    /// Starts to track a schedule that no earlier row has defined. If earlier rows were deleted, its state
+    /// can be unknown.
+    pub(super) fn begin(
+        uid: ScheduleUid,
+        name: &ScheduleName,
+        version: &Version<'_>,
+        is_midway: bool,
+        cx: &mut CheckContext<'_>,
+    ) -> Self {
+        let mut tracker = Self::new(uid, name, version, cx);
+        let is_first = version.revision == Revision(1) && version.mark <= cx.at;
+        if is_midway && !is_first {
+            tracker.state = TrackedState::Unknown;
+        } else if !is_first {
+            tracker.report_contradiction(cx, || {
+                let mark = timestamp_text(version.mark);
+                format!("starts with revision {} and watermark {mark}", version.revision)
+            });
+        }
+        tracker
+    }
+
+    /// Changes to a new revision.
+    pub(super) fn redefine(&mut self, name: &ScheduleName, version: &Version<'_>, cx: &mut CheckContext<'_>) {
+        self.settle_due(cx);
+        self.decided_by(cx.at, cx);
+        let (before, cursor) = (self.revision, self.cursor);
+        let follows = version.revision.0 == before.0 + 1 && version.mark >= cursor;
+        if self.state != TrackedState::Unknown && !follows {
+            self.report_contradiction(cx, || {
+                let (mark, cursor) = (timestamp_text(version.mark), timestamp_text(cursor));
+                format!(
+                    "has revision {} with watermark {mark} after revision {before}, which was decided up to {cursor}",
+                    version.revision
+                )
+            });
+        }
+        self.name = name.clone();
+        self.switch_to(version, cx);
+        if !matches!(self.state, TrackedState::Paused | TrackedState::Unknown) {
+            self.state = TrackedState::Active;
+        }
+    }
+
+    /// Applies a change of state. Returns true if this log entry must decide something for the schedule.
+    pub(super) fn apply_state_change(&mut self, event: &Event, cx: &mut CheckContext<'_>) -> bool {
+        match event {
+            Event::Paused { by, .. } => self.pause(by, cx),
+            Event::Resumed { mark, .. } => return self.resume(*mark, cx),
+            Event::WatermarkSet { to, .. } => return self.skip_ahead(*to, cx),
+            Event::Errored { .. } => {
+                self.settle_due(cx);
+                self.set_state(TrackedState::Errored);
+            }
+            Event::Finished { .. } if self.state != TrackedState::Unknown => self.finish(cx),
+            _ => {}
+        }
+        false
+    }
+
+    fn pause(&mut self, by: &str, cx: &mut CheckContext<'_>) {
+        self.settle_due(cx);
+        if by != BY_RULE {
+            self.decided_by(cx.at, cx);
+        }
+        self.set_state(TrackedState::Paused);
+    }
+
+    fn resume(&mut self, mark: Timestamp, cx: &mut CheckContext<'_>) -> bool {
+        if self.state == TrackedState::Unknown {
+            (self.state, self.cursor) = (TrackedState::Active, mark);
+            return false;
+        }
+        if !matches!(self.state, TrackedState::Paused | TrackedState::Errored) {
+            self.report_contradiction(cx, || "was resumed, but was neither paused nor errored".into());
+        }
+        self.state = TrackedState::Active;
+        self.due = Some(Due { until: mark, reason: SkipReason::PausedGap });
+        true
+    }
+
+    fn skip_ahead(&mut self, to: Timestamp, cx: &mut CheckContext<'_>) -> bool {
+        if self.state == TrackedState::Unknown {
+            return false;
+        }
+        self.settle_due(cx);
+        if self.state != TrackedState::Active {
+            self.report_contradiction(cx, || "was skipped ahead, but was not active".into());
+        }
+        self.decided_by(cx.at, cx);
+        self.due = Some(Due { until: to, reason: SkipReason::Superseded });
+        true
+    }
+
+    /// Ends the schedule when a user deletes it.
+    pub(super) fn end(&mut self, cx: &mut CheckContext<'_>) {
+        self.settle_due(cx);
+        self.decided_by(cx.at, cx);
+    }
+
+    fn set_state(&mut self, state: TrackedState) {
+        if self.state != TrackedState::Unknown {
+            self.state = state;
+        }
+    }
+
+    /// Adds a violation: the rows of the schedule contradict each other.
+    fn report_contradiction(&self, cx: &mut CheckContext<'_>, what: impl FnOnce() -> String) {
+        if self.is_in_scope {
+            cx.report(ViolationKind::OutOfOrder, 1, self.schedule_ref(), None, what);
+        }
+    }
 }

@@ -1,21 +1,21 @@
 //! Checks that each timer fires once, at its time, unless it was cancelled.
 //!
-//! The timers of a schedule fire in the order of their times. So one that still waits after a later one has fired is missing.
+//! The timers of a schedule fire in the order of their times. So one that still waits after a later one has fired is
+//! missing.
 
 use std::collections::BTreeMap;
 
-use super::Verifier;
 use super::attempts::PartialViolation;
-use super::context::ScheduleRef;
 use super::report::{RowPosition, ViolationKind};
 use super::schedule::TrackedState;
-use crate::cron::timestamp_text;
-use crate::event::{Event, EventRow};
-use crate::firing::{FiringId, FiringKind};
-use crate::id::ScheduleUid;
-use crate::packed::PackedMap;
-use crate::time::Timestamp;
-use crate::timer::{read_time, time_bytes};
+use super::{ScheduleRef, Verifier};
+use crate::collections::packed::PackedMap;
+use crate::model::event::{Event, EventRow};
+use crate::model::firing::{FiringId, FiringKind};
+use crate::model::timer::{read_time, time_bytes};
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::time::Timestamp;
+use crate::recurrence::cron::timestamp_text;
 
 /// The timers that wait, by schedule.
 pub(super) type TimerTrackers = BTreeMap<ScheduleUid, TimerTracker>;
@@ -32,23 +32,23 @@ pub(super) struct TimerTracker {
 
 impl Verifier {
     /// Follows the rows that concern timers.
-    pub(super) fn track_timers(&mut self, place: RowPosition, row: &EventRow) {
+    pub(super) fn track_timers(&mut self, position: RowPosition, row: &EventRow) {
         match &row.event {
             Event::TimersChanged { uid, set, cancelled, .. } => {
                 if !self.schedules.contains_key(uid) {
-                    return self.report_unknown(place, *uid, None);
+                    return self.report_unknown(position, *uid, None);
                 }
                 let waiting = &mut self.timers.entry(*uid).or_default().waiting;
                 let keys = set.iter().map(|(key, _)| key).chain(cancelled).map(|key| key.as_bytes());
                 waiting
-                    .update(&Vec::from_iter(keys), |place, _| set.get(place).map(|(_, at)| time_bytes(*at)));
+                    .update(&Vec::from_iter(keys), |index, _| set.get(index).map(|(_, at)| time_bytes(*at)));
             }
             Event::Fired { firing, kind: FiringKind::Timer(_), timer, .. } => {
                 let violation = self.timer_fired(*firing, timer.0.as_deref().unwrap_or_default(), row.at);
                 let is_in_scope = self.schedules.get(&firing.uid).is_some_and(|tracker| tracker.is_in_scope);
                 if is_in_scope && self.checker.scope.covers(firing.scheduled_at) {
                     self.checker.findings.counts.timers += 1;
-                    self.report(place, *firing, violation);
+                    self.report(position, *firing, violation);
                 }
             }
             Event::Resumed { uid, .. } | Event::AttemptEnded { firing: FiringId { uid, .. }, .. } => {

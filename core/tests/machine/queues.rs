@@ -132,7 +132,7 @@ impl Simulation {
             12 => self.set_queue(),
             13 if self.dice.one_in(3) => self.cancel(),
             14 => {
-                self.machine = MachineSnapshot::of(&self.machine).into_machine().unwrap();
+                self.machine = MachineSnapshot::from_machine(&self.machine).into_machine().unwrap();
             }
             _ => self.pass_time(),
         }

@@ -108,7 +108,7 @@ fn two_lists_with_the_same_text_have_the_same_next_thousand_instants() {
         let instants = |(specs, exclude): &Lists| {
             let mut texts = ParseCache::default();
             let series =
-                Occurrences::of_specs(specs, exclude, Window::default(), &NoCalendars, &mut texts).unwrap();
+                Occurrences::from_specs(specs, exclude, Window::default(), &NoCalendars, &mut texts).unwrap();
             let all = std::iter::successors(series.next(after), |found| series.next(found.at));
             all.take(1_000).map(|found| found.at).collect::<Vec<_>>()
         };

@@ -27,7 +27,7 @@ fn business_days(
         [Spec::Cron(Box::new(CronSpec::new(cron, zone)))],
         Window { if_excluded: Since(rule), ..Window::default() },
     );
-    Occurrences::of_specs(&specs, &exclude, window, &NoCalendars, &mut ParseCache::default())
+    Occurrences::from_specs(&specs, &exclude, window, &NoCalendars, &mut ParseCache::default())
         .map_err(|bad| bad.error)
 }
 

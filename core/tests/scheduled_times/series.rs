@@ -101,7 +101,7 @@ fn instant() -> impl Strategy<Value = Timestamp> {
 }
 
 fn series(specs: &[Spec], exclude: &[Exclusion], window: Window) -> Occurrences {
-    Occurrences::of_specs(specs, exclude, window, &Spans, &mut ParseCache::default()).unwrap()
+    Occurrences::from_specs(specs, exclude, window, &Spans, &mut ParseCache::default()).unwrap()
 }
 
 /// Returns all scheduled times in (`after`, `until`], found by repeated searches.
@@ -236,9 +236,14 @@ fn an_excluded_date_uses_the_zone_of_the_spec_unless_it_has_its_own() {
 fn a_search_ends_if_every_time_is_excluded() {
     let specs = [Spec::Cron(Box::new(cron("0 12 * * *", "UTC")))];
     let exclude = [Exclusion::Cron(Box::new(cron("* 12 * * *", "UTC")))];
-    let series =
-        Occurrences::of_specs(&specs, &exclude, Window::default(), &NoCalendars, &mut ParseCache::default())
-            .unwrap();
+    let series = Occurrences::from_specs(
+        &specs,
+        &exclude,
+        Window::default(),
+        &NoCalendars,
+        &mut ParseCache::default(),
+    )
+    .unwrap();
     let now = parse_timestamp("2026-01-01T00:00:00Z").unwrap();
     assert_eq!(series.next(now), None);
     assert_eq!(series.prev(now), None);
@@ -275,7 +280,7 @@ fn the_error_for_a_missing_calendar_names_the_exclusion() {
     let specs = [Spec::Cron(Box::new(cron("0 12 * * *", "UTC")))];
     let missing = Exclusion::Calendar { name: "nowhere".into(), time_zone: None };
     let error =
-        Occurrences::of_specs(&specs, &[missing], Window::default(), &Spans, &mut ParseCache::default())
+        Occurrences::from_specs(&specs, &[missing], Window::default(), &Spans, &mut ParseCache::default())
             .unwrap_err();
     assert_eq!(error.to_string(), "/exclude/0 cannot be evaluated: there is no calendar \"nowhere\"");
 }

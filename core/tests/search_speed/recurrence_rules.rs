@@ -107,7 +107,7 @@ fn a_search_through_years_of_exclusions_is_short() {
     };
     let specs: Vec<Spec> = (0..16).map(spec).collect();
     let exclude = [Exclusion::Calendar { name: "most".into(), time_zone: None }];
-    let series = Occurrences::of_specs(
+    let series = Occurrences::from_specs(
         &specs,
         &exclude,
         Window::default(),

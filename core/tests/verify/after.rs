@@ -10,13 +10,13 @@ use campanile_core::plan::WriteTarget;
 use campanile_core::verify::ViolationKind;
 
 use crate::ledger::{Ledger, verify};
-use crate::sample_ledger::{Story, every, of_specs, s, write_target};
+use crate::sample_ledger::{Story, every, from_specs, s, write_target};
 
 /// `a` succeeds at 10 s and `b` at 15 s. Then `report` starts. Returns the ledger, and the places of the two joins.
 fn story() -> (Ledger, [usize; 2]) {
     let mut story = Story::begin_with(Machine::at_version(FormatVersion::NEWEST), every(10));
     let name = |name| ScheduleName::parse(name).unwrap();
-    let mut report = Arc::unwrap_or_clone(of_specs(Vec::new()));
+    let mut report = Arc::unwrap_or_clone(from_specs(Vec::new()));
     Arc::make_mut(&mut report.policy).after = Since(Some(After {
         schedules: [name("a"), name("b")].into(),
         period: None,

@@ -27,7 +27,7 @@ pub fn ledger_of(world: &World) -> Ledger {
 
 /// Verifies a ledger without patience: a due time that is not decided is missing.
 pub fn verify(ledger: &[(LogIndex, EventRow)]) -> Report {
-    verify_in(Scope { patience: Span::ZERO, ..Scope::default() }, ledger)
+    verify_in(Scope { grace_period: Span::ZERO, ..Scope::default() }, ledger)
 }
 
 pub fn verify_in(scope: Scope, ledger: &[(LogIndex, EventRow)]) -> Report {

@@ -15,7 +15,7 @@ use campanile_core::verify::{MAX_VIOLATIONS, Scope, Verifier, Violation, Violati
 
 use crate::ledger::{push_all, verify, verify_in};
 use crate::plant::{PLANTED, find, fire_in_pause, fired, started};
-use crate::sample_ledger::{Story, every, of_specs, s, write_target};
+use crate::sample_ledger::{Story, every, from_specs, s, write_target};
 
 #[test]
 fn every_injected_violation_is_named() {
@@ -31,7 +31,7 @@ fn every_injected_violation_is_named() {
         let is_it = |offender: &&Violation| {
             offender.kind == *fault && (scheduled_at.is_none() || offender.scheduled_at == scheduled_at)
         };
-        if !report.violations.iter().any(|offender| is_it(&offender)) || report.counts.of(*fault) == 0 {
+        if !report.violations.iter().any(|offender| is_it(&offender)) || report.counts.get(*fault) == 0 {
             undetected.push(format!(
                 "{name}: expected {fault:?} at {scheduled_at:?}, got {:#?}",
                 report.violations
@@ -47,7 +47,7 @@ fn a_violation_names_its_schedule_its_time_and_the_expected_decision() {
     ledger.remove(fired(&ledger, 20));
     let report = verify(&ledger);
     let first = report.violations.iter().find(|offender| offender.kind == ViolationKind::Missing).unwrap();
-    let place = first.place.map(|place| place.index);
+    let place = first.position.map(|position| position.index);
     assert_eq!(place, Some(ledger[fired(&ledger, 30)].0), "the row that decides a later time reveals it");
     assert_eq!(
         first.detail,
@@ -106,7 +106,7 @@ fn the_whole_ledger_is_verified_unless_a_time_is_pending() {
     assert_eq!(with(&story, None), (s(10), None, 0), "without a clock the last row is the end");
     assert_eq!(with(&story, Some(s(19))), (s(19), None, 0), "nothing was due since");
     let millisecond = Span::from_millis(1);
-    let (before, retry_at) = (s(20) - millisecond, Some(s(35) + Scope::PATIENCE + millisecond));
+    let (before, retry_at) = (s(20) - millisecond, Some(s(35) + Scope::GRACE_PERIOD + millisecond));
     assert_eq!(with(&story, Some(s(35))), (before, retry_at, 2), "20 and 30 are not decided");
     let later = verify_in(Scope { until: retry_at, ..Scope::default() }, &story.rows);
     assert_eq!(later.counts.missing, 2, "by then both are decided or missing");
@@ -132,7 +132,7 @@ fn a_partial_ledger_has_phantoms_unless_it_is_marked_as_partial() {
     story.tick_and_work(s(50));
     let place = find(&story.rows, |event| matches!(event, Event::CheckpointStarted { .. }));
     let behind = &story.rows[place..];
-    let mut verifier = Verifier::new(Scope { patience: Span::ZERO, ..Scope::default() });
+    let mut verifier = Verifier::new(Scope { grace_period: Span::ZERO, ..Scope::default() });
     verifier.begins_midway();
     push_all(&mut verifier, behind);
     let report = verifier.finish();
@@ -162,7 +162,7 @@ fn a_schedule_is_unverified_until_its_checkpoint() {
     story.commit(s(25), Operation::WriteCheckpoint(WriteCheckpoint { after, most: 1 }));
     story.tick_and_work(s(30));
     let place = find(&story.rows, |event| matches!(event, Event::CheckpointStarted { .. }));
-    let mut verifier = Verifier::new(Scope { patience: Span::ZERO, ..Scope::default() });
+    let mut verifier = Verifier::new(Scope { grace_period: Span::ZERO, ..Scope::default() });
     verifier.begins_midway();
     push_all(&mut verifier, &story.rows[place..]);
     let report = verifier.finish();
@@ -193,8 +193,9 @@ fn long_skips_have_the_same_count_as_single_steps() {
         vec![cron("*/40 2,14 * * * *", "America/New_York"), second],
         vec![cron("30 */2 * * * *", "Asia/Kolkata"), cron("10 * * * * *", "UTC")],
     ] {
-        let definition = of_specs(specs);
-        let series = Occurrences::of(&definition, &NoCalendars, &mut ParseCache::default()).unwrap();
+        let definition = from_specs(specs);
+        let series =
+            Occurrences::from_definition(&definition, &NoCalendars, &mut ParseCache::default()).unwrap();
         let mut story = Story::begin(definition);
         story.tick(s(200_000));
         let place = find(&story.rows, |event| matches!(event, Event::Skipped { .. }));

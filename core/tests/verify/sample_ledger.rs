@@ -35,10 +35,10 @@ pub fn s(seconds: u64) -> Timestamp {
 
 pub fn every(seconds: u64) -> Arc<Definition> {
     let every = Spec::Every { every: Span::from_secs(seconds), anchor: Timestamp::EPOCH };
-    of_specs(vec![every])
+    from_specs(vec![every])
 }
 
-pub fn of_specs(specs: Vec<Spec>) -> Arc<Definition> {
+pub fn from_specs(specs: Vec<Spec>) -> Arc<Definition> {
     Arc::new(Definition::new(specs, Target::Webhook(Box::new(Webhook::new("http://receiver")))))
 }
 

@@ -149,7 +149,7 @@ fn a_ledger_that_starts_at_a_checkpoint_can_be_verified() {
         let begins = |(_, row): &(LogIndex, EventRow)| matches!(row.event, Event::CheckpointStarted { .. });
         for place in (1..ledger.len()).filter(|place| begins(&ledger[*place])) {
             began += 1;
-            let mut verifier = Verifier::new(Scope { patience: Span::ZERO, ..Scope::default() });
+            let mut verifier = Verifier::new(Scope { grace_period: Span::ZERO, ..Scope::default() });
             verifier.begins_midway();
             push_all(&mut verifier, &ledger[place..]);
             let report = verifier.finish();
@@ -165,7 +165,7 @@ fn firings_outside_the_scope_are_not_counted() {
     let all = verify(&ledger).counts;
     let middle = ledger[ledger.len() / 2].1.at;
     let with = |after, until| {
-        let scope = Scope { after, until, patience: Span::ZERO, ..Scope::default() };
+        let scope = Scope { after, until, grace_period: Span::ZERO, ..Scope::default() };
         verify_in(scope, &ledger)
     };
     let (first, second) = (with(None, Some(middle)), with(Some(middle), None));

@@ -36,7 +36,8 @@ pub fn decided(rows: &[EventRow]) -> Vec<Decided> {
             }
             Event::Skipped { uid, revision, from, to, count, .. } => {
                 let series =
-                    Occurrences::of(&definitions[&(*uid, *revision)], &NoCalendars, &mut texts).unwrap();
+                    Occurrences::from_definition(&definitions[&(*uid, *revision)], &NoCalendars, &mut texts)
+                        .unwrap();
                 let (name, created_at) = incarnations[uid].clone();
                 let mut after = *from - Span::from_millis(1);
                 for _ in 0..*count {

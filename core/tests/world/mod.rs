@@ -120,7 +120,7 @@ impl World {
         match self.dice.below(12) {
             0 => self.become_leader(),
             1 => {
-                let image = campanile_core::snapshot::MachineSnapshot::of(&self.machine);
+                let image = campanile_core::snapshot::MachineSnapshot::from_machine(&self.machine);
                 self.machine = image.into_machine().unwrap();
             }
             2 => self.late = self.plan_tick(),

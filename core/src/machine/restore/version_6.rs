@@ -2,9 +2,9 @@
 //! that is not, but the logs of that version must replay as they were applied.
 
 use super::{Resolution, is_backup};
-use crate::definition::Delivery;
-use crate::firing::{Firing, FiringKind, FiringResult, Phase};
-use crate::gap::Gap;
+use crate::model::definition::Delivery;
+use crate::model::firing::{Firing, FiringKind, FiringResult, Phase};
+use crate::state::recovery_window::Gap;
 
 pub(super) fn may_have_run(gap: &Gap, firing: &Firing) -> bool {
     firing.decided.index < gap.index || firing.kind.has_own_time() && firing.id.scheduled_at <= gap.until

@@ -9,7 +9,7 @@ use campanile_core::definition::{CatchUpMode, NoticeKind, QueueTarget};
 use campanile_core::event::{AfterAttempt, BY_EARLY_PING, Event, SkipReason};
 use campanile_core::firing::{FiringKind, Phase};
 use campanile_core::format::Needs;
-use campanile_core::health::{self, Judge, LONG_PATIENCE, PATIENCE, Reason};
+use campanile_core::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::Selector;
@@ -85,8 +85,8 @@ fn a_dismissal_ends_the_failure(entry: &Entry<'_>) {
         return;
     }
     let [before, after] = [entry.before, entry.after].map(|state| {
-        let judge = Judge { state, now: entry.after.clock(), patience: PATIENCE };
-        let reason = health::of(judge, state.named(&dismiss.name)?)?.reason;
+        let judge = HealthContext { state, now: entry.after.clock(), grace_period: GRACE_PERIOD };
+        let reason = health::evaluate(judge, state.named(&dismiss.name)?)?.reason;
         matches!(reason, Reason::Failed | Reason::TooLate | Reason::Dropped).then_some(reason)
     });
     assert_eq!(after, None, "a dismissed schedule is still unhealthy");
@@ -97,12 +97,16 @@ fn a_dismissal_ends_the_failure(entry: &Entry<'_>) {
 /// If nobody takes a firing, that becomes the reason, which no filter on failures mutes.
 fn a_failure_hides_no_stop(entry: &Entry<'_>) {
     let state = entry.after;
-    let judge = Judge { state, now: state.clock() + LONG_PATIENCE + PATIENCE, patience: PATIENCE };
+    let judge = HealthContext {
+        state,
+        now: state.clock() + LONG_GRACE_PERIOD + GRACE_PERIOD,
+        grace_period: GRACE_PERIOD,
+    };
     let waiting = state.live_firings().filter(|firing| {
         firing.phase == Phase::Ready && !firing.is_notification() && firing.definition.target.ping().is_none()
     });
     for schedule in waiting.filter_map(|firing| state.schedule(firing.id.uid)) {
-        let reason = health::of(judge, schedule).map(|trouble| trouble.reason);
+        let reason = health::evaluate(judge, schedule).map(|trouble| trouble.reason);
         assert_ne!(reason, Some(Reason::Failed), "a failure hides that work has stopped");
     }
 }

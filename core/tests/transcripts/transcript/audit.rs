@@ -8,7 +8,7 @@ use campanile_core::event::{
 };
 use campanile_core::firing::{FiringId, FiringResult};
 use campanile_core::format::{FormatVersion, NeedsUpgrade};
-use campanile_core::health::{self, Judge, LONG_PATIENCE, PATIENCE, Reason};
+use campanile_core::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
 use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
@@ -96,8 +96,8 @@ pub fn encode(version: FormatVersion, kind: Kind, value: &impl Serialize) -> Res
 /// Returns the machine that a restart loads.
 pub fn reload(machine: &Machine) -> Machine {
     let version = machine.format_level();
-    let bytes =
-        encode(version, Kind::Image, &MachineSnapshot::of(machine)).expect("the snapshot fits its version");
+    let bytes = encode(version, Kind::Image, &MachineSnapshot::from_machine(machine))
+        .expect("the snapshot fits its version");
     version
         .scope(|| codec::read_image::<SkimmedSnapshot>(&mut &bytes[..], version.0))
         .unwrap()
@@ -267,14 +267,14 @@ impl Audit {
                 _ => {}
             }
         }
-        let judge = |now| Judge { state: machine, now, patience: PATIENCE };
+        let judge = |now| HealthContext { state: machine, now, grace_period: GRACE_PERIOD };
         for schedule in machine.schedules_after(None) {
-            let trouble = health::of(judge(now), schedule);
+            let trouble = health::evaluate(judge(now), schedule);
             self.cases.extend(trouble.as_ref().map(|trouble| ("health", trouble.reason.as_str())));
             assert!(schedule.consecutive_failures == 0 || trouble.is_some(), "a failing schedule is healthy");
             // If nothing else happens, lost work is noticed at the latest after the long patience.
             let is_noticed =
-                || health::of(judge(now + LONG_PATIENCE + Span::from_secs(1)), schedule).is_some();
+                || health::evaluate(judge(now + LONG_GRACE_PERIOD + Span::from_secs(1)), schedule).is_some();
             assert!(
                 !self.have_lost_work.contains(&schedule.uid) || is_noticed(),
                 "lost work stays unnoticed"

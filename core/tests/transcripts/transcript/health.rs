@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use campanile_core::command::{OpenProblem, Operation, UpdateProblems};
-use campanile_core::health::{self, Judge, PATIENCE, State, Trouble};
+use campanile_core::health::{self, GRACE_PERIOD, HealthContext, State, Trouble};
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::problem::ClusterProblem;
 use campanile_core::schedule::Schedule;
@@ -12,7 +12,10 @@ use super::show::id;
 use super::{Runner, Words, instant, shown};
 
 pub fn of(runner: &Runner, schedule: &Schedule) -> Option<Trouble> {
-    health::of(Judge { state: &runner.machine, now: runner.now(), patience: PATIENCE }, schedule)
+    health::evaluate(
+        HealthContext { state: &runner.machine, now: runner.now(), grace_period: GRACE_PERIOD },
+        schedule,
+    )
 }
 
 /// `health`: one line for each schedule.
@@ -37,7 +40,7 @@ pub fn update(runner: &Runner, words: &Words) -> Operation {
         let uid = schedule.uid;
         let trouble = of(runner, schedule);
         if let Some(ended) =
-            machine.problems().of(uid).filter(|it| health::ends(it, schedule, trouble.as_ref()))
+            machine.problems().of(uid).filter(|it| health::is_resolved(it, schedule, trouble.as_ref()))
         {
             update.closed.push((uid, ended.confirmed));
             continue;

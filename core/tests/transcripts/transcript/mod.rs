@@ -191,8 +191,8 @@ impl Runner {
             after: &self.machine,
         });
         self.past.read(&rows);
-        let placed = rows.iter().zip(0..).map(|(row, n)| (RowPosition { index, n }, row.clone()));
-        self.rows.extend(placed);
+        let runs_with_ordinal = rows.iter().zip(0..).map(|(row, n)| (RowPosition { index, n }, row.clone()));
+        self.rows.extend(runs_with_ordinal);
         if !self.has_output {
             return vec![];
         }
@@ -257,10 +257,11 @@ impl Runner {
             recreate(&self.machine, self.machine.applied(), self.clock);
         self.backup = None;
         self.audit.recreated(&self.machine, &machine, &refused);
-        let placed = rows.into_iter().flat_map(|(index, rows)| {
+        let runs_with_ordinal = rows.into_iter().flat_map(|(index, rows)| {
             (0..).zip(rows).map(move |(n, row)| (RowPosition { index, n }, row)).collect::<Vec<_>>()
         });
-        (self.machine, self.rows, self.past) = (machine, placed.collect(), past_times::Ledger::default());
+        (self.machine, self.rows, self.past) =
+            (machine, runs_with_ordinal.collect(), past_times::Ledger::default());
         let events = self.rows.iter().map(|(place, row)| show::event(place.index, row));
         events.chain(refused.iter().map(|(name, why)| format!("{name}: {why:?}"))).collect()
     }
@@ -298,9 +299,9 @@ impl Runner {
     /// Asserts that the verifier finds no violation in the ledger so far. The patience is unlimited, because a script
     /// need not tick: a scheduled time that is not decided yet is not a violation.
     pub fn verify(&self) {
-        let patience = Span::from_secs(1_000_000_000);
+        let grace_period = Span::from_secs(1_000_000_000);
         let mut verifier =
-            Verifier::new(Scope { patience, capacities: *self.machine.capacities(), ..Scope::default() });
+            Verifier::new(Scope { grace_period, capacities: *self.machine.capacities(), ..Scope::default() });
         self.rows.iter().for_each(|(place, row)| verifier.push(*place, row));
         let mut offenders = verifier.finish().violations;
         offenders.retain(|violation| !self.is_early_retry_of_version_5(violation));

@@ -22,7 +22,7 @@ pub struct Ledger {
     runs: BTreeMap<(ScheduleUid, Timestamp), RerunNumber>,
     workers: BTreeMap<FiringId, Arc<str>>,
     /// The firings that have a place, with the keys of their timers.
-    placed: BTreeMap<FiringId, Option<Box<str>>>,
+    runs_with_ordinal: BTreeMap<FiringId, Option<Box<str>>>,
     causes: BTreeMap<FiringId, FiringId>,
     /// Rows before this time are no longer known.
     since: Timestamp,
@@ -33,7 +33,7 @@ impl Default for Ledger {
         Self {
             runs: BTreeMap::new(),
             workers: BTreeMap::new(),
-            placed: BTreeMap::new(),
+            runs_with_ordinal: BTreeMap::new(),
             causes: BTreeMap::new(),
             since: Timestamp::from_millis(i64::MIN),
         }
@@ -46,7 +46,7 @@ impl Ledger {
             match &row.event {
                 Event::Fired { firing, kind, timer, .. } if firing.run.has_place() => {
                     self.causes.extend(kind.cause().map(|cause| (first_run(*firing), cause)));
-                    self.placed.insert(*firing, timer.0.clone());
+                    self.runs_with_ordinal.insert(*firing, timer.0.clone());
                 }
                 Event::Fired { firing, kind, .. } => {
                     self.causes.extend(kind.cause().map(|cause| (first_run(*firing), cause)));
@@ -76,10 +76,10 @@ impl FiringHistory for Ledger {
         self.workers.get(&firing).cloned()
     }
 
-    fn placed(&self, firing: FiringId) -> Option<(Option<Box<str>>, RerunNumber)> {
+    fn runs_with_ordinal(&self, firing: FiringId) -> Option<(Option<Box<str>>, RerunNumber)> {
         let last = FiringId { run: RerunNumber(*firing.run.all_runs().end()), ..firing };
-        let (highest, _) = self.placed.range(firing..=last).next_back()?;
-        Some((self.placed.get(&firing)?.clone(), highest.run))
+        let (highest, _) = self.runs_with_ordinal.range(firing..=last).next_back()?;
+        Some((self.runs_with_ordinal.get(&firing)?.clone(), highest.run))
     }
 
     fn cause(&self, firing: FiringId) -> Option<FiringId> {
@@ -223,7 +223,7 @@ fn backfill(backfill: &Backfill) -> String {
 pub fn repair(runner: &mut Runner, words: &Words) -> Vec<String> {
     let firing = verbs::firing(runner, words);
     let chain_at = runner.past.causes(firing).last().map(|first| first.scheduled_at);
-    let repair = repair::of(&runner.machine, firing, chain_at);
+    let repair = repair::plan(&runner.machine, firing, chain_at);
     if let Some(running) = repair.running {
         return vec![format!("{} runs already", show::id(running))];
     }

@@ -1,0 +1,146 @@
+//! Heartbeats and reports of a worker whose lease has ended.
+//!
+//! The cluster cannot tell a lost machine from one that it cannot reach. So the report of a worker that returns is
+//! accepted, as long as no later attempt has started.
+//!
+//! | the firing | heartbeat | result |
+//! |---|---|---|
+//! | waits for its next attempt | postpones that attempt | ends the firing |
+//! | has ended, because no attempt was to follow | is accepted | replaces the result |
+
+use std::sync::Arc;
+
+use super::{ApplyContext, finish, lifecycle, notice, phase};
+use crate::model::attempt::{AttemptReport, AttemptResult, tail};
+use crate::model::event::{Correction, Event};
+use crate::model::firing::{
+    FiringId, FiringKind, FiringResult, MAX_ERROR_BYTES, MayHaveRun, Phase, UpstreamResult,
+};
+use crate::primitives::format::Since;
+use crate::primitives::id::AttemptNumber;
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::Timestamp;
+use crate::state::dead_letter::DeadLetterRecord;
+use crate::state::late_reports::LostFiring;
+
+/// Lets a worker continue until `requested`, if its work may outlive the lease. Returns the granted time.
+pub(super) fn heartbeat(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    attempt: AttemptNumber,
+    requested: Timestamp,
+) -> Option<Timestamp> {
+    let deadline = cx.state.continues_until(id, attempt)?;
+    let until = Some(requested.min(deadline)).filter(|until| *until > cx.commit.at)?;
+    if cx
+        .state
+        .firing(id)
+        .is_some_and(|firing| matches!(firing.phase, Phase::Waiting { until: at } if at < until))
+    {
+        phase::postpone(cx, id, until, phase::Wait::Own);
+    }
+    Some(until)
+}
+
+/// Applies a late report, and returns the result of the firing if the report counts. Otherwise only its text is
+/// recorded, once.
+pub(super) fn report(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    attempt: AttemptNumber,
+    report: &AttemptReport,
+) -> Option<FiringResult> {
+    let is_first = cx.state.unreported.remove((id, attempt)).is_some();
+    let counted = if cx.since(5) { count(cx, id, attempt, report) } else { None };
+    let has_text = !report.output.is_empty() || !report.error.is_empty();
+    if counted.is_none() && is_first && has_text {
+        emit(cx, id, attempt, report, None);
+    }
+    counted
+}
+
+fn count(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    attempt: AttemptNumber,
+    report: &AttemptReport,
+) -> Option<FiringResult> {
+    // A failure counts only if the worker was allowed to continue. Otherwise it may have failed because it had to stop.
+    let has_continued = cx.state.continues_until(id, attempt).is_some();
+    let waiting = cx.state.firing(id).filter(|firing| firing.has_lost(attempt)).cloned();
+    let state = match report.result {
+        AttemptResult::Succeeded if mutant::is_on(Mutant::LateSuccessDropped) => return None,
+        AttemptResult::Succeeded => FiringResult::Succeeded,
+        AttemptResult::Refused if has_continued => FiringResult::Failed,
+        AttemptResult::Retry { .. } if has_continued && waiting.is_none() => FiringResult::Failed,
+        AttemptResult::TimedOut if has_continued && waiting.is_none() => FiringResult::TimedOut,
+        AttemptResult::Refused
+        | AttemptResult::Retry { .. }
+        | AttemptResult::TimedOut
+        | AttemptResult::Gone
+        | AttemptResult::NotSent
+        | AttemptResult::Stopped
+        | AttemptResult::Broken => return None,
+    };
+    if let Some(firing) = waiting {
+        finish::end_firing(cx, &firing, Some(report), state);
+    } else {
+        let lost = cx.state.lost.remove((id, attempt))?;
+        emit(cx, id, attempt, report, Some(Correction { from: lost.state, to: state }));
+        correct(cx, &lost, report, state);
+        lifecycle::remove_if_done(cx, id.uid);
+    }
+    Some(state)
+}
+
+/// Replaces the result of a firing that has ended. `on_failure` has run for it already.
+fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport, state: FiringResult) {
+    let error: Box<str> = tail(&report.error, MAX_ERROR_BYTES).into();
+    if state == FiringResult::Succeeded {
+        cx.state.dead_letters.remove(lost.id);
+        if let FiringKind::Backfill(id) = lost.kind {
+            cx.state.change_backfill(id, |backfill| {
+                backfill.failed -= 1;
+                backfill.succeeded += 1;
+            });
+        }
+    } else if let Some(letter) = cx.state.dead_letters.get(lost.id) {
+        let letter = DeadLetterRecord { state, error: error.clone(), ..DeadLetterRecord::clone(letter) };
+        let room = cx.room(|sizes| sizes.dead_letters);
+        cx.state.dead_letters.enter(Arc::new(letter), room);
+    }
+    let Some(schedule) = cx.state.schedule(lost.id.uid).cloned() else { return };
+    if matches!(lost.kind, FiringKind::Notification(_)) {
+        return;
+    }
+    finish::correct_result(cx, lost, state);
+    if state == FiringResult::Succeeded {
+        let (firing, attempts) = (lost.id, lost.attempt);
+        let chain_at = Since(lost.runs_for.0.chain_at.or(lost.kind.cause().map(|cause| cause.scheduled_at)));
+        let cause = UpstreamResult {
+            firing,
+            schedule: schedule.name.clone(),
+            state,
+            attempts,
+            status: None,
+            error,
+            chain_at,
+            period: Since(lost.runs_for.0.period),
+            worker: Since(lost.worker.clone().filter(|_| cx.since(6))),
+            may_have_run: Since(lost.may_have_run.0.min(MayHaveRun::Unlikely)),
+        };
+        finish::create_follow_up(cx, (&schedule.definition, schedule.revision), None, cause);
+    }
+}
+
+fn emit(
+    cx: &mut ApplyContext<'_>,
+    firing: FiringId,
+    attempt: AttemptNumber,
+    report: &AttemptReport,
+    correction: Option<Correction>,
+) {
+    notice::output_reported(cx, firing, report);
+    let report = finish::shortened(report);
+    cx.emit(Event::ReportedLate { firing, attempt, report, correction: Since(correction) });
+}

@@ -1,0 +1,207 @@
+//! Queues, from which workers lease firings, and their limits.
+//!
+//! This module has only the settings. The firings of a queue are in the index ([`crate::state::due`]), in the order
+//! in which they are leased. A queue without settings exists with the defaults as soon as a schedule names
+//! it.
+
+use serde::{Deserialize, Serialize};
+
+use super::definition::check_segment;
+use crate::primitives::format::Since;
+use crate::primitives::id::LogIndex;
+use crate::primitives::time::{Span, Timestamp};
+
+/// The maximum number of queues with their own settings.
+pub const MAX_QUEUES: usize = 10_000;
+/// The maximum number of leases per period of a rate.
+pub const MAX_RATE: u32 = 1_000_000;
+/// The longest period of a rate.
+pub const MAX_RATE_PERIOD: Span = Span::from_secs(86_400);
+/// The maximum number of leases in one request.
+pub const MAX_LEASES: u32 = 100;
+/// The shortest and the longest `ttl` of a lease.
+pub const LEASE_TTL: (Span, Span) = (Span::from_secs(1), Span::from_secs(3_600));
+
+/// The settings of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueSettings {
+    /// The maximum number of leased firings; `None` for no limit.
+    pub max_in_flight: Option<u32>,
+    /// The maximum number of leased firings with the same concurrency key.
+    pub max_in_flight_per_key: u32,
+    /// The maximum rate of new leases; `None` for no limit.
+    pub rate: Option<Rate>,
+    /// The namespaces whose schedules can use it. Empty means all.
+    pub namespaces: Since<5, Namespaces>,
+}
+
+/// The namespaces that a queue or a worker serves. Empty means all.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Namespaces(pub Vec<Box<str>>);
+
+impl Namespaces {
+    /// The maximum number of names.
+    pub const MAX: usize = 32;
+
+    /// Returns true if there is no restriction.
+    pub fn is_all(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if this namespace is served.
+    pub fn includes(&self, namespace: &str) -> bool {
+        self.is_all() || self.0.iter().any(|own| **own == *namespace)
+    }
+}
+
+impl Default for QueueSettings {
+    fn default() -> Self {
+        Self { max_in_flight: None, max_in_flight_per_key: 1, rate: None, namespaces: Since::default() }
+    }
+}
+
+/// A number of leases per period. After a quiet time, the leases of one whole period can be granted at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate {
+    /// The number of leases, from 1 to [`MAX_RATE`].
+    pub count: u32,
+    /// The period, from 1 s to [`MAX_RATE_PERIOD`].
+    pub per: Span,
+}
+
+/// A queue in the replicated state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Queue {
+    pub settings: QueueSettings,
+    /// Set while the queue is paused. A paused queue grants no leases.
+    pub paused: Option<QueuePause>,
+    /// The leases that the rate has left.
+    pub(crate) bucket: Option<TokenBucket>,
+    /// When a user last changed it.
+    pub updated_at: Timestamp,
+    /// The log index of that change; used as the entity tag.
+    pub updated_index: LogIndex,
+    pub updated_by: Box<str>,
+}
+
+/// The pause of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuePause {
+    /// A human-readable reason. Can be empty.
+    pub note: Box<str>,
+    pub at: Timestamp,
+    pub by: Box<str>,
+}
+
+/// A token bucket in whole numbers, so that no rounding errors add up. A lease costs as many units as its
+/// period has milliseconds. Each millisecond adds `count` units.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TokenBucket {
+    units: u64,
+    at: Timestamp,
+}
+
+impl TokenBucket {
+    pub(crate) fn full(rate: Rate, now: Timestamp) -> Self {
+        Self { units: Self::capacity(rate), at: now }
+    }
+
+    fn capacity(rate: Rate) -> u64 {
+        u64::from(rate.count) * rate.per.as_millis()
+    }
+
+    /// Adds the units that have accrued by `now`.
+    fn filled(self, rate: Rate, now: Timestamp) -> Self {
+        let back = now.since(self.at).as_millis().saturating_mul(u64::from(rate.count));
+        Self { units: self.units.saturating_add(back).min(Self::capacity(rate)), at: now.max(self.at) }
+    }
+
+    /// Takes one lease. Returns `None` if the rate allows no lease at `now`.
+    pub(crate) fn taken(self, rate: Rate, now: Timestamp) -> Option<Self> {
+        let filled = self.filled(rate, now);
+        let units = filled.units.checked_sub(rate.per.as_millis())?;
+        Some(Self { units, ..filled })
+    }
+
+    /// Returns when the next lease is available, or `None` if one is available at `now`.
+    pub(crate) fn next_at(self, rate: Rate, now: Timestamp) -> Option<Timestamp> {
+        let filled = self.filled(rate, now);
+        let lacking = rate.per.as_millis().saturating_sub(filled.units);
+        (lacking > 0).then(|| now + Span::from_millis(lacking.div_ceil(u64::from(rate.count))))
+    }
+}
+
+impl Queue {
+    /// Returns when the rate allows the next lease, or `None` if it allows one now.
+    pub fn next_available_at(&self, now: Timestamp) -> Option<Timestamp> {
+        self.bucket?.next_at(self.settings.rate?, now)
+    }
+}
+
+impl QueueSettings {
+    /// Checks the bounds of the settings.
+    /// Fails with the invalid field, the problem and a hint.
+    pub fn check(&self) -> Result<(), (&'static str, String, &'static str)> {
+        if self.max_in_flight == Some(0) {
+            return Err(("/max_in_flight", "0 would never lease".into(), "at least 1, or pause the queue"));
+        }
+        if self.max_in_flight_per_key == 0 {
+            return Err(("/max_in_flight_per_key", "0 would never lease".into(), "at least 1"));
+        }
+        let Namespaces(namespaces) = &self.namespaces.0;
+        if namespaces.len() > Namespaces::MAX {
+            return Err(("/namespaces", format!("{} namespaces", namespaces.len()), "at most 32"));
+        }
+        if let Some((name, why)) = namespaces.iter().find_map(|name| Some((name, check_segment(name).err()?)))
+        {
+            return Err(("/namespaces", format!("the namespace {name:?} {why}"), "such as [\"billing\"]"));
+        }
+        let Some(rate) = self.rate else { return Ok(()) };
+        if !(1..=MAX_RATE).contains(&rate.count) {
+            return Err(("/rate/count", format!("{} leases", rate.count), "between 1 and 1000000, or null"));
+        }
+        if rate.per < Span::from_secs(1) || rate.per > MAX_RATE_PERIOD {
+            return Err(("/rate/per", format!("a period of {}", rate.per), "between 1s and 1d"));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_allows_a_burst_of_one_period_and_then_single_leases() {
+        let rate = Rate { count: 3, per: Span::from_secs(1) };
+        let at = |millis| Timestamp::from_millis(millis);
+        let mut bucket = TokenBucket::full(rate, at(0));
+        for _ in 0..3 {
+            bucket = bucket.taken(rate, at(0)).expect("a full bucket has the leases of one period");
+        }
+        assert_eq!(bucket.taken(rate, at(0)), None);
+        assert_eq!(bucket.next_at(rate, at(0)), Some(at(334)));
+        assert_eq!(bucket.taken(rate, at(333)), None);
+        bucket = bucket.taken(rate, at(334)).expect("a third of a second adds one lease");
+        // Nothing is lost by rounding: the long-term rate is exactly three per second.
+        let mut given = 0;
+        for now in 335..=30_334 {
+            if let Some(less) = bucket.taken(rate, at(now)) {
+                (bucket, given) = (less, given + 1);
+            }
+        }
+        assert_eq!(given, 90);
+    }
+
+    #[test]
+    fn a_bucket_never_holds_more_than_one_period_of_leases() {
+        let rate = Rate { count: 2, per: Span::from_secs(60) };
+        let mut bucket = TokenBucket::full(rate, Timestamp::EPOCH);
+        let late = Timestamp::from_millis(i64::MAX / 4);
+        for _ in 0..2 {
+            bucket = bucket.taken(rate, late).expect("a full bucket");
+        }
+        assert_eq!(bucket.taken(rate, late), None);
+        assert_eq!(bucket.next_at(rate, late), Some(late + Span::from_secs(30)));
+    }
+}

@@ -1,0 +1,66 @@
+//! Delays between attempts. The jitter is derived from the firing's id, so every replica computes the same
+//! delay.
+
+use super::definition::RetryPolicy;
+use super::firing::FiringId;
+use crate::primitives::hash::mix;
+use crate::primitives::id::AttemptNumber;
+use crate::primitives::time::Span;
+
+/// The longest delay that a receiver or a worker may request before the next attempt. Longer ones are
+/// shortened to this.
+pub const MAX_RETRY_AFTER: Span = Span::from_secs(3600);
+
+/// Returns the delay after the failure of `attempt`. The ceiling is `initial × factor^(attempt-1)`, at most
+/// `max`. The delay is uniformly distributed between 1 ms and the ceiling. So receivers that failed together
+/// are not all called at once.
+pub fn wait_after(policy: &RetryPolicy, firing: FiringId, attempt: AttemptNumber) -> Span {
+    let growth = u64::from(policy.factor).saturating_pow(attempt.0.saturating_sub(1));
+    let ceiling = policy.initial.as_millis().saturating_mul(growth).min(policy.max.as_millis());
+    if ceiling == 0 {
+        return Span::ZERO;
+    }
+    let seed =
+        firing.uid.0 ^ (firing.scheduled_at.as_millis() as u64).rotate_left(32) ^ u64::from(firing.run.0);
+    Span::from_millis(1 + mix(seed.wrapping_add(u64::from(attempt.0))) % ceiling)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::primitives::id::{RerunNumber, ScheduleUid};
+    use crate::primitives::time::Timestamp;
+
+    fn firing(scheduled_at: i64) -> FiringId {
+        FiringId {
+            uid: ScheduleUid(7),
+            scheduled_at: Timestamp::from_millis(scheduled_at),
+            run: RerunNumber(0),
+        }
+    }
+
+    #[test]
+    fn retry_delays_are_spread_below_a_doubling_limit() {
+        let policy = RetryPolicy::default();
+        for (attempt, limit) in [(1, 1_000), (2, 2_000), (5, 16_000), (7, 60_000), (1_000, 60_000)] {
+            let waits: Vec<u64> = (0..1_000)
+                .map(|n| wait_after(&policy, firing(n), AttemptNumber(attempt)).as_millis())
+                .collect();
+            assert!(waits.iter().all(|wait| (1..=limit).contains(wait)), "attempt {attempt}");
+            let mean = waits.iter().sum::<u64>() / 1_000;
+            assert!(
+                (limit * 2 / 5..limit * 3 / 5).contains(&mean),
+                "attempt {attempt}: mean {mean} of {limit}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_retry_delay_is_deterministic() {
+        let policy = RetryPolicy::default();
+        assert_eq!(
+            wait_after(&policy, firing(5), AttemptNumber(3)),
+            wait_after(&policy, firing(5), AttemptNumber(3))
+        );
+    }
+}

@@ -1,0 +1,505 @@
+//! The health of a schedule: does its work get done?
+//!
+//! [`evaluate`] is the only function that decides this. The API, the metrics and the alerts show its result. It looks
+//! at the outcome: work was due, and nothing has succeeded since. The [`Reason`] only explains that, so a cause that
+//! nobody foresaw makes a schedule unhealthy too.
+//!
+//! | since the last success | unhealthy |
+//! |---|---|
+//! | a firing failed, a run was too late to start, or an `expect_…` of the definition was missed | immediately |
+//! | work could start and has not, or was missed and no other run is pending | after [`GRACE_PERIOD`] |
+//! | three misses: skipped runs, failed attempts, or a backlog | after [`GRACE_PERIOD`], or twice its usual duration |
+//! | one miss | after [`LONG_GRACE_PERIOD`] |
+//!
+//! So a daily job that hangs becomes unhealthy when it blocks its next run, while a frequent job can skip a run now and
+//! then. If work has stopped after a failure, the stoppage is the reason and not the failure, because users can filter
+//! out alerts about failures.
+//!
+//! A schedule with `after` has no times of its own, so its work is due when that of its upstream schedules is.
+//!
+//! `apply` never calls this module, so its rules can change without a new format version.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::hold::{self, Hold};
+use crate::model::attempt::Holder;
+use crate::model::definition::{Action, ScheduleName};
+use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
+use crate::model::schedule::{RecentFiring, Schedule, ScheduleState};
+use crate::primitives::time::{Span, Timestamp};
+use crate::query;
+use crate::recurrence::spec::Spec;
+use crate::state::MachineState;
+use crate::state::join::JoinState;
+use crate::state::problem::{Arrears, Loss, Problem};
+
+pub use crate::state::problem::Reason;
+
+/// How long due work can wait before its schedule is unhealthy. A failover takes less.
+pub const GRACE_PERIOD: Span = Span::from_secs(60);
+/// How long a schedule with a single miss can go without a success.
+pub const LONG_GRACE_PERIOD: Span = Span::from_secs(2 * 3_600);
+
+/// From this many misses on, the cause is assumed to be persistent, and the short grace period applies. A miss is a
+/// skipped run, a failed attempt, or a run that waits behind another.
+const REPEATED_MISSES: u64 = 3;
+/// The maximum number of firings of a schedule that are read, the oldest first.
+const MAX_FIRINGS_READ: usize = 100;
+
+/// The maximum number of schedules that the search for the first cause visits.
+const MAX_VISITED: usize = 100;
+
+/// Whether the work of a schedule gets done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    /// Its work succeeds, or none is due.
+    Healthy,
+    /// Its work does not get done, because a user asked for that.
+    Held,
+    /// Its work does not get done.
+    Unhealthy,
+}
+
+impl State {
+    pub const ALL: [Self; 3] = [Self::Healthy, Self::Held, Self::Unhealthy];
+
+    /// Returns the name in the API and the metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Held => "held",
+            Self::Unhealthy => "unhealthy",
+        }
+    }
+
+    /// Returns the state for the result of [`evaluate`].
+    pub fn of(trouble: Option<&Trouble>) -> Self {
+        trouble.map_or(
+            Self::Healthy,
+            |trouble| if trouble.reason.is_intended() { Self::Held } else { Self::Unhealthy },
+        )
+    }
+}
+
+/// Why a schedule is not healthy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Trouble {
+    pub reason: Reason,
+    /// Since when work does not get done.
+    pub since: Timestamp,
+    /// The firing to look at.
+    pub firing: Option<FiringId>,
+    /// Another schedule that is the cause: the first upstream schedule that is not healthy, the holder of a key, or one
+    /// that does not exist.
+    pub cause: Option<ScheduleName>,
+}
+
+impl Trouble {
+    const fn new(reason: Reason, since: Timestamp) -> Self {
+        Self { reason, since, firing: None, cause: None }
+    }
+}
+
+/// The inputs of a health evaluation.
+#[derive(Debug, Clone, Copy)]
+pub struct HealthContext<'a> {
+    pub state: &'a MachineState,
+    pub now: Timestamp,
+    /// [`GRACE_PERIOD`], or less in tests.
+    pub grace_period: Span,
+}
+
+/// Returns why a schedule is not healthy, or `None` if it is. Reads a bounded part of the state.
+pub fn evaluate(context: HealthContext<'_>, schedule: &Schedule) -> Option<Trouble> {
+    let own = context.own(schedule);
+    let trouble =
+        if schedule.definition.upstream().is_empty() { own } else { context.with_upstream(schedule, own) }?;
+    // The state keeps only 20 results, so the open problem can know an earlier start.
+    let reported = context.ongoing_problem(schedule).filter(|_| !trouble.reason.is_intended());
+    Some(Trouble {
+        since: reported.map_or(trouble.since, |problem| problem.since.min(trouble.since)),
+        ..trouble
+    })
+}
+
+/// Returns true if the open problem of a schedule is resolved. `trouble` is the result of [`evaluate`]. Pausing or
+/// freezing a schedule does not resolve it, because the job is still broken, unless the work that was in progress has
+/// succeeded.
+pub fn is_resolved(problem: &Problem, schedule: &Schedule, trouble: Option<&Trouble>) -> bool {
+    let has_succeeded = schedule.last_success_at().is_some_and(|at| at >= problem.since)
+        && schedule.consecutive_failures == 0
+        && schedule.unfinished == 0;
+    trouble.is_none_or(|trouble| {
+        trouble.reason == Reason::Ended || trouble.reason.is_intended() && has_succeeded
+    })
+}
+
+impl HealthContext<'_> {
+    /// Evaluates a schedule without regard to its upstream schedules.
+    fn own(self, schedule: &Schedule) -> Option<Trouble> {
+        let failed_at = (schedule.consecutive_failures > 0)
+            .then(|| latest_failure(schedule).map_or(schedule.updated_at, decided_at));
+        self.stopped(schedule)
+            .or_else(|| self.behind(schedule, failed_at))
+            .or_else(|| self.undecided(schedule))
+            .or_else(|| self.failed(schedule))
+            .or_else(|| self.missing(schedule))
+            .or_else(|| self.machine_away(schedule))
+            .or_else(|| self.lacks_follow_up(schedule))
+            .or_else(|| ended(schedule))
+    }
+
+    /// Returns the open problem of a schedule, unless there has been a success since it began. That happens because the
+    /// problem of a flapping schedule stays open. With `deliver: every_worker`, a success does not count, because it
+    /// can come from another machine.
+    fn ongoing_problem(&self, schedule: &Schedule) -> Option<&Problem> {
+        self.state.problems().of(schedule.uid).filter(|problem| {
+            schedule.last_success_at().is_none_or(|at| at <= problem.since)
+                || schedule.definition.target.is_for_every_worker()
+        })
+    }
+
+    fn is_old(self, since: Timestamp) -> bool {
+        self.now.since(since) >= self.grace_period
+    }
+
+    fn stopped(self, schedule: &Schedule) -> Option<Trouble> {
+        let trouble = |reason| Some(Trouble::new(reason, schedule.updated_at));
+        match schedule.state {
+            ScheduleState::Paused { .. } if schedule.is_paused_by_rule() => {
+                let failed = self.failed(schedule).or_else(|| trouble(Reason::PausedByRule))?;
+                Some(Trouble { reason: Reason::PausedByRule, ..failed })
+            }
+            ScheduleState::Paused { .. } => trouble(Reason::Paused),
+            ScheduleState::Errored { .. } => trouble(Reason::Errored),
+            ScheduleState::Active | ScheduleState::Finished => {
+                let holds = hold::planned(self.state, schedule).filter(|hold| hold.covers(self.now));
+                let troubles = holds.filter_map(|hold| match hold {
+                    Hold::Freeze(freeze) => Some(Trouble::new(Reason::Frozen, freeze.from)),
+                    Hold::QueuePause(_, since) => Some(Trouble::new(Reason::QueuePaused, since)),
+                    _ => None,
+                });
+                troubles.min_by_key(|trouble| (trouble.reason, trouble.since))
+            }
+        }
+    }
+
+    fn failed(self, schedule: &Schedule) -> Option<Trouble> {
+        if schedule.consecutive_failures == 0 {
+            return None;
+        }
+        let in_a_row = schedule.newest_outcomes().take_while(|past| past.state != FiringResult::Succeeded);
+        // Older failures were dismissed.
+        let counted =
+            in_a_row.filter(|past| past.state.is_failure()).take(schedule.consecutive_failures as usize);
+        let latest = latest_failure(schedule);
+        let since = counted.last().or(latest).map_or(schedule.updated_at, decided_at);
+        Some(Trouble {
+            firing: latest.map(|past| past.id(schedule.uid)),
+            ..Trouble::new(Reason::Failed, since)
+        })
+    }
+
+    /// A scheduled time or a timer is due, and no tick has taken it.
+    fn undecided(self, schedule: &Schedule) -> Option<Trouble> {
+        if let Some(at) = schedule.next_at.filter(|at| self.is_old(*at)) {
+            return Some(Trouble::new(Reason::Undecided, at));
+        }
+        // Timers keep their times in a hold.
+        let first = self.state.timers_of(schedule.uid)?.first()?.at;
+        let from = self.state.timers_deferred_until(schedule.uid).map_or(first, |until| until.max(first));
+        self.is_old(from.max(self.resumed_at(schedule))).then(|| Trouble::new(Reason::TimersOverdue, first))
+    }
+
+    fn missing(self, schedule: &Schedule) -> Option<Trouble> {
+        Some(Trouble::new(Reason::NoSuccess, self.state.missing_since(schedule)?.min(self.now)))
+    }
+
+    /// A job with `deliver: every_worker` cannot run on one of its machines.
+    fn machine_away(self, schedule: &Schedule) -> Option<Trouble> {
+        let is_for_all = schedule.definition.target.is_for_every_worker() && schedule.is_active();
+        Some(Trouble::new(Reason::WorkerAway, is_for_all.then(|| self.state.roster().away_since(schedule))??))
+    }
+
+    fn lacks_follow_up(self, schedule: &Schedule) -> Option<Trouble> {
+        let mut names = schedule.definition.actions().filter_map(Action::schedule);
+        let cause = Some(names.find(|name| self.state.follower_named(name).is_none())?.clone());
+        schedule
+            .needs_workers()
+            .then(|| Trouble { cause, ..Trouble::new(Reason::FollowUpMissing, schedule.updated_at) })
+    }
+
+    /// Returns when a hold of the schedule or of its queue may have ended. The grace period restarts then. It does not
+    /// restart for an open problem, because an edit must not resolve that.
+    fn resumed_at(self, schedule: &Schedule) -> Timestamp {
+        if self.ongoing_problem(schedule).is_some() {
+            return Timestamp::EPOCH;
+        }
+        let queue = schedule.definition.target.queue().and_then(|name| self.state.queue(name));
+        let resumed = self.state.problems().arrears_of(schedule.uid).and_then(|arrears| arrears.resumed_at);
+        queue.map(|queue| queue.updated_at).max(resumed).unwrap_or(Timestamp::EPOCH)
+    }
+}
+
+fn latest_failure(schedule: &Schedule) -> Option<&RecentFiring> {
+    schedule.newest_outcomes().find(|past| past.state.is_failure())
+}
+
+fn decided_at(past: &RecentFiring) -> Timestamp {
+    past.scheduled_at + Span::from_millis(past.lateness_ms.into())
+}
+
+/// A recurring schedule has passed its `end_at` or its `max_firings`. One that had single times has simply done its
+/// work.
+fn ended(schedule: &Schedule) -> Option<Trouble> {
+    let recurs = || schedule.definition.specs.iter().any(|spec| !matches!(spec, Spec::At(_)));
+    (schedule.state == ScheduleState::Finished && recurs())
+        .then(|| Trouble::new(Reason::Ended, schedule.watermark))
+}
+
+impl HealthContext<'_> {
+    /// Returns the condition of a schedule whose work is due and does not succeed. If it last failed at `failed_at`,
+    /// only what is wrong besides that counts.
+    fn behind(self, schedule: &Schedule, failed_at: Option<Timestamp>) -> Option<Trouble> {
+        let arrears = self.state.problems().arrears_of(schedule.uid);
+        if schedule.unfinished == 0 && arrears.is_none() {
+            return None;
+        }
+        // Firings that wait for a ping are left out, because they fail by themselves if it does not come.
+        let firings = self.state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ).map(|firing| &**firing);
+        let firings: Vec<&Firing> = firings
+            .filter(|firing| !firing.is_notification() && firing.definition.target.ping().is_none())
+            .collect();
+        let is_idle = firings.is_empty();
+        let is_new =
+            |trouble: &Trouble| failed_at.is_none_or(|at| is_lost_after(at, schedule, trouble, is_idle));
+        let has_old_firing = || firings.iter().any(|firing| self.is_old(due_since(firing)));
+        slow(&firings)
+            .or_else(|| self.not_started(schedule, &firings))
+            .or_else(|| self.lost(schedule, arrears?.loss?, is_idle).filter(is_new))
+            .or_else(|| self.delayed(schedule, &firings, arrears).filter(|it| is_new(it) || has_old_firing()))
+    }
+
+    /// A firing could start, and no worker or node takes it. Waiting for a limit of its queue counts as a miss instead.
+    fn not_started(self, schedule: &Schedule, firings: &[&Firing]) -> Option<Trouble> {
+        let ready = firings.iter().filter(|firing| !self.is_limited(firing)).filter_map(|firing| {
+            // A backfill creates more firings than can start.
+            let last_success =
+                schedule.last_success_at().filter(|_| matches!(firing.kind, FiringKind::Backfill(_)));
+            Some((firing.ready_at()?.max(last_success.unwrap_or(Timestamp::EPOCH)), *firing))
+        });
+        let (ready_at, firing) = ready.min_by_key(|(at, _)| *at)?;
+        let since =
+            self.state.roster().missed_since(schedule.uid).map_or(ready_at, |missed| missed.min(ready_at));
+        let reason = match firing.definition.target.queue() {
+            None => Reason::Unsent,
+            Some(_) if self.has_only_away_workers(schedule, firing) => Reason::WorkerAway,
+            Some(_) => Reason::Waiting,
+        };
+        let is_old = ready_at <= self.now && self.is_old(since.max(self.resumed_at(schedule)));
+        is_old.then(|| Trouble { firing: Some(firing.id), ..Trouble::new(reason, since) })
+    }
+
+    fn has_only_away_workers(self, schedule: &Schedule, firing: &Firing) -> bool {
+        let roster = self.state.roster();
+        if let Some(only) = firing.worker.as_deref() {
+            return roster.away_for(schedule).any(|name| name == only);
+        }
+        let mut workers =
+            firing.definition.target.queue().into_iter().flat_map(|queue| roster.workers_in(queue));
+        roster.away_for(schedule).next().is_some()
+            && !workers.any(|(_, it)| !it.is_away && it.profile.serves(schedule))
+    }
+
+    /// Returns true if the worker of an attempt is away, or has lost it and nobody is left for the next one.
+    fn has_lost_its_worker(self, schedule: &Schedule, firing: &Firing) -> bool {
+        match firing.lease().map(|lease| &lease.holder) {
+            Some(Holder::Worker(name)) => self.state.roster().away_for(schedule).any(|away| away == name),
+            Some(Holder::Node(_)) => false,
+            None => firing.has_lost(firing.attempt) && self.has_only_away_workers(schedule, firing),
+        }
+    }
+
+    fn is_limited(self, firing: &Firing) -> bool {
+        firing.ready_at().is_some_and(|at| at <= self.now)
+            && query::queue_limit(self.state, &firing.definition, self.now).is_some()
+    }
+
+    /// Work was lost, and no success can come soon.
+    fn lost(self, schedule: &Schedule, loss: Loss, is_idle: bool) -> Option<Trouble> {
+        if loss.reason == Reason::FollowUpMissing {
+            let with_name = self.lacks_follow_up(schedule);
+            return with_name.or(Some(Trouble::new(loss.reason, loss.since)));
+        }
+        // A frequent job that was skipped for overlap, for example with another job of its concurrency key, soon gets
+        // another chance.
+        let tries_again = loss.reason == Reason::Stuck
+            && schedule.next_at.is_some_and(|at| at < loss.since + LONG_GRACE_PERIOD);
+        let is_final = is_idle && !tries_again && self.is_old(loss.since.max(self.resumed_at(schedule)));
+        (is_final || matches!(loss.reason, Reason::TooLate | Reason::Dropped))
+            .then(|| self.explain(schedule, loss.reason, loss.since, None))
+    }
+
+    /// Work is in progress, but has had too many misses for too long.
+    fn delayed(self, schedule: &Schedule, firings: &[&Firing], arrears: Option<&Arrears>) -> Option<Trouble> {
+        let loss = arrears.and_then(|arrears| arrears.loss);
+        let due = || firings.iter().copied().filter(|firing| due_since(firing) <= self.now);
+        let failed = due().map(failed_attempts).max().unwrap_or(0);
+        let piled = due().filter(|firing| is_first_of_its_time(firing)).skip(1).count() as u64;
+        let is_held_up = due().any(|firing| firing.phase == Phase::Blocked || self.is_limited(firing));
+        // On one of many machines, a job can hang while it succeeds on the others.
+        let alone =
+            due().find(|firing| firing.worker.is_some() && firing.id.scheduled_at < schedule.watermark);
+        let misses =
+            (loss.map_or(0, |loss| loss.count) + failed + piled).max((is_held_up || alone.is_some()).into());
+
+        let oldest = due().min_by_key(|firing| (firing.phase == Phase::Blocked, due_since(firing)));
+        let first = oldest.map(due_since).into_iter().chain(loss.map(|loss| loss.since)).min()?;
+        let since = first.max(schedule.last_success_at().unwrap_or(Timestamp::EPOCH));
+        let age = |since: Timestamp| self.now.since(since.max(self.resumed_at(schedule)));
+        let expected = schedule.definition.policy.expect_duration.0.unwrap_or(Span::ZERO);
+        let usual =
+            Span::from_millis(arrears.map_or(0, |arrears| arrears.usual.as_millis().saturating_mul(2)));
+        let grace_period = if misses >= REPEATED_MISSES {
+            usual.clamp(self.grace_period, LONG_GRACE_PERIOD)
+        } else {
+            LONG_GRACE_PERIOD
+        };
+        if let Some(alone) = alone.filter(|firing| age(due_since(firing)) >= LONG_GRACE_PERIOD.max(expected))
+        {
+            return Some(self.explain(schedule, Reason::Stuck, due_since(alone), Some(alone)));
+        }
+        let reason = match (loss, oldest) {
+            (_, Some(firing)) if self.has_lost_its_worker(schedule, firing) => Reason::WorkerAway,
+            (_, Some(firing)) if failed_attempts(firing) > 0 => Reason::Retrying,
+            (_, Some(firing)) if self.is_limited(firing) => Reason::QueueLimit,
+            (Some(loss), _) => loss.reason,
+            (None, _) => Reason::Stuck,
+        };
+        (misses > 0 && age(since) >= grace_period.max(expected))
+            .then(|| self.explain(schedule, reason, since, oldest))
+    }
+
+    /// Names the other job if one holds the concurrency key.
+    fn explain(
+        self,
+        schedule: &Schedule,
+        reason: Reason,
+        since: Timestamp,
+        firing: Option<&Firing>,
+    ) -> Trouble {
+        let is_unblocked = firing.is_some_and(|firing| firing.phase != Phase::Blocked);
+        let key =
+            schedule.definition.concurrency_key.as_ref().filter(|_| reason == Reason::Stuck && !is_unblocked);
+        match key.and_then(|key| self.state.due().keyed(key).find(|holder| holder.uid != schedule.uid)) {
+            Some(holder) => {
+                let cause = self.state.schedule(holder.uid).map(|other| other.name.clone());
+                Trouble { reason: Reason::KeyHeld, since, firing: Some(holder), cause }
+            }
+            None => Trouble { firing: firing.map(|firing| firing.id), ..Trouble::new(reason, since) },
+        }
+    }
+}
+
+/// Returns true if work was lost after a failure, and not because of it. Only a success clears a loss, so it can be
+/// older.
+fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, trouble: &Trouble, is_idle: bool) -> bool {
+    let has_lost_last_time = schedule.newest_outcomes().next().is_some_and(|newest| {
+        newest.state == FiringResult::Cancelled || is_idle && newest.scheduled_at < schedule.watermark
+    });
+    !matches!(trouble.reason, Reason::Stuck | Reason::FollowUpMissing)
+        && (trouble.since > failed_at || has_lost_last_time)
+}
+
+fn slow(firings: &[&Firing]) -> Option<Trouble> {
+    let firing = firings.iter().find(|firing| firing.is_slow.0)?;
+    let started_at = firing.lease().map_or(firing.decided.at, |lease| lease.started_at);
+    Some(Trouble { firing: Some(firing.id), ..Trouble::new(Reason::Slow, started_at) })
+}
+
+/// Returns since when a firing could have done its work. The time in a freeze or a jitter does not count.
+fn due_since(firing: &Firing) -> Timestamp {
+    match &firing.phase {
+        Phase::Waiting { until } if firing.attempt.0 == 0 => *until,
+        Phase::Running(lease) if firing.attempt.0 == 1 => lease.started_at,
+        Phase::Ready | Phase::Blocked | Phase::Waiting { .. } | Phase::Running(_) => firing.decided.at,
+    }
+}
+
+fn failed_attempts(firing: &Firing) -> u64 {
+    u64::from(firing.attempt.0) - u64::from(firing.lease().is_some())
+}
+
+/// Returns true for one firing of each scheduled time. Triggers and timers are left out, because it is normal for them
+/// to run concurrently.
+const fn is_first_of_its_time(firing: &Firing) -> bool {
+    matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp) && firing.id.run.0 == 0
+}
+
+impl HealthContext<'_> {
+    /// Returns the condition of a schedule with `after`. Its own failure can be just the report that an upstream
+    /// schedule did not succeed, so an unhealthy upstream takes precedence over it.
+    fn with_upstream(self, schedule: &Schedule, own: Option<Trouble>) -> Option<Trouble> {
+        if own.as_ref().is_some_and(|own| own.reason != Reason::Failed) {
+            return own;
+        }
+        match self.first_cause(schedule) {
+            Some(upstream) => {
+                Some(Trouble { firing: upstream.firing.or(own.and_then(|own| own.firing)), ..upstream })
+            }
+            None => own,
+        }
+    }
+
+    /// Returns the condition of the most distant upstream that holds up the schedule.
+    fn first_cause(self, schedule: &Schedule) -> Option<Trouble> {
+        let (mut queue, mut seen) = (VecDeque::from([schedule]), BTreeSet::<&ScheduleName>::new());
+        let mut first = None;
+        while let Some(dependent) = queue.pop_front().filter(|_| seen.len() < MAX_VISITED) {
+            for name in dependent.definition.upstream().iter().filter(|name| seen.insert(name)) {
+                let cause = Some(name.clone());
+                let Some(upstream) = self.state.named(name) else {
+                    return Some(Trouble {
+                        cause,
+                        ..Trouble::new(Reason::UpstreamMissing, dependent.updated_at)
+                    });
+                };
+                if self.waits_for(dependent, name) {
+                    let trouble = self.without_success(upstream);
+                    first = trouble
+                        .map(|trouble| Trouble { reason: Reason::Upstream, cause, ..trouble })
+                        .or(first);
+                    queue.push_back(upstream);
+                }
+            }
+        }
+        first
+    }
+
+    /// Returns false if the upstream has done its part for the present period, and no earlier one has failed for it.
+    fn waits_for(self, dependent: &Schedule, upstream: &ScheduleName) -> bool {
+        self.state.joins().of(dependent.uid).next_back().is_none_or(|last| {
+            let has_succeeded = last.state == JoinState::Started || last.succeeded.contains(upstream);
+            !(has_succeeded && (last.period.covers(self.now) || dependent.consecutive_failures > 0))
+        })
+    }
+
+    /// Returns the condition of an upstream schedule that has work due. A hold counts only once it has kept a run from
+    /// starting.
+    fn without_success(self, upstream: &Schedule) -> Option<Trouble> {
+        let trouble = self.own(upstream)?;
+        match trouble.reason {
+            // Its work succeeds, or is in progress.
+            Reason::FollowUpMissing | Reason::Slow | Reason::Ended => None,
+            Reason::QueuePaused => {
+                let since = self.state.live_firings_of(upstream.uid).next()?.decided.at.max(trouble.since);
+                self.is_old(since).then_some(Trouble { since, ..trouble })
+            }
+            reason if reason.is_intended() => {
+                let since = self.state.problems().arrears_of(upstream.uid)?.held_from?.max(trouble.since);
+                self.is_old(since).then_some(Trouble { since, ..trouble })
+            }
+            _ => Some(trouble),
+        }
+    }
+}

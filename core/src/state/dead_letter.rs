@@ -1,0 +1,217 @@
+//! Dead letters: firings that failed permanently.
+//!
+//! The list keeps [`MAX_DEAD_LETTERS`], in [shares](crate::collections::fair_share). An entry is removed when the
+//! firing is run again or discarded. The ledger keeps the full history.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use crate::collections::fair_share::{Room, Shares};
+use crate::model::definition::ScheduleName;
+use crate::model::firing::{FiringId, FiringKind, FiringResult};
+use crate::primitives::format::Since;
+use crate::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
+use crate::primitives::time::Timestamp;
+
+/// The maximum number of dead letters.
+pub const MAX_DEAD_LETTERS: usize = 10_000;
+
+/// A firing that failed permanently.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeadLetterRecord {
+    pub firing: FiringId,
+    pub schedule: ScheduleName,
+    /// The queue of the firing, if it had one.
+    pub queue: Option<Arc<str>>,
+    pub kind: FiringKind,
+    pub state: FiringResult,
+    pub ended_at: Timestamp,
+    pub attempts: AttemptNumber,
+    /// The last HTTP status, if the receiver responded.
+    pub status: Option<u16>,
+    /// The last error, shortened. Empty if there was none.
+    pub error: Box<str>,
+    /// The only worker that could lease it (`deliver: every_worker`).
+    pub worker: Option<Box<Arc<str>>>,
+    /// The key of its timer.
+    pub timer: Since<5, Option<Box<str>>>,
+    /// See [`DeadLetterRecord::chain_time`].
+    pub chain_at: Since<6, Option<Timestamp>>,
+}
+
+impl DeadLetterRecord {
+    /// Returns the scheduled time of the first firing of its chain, if it was a follow-up or repeated one.
+    pub fn chain_time(&self) -> Option<Timestamp> {
+        self.chain_at.0.or(self.kind.cause().map(|cause| cause.scheduled_at))
+    }
+}
+
+/// All dead letters.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DeadLetters {
+    by_firing: OrdMap<FiringId, Arc<DeadLetterRecord>>,
+    by_end: OrdSet<(Timestamp, FiringId)>,
+    pub(crate) shares: Shares<(Timestamp, FiringId)>,
+    /// The number that the full list has dropped, since format version 6.
+    pub(crate) dropped: u64,
+}
+
+impl DeadLetters {
+    pub fn get(&self, firing: FiringId) -> Option<&Arc<DeadLetterRecord>> {
+        self.by_firing.get(&firing)
+    }
+
+    pub fn len(&self) -> usize {
+        self.by_firing.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_firing.is_empty()
+    }
+
+    /// Returns the dead letters that ended before the given end time and id, the newest first.
+    pub fn newest(
+        &self,
+        before: Option<(Timestamp, FiringId)>,
+    ) -> impl Iterator<Item = &Arc<DeadLetterRecord>> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let to = before.map_or(Unbounded, Excluded);
+        self.by_end.range((Unbounded, to)).rev().filter_map(|(_, firing)| self.by_firing.get(firing))
+    }
+
+    /// Returns all dead letters in the order of their firing ids.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<DeadLetterRecord>> {
+        self.by_firing.values()
+    }
+
+    /// Returns the dead letters of a schedule, by scheduled time.
+    pub fn of(&self, uid: ScheduleUid) -> impl DoubleEndedIterator<Item = &Arc<DeadLetterRecord>> {
+        self.by_firing.range(id_range(uid)).map(|(_, letter)| letter)
+    }
+
+    /// Adds a dead letter. A full list drops one.
+    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, room: Room) {
+        self.remove(letter.firing);
+        self.by_end.insert((letter.ended_at, letter.firing));
+        self.shares.insert(letter.schedule.namespace(), (letter.ended_at, letter.firing));
+        self.by_firing.insert(letter.firing, letter);
+        if self.by_firing.len() > room.size {
+            let oldest = if room.has_shares { self.shares.next_to_evict() } else { self.by_end.get_min() };
+            if let Some((_, firing)) = oldest.copied() {
+                self.remove(firing);
+            }
+            self.dropped += u64::from(room.has_shares);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, firing: FiringId) -> bool {
+        let removed = self.by_firing.remove(&firing);
+        if let Some(letter) = &removed {
+            self.by_end.remove(&(letter.ended_at, firing));
+            self.shares.remove(letter.schedule.namespace(), &(letter.ended_at, firing));
+        }
+        removed.is_some()
+    }
+
+    /// Returns true if a schedule has a dead letter.
+    pub(crate) fn has_schedule(&self, uid: ScheduleUid) -> bool {
+        self.of(uid).next().is_some()
+    }
+
+    /// Removes the earlier runs of a scheduled time or a timer, because it is run again. With a worker, removes only
+    /// those of this worker.
+    pub(crate) fn remove_runs(&mut self, id: FiringId, worker: Option<&Arc<str>>) {
+        let (first, last) = id.run.all_runs().into_inner();
+        let runs = FiringId { run: RerunNumber(first), ..id }..=FiringId { run: RerunNumber(last), ..id };
+        self.remove_within(runs, |letter| worker.is_none() || letter.worker.as_deref() == worker);
+    }
+
+    /// Removes all dead letters of a deleted schedule.
+    pub(crate) fn remove_schedule(&mut self, uid: ScheduleUid) {
+        self.remove_within(id_range(uid), |_| true);
+    }
+
+    fn remove_within(
+        &mut self,
+        ids: RangeInclusive<FiringId>,
+        is_wanted: impl Fn(&DeadLetterRecord) -> bool,
+    ) {
+        let letters = self.by_firing.range(ids).filter(|(_, letter)| is_wanted(letter));
+        let all: Vec<FiringId> = letters.map(|(id, _)| *id).collect();
+        for id in all {
+            self.remove(id);
+        }
+    }
+}
+
+fn id_range(uid: ScheduleUid) -> RangeInclusive<FiringId> {
+    let first = FiringId { uid, scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
+    first..=FiringId { uid, scheduled_at: Timestamp::NEVER, run: RerunNumber(u32::MAX) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOM: Room = Room { size: MAX_DEAD_LETTERS, has_shares: true };
+
+    fn letter(uid: u64, scheduled_at: i64, ended_at: i64) -> Arc<DeadLetterRecord> {
+        Arc::new(DeadLetterRecord {
+            firing: FiringId {
+                uid: ScheduleUid(uid),
+                scheduled_at: Timestamp::from_millis(scheduled_at),
+                run: RerunNumber(0),
+            },
+            schedule: ScheduleName::parse("a").expect("a name"),
+            queue: None,
+            kind: FiringKind::Scheduled,
+            state: FiringResult::Failed,
+            ended_at: Timestamp::from_millis(ended_at),
+            attempts: AttemptNumber(1),
+            status: None,
+            error: "".into(),
+            worker: None,
+            timer: Since(None),
+            chain_at: Since(None),
+        })
+    }
+
+    fn ends(letters: &DeadLetters, before: Option<(Timestamp, FiringId)>, max: usize) -> Vec<i64> {
+        letters.newest(before).take(max).map(|letter| letter.ended_at.as_millis()).collect()
+    }
+
+    #[test]
+    fn the_oldest_dead_letter_is_removed_at_the_limit_and_pages_are_newest_first() {
+        let mut letters = DeadLetters::default();
+        // The firings that ended last have the earliest scheduled times.
+        let all = MAX_DEAD_LETTERS as i64 + 5;
+        for n in 0..all {
+            letters.enter(letter(7, all - n, n), ROOM);
+        }
+        assert_eq!(letters.len(), MAX_DEAD_LETTERS);
+        let oldest = letters.iter().map(|letter| letter.ended_at.as_millis()).min();
+        assert_eq!(oldest, Some(5));
+        assert_eq!(ends(&letters, None, 2), [all - 1, all - 2]);
+        let last = letters.newest(None).nth(1).expect("there are more").firing;
+        assert_eq!(ends(&letters, Some((Timestamp::from_millis(all - 2), last)), 2), [all - 3, all - 4]);
+    }
+
+    #[test]
+    fn dead_letters_are_unique_and_removed_by_scheduled_time_or_schedule() {
+        let mut letters = DeadLetters::default();
+        for (uid, scheduled_at) in [(1, 10), (1, 20), (2, 10), (u64::MAX, 10)] {
+            letters.enter(letter(uid, scheduled_at, 50), ROOM);
+        }
+        letters.enter(letter(1, 20, 60), ROOM);
+        assert_eq!((letters.len(), ends(&letters, None, 9)), (4, vec![60, 50, 50, 50]));
+        letters.remove_runs(letter(1, 20, 0).firing, None);
+        letters.remove_schedule(ScheduleUid(u64::MAX));
+        assert_eq!((letters.len(), ends(&letters, None, 9)), (2, vec![50, 50]));
+        letters.remove_schedule(ScheduleUid(1));
+        letters.remove_schedule(ScheduleUid(2));
+        assert_eq!(letters, DeadLetters::default());
+    }
+}

@@ -1,0 +1,673 @@
+//! An index of the firings in queues, ordered by priority and then by when they can start.
+//!
+//! Finding the next firing takes a few steps, however long the queue is. Of the firings with one concurrency
+//! key, only the first is in the order. While the key is at its limit, none is, so a lease never has to skip
+//! them. A firing of higher priority that waits for its retry blocks the others of its key.
+//!
+//! Firings that need certain workers are grouped by this requirement, and each group has its own order. A
+//! lease compares the first firings of the groups whose requirement the worker meets. A queue has at most
+//! [`crate::state::MAX_WORKER_SELECTIONS`] requirements for labels, and
+//! [`crate::state::MAX_HANDLERS`] with a handler.
+//!
+//! In each group, the firings of timers have their own order. So a lease can find the others behind a flood of timers.
+//!
+//! Each order exists once more by namespace, and for firings without a handler by schedule. So a worker for some
+//! namespaces or functions does not read the firings of the others.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use smol_str::SmolStr;
+
+use crate::model::definition::{ScheduleName, WorkerLabels, WorkerSelection};
+use crate::model::firing::FiringId;
+use crate::primitives::id::{RerunNumber, ScheduleUid};
+use crate::primitives::time::Timestamp;
+
+/// The maximum number of functions of a worker in one log entry.
+pub const LOGGED_HANDLERS: usize = 100;
+
+/// Sorts before the key of every firing.
+const FIRST: SortKey = (
+    i8::MIN,
+    Timestamp::from_millis(i64::MIN),
+    FiringId { uid: ScheduleUid(0), scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) },
+);
+
+/// Sorts after the key of every firing.
+const LAST: SortKey = (
+    i8::MAX,
+    Timestamp::from_millis(i64::MAX),
+    FiringId {
+        uid: ScheduleUid(u64::MAX),
+        scheduled_at: Timestamp::from_millis(i64::MAX),
+        run: RerunNumber(u32::MAX),
+    },
+);
+
+/// A queue and a concurrency key.
+type Key = (Arc<str>, Arc<str>);
+/// The firings with the same requirement. `None` is the group that every worker can lease.
+type Group = Option<Arc<Requirement>>;
+
+/// Selects among the firings of a queue.
+#[derive(Clone, Copy)]
+pub struct Served<'a> {
+    /// Includes the namespaces of all firings that `accepts` accepts. Empty means all.
+    pub namespaces: &'a [Box<str>],
+    /// Returns true for a selected firing.
+    pub accepts: &'a dyn Fn(FiringId) -> bool,
+}
+
+impl Served<'_> {
+    /// Selects all firings.
+    pub const ALL: Self = Self { namespaces: &[], accepts: &|_| true };
+}
+
+/// The firings of one group that can be leased next.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Orders {
+    timers: Order,
+    others: Order,
+}
+
+impl Orders {
+    const fn order_for(&mut self, (_, _, id): SortKey) -> &mut Order {
+        if id.run.has_place() { &mut self.timers } else { &mut self.others }
+    }
+}
+
+/// The schedule of a firing. `None` if it was deleted.
+type Owner = Option<ScheduleName>;
+
+/// Returns true if a worker with functions selects the firings of this group by the names of their schedules.
+fn is_by_name(group: &Group) -> bool {
+    match group.as_deref() {
+        None => true,
+        Some(Requirement::Labels(selection)) => selection.handler.0.is_none(),
+        Some(Requirement::Name(_)) => false,
+    }
+}
+
+/// Returns the names under which an order has a firing.
+fn names_of<'a>(owner: &'a Owner, group: &Group) -> impl Iterator<Item = &'a str> + use<'a> {
+    let name = owner.as_ref().filter(|_| is_by_name(group)).map(ScheduleName::as_str);
+    owner.iter().map(ScheduleName::namespace).chain(name)
+}
+
+/// Returns the names under which a worker finds its firings of a group. Empty means all.
+fn names_for<'a>(worker: Option<WorkerRef<'a>>, served: Served<'a>, group: &Group) -> &'a [Box<str>] {
+    match worker {
+        Some(worker) if !worker.handlers.is_empty() && is_by_name(group) => worker.handlers,
+        _ => served.namespaces,
+    }
+}
+
+/// A condition for the worker that leases a firing.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Requirement {
+    /// The worker must have the labels and the handler of the selection.
+    Labels(Arc<WorkerSelection>),
+    /// The worker must have this name.
+    Name(Arc<str>),
+}
+
+/// A worker that asks for firings.
+#[derive(Debug, Clone, Copy)]
+pub struct WorkerRef<'a> {
+    pub name: &'a Arc<str>,
+    pub labels: &'a WorkerLabels,
+    /// Its functions: handlers, and names of schedules without one. Empty if it takes all firings. More than
+    /// [`LOGGED_HANDLERS`] must be sorted.
+    pub handlers: &'a [Box<str>],
+}
+
+impl WorkerRef<'_> {
+    /// Returns true if it takes the firings of a handler, or of a schedule without one.
+    pub fn has_handler(&self, name: &str) -> bool {
+        match self.handlers.len() {
+            0 => true,
+            1..=LOGGED_HANDLERS => self.handlers.iter().any(|own| **own == *name),
+            _ => self.handlers.binary_search_by(|own| (**own).cmp(name)).is_ok(),
+        }
+    }
+
+    fn meets(&self, selection: &WorkerSelection) -> bool {
+        selection.matches(self.labels)
+            && selection.handler.0.as_ref().is_none_or(|name| self.has_handler(name))
+    }
+}
+
+/// The index of all queues.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct QueueIndex {
+    /// The firings that can be leased next: all without a key, and the first of each key below its limit. No queue
+    /// and no group is empty.
+    order: OrdMap<Arc<str>, OrdMap<Group, Orders>>,
+    /// All waiting firings with a key.
+    of_key: OrdMap<(Key, Group, SortKey), Owner>,
+    /// The firing of each key and group that is in `order`.
+    firsts: OrdMap<(Key, Group), (SortKey, Owner)>,
+    /// The number of waiting firings with a key and a requirement, for queues that have any.
+    restricted: OrdMap<Arc<str>, u32>,
+    /// The number of leased firings of each key.
+    leased_of_key: OrdMap<Key, u32>,
+    /// The maximum number of leased firings per key, for queues where it is not 1.
+    limit_of_key: OrdMap<Arc<str>, u32>,
+    /// The numbers of waiting and leased firings of each queue.
+    counts: OrdMap<Arc<str>, Counts>,
+    /// The number of waiting firings of each queue and namespace, without those of timers.
+    of_namespace: OrdMap<(Arc<str>, SmolStr), u32>,
+}
+
+/// The numbers of firings in a queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Ready, or waiting for a retry.
+    pub waiting: u32,
+    pub leased: u32,
+}
+
+/// What decides where a firing is in the index.
+pub(super) struct QueueKey {
+    pub(super) queue: Arc<str>,
+    pub(super) key: Option<Arc<str>>,
+    pub(super) priority: i8,
+    pub(super) group: Group,
+    pub(super) owner: Owner,
+    pub(super) is_of_timer: bool,
+}
+
+impl QueueIndex {
+    pub(super) fn enter_waiting(&mut self, slot: QueueKey, at: Timestamp, id: FiringId) {
+        let sort_key = (-slot.priority, at, id);
+        self.count(&slot.queue, |counts| counts.waiting += 1);
+        self.count_restricted(&slot, 1);
+        self.count_in_namespace(&slot, 1);
+        match slot.key {
+            None => self.enter_order(slot.queue, slot.group, sort_key, &slot.owner),
+            Some(key) => {
+                let key = (slot.queue, key);
+                self.of_key.insert((key.clone(), slot.group.clone(), sort_key), slot.owner);
+                self.choose_first(&key, &slot.group);
+            }
+        }
+    }
+
+    pub(super) fn leave_waiting(&mut self, slot: QueueKey, at: Timestamp, id: FiringId) {
+        let sort_key = (-slot.priority, at, id);
+        self.count(&slot.queue, |counts| counts.waiting -= 1);
+        self.count_restricted(&slot, -1);
+        self.count_in_namespace(&slot, -1);
+        match slot.key {
+            None => self.leave_order(&slot.queue, &slot.group, sort_key, &slot.owner),
+            Some(key) => {
+                let key = (slot.queue, key);
+                self.of_key.remove(&(key.clone(), slot.group.clone(), sort_key));
+                self.choose_first(&key, &slot.group);
+            }
+        }
+    }
+
+    pub(super) fn enter_leased(&mut self, slot: QueueKey) {
+        self.count(&slot.queue, |counts| counts.leased += 1);
+        if let Some(key) = slot.key {
+            let key = (slot.queue, key);
+            let leased = self.leased_of_key.get(&key).copied().unwrap_or(0) + 1;
+            self.leased_of_key.insert(key.clone(), leased);
+            self.choose_firsts(&key);
+        }
+    }
+
+    pub(super) fn leave_leased(&mut self, slot: QueueKey) {
+        self.count(&slot.queue, |counts| counts.leased -= 1);
+        if let Some(key) = slot.key {
+            let key = (slot.queue, key);
+            match self.leased_of_key.get(&key).copied().unwrap_or(0).saturating_sub(1) {
+                0 => self.leased_of_key.remove(&key),
+                leased => self.leased_of_key.insert(key.clone(), leased),
+            };
+            self.choose_firsts(&key);
+        }
+    }
+
+    /// Sets how many firings of one key can be leased at the same time. A change updates every key of the
+    /// queue.
+    pub(super) fn set_limit_per_key(&mut self, queue: &Arc<str>, max: u32) {
+        if max == self.limit_per_key(queue) {
+            return;
+        }
+        match max {
+            1 => self.limit_of_key.remove(queue),
+            max => self.limit_of_key.insert(queue.clone(), max),
+        };
+        let mut keys: Vec<Key> = self
+            .of_key
+            .range(((queue.clone(), Arc::from("")), None, FIRST)..)
+            .take_while(|(((other, _), _, _), _)| other == queue)
+            .map(|((key, _, _), _)| key.clone())
+            .collect();
+        keys.dedup();
+        keys.iter().for_each(|key| self.choose_firsts(key));
+    }
+
+    fn limit_per_key(&self, queue: &str) -> u32 {
+        self.limit_of_key.get(queue).copied().unwrap_or(1)
+    }
+
+    /// Chooses the first firing of a key in each group, because the number of its leases or its limit has
+    /// changed.
+    fn choose_firsts(&mut self, key: &Key) {
+        self.choose_first(key, &None);
+        if self.restricted.contains_key(&key.0) {
+            self.groups_of(key).iter().for_each(|group| self.choose_first(key, group));
+        }
+    }
+
+    /// Returns the groups with a requirement in which firings of a key wait.
+    fn groups_of(&self, key: &Key) -> Vec<Group> {
+        let mut groups: Vec<Group> = Vec::new();
+        loop {
+            let last = groups.last().cloned().flatten();
+            let after = Bound::Excluded((key.clone(), last, LAST));
+            match self.of_key.range((after, Bound::Unbounded)).next() {
+                Some(((other, group, _), _)) if other == key => groups.push(group.clone()),
+                _ => return groups,
+            }
+        }
+    }
+
+    fn choose_first(&mut self, key: &Key, group: &Group) {
+        let has_room = self.has_room(&key.0, &key.1);
+        let first = self.of_key.range((key.clone(), group.clone(), FIRST)..).next();
+        let first = first.filter(|((other, of, _), _)| other == key && of == group);
+        let next = first.filter(|_| has_room).map(|((_, _, sort_key), owner)| (*sort_key, owner.clone()));
+        let slot = (key.clone(), group.clone());
+        let current = self.firsts.get(&slot).cloned();
+        if current == next {
+            return;
+        }
+        if let Some((sort_key, owner)) = current {
+            self.leave_order(&key.0, group, sort_key, &owner);
+            self.firsts.remove(&slot);
+        }
+        if let Some((sort_key, owner)) = next {
+            self.enter_order(key.0.clone(), group.clone(), sort_key, &owner);
+            self.firsts.insert(slot, (sort_key, owner));
+        }
+    }
+
+    fn enter_order(&mut self, queue: Arc<str>, group: Group, sort_key: SortKey, owner: &Owner) {
+        let names = names_of(owner, &group);
+        self.order
+            .entry(queue)
+            .or_default()
+            .entry(group)
+            .or_default()
+            .order_for(sort_key)
+            .insert(sort_key, names);
+    }
+
+    fn leave_order(&mut self, queue: &str, group: &Group, sort_key: SortKey, owner: &Owner) {
+        let Some(groups) = self.order.get_mut(queue) else { return };
+        let Some(orders) = groups.get_mut(group) else { return };
+        orders.order_for(sort_key).remove(sort_key, names_of(owner, group));
+        if orders.timers.len() + orders.others.len() == 0 {
+            groups.remove(group);
+        }
+        if groups.is_empty() {
+            self.order.remove(queue);
+        }
+    }
+
+    fn count(&mut self, queue: &Arc<str>, change: impl FnOnce(&mut Counts)) {
+        let mut counts = self.counts(queue);
+        change(&mut counts);
+        if counts == Counts::default() {
+            self.counts.remove(queue);
+        } else {
+            self.counts.insert(queue.clone(), counts);
+        }
+    }
+
+    fn count_restricted(&mut self, slot: &QueueKey, by: i32) {
+        if slot.key.is_some() && slot.group.is_some() {
+            match self.restricted.get(&slot.queue).copied().unwrap_or(0).saturating_add_signed(by) {
+                0 => self.restricted.remove(&slot.queue),
+                number => self.restricted.insert(slot.queue.clone(), number),
+            };
+        }
+    }
+
+    fn count_in_namespace(&mut self, slot: &QueueKey, by: i32) {
+        let Some(owner) = slot.owner.as_ref().filter(|_| !slot.is_of_timer) else { return };
+        let key = (slot.queue.clone(), SmolStr::from(owner.namespace()));
+        match self.of_namespace.get(&key).copied().unwrap_or(0).strict_add_signed(by) {
+            0 => self.of_namespace.remove(&key),
+            number => self.of_namespace.insert(key, number),
+        };
+    }
+
+    /// Returns how many firings of a namespace wait in a queue, without those of timers.
+    pub(crate) fn waiting_of(&self, queue: &Arc<str>, namespace: &str) -> usize {
+        self.of_namespace.get(&(queue.clone(), SmolStr::from(namespace))).map_or(0, |number| *number as usize)
+    }
+
+    /// Returns the numbers of firings in a queue.
+    pub fn counts(&self, queue: &str) -> Counts {
+        self.counts.get(queue).copied().unwrap_or_default()
+    }
+
+    /// Returns the names of the queues that contain firings, in order, within `bounds`.
+    pub fn names_within<'a>(
+        &'a self,
+        bounds: (Bound<&'a str>, Bound<&'a str>),
+    ) -> impl Iterator<Item = &'a Arc<str>> {
+        self.counts.range::<_, str>(bounds).map(|(name, _)| name)
+    }
+
+    /// Returns the queues that contain firings, in the order of their names.
+    pub fn queues(&self) -> impl Iterator<Item = (&Arc<str>, Counts)> {
+        self.counts.iter().map(|(name, counts)| (name, *counts))
+    }
+
+    /// Returns true if another firing with this concurrency key can be leased.
+    pub fn has_room(&self, queue: &Arc<str>, key: &Arc<str>) -> bool {
+        self.leased_of_key.get(&(queue.clone(), key.clone())).copied().unwrap_or(0)
+            < self.limit_per_key(queue)
+    }
+
+    /// Returns the firing that a worker leases next, if one can start at `now`. Of equal priorities, timers come last
+    /// if more than `flood` of them wait.
+    pub fn next_ready(
+        &self,
+        queue: &Arc<str>,
+        worker: WorkerRef<'_>,
+        now: Timestamp,
+        flood: usize,
+        served: Served<'_>,
+    ) -> Option<FiringId> {
+        let (mut timer, mut other, mut timers) = (None, None, 0);
+        for (group, orders) in self.groups_for(queue, Some(worker)) {
+            let names = names_for(Some(worker), served, group);
+            let first = |order: &Order, best: Option<SortKey>| {
+                order
+                    .firsts(names, served.accepts)
+                    .into_iter()
+                    .filter(|(_, at, _)| *at <= now)
+                    .chain(best)
+                    .min()
+            };
+            (timer, other) = (first(&orders.timers, timer), first(&orders.others, other));
+            timers += orders.timers.len();
+        }
+        let yields =
+            |timer: &SortKey| timers > flood && other.is_some_and(|other: SortKey| other.0 == timer.0);
+        timer.filter(|timer| !yields(timer)).into_iter().chain(other).min().map(|(_, _, id)| id)
+    }
+
+    /// Returns when the next firing can be leased: by this worker, or by any worker that meets its
+    /// requirement. Does not consider pauses, rates and limits of the queue.
+    pub fn next_ready_at(
+        &self,
+        queue: &Arc<str>,
+        worker: Option<WorkerRef<'_>>,
+        served: Served<'_>,
+    ) -> Option<Timestamp> {
+        self.groups_for(queue, worker)
+            .flat_map(|(group, orders)| [(group, &orders.timers), (group, &orders.others)])
+            .flat_map(|(group, order)| order.firsts(names_for(worker, served, group), served.accepts))
+            .map(|(_, at, _)| at)
+            .min()
+    }
+
+    /// Returns firings that a worker can lease at `now`, in their order. The first of each function is among them.
+    pub(crate) fn firsts_of_functions(
+        &self,
+        queue: &Arc<str>,
+        worker: WorkerRef<'_>,
+        now: Timestamp,
+        served: Served<'_>,
+    ) -> impl Iterator<Item = FiringId> {
+        let mut sort_keys = Vec::new();
+        for (group, orders) in self.groups_for(queue, Some(worker)) {
+            for order in [&orders.timers, &orders.others] {
+                let names = names_for(Some(worker), served, group);
+                sort_keys.extend(match is_by_name(group) && order.len() <= names.len() {
+                    true => order.all(served.accepts),
+                    false => order.firsts(names, served.accepts),
+                });
+            }
+        }
+        sort_keys.retain(|(_, at, _)| *at <= now);
+        sort_keys.sort_unstable();
+        sort_keys.into_iter().map(|(_, _, id)| id)
+    }
+
+    /// Returns the firings of each group of a queue whose requirement the worker meets. Without a worker, returns all.
+    fn groups_for<'a>(
+        &'a self,
+        queue: &str,
+        worker: Option<WorkerRef<'a>>,
+    ) -> impl Iterator<Item = (&'a Group, &'a Orders)> + use<'a> {
+        let groups = self.order.get(queue);
+        let is_named = |group: &Group| matches!(group.as_deref(), Some(Requirement::Name(_)));
+        let is_met = move |group: &Group| match (group.as_deref(), worker) {
+            (Some(Requirement::Labels(selection)), Some(worker)) => worker.meets(selection),
+            _ => true,
+        };
+        // Requirements for a name come last, and the worker has only one.
+        let own =
+            groups.zip(worker).filter(|(groups, _)| groups.get_max().is_some_and(|(last, _)| is_named(last)));
+        let own = own.and_then(|(groups, worker)| {
+            groups.get_key_value(&Some(Arc::new(Requirement::Name(worker.name.clone()))))
+        });
+        let others =
+            groups.into_iter().flatten().take_while(move |(group, _)| worker.is_none() || !is_named(group));
+        others.filter(move |(group, _)| is_met(group)).chain(own)
+    }
+}
+
+/// The position of a firing in its queue. The first number is the negated priority.
+type SortKey = (i8, Timestamp, FiringId);
+
+/// Firings in the order in which workers lease them: all of them, and those of each name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Order {
+    all: OrdSet<SortKey>,
+    by_name: OrdSet<(SmolStr, SortKey)>,
+}
+
+impl Order {
+    fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    fn insert<'a>(&mut self, sort_key: SortKey, names: impl Iterator<Item = &'a str>) {
+        self.all.insert(sort_key);
+        self.by_name.extend(names.map(|name| (SmolStr::from(name), sort_key)));
+    }
+
+    fn remove<'a>(&mut self, sort_key: SortKey, names: impl Iterator<Item = &'a str>) {
+        self.all.remove(&sort_key);
+        names.for_each(|name| drop(self.by_name.remove(&(SmolStr::from(name), sort_key))));
+    }
+
+    /// Returns all accepted firings.
+    fn all(&self, accepts: &dyn Fn(FiringId) -> bool) -> Vec<SortKey> {
+        self.all.iter().copied().filter(|(_, _, id)| accepts(*id)).collect()
+    }
+
+    /// Returns some accepted firings, among them the first of each priority. Unless `names` is empty, each accepted
+    /// firing must have one of them, and no others are read.
+    fn firsts(&self, names: &[Box<str>], accepts: &dyn Fn(FiringId) -> bool) -> Vec<SortKey> {
+        let is_accepted = |(_, _, id): &SortKey| accepts(*id);
+        if names.is_empty() || self.len() <= names.len() {
+            return by_priority(|from| self.all.range(from..).copied().find(is_accepted)).collect();
+        }
+        let of_name = |name: SmolStr| {
+            by_priority(move |from| {
+                let own = self.by_name.range((name.clone(), from)..).take_while(|(other, _)| *other == name);
+                own.map(|(_, sort_key)| *sort_key).find(is_accepted)
+            })
+        };
+        names.iter().flat_map(|name| of_name(SmolStr::from(&**name))).collect()
+    }
+}
+
+/// Returns the first firing of each priority, the highest priority first.
+fn by_priority(first_from: impl Fn(SortKey) -> Option<SortKey>) -> impl Iterator<Item = SortKey> {
+    let mut next_class = Some(i8::MIN);
+    std::iter::from_fn(move || {
+        let sort_key = first_from((next_class?, FIRST.1, FIRST.2))?;
+        next_class = sort_key.0.checked_add(1);
+        Some(sort_key)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::primitives::id::{RerunNumber, ScheduleUid};
+
+    fn id(n: i64) -> FiringId {
+        FiringId { uid: ScheduleUid(1), scheduled_at: Timestamp::from_millis(n), run: RerunNumber(0) }
+    }
+
+    fn slot(key: Option<&str>, priority: i8) -> QueueKey {
+        QueueKey {
+            queue: "q".into(),
+            key: key.map(Into::into),
+            priority,
+            group: None,
+            owner: None,
+            is_of_timer: false,
+        }
+    }
+
+    fn at(n: i64) -> Timestamp {
+        Timestamp::from_millis(n)
+    }
+
+    fn labels(pairs: &[(&str, &str)]) -> WorkerLabels {
+        pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
+    }
+
+    /// Returns the slot of a firing that needs a worker with a label.
+    fn with_label(key: Option<&str>, label: (&str, &str)) -> QueueKey {
+        let selection = WorkerSelection { labels: labels(&[label]), ..WorkerSelection::default() };
+        QueueKey { group: Some(Arc::new(Requirement::Labels(Arc::new(selection)))), ..slot(key, 0) }
+    }
+
+    /// Returns the firing that a worker with this name and these labels leases next.
+    fn next(queued: &QueueIndex, name: &str, pairs: &[(&str, &str)], now: i64) -> Option<FiringId> {
+        queued.next_ready(
+            &"q".into(),
+            WorkerRef { name: &name.into(), labels: &labels(pairs), handlers: &[] },
+            at(now),
+            usize::MAX,
+            Served::ALL,
+        )
+    }
+
+    #[test]
+    fn the_ready_firing_with_the_highest_priority_is_next() {
+        let mut queued = QueueIndex::default();
+        queued.enter_waiting(slot(None, 0), at(10), id(1));
+        queued.enter_waiting(slot(None, 0), at(5), id(2));
+        queued.enter_waiting(slot(None, 9), at(100), id(3));
+        queued.enter_waiting(slot(None, -9), at(0), id(4));
+        assert_eq!(next(&queued, "w", &[], 4), Some(id(4)));
+        assert_eq!(next(&queued, "w", &[], 50), Some(id(2)));
+        assert_eq!(next(&queued, "w", &[], 100), Some(id(3)));
+        assert_eq!(queued.next_ready_at(&"q".into(), None, Served::ALL), Some(at(0)));
+        assert_eq!(queued.next_ready_at(&"p".into(), None, Served::ALL), None);
+    }
+
+    #[test]
+    fn firings_of_a_key_at_its_limit_are_skipped_and_keep_their_order() {
+        let mut queued = QueueIndex::default();
+        for n in 0..3 {
+            queued.enter_waiting(slot(Some("k"), 0), at(n), id(n));
+        }
+        queued.enter_waiting(slot(None, 0), at(9), id(9));
+        assert_eq!(next(&queued, "w", &[], 50), Some(id(0)));
+        queued.leave_waiting(slot(Some("k"), 0), at(0), id(0));
+        queued.enter_leased(slot(Some("k"), 0));
+        assert_eq!(next(&queued, "w", &[], 50), Some(id(9)), "one of the key is leased");
+        queued.set_limit_per_key(&"q".into(), 2);
+        assert_eq!(next(&queued, "w", &[], 50), Some(id(1)), "the limit is two");
+        queued.set_limit_per_key(&"q".into(), 1);
+        queued.leave_leased(slot(Some("k"), 0));
+        assert_eq!(next(&queued, "w", &[], 50), Some(id(1)));
+        assert_eq!(queued.counts("q"), Counts { waiting: 3, leased: 0 });
+    }
+
+    #[test]
+    fn a_worker_leases_only_firings_whose_labels_it_has_in_the_order_of_all() {
+        let mut queued = QueueIndex::default();
+        queued.enter_waiting(with_label(None, ("gpu", "yes")), at(1), id(1));
+        queued.enter_waiting(slot(None, 0), at(2), id(2));
+        queued.enter_waiting(with_label(None, ("zone", "a")), at(0), id(3));
+        assert_eq!(next(&queued, "w", &[], 9), Some(id(2)));
+        assert_eq!(next(&queued, "w", &[("gpu", "no")], 9), Some(id(2)));
+        assert_eq!(next(&queued, "w", &[("gpu", "yes")], 9), Some(id(1)));
+        assert_eq!(next(&queued, "w", &[("gpu", "yes"), ("zone", "a")], 9), Some(id(3)));
+        let gpu = labels(&[("gpu", "yes")]);
+        let worker = WorkerRef { name: &"w".into(), labels: &gpu, handlers: &[] };
+        assert_eq!(queued.next_ready_at(&"q".into(), Some(worker), Served::ALL), Some(at(1)));
+        assert_eq!(queued.next_ready_at(&"q".into(), None, Served::ALL), Some(at(0)));
+    }
+
+    #[test]
+    fn a_firing_for_one_worker_is_leased_only_by_this_worker() {
+        let mut queued = QueueIndex::default();
+        for (n, name) in [(1, "a"), (2, "b")] {
+            let group = Some(Arc::new(Requirement::Name(name.into())));
+            queued.enter_waiting(QueueKey { group, ..slot(None, 0) }, at(n), id(n));
+        }
+        let found = ["a", "b", "c"].map(|name| next(&queued, name, &[("gpu", "yes")], 9));
+        assert_eq!(found, [Some(id(1)), Some(id(2)), None]);
+    }
+
+    #[test]
+    fn a_concurrency_key_counts_the_leases_of_all_groups() {
+        let mut queued = QueueIndex::default();
+        queued.enter_waiting(with_label(Some("k"), ("gpu", "yes")), at(1), id(1));
+        queued.enter_waiting(slot(Some("k"), 0), at(2), id(2));
+        assert_eq!(next(&queued, "w", &[], 9), Some(id(2)), "the first firing needs another worker");
+        queued.leave_waiting(slot(Some("k"), 0), at(2), id(2));
+        queued.enter_leased(slot(Some("k"), 0));
+        assert_eq!(next(&queued, "w", &[("gpu", "yes")], 9), None, "one of the key is leased");
+        queued.leave_leased(slot(Some("k"), 0));
+        assert_eq!(next(&queued, "w", &[("gpu", "yes")], 9), Some(id(1)));
+        queued.leave_waiting(with_label(Some("k"), ("gpu", "yes")), at(1), id(1));
+        assert_eq!(queued, QueueIndex::default());
+    }
+
+    #[test]
+    fn a_worker_reads_no_firing_of_another_namespace_or_function() {
+        let mut queued = QueueIndex::default();
+        let of = |name| QueueKey { owner: ScheduleName::parse(name).ok(), ..slot(None, 0) };
+        (0..1_000).for_each(|n| queued.enter_waiting(of("b/flood"), at(n), id(n)));
+        queued.enter_waiting(of("a/job"), at(1_000), id(1_000));
+        let (name, labels) = ("w".into(), labels(&[]));
+        for (namespaces, handlers) in [(vec!["a".into()], vec![]), (vec![], vec!["a/job".into()])] {
+            let read = Cell::new(0);
+            let accepts = |firing| {
+                read.set(read.get() + 1);
+                firing == id(1_000)
+            };
+            let worker = WorkerRef { name: &name, labels: &labels, handlers: &handlers };
+            let served = Served { namespaces: &namespaces, accepts: &accepts };
+            assert_eq!(
+                queued.next_ready(&"q".into(), worker, at(2_000), usize::MAX, served),
+                Some(id(1_000))
+            );
+            assert_eq!(read.get(), 1);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Attempts whose workers can still report, although the attempt has ended: it was cancelled, reached its deadline, or
+//! lost its lease.
+//!
+//! Such a worker can report its output once. If the firing failed only because the report was missing, the report also
+//! replaces the result.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::MachineState;
+use crate::collections::fair_share::Keyed;
+use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun, RunsFor};
+use crate::primitives::format::Since;
+use crate::primitives::id::AttemptNumber;
+use crate::primitives::time::Timestamp;
+
+/// The maximum number of attempts in the list. The late report of one that was dropped is rejected.
+pub const MAX_UNREPORTED: usize = 1_000;
+
+/// The maximum number of lost firings. The result of one that was dropped stays as it is.
+pub const MAX_LOST: usize = 10_000;
+
+/// An attempt of a firing.
+pub(crate) type AttemptKey = (FiringId, AttemptNumber);
+
+impl Keyed for AttemptKey {
+    type Key = Self;
+
+    fn key(&self) -> Self {
+        *self
+    }
+}
+
+/// A firing that failed because the worker of its last attempt did not report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LostFiring {
+    pub(crate) id: FiringId,
+    pub(crate) attempt: AttemptNumber,
+    pub(crate) kind: FiringKind,
+    pub(crate) state: FiringResult,
+    /// Its only worker (`deliver: every_worker`).
+    pub(crate) worker: Option<Arc<str>>,
+    /// Its deadline, if the worker continues without a lease.
+    pub(crate) continues_until: Option<Timestamp>,
+    pub(crate) runs_for: Since<6, RunsFor>,
+    pub(crate) may_have_run: Since<7, MayHaveRun>,
+}
+
+impl LostFiring {
+    pub(crate) fn new(firing: &Firing, state: FiringResult, is_version_6: bool) -> Self {
+        let runs_for = RunsFor { chain_at: firing.chain_at(), period: firing.period() };
+        Self {
+            id: firing.id,
+            attempt: firing.attempt,
+            kind: firing.kind,
+            state,
+            worker: firing.worker.as_deref().cloned(),
+            continues_until: firing.may_outlive_lease().then(|| firing.deadline()),
+            runs_for: Since(if is_version_6 { runs_for } else { RunsFor::default() }),
+            may_have_run: firing.may_have_run,
+        }
+    }
+}
+
+impl Keyed for LostFiring {
+    type Key = AttemptKey;
+
+    fn key(&self) -> AttemptKey {
+        (self.id, self.attempt)
+    }
+}
+
+impl MachineState {
+    /// Returns the deadline of an attempt that has lost its lease, if its worker can continue: the firing allows it,
+    /// and no later attempt has started.
+    pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
+        let deadline = match self.firing(firing) {
+            _ if self.format_level.0 < 5 => None,
+            _ if self.may_be_orphaned(firing, attempt) => Some(Timestamp::NEVER),
+            Some(live) => (live.has_lost(attempt) && live.may_outlive_lease()).then(|| live.deadline()),
+            None => self.lost.get((firing, attempt))?.continues_until,
+        };
+        deadline.filter(|deadline| *deadline > self.clock)
+    }
+
+    /// Returns true if a worker can still report the result of this attempt, which ended without a report.
+    pub fn awaits_report(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
+        self.unreported.get((firing, attempt)).is_some()
+            || self.lost.get((firing, attempt)).is_some()
+            || self.may_be_orphaned(firing, attempt)
+    }
+
+    pub(crate) fn add_unreported(&mut self, firing: FiringId, attempt: AttemptNumber) {
+        let room = self.room(self.capacities.unreported);
+        let tenant = self.schedules.get(&firing.uid).map_or("", |schedule| schedule.name.namespace());
+        self.unreported.insert((firing, attempt), tenant, room);
+    }
+
+    pub(crate) fn add_lost(&mut self, lost: LostFiring) {
+        let room = self.room(self.capacities.lost);
+        let tenant = self.schedules.get(&lost.id.uid).map_or("", |schedule| schedule.name.namespace());
+        self.lost.insert(lost, tenant, room);
+    }
+
+    /// Returns true if only the cluster before a restore can have started this attempt, and this one can take it over.
+    pub(crate) fn may_be_orphaned(&self, id: FiringId, attempt: AttemptNumber) -> bool {
+        let Some(gap) = self.gap.as_ref().filter(|gap| id.scheduled_at <= gap.until) else { return false };
+        let Some(schedule) = self.schedule(id.uid) else { return false };
+        let is_undecided = || match id.run.has_place() {
+            true => self
+                .timers_of(id.uid)
+                .and_then(|set| set.first())
+                .is_some_and(|first| first.at <= id.scheduled_at),
+            false => id.scheduled_at > schedule.watermark,
+        };
+        match (gap.survivors.get(&id), self.firing(id)) {
+            (Some(known), _) => !known.is_adopted && known.attempt == attempt,
+            (None, _) if gap.survivors.len() >= self.capacities.unreported => false,
+            (None, Some(live)) => {
+                live.definition.target.queue().is_some() && live.lease().is_none() && live.attempt < attempt
+            }
+            (None, None) => {
+                schedule.definition.target.queue().is_some() && gap.covers(id.scheduled_at) && is_undecided()
+            }
+        }
+    }
+}

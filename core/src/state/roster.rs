@@ -1,0 +1,222 @@
+//! The permanent workers of the cluster, and what the state knows about workers for each schedule.
+//!
+//! A permanent worker is a machine that is expected to stay. The leader records when it appears, when it stops asking
+//! for work and when it returns. So each change is reported once, also across a failover.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use crate::collections::fair_share::{Room, Shares, tenant_of};
+use crate::model::definition::WorkerLabels;
+use crate::model::queue::Namespaces;
+use crate::model::schedule::Schedule;
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::time::Timestamp;
+
+/// The size of the table of permanent workers, which count for the tenant of their queue. Further ones work, but their
+/// absence is not noticed.
+pub const MAX_PERMANENT_WORKERS: usize = 10_000;
+
+/// The queue and the name of a worker. A worker with several queues is known in each of them.
+pub type WorkerKey = (Arc<str>, Arc<str>);
+
+/// What decides which firings of its queue a worker can lease.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct WorkerProfile {
+    pub labels: WorkerLabels,
+    /// The namespaces that it serves.
+    pub namespaces: Namespaces,
+}
+
+impl WorkerProfile {
+    /// Returns true if the worker can run the firings of a schedule of its queue.
+    pub fn serves(&self, schedule: &Schedule) -> bool {
+        let selection = schedule.definition.target.queue_target().and_then(|target| target.workers.as_ref());
+        self.namespaces.includes(schedule.name.namespace())
+            && selection.is_none_or(|selection| selection.matches(&self.labels))
+    }
+}
+
+/// A worker that is expected to stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PermanentWorker {
+    pub profile: WorkerProfile,
+    /// Whether it has stopped asking for work.
+    pub is_away: bool,
+    /// Since when it is present, or away.
+    pub since: Timestamp,
+}
+
+/// See the module documentation.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Roster {
+    workers: OrdMap<WorkerKey, Arc<PermanentWorker>>,
+    /// Derived: the workers that are away.
+    away: OrdSet<WorkerKey>,
+    /// Derived: the workers of each tenant.
+    pub(crate) shares: Shares<WorkerKey>,
+    /// Schedules whose wait for a worker was reported.
+    reported: OrdSet<ScheduleUid>,
+    /// Schedules with a firing that `catch_up` has cancelled since their last attempt, and when its wait began.
+    missed: OrdMap<ScheduleUid, Timestamp>,
+    /// The failures in a row of each worker, for schedules with `deliver: every_worker`.
+    failures: OrdMap<(ScheduleUid, Arc<str>), u32>,
+}
+
+/// A [`Roster`] in a snapshot.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RosterSnapshot {
+    workers: Vec<(WorkerKey, Arc<PermanentWorker>)>,
+    reported: Vec<ScheduleUid>,
+    missed: Vec<(ScheduleUid, Timestamp)>,
+    failures: Vec<((ScheduleUid, Arc<str>), u32)>,
+}
+
+impl Roster {
+    /// Returns all permanent workers, by queue and name.
+    pub fn workers(&self) -> &OrdMap<WorkerKey, Arc<PermanentWorker>> {
+        &self.workers
+    }
+
+    /// Returns the permanent workers of a queue.
+    pub fn workers_in<'a>(
+        &'a self,
+        queue: &'a Arc<str>,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a PermanentWorker)> {
+        let of_queue = self
+            .workers
+            .range((queue.clone(), Arc::from(""))..)
+            .take_while(move |((other, _), _)| other == queue);
+        of_queue.map(|((_, name), worker)| (name, &**worker))
+    }
+
+    /// Returns the workers that are away.
+    pub fn away(&self) -> impl Iterator<Item = &WorkerKey> {
+        self.away.iter()
+    }
+
+    /// Returns the names of the workers that are away, and could run a schedule.
+    pub fn away_for<'a>(&'a self, schedule: &'a Schedule) -> impl Iterator<Item = &'a Arc<str>> {
+        let queue = schedule.definition.target.queue().filter(|_| !self.away.is_empty());
+        let of_queue = queue.into_iter().flat_map(move |queue| {
+            self.away.range((queue.clone(), Arc::from(""))..).take_while(move |(other, _)| other == queue)
+        });
+        let serves = move |key: &&WorkerKey| {
+            self.workers.get(*key).is_some_and(|worker| worker.profile.serves(schedule))
+        };
+        of_queue.filter(serves).map(|(_, name)| name)
+    }
+
+    /// Returns since when the last of [`Roster::away_for`] is away.
+    pub fn away_since(&self, schedule: &Schedule) -> Option<Timestamp> {
+        let queue = schedule.definition.target.queue()?;
+        self.away_for(schedule)
+            .filter_map(|name| Some(self.workers.get(&(queue.clone(), name.clone()))?.since))
+            .max()
+    }
+
+    /// Returns true if the wait of a schedule for a worker was reported, and has not ended.
+    pub fn is_reported(&self, uid: ScheduleUid) -> bool {
+        self.reported.contains(&uid)
+    }
+
+    /// Returns since when `catch_up` cancels the firings of a schedule, because no worker takes them.
+    pub fn missed_since(&self, uid: ScheduleUid) -> Option<Timestamp> {
+        self.missed.get(&uid).copied()
+    }
+
+    /// Returns the schedules whose wait was reported, or that have missed firings.
+    pub fn waits(&self) -> impl Iterator<Item = ScheduleUid> {
+        self.reported.iter().chain(self.missed.keys().filter(|uid| !self.reported.contains(*uid))).copied()
+    }
+
+    /// Returns the workers whose last firing of a schedule has failed, with their failures in a row.
+    pub fn failures_of(&self, uid: ScheduleUid) -> impl Iterator<Item = (&Arc<str>, u32)> {
+        // Most clusters have none, and the start of the range is an allocation.
+        let all = (!self.failures.is_empty()).then(|| self.failures.range((uid, Arc::from(""))..));
+        let of_schedule = all.into_iter().flatten().take_while(move |((other, _), _)| *other == uid);
+        of_schedule.map(|((_, name), count)| (name, *count))
+    }
+
+    /// Returns true if a queue can get another permanent worker.
+    pub fn admits(&self, queue: &str, room: Room) -> bool {
+        self.shares.admits(tenant_of(queue), room)
+    }
+
+    /// Adds or replaces a worker, unless its tenant is at its quota.
+    pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker, room: Room) {
+        if self.admits(&key.0, room) || self.workers.contains_key(&key) {
+            self.shares.insert(tenant_of(&key.0), key.clone());
+            match worker.is_away {
+                true => self.away.insert(key.clone()),
+                false => self.away.remove(&key),
+            };
+            self.workers.insert(key, Arc::new(worker));
+        }
+    }
+
+    pub(crate) fn forget(&mut self, key: &WorkerKey) -> bool {
+        self.away.remove(key);
+        self.shares.remove(tenant_of(&key.0), key);
+        self.workers.remove(key).is_some()
+    }
+
+    /// Returns true if this is a change.
+    pub(crate) fn set_reported(&mut self, uid: ScheduleUid, is_reported: bool) -> bool {
+        if is_reported { self.reported.insert(uid).is_none() } else { self.reported.remove(&uid).is_some() }
+    }
+
+    pub(crate) fn add_missed(&mut self, uid: ScheduleUid, since: Timestamp) {
+        self.missed.entry(uid).or_insert(since);
+    }
+
+    pub(crate) fn clear_missed(&mut self, uid: ScheduleUid) {
+        if self.missed.contains_key(&uid) {
+            self.missed.remove(&uid);
+        }
+    }
+
+    pub(crate) fn set_failures(&mut self, uid: ScheduleUid, worker: &Arc<str>, count: u32) {
+        match count {
+            0 => self.failures.remove(&(uid, worker.clone())),
+            _ => self.failures.insert((uid, worker.clone()), count),
+        };
+    }
+
+    pub(crate) fn retain_failures(&mut self, uid: ScheduleUid, keeps: impl Fn(&Arc<str>) -> bool) {
+        let gone: Vec<Arc<str>> =
+            self.failures_of(uid).map(|(name, _)| name).filter(|name| !keeps(name)).cloned().collect();
+        gone.iter().for_each(|name| self.set_failures(uid, name, 0));
+    }
+
+    /// Removes everything about a deleted schedule.
+    pub(crate) fn remove_schedule(&mut self, uid: ScheduleUid) {
+        self.set_reported(uid, false);
+        self.clear_missed(uid);
+        self.retain_failures(uid, |_| false);
+    }
+
+    pub(crate) fn snapshot(&self) -> RosterSnapshot {
+        RosterSnapshot {
+            workers: self.workers.clone().into_iter().collect(),
+            reported: self.reported.iter().copied().collect(),
+            missed: self.missed.clone().into_iter().collect(),
+            failures: self.failures.clone().into_iter().collect(),
+        }
+    }
+
+    pub(crate) fn restore(RosterSnapshot { workers, reported, missed, failures }: RosterSnapshot) -> Self {
+        let mut shares = Shares::default();
+        workers.iter().for_each(|(key, _)| shares.insert(tenant_of(&key.0), key.clone()));
+        Self {
+            shares,
+            away: workers.iter().filter(|(_, worker)| worker.is_away).map(|(key, _)| key.clone()).collect(),
+            workers: workers.into_iter().collect(),
+            reported: reported.into_iter().collect(),
+            missed: missed.into_iter().collect(),
+            failures: failures.into_iter().collect(),
+        }
+    }
+}
