@@ -5,9 +5,9 @@
 //! is not possible.
 
 use super::Planner;
-use crate::command::{Decision, DeleteSchedule, Operation, PutSchedule};
+use crate::machine::command::{Decision, DeleteSchedule, Operation, PutSchedule};
+use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
-use crate::time::Timestamp;
 
 /// A planned command, with the time until which it is valid.
 #[derive(Debug, Clone)]
@@ -36,7 +36,6 @@ impl Planner {
 impl Prepared {
     /// Returns the command adjusted to the time `at`, without evaluating specs. Returns `None` if it must be
     /// planned again.
-    #[must_use]
     pub fn at(self, at: Timestamp, state: &MachineState) -> Option<Operation> {
         let Self { mut body, planned_at, valid_until } = self;
         if at < planned_at || at >= valid_until {

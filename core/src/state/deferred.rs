@@ -4,11 +4,12 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::MachineState;
-use crate::id::ScheduleUid;
-use crate::schedule::Schedule;
-use crate::time::Timestamp;
+use crate::model::schedule::Schedule;
+use crate::primitives::id::ScheduleUid;
+use crate::primitives::time::Timestamp;
 
-/// The schedules that a tick has found in a hold. A hold visits no schedule when it begins.
+/// The schedules whose due work a tick has deferred because of a hold. They are found lazily, so starting a hold does
+/// not have to visit any schedule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deferred {
     /// The first undecided time. Meanwhile, `next_at` of the schedule is the end of the hold.
@@ -19,14 +20,12 @@ pub(crate) struct Deferred {
 
 impl MachineState {
     /// Returns the first scheduled time that is not decided yet. It is before `next_at` if a freeze defers it.
-    #[must_use]
     pub fn first_undecided(&self, schedule: &Schedule) -> Option<Timestamp> {
         let next_at = schedule.next_at?;
         Some(self.deferred.times.get(&schedule.uid).map_or(next_at, |first| next_at.min(*first)))
     }
 
     /// Returns the end of the last hold that has kept timers of a schedule from firing.
-    #[must_use]
     pub fn timers_deferred_until(&self, uid: ScheduleUid) -> Option<Timestamp> {
         self.deferred.timers.get(&uid).copied()
     }

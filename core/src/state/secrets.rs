@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineState;
 use super::resources::behind;
-use crate::id::LogIndex;
-use crate::secret::{Secret, SecretText};
+use crate::model::secret::{Secret, SecretText};
+use crate::primitives::id::LogIndex;
 
-/// The places where a node may still store the text of a secret that is no longer in the state.
+/// Tells in which log entries and snapshots a node may still store the text of a secret that is no longer in the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RemovedSecrets {
     /// The last log entry that contains the text of a secret.
@@ -20,21 +20,17 @@ pub struct RemovedSecrets {
 
 impl RemovedSecrets {
     /// Returns the log index before which snapshots may contain a removed text.
-    #[must_use]
     pub fn snapshots_before(&self) -> LogIndex {
         self.last_removal
     }
 
     /// Returns the last log entry that may contain a removed text.
-    #[must_use]
     pub fn log_up_to(&self) -> LogIndex {
         self.last_removal.min(self.last_put)
     }
 }
 
 impl MachineState {
-    /// Returns the secret with this name.
-    #[must_use]
     pub fn secret(&self, name: &str) -> Option<&Arc<Secret>> {
         self.secrets.get(name)
     }
@@ -48,13 +44,11 @@ impl MachineState {
     }
 
     /// Returns the number of schedules and lists of recipients that use a secret.
-    #[must_use]
     pub fn secret_users(&self, name: &str) -> u32 {
-        self.secret_users.of(name)
+        self.secret_users.get(name)
     }
 
     /// Returns where the texts of removed secrets may still be stored.
-    #[must_use]
     pub fn removed_secrets(&self) -> RemovedSecrets {
         self.removed_secrets
     }

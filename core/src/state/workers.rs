@@ -7,9 +7,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::MachineState;
-use crate::definition::{Definition, DeliverTo, WorkerSelection};
-use crate::queue::Namespaces;
-use crate::schedule::Schedule;
+use crate::model::definition::{Definition, DeliverTo, WorkerSelection};
+use crate::model::queue::Namespaces;
+use crate::model::schedule::Schedule;
 
 /// A queue, and the workers that schedules select in it.
 pub type WorkerGroup = (Arc<str>, Arc<WorkerSelection>);
@@ -31,7 +31,6 @@ impl MachineState {
     }
 
     /// Returns the live workers of a group. `None` if the leader has not collected them yet.
-    #[must_use]
     pub fn live_workers(&self, group: &WorkerGroup) -> Option<&Arc<[Arc<str>]>> {
         self.live_workers.get(group)
     }
@@ -43,7 +42,6 @@ impl MachineState {
     }
 
     /// Returns the namespaces that a live worker serves. `None` is all.
-    #[must_use]
     pub fn live_namespaces(&self, group: &WorkerGroup, name: &str) -> Option<&Namespaces> {
         self.live_namespaces.get(group)?.get(name)
     }
@@ -70,7 +68,6 @@ impl MachineState {
 
     /// Returns the number of firings that a scheduled time of the schedule creates. `None` if it must wait for
     /// the list of its workers.
-    #[must_use]
     pub fn firings_per_time(&self, schedule: &Schedule) -> Option<usize> {
         if !schedule.definition.target.is_for_every_worker() {
             return Some(1);
@@ -95,7 +92,8 @@ impl MachineState {
         })
     }
 
-    /// Returns how many selections of a queue count for [`super::MAX_WORKER_SELECTIONS`] and for [`super::MAX_HANDLERS`].
+    /// Returns how many selections of a queue count for [`super::MAX_WORKER_SELECTIONS`] and for
+    /// [`super::MAX_HANDLERS`].
     pub(super) fn count_selections(
         &self,
         groups: &OrdMap<WorkerGroup, u32>,
@@ -160,8 +158,8 @@ fn count(groups: &mut OrdMap<WorkerGroup, u32>, definition: &Definition, by: i32
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::capacity::MAX_WORKER_SELECTIONS;
-    use crate::definition::{Action, QueueTarget, Target};
+    use crate::model::definition::{Action, QueueTarget, Target};
+    use crate::state::capacity::MAX_WORKER_SELECTIONS;
 
     fn target(label: usize) -> Target {
         let labels = [("n".into(), label.to_string().into())].into();
