@@ -35,7 +35,7 @@ type lease struct {
 	MayOutlive bool `json:"may_outlive_lease"`
 
 	timer leaseTimer
-	// hasPassedSlot is true if the request with the report has taken over the room of this job.
+	// hasPassedSlot is true if the request with the report has taken over the slot of this job.
 	hasPassedSlot bool
 }
 

@@ -51,18 +51,19 @@ func (s *servedNamespaces) names() []string {
 	return s.own[0]
 }
 
-// fallBack reports whether a request with fewer namespaces can succeed after this error.
-func (s *servedNamespaces) fallBack(err error) bool {
+// fallBack reports whether a request with fewer namespaces can succeed after one with these has failed. Several
+// requests can fail with the same ones.
+func (s *servedNamespaces) fallBack(refused []string, err error) bool {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	var rejected *Error
 	switch {
-	case len(s.own) == 0 || s.unsupported.isActive():
+	case s.listed != nil || len(refused) == 0:
 		return false
 	case isUnsupported(err):
 		s.unsupported.start()
 	case errors.As(err, &rejected) && rejected.Status == http.StatusForbidden:
-		s.own = s.own[1:]
+		s.own = slices.DeleteFunc(s.own, func(names []string) bool { return len(names) >= len(refused) })
 	default:
 		return false
 	}

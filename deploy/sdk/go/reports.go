@@ -20,6 +20,14 @@ type reportQueue struct {
 	mutex   sync.Mutex
 	waiting []*queuedReport
 	senders senders
+	// starting is the number of leased jobs whose goroutines have not run yet.
+	starting int
+}
+
+// isDue reports whether a batch should be sent. Short jobs from one response end within a moment, so a batch that is not
+// full waits until all have started. It never waits for a function.
+func (q *reportQueue) isDue() bool {
+	return len(q.waiting) >= maxLeases || len(q.waiting) > 0 && q.starting == 0
 }
 
 type queuedReport struct {
@@ -66,9 +74,17 @@ func (w *worker) settleTogether(
 	return queued.isAnswered, queued.rejection
 }
 
+// countStarting changes the number of jobs that are about to start.
+func (w *worker) countStarting(working context.Context, change int) {
+	w.reports.mutex.Lock()
+	defer w.reports.mutex.Unlock()
+	w.reports.starting += change
+	w.addSender(working)
+}
+
 // addSender starts a goroutine for the waiting reports, if one is needed. The caller must hold the mutex.
 func (w *worker) addSender(working context.Context) {
-	if len(w.reports.waiting) == 0 || !w.reports.senders.add(max(maxInFlight, w.concurrency/maxLeases)) {
+	if !w.reports.isDue() || !w.reports.senders.add(max(maxInFlight, w.concurrency/maxLeases)) {
 		return
 	}
 	go func() {
@@ -89,7 +105,7 @@ func (w *worker) nextReports(working context.Context, isFirst bool) []*queuedRep
 	q.mutex.Lock()
 	defer q.mutex.Unlock()
 	count := 0
-	for size := 0; count < min(len(q.waiting), maxLeases) && size < maxReportBytes; count++ {
+	for size := 0; q.isDue() && count < min(len(q.waiting), maxLeases) && size < maxReportBytes; count++ {
 		size += len(q.waiting[count].Output) + len(q.waiting[count].Error)
 	}
 	batch := q.waiting[:count]
@@ -104,8 +120,8 @@ func (w *worker) nextReports(working context.Context, isFirst bool) []*queuedRep
 	return batch
 }
 
-// sendReports settles a batch. Unless the worker stops, it also leases firings for the room of these jobs and for the
-// free room. After an error, each job keeps its room.
+// sendReports settles a batch. Unless the worker stops, it also leases firings for the slots of these jobs and for
+// free ones. After an error, each job keeps its slot.
 func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 	var body struct {
 		Reports  []*settleRequest `json:"reports"`
@@ -117,10 +133,10 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 	for _, report := range batch {
 		body.Reports, until = append(body.Reports, &report.settleRequest), earlier(until, report.until)
 	}
-	ctx, room := context.WithoutCancel(working), len(batch)
+	ctx, reserved := context.WithoutCancel(working), len(batch)
 	if working.Err() == nil {
-		room += w.free.take(maxLeases - room)
-		body.Lease = &leaseRequest{Worker: w.name, Max: room, TTL: durationText(w.ttl)}
+		reserved += w.slots.take(maxLeases - reserved)
+		body.Lease = &leaseRequest{Worker: w.name, Max: reserved, TTL: durationText(w.ttl)}
 		body.Handlers = inBody
 		// A retry must not take leases long after the worker was stopped.
 		var cancel context.CancelFunc
@@ -137,7 +153,7 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 	sent := time.Now()
 	err := w.client.send(ctx, request{
 		method:     http.MethodPost,
-		path:       w.path("settle", inPath),
+		path:       w.path("settle", w.namespaces.names(), inPath),
 		body:       body,
 		key:        newKey(),
 		tryTimeout: shareOf(until.Sub(sent)),
@@ -147,10 +163,10 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 		if isUnsupported(err) {
 			w.withoutBatches.start()
 		}
-		w.free.release(room - len(batch))
+		w.slots.release(reserved - len(batch))
 		return
 	}
-	w.start(working, answer.Leases, sent, room)
+	w.start(working, answer.Leases, sent, reserved)
 	for _, report := range batch {
 		report.isAnswered = true
 		for _, lost := range answer.Lost {

@@ -12,6 +12,8 @@ import (
 const (
 	// maxLeases is the maximum number of leases in one response.
 	maxLeases = 100
+	// maxPolls is the maximum number of requests that wait for work on one queue.
+	maxPolls = 10
 	// maxNamesInPath is the maximum number of functions that the path of a request can name. More are in the body.
 	maxNamesInPath = 100
 	// pollWait is how long a node waits for work or for a cancellation before it answers.
@@ -48,8 +50,7 @@ type worker struct {
 	// onFailure is called each time that no node has answered.
 	onFailure func(error)
 
-	// free counts the room for further jobs. A request for leases takes its room before it is sent.
-	free                         slots
+	slots                        slots
 	jobs                         sync.WaitGroup
 	reports                      reportQueue
 	withoutNames, withoutBatches fallback
@@ -68,69 +69,125 @@ func (f *fallback) isActive() bool {
 	return until != nil && time.Now().Before(*until)
 }
 
-// slots has one element for each job that could start.
-type slots chan struct{}
-
-// take removes at most this many slots without waiting, and returns their number.
-func (s slots) take(most int) int {
-	for taken := range most {
-		select {
-		case <-s:
-		default:
-			return taken
-		}
-	}
-	return most
+// slots counts the jobs that could start. A request for leases reserves its slots before it is sent, so the worker
+// never has a lease that it cannot start.
+type slots struct {
+	mutex sync.Mutex
+	free  int
+	// polls is the number of requests that wait for work.
+	polls int
+	// changed wakes [slots.beginPoll].
+	changed chan struct{}
 }
 
-func (s slots) release(count int) {
-	for range count {
-		s <- struct{}{}
+// take reserves at most this many slots without waiting, and returns their number.
+func (s *slots) take(most int) int {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	taken := min(s.free, most)
+	s.free -= taken
+	return taken
+}
+
+func (s *slots) release(count int) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.free += count
+	s.wake()
+}
+
+// beginPoll waits until another request should wait for work, and reserves its slots. It returns 0 when ctx is done.
+func (s *slots) beginPoll(ctx context.Context) (count int) {
+	for count == 0 && ctx.Err() == nil {
+		select {
+		case <-s.changed:
+		case <-ctx.Done():
+		}
+		s.mutex.Lock()
+		if s.needsPoll() && ctx.Err() == nil {
+			count = min(s.free, maxLeases)
+			s.free, s.polls = s.free-count, s.polls+1
+			s.wake()
+		}
+		s.mutex.Unlock()
+	}
+	return count
+}
+
+func (s *slots) endPoll() {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.polls--
+	s.wake()
+}
+
+// needsPoll reports whether another request should wait for work. One waits whenever a slot is free. Each further 100
+// free slots get their own, because firings that are due together would otherwise need one commit for each 100.
+func (s *slots) needsPoll() bool {
+	return s.polls == 0 && s.free > 0 || s.polls < maxPolls && s.free >= maxLeases
+}
+
+func (s *slots) wake() {
+	if s.needsPoll() {
+		select {
+		case s.changed <- struct{}{}:
+		default:
+		}
 	}
 }
 
 // run leases and runs jobs until ctx is done. It returns errors that a retry cannot fix, such as a missing permission.
 func (w *worker) run(ctx context.Context) error {
 	defer close(w.polled)
-	w.free = make(slots, w.concurrency)
-	w.free.release(w.concurrency)
+	w.slots.changed = make(chan struct{}, 1)
+	w.slots.release(w.concurrency)
+	polling, stopPolling := context.WithCancel(ctx)
+	defer stopPolling()
+	var polls sync.WaitGroup
+	var failure error
+	var firstFailure sync.Once
 	// The first request does not wait for work, because its response makes the application ready.
-	for wait := time.Duration(0); ctx.Err() == nil; wait = min(pollWait, w.ttl/3) {
-		select {
-		case <-w.free:
-		case <-ctx.Done():
+	for wait := time.Duration(0); ; wait = min(pollWait, w.ttl/3) {
+		reserved := w.slots.beginPoll(polling)
+		if reserved == 0 {
+			polls.Wait()
+			return failure
 		}
-		if ctx.Err() != nil {
-			break
-		}
-		room := 1 + w.free.take(maxLeases-1)
-		leases, sent, err := w.poll(ctx, room, wait)
-		if err != nil {
-			return err
-		}
-		w.start(ctx, leases, sent, room)
-		if len(leases) == 0 && wait > 0 {
-			sleep(ctx, time.Until(sent.Add(idleWait)))
-		}
+		polls.Add(1)
+		go func() {
+			defer polls.Done()
+			defer w.slots.endPoll()
+			leases, sent, err := w.poll(polling, reserved, wait)
+			if err != nil {
+				firstFailure.Do(func() { failure = err })
+				stopPolling()
+			}
+			if len(leases) == 0 && wait > 0 {
+				// The slots stay reserved meanwhile, or they would start the next request.
+				sleep(polling, time.Until(sent.Add(idleWait)))
+			}
+			w.start(ctx, leases, sent, reserved)
+		}()
 	}
-	return nil
 }
 
-// start runs the leases of a request that was sent with this much room, and releases the rest of the room.
-func (w *worker) start(working context.Context, leases []*lease, sent time.Time, room int) {
+// start runs the leases of a request that has reserved this many slots, and releases the other slots.
+func (w *worker) start(working context.Context, leases []*lease, sent time.Time, reserved int) {
 	w.jobs.Add(len(leases))
 	w.health.running.Add(int64(len(leases)))
+	w.countStarting(working, len(leases))
 	for _, l := range leases {
 		go func() {
 			defer w.jobs.Done()
 			defer w.health.running.Add(-1)
+			w.countStarting(working, -1)
 			w.handle(working, l, sent)
 			if !l.hasPassedSlot {
-				w.free.release(1)
+				w.slots.release(1)
 			}
 		}()
 	}
-	w.free.release(room - len(leases))
+	w.slots.release(reserved - len(leases))
 }
 
 // finish waits for the running jobs, until shortly after the end of the drain.
@@ -173,28 +230,28 @@ func (w *worker) names() (inPath, inBody []string) {
 	return w.handlerNames, nil
 }
 
-// path returns the path of an action on the queue, with the namespaces and the given handlers.
-func (w *worker) path(action string, handlers []string) string {
+// path returns the path of an action on the queue, with a query for these namespaces and handlers.
+func (w *worker) path(action string, namespaces, handlers []string) string {
 	path := "/v1/queues/" + url.PathEscape(w.queue) + "/" + action
-	if query := (url.Values{"namespace": w.namespaces.names(), "handler": handlers}).Encode(); query != "" {
+	if query := (url.Values{"namespace": namespaces, "handler": handlers}).Encode(); query != "" {
 		path += "?" + query
 	}
 	return path
 }
 
-// poll requests at most room leases until a node responds or ctx is done. The leases are as old as the returned time.
-func (w *worker) poll(ctx context.Context, room int, wait time.Duration) ([]*lease, time.Time, error) {
+// poll requests at most count leases until a node responds or ctx is done. The leases are as old as the returned time.
+func (w *worker) poll(ctx context.Context, count int, wait time.Duration) ([]*lease, time.Time, error) {
 	ctx, cancel := withGrace(ctx, stopGrace)
 	defer cancel()
 	for {
-		sent := time.Now()
+		sent, namespaces := time.Now(), w.namespaces.names()
 		inPath, inBody := w.names()
 		// A node whose response was lost returns the same leases for the same key. After a third of the ttl they would
 		// be too old, so the next request has another key.
 		r := request{
 			method:     http.MethodPost,
-			path:       w.path("lease", inPath),
-			body:       leaseRequest{Worker: w.name, Max: room, TTL: durationText(w.ttl), Wait: durationText(wait), Handlers: inBody},
+			path:       w.path("lease", namespaces, inPath),
+			body:       leaseRequest{Worker: w.name, Max: count, TTL: durationText(w.ttl), Wait: durationText(wait), Handlers: inBody},
 			key:        newKey(),
 			tryTimeout: wait + tryTimeout,
 			until:      sent.Add(w.ttl / 3),
@@ -210,7 +267,7 @@ func (w *worker) poll(ctx context.Context, room int, wait time.Duration) ([]*lea
 			return nil, sent, nil
 		case len(inPath)+len(inBody) > 0 && isUnsupported(err), len(inBody) > 0 && isInvalid(err):
 			w.withoutNames.start()
-		case !w.namespaces.fallBack(err) && !isTemporary(err):
+		case !w.namespaces.fallBack(namespaces, err) && !isTemporary(err):
 			return nil, sent, err
 		}
 	}

@@ -1,0 +1,169 @@
+package campanile
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// await waits until a condition holds.
+func await(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); !holds(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("not in time:", what)
+		}
+	}
+}
+
+// appWithNode returns an application with one job, whose requests for leases and batches of reports go to a fake node.
+func appWithNode(t *testing.T, concurrency int, job Handler, node http.HandlerFunc) *App {
+	endpoint := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/v1/queues/") && r.Method == http.MethodPost {
+			node(w, r)
+		} else {
+			http.NotFound(w, r)
+		}
+	})
+	client := &Client{Endpoints: []string{endpoint}, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
+	app := &App{Name: "shop", Client: client, Concurrency: concurrency, TTL: time.Hour}
+	app.Handle(Schedule{Name: "team/job"}, job)
+	return app
+}
+
+// work runs an application until the test ends.
+func work(t *testing.T, app *App) {
+	ctx, stop := context.WithCancel(context.Background())
+	stopped := make(chan error)
+	go func() { stopped <- app.Work(ctx) }()
+	t.Cleanup(func() {
+		stop()
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func doNothing(context.Context, *Job) error { return nil }
+
+func TestRequestWaitsForEachHundredSlotsAndEveryLeaseStarts(t *testing.T) {
+	t.Parallel()
+	const concurrency = 300
+	var keys sync.Map
+	var asked, started atomic.Int64
+	isDue, mayEnd := make(chan struct{}), make(chan struct{})
+	defer close(mayEnd)
+	job := func(context.Context, *Job) error {
+		started.Add(1)
+		<-mayEnd
+		return nil
+	}
+	work(t, appWithNode(t, concurrency, job, func(w http.ResponseWriter, r *http.Request) {
+		var request leaseRequest
+		json.NewDecoder(r.Body).Decode(&request)
+		if _, isRepeated := keys.LoadOrStore(r.Header.Get("Idempotency-Key"), true); !isRepeated {
+			asked.Add(int64(request.Max))
+		}
+		select {
+		case <-mayEnd:
+		case <-isDue:
+		}
+		select {
+		case <-mayEnd:
+		default:
+			const lease = `{"lease": "lse_1", "schedule": "team/job", "deadline": "9999-01-01T00:00:00Z"}`
+			fmt.Fprint(w, "[", strings.Repeat(lease+",", request.Max-1), lease, "]")
+		}
+	}))
+	await(t, "unanswered requests ask for all slots", func() bool { return asked.Load() == concurrency })
+	close(isDue)
+	await(t, "all jobs run", func() bool { return started.Load() >= concurrency })
+	if asked.Load() != concurrency {
+		t.Error(asked.Load())
+	}
+}
+
+func TestRequestsThatAreRefusedTogetherFallBackOnce(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		status  int
+		code    string
+		refused string
+		want    string
+	}{
+		{"old node", http.StatusBadRequest, "bad_request", "namespace=", ""},
+		{"token without the default namespace", http.StatusForbidden, "forbidden", "namespace=default", "team"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			const polls = 3
+			var refused, accepted atomic.Int64
+			together := make(chan struct{})
+			work(t, appWithNode(t, polls*maxLeases, doNothing, func(w http.ResponseWriter, r *http.Request) {
+				io.Copy(io.Discard, r.Body)
+				query := r.URL.Query()
+				refuse := func() { http.Error(w, `{"code": "`+test.code+`"}`, test.status) }
+				switch {
+				case test.want == "" && query.Has("handler"):
+					refuse()
+				case strings.Contains(r.URL.RawQuery, test.refused):
+					if refused.Add(1) == polls {
+						close(together)
+					}
+					select {
+					case <-together:
+					case <-r.Context().Done():
+					}
+					refuse()
+				case query.Get("namespace") == test.want:
+					accepted.Add(1)
+				default:
+					t.Error(query)
+				}
+			}))
+			await(t, "all requests are accepted", func() bool { return accepted.Load() >= polls })
+		})
+	}
+}
+
+func TestEachRequestForAPausedQueueIsRepeatedOnceASecond(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int64
+	began := time.Now()
+	work(t, appWithNode(t, 2*maxLeases, doNothing, func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
+	// The first request is repeated immediately, so the fourth is the first that follows a pause.
+	await(t, "four requests", func() bool { return requests.Load() >= 4 })
+	if took := time.Since(began); took < idleWait {
+		t.Error(took)
+	}
+}
+
+func TestReportsWaitForJobsThatAreAboutToStart(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	var batchSize atomic.Int64
+	w := appWithNode(t, 3, doNothing, func(_ http.ResponseWriter, r *http.Request) {
+		var batch struct{ Reports []settleRequest }
+		json.NewDecoder(r.Body).Decode(&batch)
+		batchSize.Store(int64(len(batch.Reports)))
+	}).worker("shop", ctx)
+	w.countStarting(ctx, 1)
+	for count := 1; count <= 2; count++ {
+		go w.settleTogether(ctx, &lease{}, settleRequest{}, time.Now().Add(time.Hour))
+		await(t, "the report waits", func() bool {
+			w.reports.mutex.Lock()
+			defer w.reports.mutex.Unlock()
+			return len(w.reports.waiting) == count && w.reports.senders.count == 0
+		})
+	}
+	w.countStarting(ctx, -1)
+	await(t, "one request with both reports", func() bool { return batchSize.Load() == 2 })
+}
