@@ -18,6 +18,8 @@ const WATCH_DELAY = 500;
 const WATCH_WAIT = 20_000;
 
 const SHUTDOWN = "the worker stopped before the job ended";
+/** A reason for `abort`. The default reason is a new error, whose stack trace costs more than a short job. */
+const ENDED = new Error("the job has ended");
 
 /** One attempt of a firing, from its lease to its result. */
 export class Attempt {
@@ -68,14 +70,17 @@ export class Attempt {
           if (isLeaseLost(error) || !this.leased.may_outlive_lease) throw error;
         });
       }
-      void this.#keepLease();
-      void this.#watch();
+      // Most jobs end before these are due. To clear a timer is much cheaper than to abort a sleep.
+      const keeping = setTimeout(() => this.#keepLease(), this.#untilCheck);
+      const watching = setTimeout(() => this.#watch(), WATCH_DELAY);
       const upload = new OutputUpload(this.client, this.#path("output"), this.#output, this.logger);
       const report = await new Promise<Report | undefined>((resolve) => {
         this.#leave = () => resolve(undefined);
         void this.#execute(handler).then(resolve);
       });
-      this.#ended.abort();
+      clearTimeout(keeping);
+      clearTimeout(watching);
+      this.#ended.abort(ENDED);
       if (report === undefined) {
         this.#isAbandoned = true;
         return await upload.finish(0);
@@ -101,6 +106,11 @@ export class Attempt {
 
   get #name(): string {
     return `${this.leased.schedule} ${this.leased.firing}, attempt ${this.leased.attempt}`;
+  }
+
+  /** Milliseconds until the next heartbeat is due, or the job must stop. */
+  get #untilCheck(): number {
+    return Math.max(0, Math.min(this.#timer.nextHeartbeat, this.#timer.stopAt) - performance.now());
   }
 
   /** Never rejects. */
@@ -132,8 +142,6 @@ export class Attempt {
     const [timer, { signal }] = [this.#timer, this.#ended];
     while (!signal.aborted) {
       try {
-        const next = Math.min(timer.nextHeartbeat, timer.stopAt);
-        await sleep(Math.max(0, next - performance.now()), undefined, { signal });
         const now = performance.now();
         if (now >= timer.stopAt) {
           if (timer.endsAtDeadline()) return this.#lose("deadline", "the deadline has passed");
@@ -147,6 +155,7 @@ export class Attempt {
         if (!(error instanceof UnavailableError))
           timer.nextHeartbeat = performance.now() + Math.min(timer.ttl / 20, 1_000);
       }
+      await sleep(this.#untilCheck, undefined, { signal }).catch(() => {});
     }
   }
 
@@ -156,9 +165,10 @@ export class Attempt {
     const path = `/v1/leases/${this.leased.lease}?wait=${WATCH_WAIT}ms`;
     const options = { timeout: Number.POSITIVE_INFINITY, nodeTimeout: WATCH_WAIT + COMMAND_TIMEOUT, signal };
     try {
-      while (!this.#stop.signal.aborted) {
-        await sleep(WATCH_DELAY, undefined, { signal });
+      for (;;) {
         this.#obey(await this.client.request("GET", path, undefined, options));
+        if (this.#stop.signal.aborted) return;
+        await sleep(WATCH_DELAY, undefined, { signal });
       }
     } catch (error) {
       // An old node does not have this route, and answers `not_found`. Heartbeats then stop the job.

@@ -88,42 +88,47 @@ export class OutputUpload {
   #next = 0;
   readonly #jobEnded = new AbortController();
   readonly #stop = new AbortController();
-  readonly #done: Promise<void>;
+  /** Set when the uploads have started. Most jobs end before that, and need none. */
+  #done: Promise<void> | undefined;
+  readonly #start = setTimeout(() => {
+    this.#done = this.#run();
+  }, UPLOAD_INTERVAL);
 
   constructor(
     private readonly client: Client,
     private readonly path: string,
     private readonly output: JobOutput,
     private readonly logger: Logger,
-  ) {
-    this.#done = this.#run();
-  }
+  ) {}
 
   /**
    * Uploads the rest after the job has ended, unless the report of the result has the whole output. Gives up after
    * `timeout` milliseconds. Never rejects.
    */
   async finish(timeout: number): Promise<void> {
+    clearTimeout(this.#start);
     const isReported = this.#next === 0 && this.output.isShort();
+    if (isReported && !this.#done) return;
     if (isReported) this.#stop.abort();
     const timer = setTimeout(() => this.#stop.abort(), Math.min(timeout, LAST_UPLOAD));
     this.#jobEnded.abort();
-    await this.#done;
+    await (this.#done ?? this.#run());
     clearTimeout(timer);
   }
 
   async #run(): Promise<void> {
-    for (let isLast = false; !isLast; ) {
-      const wait = sleep<boolean>(UPLOAD_INTERVAL, false, { signal: this.#jobEnded.signal });
-      isLast = await wait.catch(() => true);
+    const { signal } = this.#jobEnded;
+    for (;;) {
+      const isLast = signal.aborted;
       try {
         await this.#upload();
+        if (isLast) return;
       } catch (error) {
         if (this.#stop.signal.aborted || isLeaseLost(error)) return;
+        // After the end of the job, `finish` limits the time for retries.
         if (!(error instanceof UnavailableError)) return this.logger.warn(`${this.path}: not uploaded: ${error}`);
-        // `finish` limits the time.
-        isLast = false;
       }
+      await sleep(UPLOAD_INTERVAL, undefined, { signal }).catch(() => {});
     }
   }
 

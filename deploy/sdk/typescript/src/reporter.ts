@@ -8,7 +8,8 @@ import type { LeasedFiring } from "./lease.js";
 export const MAX_LEASES = 100;
 /** Milliseconds after which a worker tries again what a node was too old for. */
 export const RECHECK = 60_000;
-const MAX_IN_FLIGHT = 4;
+/** Number of batches that can be in flight. A worker with more than 400 slots has one for each 100. */
+const MIN_IN_FLIGHT = 4;
 
 export interface Settled {
   readonly state: string;
@@ -59,6 +60,7 @@ export class Reporter {
     private readonly client: Client,
     private readonly reserve: (ended: number) => Room,
     private readonly signal: AbortSignal,
+    private readonly concurrency: number,
   ) {}
 
   readonly settle: Settle = (lease, body, timeout) => {
@@ -72,7 +74,8 @@ export class Reporter {
   /** Sends after the current turn of the event loop, in which further jobs can end and reported ones free places. */
   #flushSoon(): void {
     setImmediate(() => {
-      while (this.#waiting.length > 0 && this.#inFlight < MAX_IN_FLIGHT) {
+      const limit = Math.max(MIN_IN_FLIGHT, Math.floor(this.concurrency / MAX_LEASES));
+      while (this.#waiting.length > 0 && this.#inFlight < limit) {
         void this.#send(this.#waiting.splice(0, MAX_LEASES));
       }
     });

@@ -18,6 +18,8 @@ import type { Watchdog } from "./watchdog.js";
 
 /** Maximum milliseconds that a node waits for new runs before it responds. */
 const MAX_WAIT = 20_000;
+/** Maximum number of requests that wait for work. */
+const MAX_POLLS = 10;
 /** Minimum milliseconds between two requests without a result. A node responds at once for a paused queue. */
 const IDLE = 1_000;
 /** Milliseconds to wait for a pending request after the stop. The node may be granting leases, which would expire. */
@@ -58,6 +60,8 @@ export class Worker {
   readonly #attempts = new Set<Attempt>();
   /** The number of places that pending requests can fill. */
   #reserved = 0;
+  /** The number of requests that wait for work. */
+  #polls = 0;
   /** Until this time, requests name no handlers, because a node was too old for them. */
   #unnamedUntil = 0;
   /** Ends the reports when the worker does not wait for them anymore. */
@@ -75,7 +79,7 @@ export class Worker {
   ) {
     this.#path = `/v1/queues/${encodeURIComponent(options.queue)}`;
     setMaxListeners(0, this.#abandon.signal);
-    this.#reporter = new Reporter(client, (ended) => this.#reserve(ended), this.#abandon.signal);
+    this.#reporter = new Reporter(client, (ended) => this.#reserve(ended), this.#abandon.signal, options.concurrency);
   }
 
   /** The number of jobs that run, or whose result is being reported. */
@@ -92,16 +96,27 @@ export class Worker {
     const { signal } = this.stop;
     const wake = () => this.#wake();
     signal.addEventListener("abort", wake);
-    try {
-      while (!signal.aborted) {
-        if (this.#free > 0) await this.#poll();
-        else await this.#change();
-      }
-    } finally {
-      signal.removeEventListener("abort", wake);
+    const errors: unknown[] = [];
+    const fail = (error: unknown) => {
+      errors.push(error);
       this.stop.abort();
-      await this.#drain();
+    };
+    while (!signal.aborted || this.#polls > 0) {
+      if (signal.aborted || !this.#needsPoll) {
+        await this.#change();
+        continue;
+      }
+      this.#polls += 1;
+      void this.#poll()
+        .catch(fail)
+        .then(() => {
+          this.#polls -= 1;
+          wake();
+        });
     }
+    signal.removeEventListener("abort", wake);
+    await this.#drain();
+    if (errors.length > 0) throw errors[0];
   }
 
   /** Removes the worker from the list of the cluster. Never rejects. */
@@ -113,6 +128,14 @@ export class Worker {
 
   get #free(): number {
     return this.options.concurrency - this.#attempts.size - this.#reserved;
+  }
+
+  /**
+   * One request waits for work whenever a slot is free. Each further 100 free slots get their own, because firings that
+   * are due together would otherwise need one commit for each 100.
+   */
+  get #needsPoll(): boolean {
+    return this.#polls < MAX_POLLS && this.#free >= (this.#polls > 0 ? MAX_LEASES : 1);
   }
 
   /** Waits until a place may be free or the worker is stopped. */
@@ -142,7 +165,7 @@ export class Worker {
     const { ttl } = this.options;
     const [namespaces, wanted] = [this.options.namespaces.current(), this.options.handlers()];
     const handlers = wanted ?? [];
-    const max = this.stop.signal.aborted || !wanted ? 0 : Math.min(this.#free + ended, MAX_LEASES);
+    const max = this.stop.signal.aborted ? 0 : Math.min(this.#free + ended, MAX_LEASES);
     const reserved = Math.max(0, max - ended);
     this.#reserved += reserved;
     const isNamed = handlers.length <= MAX_HANDLERS && performance.now() >= this.#unnamedUntil;
@@ -151,7 +174,7 @@ export class Worker {
     const sent = performance.now();
     return {
       path: (verb) => `${this.#path}/${verb}${query({ namespace: namespaces, handler: inPath ? handlers : [] })}`,
-      request: max > 0 ? { worker: this.#name, max, ttl: `${ttl}ms` } : undefined,
+      request: wanted && max > 0 ? { worker: this.#name, max, ttl: `${ttl}ms` } : undefined,
       handlers: isNamed && !inPath ? handlers : undefined,
       isNamed,
       namespaces,
@@ -169,10 +192,15 @@ export class Worker {
     const wait = this.isConnected ? Math.floor(Math.min(MAX_WAIT, this.options.ttl / 3)) : 0;
     const room = this.#reserve(0);
     let leases: LeasedFiring[] = [];
+    // The slots stay reserved meanwhile, or they would start the next request.
+    const idle = async () => {
+      const rest = IDLE - (performance.now() - started);
+      if (rest > 0) await sleep(rest, undefined, { signal: this.stop.signal }).catch(() => {});
+    };
     try {
       if (room.request) leases = await this.#lease(room, wait);
       this.isConnected = true;
-      if (wait === 0) return;
+      if (leases.length === 0 && wait > 0) await idle();
     } catch (error) {
       if (this.stop.signal.aborted) return;
       const refusesBody = error instanceof ApiError && (error.code === "unknown_field" || error.status === 413);
@@ -183,11 +211,10 @@ export class Worker {
       if (this.options.namespaces.replace(room.namespaces, error)) return;
       if (!(error instanceof UnavailableError)) throw error;
       this.options.logger.warn(`queue ${this.options.queue}: ${error.message}`);
+      await idle();
     } finally {
       room.fill(leases);
     }
-    const rest = IDLE - (performance.now() - started);
-    if (leases.length === 0 && rest > 0) await sleep(rest, undefined, { signal: this.stop.signal }).catch(() => {});
   }
 
   async #start(leased: LeasedFiring, sent: number): Promise<void> {

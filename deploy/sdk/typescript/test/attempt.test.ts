@@ -43,3 +43,13 @@ describe("a function that returns", { concurrency: true }, () => {
     });
   }
 });
+
+test("a short job creates no error for an abort", async (t) => {
+  const abort = t.mock.method(AbortController.prototype, "abort");
+  const settle = async () => ({ state: "succeeded" });
+  const client = {} as Client;
+  const attempt = new Attempt(client, LEASED as LeasedFiring, QUIET, 3_600_000, performance.now(), settle);
+  await attempt.run(() => {}, t.signal);
+  const withoutReason = abort.mock.calls.filter((call) => call.arguments[0] === undefined);
+  assert.deepEqual(withoutReason, []);
+});
