@@ -86,6 +86,7 @@ use std::time::Duration;
 
 use campanile_core::definition::ScheduleName;
 use campanile_core::time::Span;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -317,16 +318,29 @@ where
     F: Future<Output: Into<Ended> + Send> + Send + 'static,
 {
     let (mut totals, mut jobs) = (WorkerStats::default(), JoinSet::new());
-    let mut polling = Box::pin(poller.poll(stop));
-    let end = loop {
+    // `reserved` counts the slots that the pending requests can fill, so that every lease can start.
+    let (mut polls, mut reserved, mut failure) = (FuturesUnordered::new(), 0, None);
+    let mut next_poll = Box::pin(poller.slots_for_poll(reserved));
+    while !(stop.is_cancelled() && polls.is_empty()) {
         tokio::select! {
-            polled = &mut polling => {
-                let Ok(Some(grants)) = polled else { break polled };
-                for grant in grants {
+            () = stop.cancelled(), if polls.is_empty() => {}
+            slots = &mut next_poll, if !stop.is_cancelled() => {
+                polls.push(async move { (slots, poller.poll(slots, stop).await) });
+                reserved += slots;
+                next_poll.set(poller.slots_for_poll(reserved));
+            }
+            Some((slots, polled)) = polls.next() => {
+                let grants = polled.unwrap_or_else(|error| {
+                    failure.get_or_insert(error);
+                    stop.cancel();
+                    None
+                });
+                for grant in grants.into_iter().flatten() {
                     let entry = poller.attempts.enter(&grant.leased.firing, grant.leased.attempt, true);
                     jobs.spawn(start(grant, entry));
                 }
-                polling.set(poller.poll(stop));
+                reserved -= slots;
+                next_poll.set(poller.slots_for_poll(reserved));
             }
             Some(ended) = jobs.join_next() => {
                 if let Some((grant, entry)) = totals.count(ended) {
@@ -334,8 +348,7 @@ where
                 }
             }
         }
-    };
-    stop.cancel();
+    }
     while let Some(ended) = jobs.try_join_next() {
         if let Some((grant, entry)) = totals.count(ended) {
             jobs.spawn(start(grant, entry));
@@ -353,7 +366,7 @@ where
         totals
     };
     let totals = poller.keep_alive_during(drained).await;
-    end.map(|_| totals)
+    failure.map_or(Ok(totals), Err)
 }
 
 /// Converts a duration to the type of the API.

@@ -2,7 +2,7 @@
 //!
 //! They decide how many firings the worker asks for, whether it asks at all, and whether it runs a firing again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tokio::sync::watch;
 
@@ -19,6 +19,8 @@ pub struct Attempts(watch::Sender<State>);
 struct State {
     next_key: u64,
     open: BTreeMap<u64, Open>,
+    /// The keys of the overdue attempts. Each pending request checks this after every change, so it must not need a scan.
+    overdue: BTreeSet<u64>,
     /// Successes that the cluster has not accepted, with their firings.
     successes: VecDeque<(String, Outcome)>,
 }
@@ -28,7 +30,6 @@ struct Open {
     firing: String,
     attempt: u32,
     takes_place: bool,
-    is_overdue: bool,
 }
 
 /// One attempt in the list. It leaves the list when this is dropped.
@@ -48,34 +49,32 @@ impl Attempts {
         self.0.send_modify(|state| {
             key = state.next_key;
             state.next_key += 1;
-            state
-                .open
-                .insert(key, Open { firing: firing.to_owned(), attempt, takes_place, is_overdue: false });
+            state.open.insert(key, Open { firing: firing.to_owned(), attempt, takes_place });
         });
         Entry { attempts: self.clone(), key, firing: firing.to_owned(), attempt }
     }
 
-    /// Waits until at least one of `places` is free, and returns how many are.
-    pub(super) async fn free(&self, places: usize) -> usize {
+    /// Waits until at least `minimum` of `slots` are free, and returns how many are.
+    pub(super) async fn free(&self, slots: usize, minimum: usize) -> usize {
         self.wait(|state| {
             let taken = state.open.values().filter(|open| open.takes_place).count();
-            places.checked_sub(taken).filter(|free| *free > 0)
+            slots.checked_sub(taken).filter(|free| *free >= minimum)
         })
         .await
     }
 
     /// Waits until there is an overdue attempt, or with `false` until there is none.
     pub(super) async fn overdue(&self, any: bool) {
-        self.wait(|state| (state.open.values().any(|open| open.is_overdue) == any).then_some(())).await;
+        self.wait(|state| (state.overdue.is_empty() != any).then_some(())).await;
     }
 
     pub(super) fn has_overdue(&self) -> bool {
-        self.0.borrow().open.values().any(|open| open.is_overdue)
+        !self.0.borrow().overdue.is_empty()
     }
 
     /// Stops waiting for the attempts that are overdue now.
     pub(super) fn ignore_overdue(&self) {
-        self.0.send_modify(|state| state.open.values_mut().for_each(|open| open.is_overdue = false));
+        self.0.send_modify(|state| state.overdue.clear());
     }
 
     async fn wait<T>(&self, find: impl Fn(&State) -> Option<T>) -> T {
@@ -95,8 +94,7 @@ impl Entry {
     /// A request for leases could then start the next attempt, and make the work of this one worthless.
     pub fn set_overdue(&self, is_overdue: bool) {
         self.attempts.0.send_if_modified(|state| {
-            let open = state.open.get_mut(&self.key);
-            open.is_some_and(|open| std::mem::replace(&mut open.is_overdue, is_overdue) != is_overdue)
+            if is_overdue { state.overdue.insert(self.key) } else { state.overdue.remove(&self.key) }
         });
     }
 
@@ -145,7 +143,10 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.attempts.0.send_modify(|state| drop(state.open.remove(&self.key)));
+        self.attempts.0.send_modify(|state| {
+            state.open.remove(&self.key);
+            state.overdue.remove(&self.key);
+        });
     }
 }
 

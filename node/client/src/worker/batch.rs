@@ -25,8 +25,8 @@ use crate::retry::Backoff;
 use campanile_api::lease::{MAX_LEASES, SettleResponse};
 use campanile_api::lease_batch::{LeaseReport, SettleBatch, SettleBatchResult};
 
-/// Maximum number of batches in flight.
-const SENDERS: usize = 4;
+/// Number of batches that can be in flight. A worker with more than 400 slots has one for each 100.
+const MIN_SENDERS: usize = 4;
 /// A batch is full with this much output and error text. Escaped, it still fits into a body of 1 MiB.
 const MAX_TEXT: usize = 150 * 1024;
 
@@ -66,9 +66,10 @@ impl Reporter {
     /// Starts the tasks that send batches. They end when they are dropped.
     pub(super) fn start(poller: &Arc<Poller>, ending: &CancellationToken) -> (Self, JoinSet<()>) {
         let (reporter, waiting) = mpsc::channel(MAX_CONCURRENCY);
+        let senders = MIN_SENDERS.max(poller.options.concurrency / MAX_LEASES as usize);
         let (poller, ending, batches) = (poller.clone(), ending.clone(), NewFeature::default());
         let sender = Arc::new(Sender { poller, ending, batches, waiting: Mutex::new(waiting) });
-        (Self(reporter), (0..SENDERS).map(|_| sender.clone().run()).collect())
+        (Self(reporter), (0..senders).map(|_| sender.clone().run()).collect())
     }
 
     /// Like [`Holder::report`].

@@ -100,14 +100,30 @@ impl Poller {
         }
     }
 
-    /// Requests leases for the free places, and retries until a node responds. The list is empty if there was no
+    /// Waits until another request should wait for work, and returns the number of slots that it can fill.
+    ///
+    /// One request waits whenever a slot is free. Each further 100 free slots get their own, because firings that are
+    /// due together would otherwise need one commit for each 100. Pending requests have `reserved` slots.
+    pub(super) async fn slots_for_poll(&self, reserved: usize) -> usize {
+        let (unreserved, full) = (self.options.concurrency - reserved, MAX_LEASES as usize);
+        let free = if reserved == 0 {
+            self.keep_alive_during(self.attempts.free(unreserved, 1)).await
+        } else {
+            self.attempts.free(unreserved, full).await
+        };
+        free.min(full)
+    }
+
+    /// Requests leases for `free` slots, and retries until a node responds. The list is empty if there was no
     /// work. Returns `None` after `stop`.
     ///
     /// # Errors
     /// Returns errors that a retry cannot fix.
-    pub(super) async fn poll(&self, stop: &CancellationToken) -> Result<Option<Vec<Grant>>, Error> {
-        let free = self.keep_alive_during(self.attempts.free(self.options.concurrency));
-        let Some(free) = until_stopped(stop, free).await else { return Ok(None) };
+    pub(super) async fn poll(
+        &self,
+        free: usize,
+        stop: &CancellationToken,
+    ) -> Result<Option<Vec<Grant>>, Error> {
         let (mut waits, mut unanswered, mut rejected_at) = (Backoff::default(), None::<Request>, None);
         loop {
             if until_stopped(stop, self.wait_for_overdue()).await.is_none() {
@@ -334,5 +350,54 @@ async fn until_stopped<T>(stop: &CancellationToken, work: impl Future<Output = T
         biased;
         () = stop.cancelled() => None,
         done = work => Some(done),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use futures_util::FutureExt;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::worker::{Job, Outcome, Worker};
+    use crate::{ClientTls, Endpoint};
+
+    fn worker(node: &TcpListener, concurrency: usize) -> Worker {
+        let endpoints = vec![Endpoint::parse(&node.local_addr().unwrap().to_string()).unwrap()];
+        let options =
+            crate::Options { endpoints, token: None, timeout: MAX_ROUND, tls: ClientTls::default() };
+        Worker::new(Client::new(options).unwrap(), Options { concurrency, ..Options::new("q", "w") }).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_further_request_needs_100_slots_that_are_neither_taken_nor_reserved() {
+        let poller = worker(&TcpListener::bind("127.0.0.1:0").await.unwrap(), 200).poller;
+        let slots = |reserved| poller.slots_for_poll(reserved).now_or_never();
+        assert_eq!([0, 100, 101, 200].map(slots), [Some(100), Some(100), None, None]);
+        let _running: Vec<_> = (0..199).map(|attempt| poller.attempts.enter("f", attempt, true)).collect();
+        assert_eq!([0, 1].map(slots), [Some(1), None]);
+    }
+
+    #[tokio::test]
+    async fn a_request_waits_for_each_100_slots() {
+        let node = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let work = worker(&node, 300).run(|_: Job| async { Outcome::succeeded() }, CancellationToken::new());
+        let three_requests = async {
+            let mut unanswered = Vec::new();
+            for _ in 0..3 {
+                let (mut connection, mut request) = (node.accept().await.unwrap().0, Vec::new());
+                while !String::from_utf8_lossy(&request).contains(r#""max":100"#) {
+                    assert_ne!(connection.read_buf(&mut request).await.unwrap(), 0);
+                }
+                unanswered.push(connection);
+            }
+        };
+        let has_all = tokio::select! {
+            _ = Box::pin(work) => false,
+            received = timeout(Duration::from_secs(60), three_requests) => received.is_ok(),
+        };
+        assert!(has_all);
     }
 }
