@@ -147,7 +147,7 @@ func (w *worker) run(ctx context.Context) error {
 	var failure error
 	var firstFailure sync.Once
 	// The first request does not wait for work, because its response makes the application ready.
-	for wait := time.Duration(0); ; wait = min(pollWait, w.ttl/3) {
+	for wait := time.Duration(0); ; wait = w.wait() {
 		reserved := w.slots.beginPoll(polling)
 		if reserved == 0 {
 			polls.Wait()
@@ -169,6 +169,16 @@ func (w *worker) run(ctx context.Context) error {
 			w.start(ctx, leases, sent, reserved)
 		}()
 	}
+}
+
+// wait returns how long a request waits for work. A lease that arrives a third of the ttl after its request needs a
+// heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier.
+func (w *worker) wait() time.Duration {
+	wait := min(pollWait, w.ttl/3)
+	if w.concurrency > maxLeases {
+		return min(wait, max(w.ttl/4, idleWait))
+	}
+	return wait
 }
 
 // start runs the leases of a request that has reserved this many slots, and releases the other slots.

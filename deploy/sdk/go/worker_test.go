@@ -146,6 +146,14 @@ func TestEachRequestForAPausedQueueIsRepeatedOnceASecond(t *testing.T) {
 	}
 }
 
+func TestSeveralRequestsEndBeforeTheirLeasesNeedAHeartbeat(t *testing.T) {
+	for concurrency, want := range map[int]time.Duration{100: 20 * time.Second, 101: 15 * time.Second} {
+		if got := (&worker{concurrency: concurrency, ttl: defaultTTL}).wait(); got != want {
+			t.Error(concurrency, got)
+		}
+	}
+}
+
 func TestReportsWaitForJobsThatAreAboutToStart(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

@@ -138,6 +138,16 @@ export class Worker {
     return this.#polls < MAX_POLLS && this.#free >= (this.#polls > 0 ? MAX_LEASES : 1);
   }
 
+  /**
+   * Milliseconds for which a request waits for work. A lease that arrives a third of the ttl after its request needs a
+   * heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier.
+   */
+  get #wait(): number {
+    const { ttl, concurrency } = this.options;
+    const wait = Math.min(MAX_WAIT, ttl / 3);
+    return Math.floor(concurrency > MAX_LEASES ? Math.min(wait, Math.max(ttl / 4, IDLE)) : wait);
+  }
+
   /** Waits until a place may be free or the worker is stopped. */
   #change(): Promise<void> {
     return new Promise((resolve) => {
@@ -189,7 +199,7 @@ export class Worker {
   async #poll(): Promise<void> {
     const started = performance.now();
     // The first request does not wait, so that the health is known at once.
-    const wait = this.isConnected ? Math.floor(Math.min(MAX_WAIT, this.options.ttl / 3)) : 0;
+    const wait = this.isConnected ? this.#wait : 0;
     const room = this.#reserve(0);
     let leases: LeasedFiring[] = [];
     // The slots stay reserved meanwhile, or they would start the next request.

@@ -15,7 +15,7 @@ const QUIET = { info: () => {}, warn: () => {}, error: console.error };
 const LEASED = { schedule: "default/job", started_at: "2026-12-01T03:00:00Z", deadline: "2026-12-01T04:00:00Z" };
 
 interface Held {
-  readonly body: { max?: number; reports?: unknown[] };
+  readonly body: { max?: number; wait?: string; reports?: unknown[] };
   readonly response: ServerResponse;
 }
 
@@ -58,6 +58,12 @@ for (const [concurrency, asked] of [
     assert.deepEqual(maxima, asked);
   });
 }
+
+test("several requests end before their leases need a heartbeat", LIMIT, async (t) => {
+  const requests = await start(t, 200);
+  for (const { response } of await requests(2)) response.end("[]");
+  assert.equal((await requests(3))[2]?.body.wait, "15000ms");
+});
 
 test("a batch of reports is in flight for each 100 slots", LIMIT, async (t) => {
   const requests = await start(t, 500);

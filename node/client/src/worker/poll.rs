@@ -300,8 +300,12 @@ impl Poller {
         self.own_namespaces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns how long a request waits for work. A lease that arrives a third of the ttl after its request needs a
+    /// heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier.
     fn wait(&self) -> Duration {
-        self.options.wait.min(self.options.ttl / 3)
+        let Options { wait, ttl, concurrency, .. } = self.options;
+        let wait = wait.min(ttl / 3);
+        if concurrency > MAX_LEASES as usize { wait.min(IDLE.max(ttl / 4)) } else { wait }
     }
 
     /// Returns true if the token was rejected a short time ago, and its file may still get a new one.
@@ -378,6 +382,15 @@ mod tests {
         assert_eq!([0, 100, 101, 200].map(slots), [Some(100), Some(100), None, None]);
         let _running: Vec<_> = (0..199).map(|attempt| poller.attempts.enter("f", attempt, true)).collect();
         assert_eq!([0, 1].map(slots), [Some(1), None]);
+    }
+
+    #[tokio::test]
+    async fn several_requests_end_before_their_leases_need_a_heartbeat() {
+        let node = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        assert_eq!(
+            [100, 101].map(|concurrency| worker(&node, concurrency).poller.wait().as_secs()),
+            [20, 15]
+        );
     }
 
     #[tokio::test]
