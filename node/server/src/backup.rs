@@ -33,8 +33,6 @@ pub struct BackupService {
 }
 
 impl BackupService {
-    /// Creates the service for this node.
-    #[must_use]
     pub fn new(consensus: Consensus, cluster: String, clock: Clock, data_dir: PathBuf) -> Self {
         Self { consensus, cluster, clock, data_dir, permit: Arc::new(Semaphore::new(1)) }
     }
@@ -47,8 +45,7 @@ impl BackupService {
     /// Starts a backup: a file with everything that this node had applied at the start, in chunks. A chunk that is an
     /// error means that the file is incomplete. `stale_since` is for [`BackupHeader::stale_since`].
     ///
-    /// # Errors
-    /// `rate_limited` if another backup is running; `not_ready` if no snapshot can be taken.
+    /// Fails with `rate_limited` if another backup is running, and with `not_ready` if no snapshot can be taken.
     pub async fn begin(
         &self,
         stale_since: Option<Rfc3339>,

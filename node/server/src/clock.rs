@@ -52,27 +52,22 @@ struct Filtered {
 }
 
 impl Clock {
-    /// Returns the clock of the system.
-    #[must_use]
     pub fn system() -> Self {
         Self::default()
     }
 
     /// Returns a clock that is `offset_ms` ahead of the system's clock. A negative offset is behind it.
-    #[must_use]
     pub fn shifted(offset_ms: i64) -> Self {
         Self(Source::Shifted(offset_ms))
     }
 
     /// Returns the clock of a node, without jumps. It is the system's clock, unless `CAMPANILE_TEST_CLOCK_FILE` names a
     /// file with an offset for tests. A warning is logged then.
-    #[must_use]
     pub fn of_node() -> Self {
         Self(FileOffset::from_environment().map_or(Source::System, Source::Moved)).without_leaps()
     }
 
     /// Returns the clock of a simulated machine.
-    #[must_use]
     pub fn from_source(source: &'static dyn WallClock) -> Self {
         Self(Source::Given(source))
     }
@@ -87,15 +82,14 @@ impl Clock {
     }
 
     /// Returns how far the system's clock is ahead of this one, while a jump is ignored.
-    #[must_use]
     pub fn leap(&self) -> Option<Span> {
         let Source::Filtered(filtered) = self.0 else { return None };
         let ahead = filtered.read(|filter, _, _| filter.leap())?;
         Some(Span::from_millis(ahead.unsigned_abs() / 1_000))
     }
 
-    /// Reports a time that has certainly passed, such as the log's time. If this clock is behind it, the clock follows
-    /// a jump ahead at once.
+    /// Tells the clock that `known` has certainly passed, for example because it is the log's time. If this clock is
+    /// behind it, a pending jump ahead was a correction, and is followed immediately.
     pub fn learn(&self, known: Timestamp) {
         if let Source::Filtered(filtered) = self.0 {
             let known = known.as_millis().saturating_mul(1_000);
@@ -104,14 +98,12 @@ impl Clock {
     }
 
     /// Returns the current time. It can be earlier than the last one; only the log's time never goes back.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         Timestamp::from_millis(i64::try_from(self.micros().div_euclid(1_000)).unwrap_or(i64::MAX))
     }
 
     /// Returns how long it takes until `at`, or zero if it has passed. The result has microseconds, so that a sleep
     /// does not end before the millisecond of `at`.
-    #[must_use]
     pub fn duration_until(&self, at: Timestamp) -> Duration {
         let distance = i128::from(at.as_millis()) * 1_000 - self.micros();
         Duration::from_micros(u64::try_from(distance.max(0)).unwrap_or(u64::MAX))

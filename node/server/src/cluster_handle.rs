@@ -28,7 +28,6 @@ pub type Plan = Box<dyn FnOnce(Timestamp, &Machine) -> Option<Operation> + Send>
 
 /// The cluster as the services see it.
 pub trait ClusterHandle: Send + Sync + 'static {
-    /// Returns the id of this node.
     fn node(&self) -> NodeId;
 
     /// Returns the state machine after the last entry that this node has applied.
@@ -40,7 +39,7 @@ pub trait ClusterHandle: Send + Sync + 'static {
     /// Returns true if this node leads, as far as it knows.
     fn is_leader(&self) -> bool;
 
-    /// Returns true if a leader is known that reaches a majority. Called for every write.
+    /// Returns true if a leader is known that reaches a quorum. Called for every write, so it must be cheap.
     fn has_majority(&self) -> bool {
         self.status().leader.is_some()
     }
@@ -98,7 +97,7 @@ pub trait ClusterHandle: Send + Sync + 'static {
     /// Records what another node has said about itself, for [`Self::fitness`]. `None` if it has not responded.
     fn record_statement(&self, _node: NodeId, _statement: Option<Statement>) {}
 
-    /// Returns a text if this node leads, and does not commit the firings that are due.
+    /// Returns an error text if this node is the leader but does not commit the firings that are due.
     fn overdue_ticks(&self) -> Option<String> {
         None
     }
@@ -131,7 +130,6 @@ pub trait ClusterHandle: Send + Sync + 'static {
 /// The leader of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leader {
-    /// Its id.
     pub node: NodeId,
     /// The address of its API.
     pub api_address: String,
@@ -207,41 +205,36 @@ pub enum MembershipChangeError {
 /// The status of the cluster, as consensus knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterStatus {
-    /// The name of the cluster.
     pub name: String,
-    /// The random id of the cluster, once it has one.
     pub id: Option<String>,
-    /// The longest round trip that the timeouts of this node can follow.
+    /// The longest round trip between nodes that the Raft timeouts of this node can adapt to.
     pub max_round_trip: Option<Duration>,
     /// The id of this node.
     pub node: NodeId,
     /// The leader, if one is known and reaches a majority.
     pub leader: Option<NodeId>,
-    /// The Raft term.
     pub term: u64,
     /// The last log entry of this node.
     pub last_log: LogIndex,
-    /// Why the last snapshot of this node did not count.
+    /// Why the last snapshot of this node failed its verification.
     pub unsound_snapshot: Option<String>,
-    /// Every node.
     pub nodes: Vec<Node>,
-    /// The difference between this node's clock and a majority of clocks,
+    /// The difference between this node's clock and the clocks of a quorum.
     pub clock_skew: ClockSkew,
-    /// and the maximum difference before a warning is shown.
+    /// The largest difference that causes no warning.
     pub max_clock_ahead: Span,
     /// The jump that this node's clock would cause in the log's time, if it is too large. `None` while this node lags.
     pub jump: Option<ClockJump>,
     /// When the certificate of this node's API expires. `None` without TLS.
     pub api_certificate_expires_at: Option<Timestamp>,
-    /// From when on the renewal of that certificate is overdue.
+    /// The time after which the renewal of the API certificate is overdue.
     pub renew_api_certificate_by: Option<Timestamp>,
-    /// The same for the certificate of its peer port.
+    /// The time after which the renewal of the peer certificate is overdue.
     pub renew_certificate_by: Option<Timestamp>,
 }
 
 impl ClusterStatus {
     /// Returns the versions of the time zone database that the nodes have reported.
-    #[must_use]
     pub fn tz_versions(&self) -> BTreeSet<String> {
         self.nodes.iter().filter_map(|node| node.tzdb_version.clone()).collect()
     }

@@ -33,8 +33,8 @@ pub enum DiskLevel {
 }
 
 impl DiskLevel {
-    /// Returns the level after a measurement. A lower level needs 10 % more space than its limit, so that it does not
-    /// change with every deleted file.
+    /// Returns the level after a measurement. Recovery needs 10 % more space than the limit (hysteresis), so that the
+    /// level does not flap with every deleted file.
     fn after(self, free: u64, limit: u64) -> Self {
         let is_below = |limit: u64, level| {
             let margin = if self >= level { limit / 10 } else { 0 };
@@ -62,20 +62,18 @@ struct GuardState {
     own_free: AtomicU64,
     /// The space that decided the level. On the leader, it can be that of another node.
     free: AtomicU64,
-    /// The level as a number.
+    /// The [`DiskLevel`] as a number, so that it can be atomic.
     level: AtomicU64,
 }
 
 impl DiskGuard {
     /// Creates a guard for the disk with this directory. It has no limit if `limit` is 0.
-    #[must_use]
     pub fn of_directory(path: &Path, limit: u64) -> Self {
         let path = path.to_owned();
         Self::new(limit, move || free_space(&path))
     }
 
     /// Creates a guard with another way to measure the free bytes.
-    #[must_use]
     pub fn new(limit: u64, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
         let state = GuardState {
             limit,
@@ -88,7 +86,6 @@ impl DiskGuard {
     }
 
     /// Returns the current level.
-    #[must_use]
     pub fn level(&self) -> DiskLevel {
         match self.0.as_ref().map_or(0, |state| state.level.load(Ordering::Relaxed)) {
             0 => DiskLevel::Enough,
@@ -142,8 +139,7 @@ impl DiskGuard {
 
     /// Checks whether the free space allows an operation of a user.
     ///
-    /// # Errors
-    /// `insufficient_storage` with the free space and the limit.
+    /// Fails with `insufficient_storage` with the free space and the limit.
     pub fn check(&self, operation: &Operation) -> Result<(), Problem> {
         if is_always_allowed(operation) { Ok(()) } else { self.check_space() }
     }

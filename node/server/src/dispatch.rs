@@ -9,10 +9,12 @@
 //! monotonic clock, from before the lease was proposed. So a paused or disconnected node never sends after its lease
 //! has ended for the others.
 //!
-//! Every voter that is [fit](crate::fitness) sends webhooks, not only the leader. Leases name their holder, and [`crate::lease_commands`] forwards
-//! commands to the leader. If a node dies, its leases expire, and any node can make the next attempt.
+//! Every voter that is [fit](crate::fitness) sends webhooks, not only the leader. Leases name their holder, and
+//! [`crate::lease_commands`] forwards commands to the leader. If a node dies, its leases expire, and any node can make
+//! the next attempt.
 //!
-//! `cancellation` stops requests whose run is to be cancelled or has ended. `backup` writes a backup in place of a request.
+//! `cancellation` aborts the requests of runs that were cancelled or have ended. For a backup target, `backup` writes a
+//! backup instead of sending a request.
 
 mod affinity;
 mod attempt;
@@ -85,7 +87,6 @@ pub struct DispatchContext {
     pub limiter: Arc<DispatchLimiter>,
     /// Tracks the running requests, and the results that are being committed.
     pub attempts: TaskTracker,
-    /// The node's clock.
     pub clock: Clock,
     /// Counts attempts.
     pub metrics: Arc<Metrics>,
@@ -95,7 +96,7 @@ pub struct DispatchContext {
     pub lease_commands: LeaseCommands,
 }
 
-/// Runs the dispatcher until `stop`. After `begin_nothing` no new attempts start, but running ones continue.
+/// Runs the dispatcher until `stop`. After `drain` no new attempts start, but running ones continue.
 pub async fn run(tools: DispatchContext, begin_nothing: CancellationToken, stop: CancellationToken) {
     let listener = CancellationWatcher::new(Arc::clone(&tools.quorum), Arc::clone(&tools.limiter));
     let shares = ScheduleAffinity::of(&*tools.quorum);
@@ -112,7 +113,7 @@ struct Dispatcher {
     seen_at: Instant,
     /// How far this node's clock is ahead of the log's time. Set when a lease was requested too early; usually zero.
     clock_ahead_by: Span,
-    /// True if the last command failed. Limits a long outage to one log message.
+    /// True if the last command failed, so that a long outage is logged only once.
     failing: bool,
 }
 
@@ -132,7 +133,7 @@ impl Dispatcher {
                 () = begin_nothing.cancelled() => return,
                 places = self.next() => places,
             };
-            // Do not cancel this on `begin_nothing`: committed leases would stay unused until they expire.
+            // Do not cancel this on `drain`: committed leases would stay unused until they expire.
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -184,7 +185,7 @@ impl Dispatcher {
 
     /// Requests leases for these runs, and starts those that get one.
     async fn begin(&mut self, places: Vec<ReadyFiring>) {
-        // Count the lease from here, which is earlier than any other node can count it from.
+        // Count the lease from before the request, so that it ends here no later than on any other node.
         let asked_at = Instant::now();
         let item = |place: &ReadyFiring| BeginAttempt {
             firing: place.firing.id,
@@ -263,8 +264,8 @@ impl Dispatcher {
         }
     }
 
-    /// Waits for a released permit. Does not check after every log entry: with a long backlog, this would use all
-    /// processor time.
+    /// Waits for a released permit. It does not wake up for every log entry, because with a long backlog that would use
+    /// all CPU time.
     async fn wait_for_seat(&self, freed: OwnedNotified) {
         tokio::select! {
             biased;
@@ -274,8 +275,8 @@ impl Dispatcher {
     }
 }
 
-/// Returns how long to wait after a check at `now` that found nothing. `ahead` is how far the clock is ahead of the
-/// log's time. Without it, the result would be zero again and again.
+/// Returns how long to sleep after a check at `now` found nothing. `ahead` is how far the clock is ahead of the log's
+/// time; ignoring it would make the result zero, and the dispatcher spin.
 fn sleep_duration(next: Option<Timestamp>, now: Timestamp, clock: &Clock, ahead: Span) -> Duration {
     match next {
         Some(at) if at <= now => FOREIGN_WORK_POLL,

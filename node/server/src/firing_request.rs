@@ -34,11 +34,12 @@ fn notice(firing: &Firing, cause: &UpstreamResult) -> String {
     .to_string()
 }
 
-/// Returns the W3C trace context of an attempt: that of the request that caused the firing, or one for correlating logs.
+/// Returns the W3C trace context of an attempt. It is inherited from the request that caused the firing, if there is
+/// one.
 ///
-/// In the latter, each firing is one trace and each attempt is one span. The ids are hashes, so every node and every retry
-/// uses the same trace. The last bit is always set, because an id of all zeros is invalid. It is not sampled, because the node
-/// records no span.
+/// Otherwise it is made up for correlating logs: each firing is one trace and each attempt is one span. The ids are
+/// hashes, so every node and every retry uses the same trace. The last bit is always set, because an id of all zeros is
+/// invalid. The trace is not sampled, because the node records no span.
 pub(crate) fn traceparent(firing: &Firing, attempt: AttemptNumber) -> String {
     if let Some(inherited) = &firing.trace.0 {
         return inherited.to_string();

@@ -1,16 +1,18 @@
-//! The one answer to "is this node fit?", and the view of it for the whole cluster. Pure calculation, no IO.
+//! Decides whether a node is fit, which means ready to lead and to run jobs: it has caught up, its clock is right, and
+//! it has the keys for secrets. Pure calculation, no IO.
 //!
 //! ```text
-//!   membership, commit index, clocks, keys ─> judge ─> Option<Unfit> ─> report to the other nodes
-//!                                                          │                      │
-//!                                                          └──────> Fitness <─────┘
-//!                          readiness · leadership · attempts · writes of secrets · cluster status
+//!   membership, commit index, clocks, keys ─> evaluate ─> Option<Unfit> ─> report to the other nodes
+//!                                                              │                      │
+//!                                                              └──────> Fitness <─────┘
+//!                              readiness · leadership · attempts · writes of secrets · cluster status
 //! ```
-//! Each node judges itself, so all nodes name the same reason. A node of an earlier release does not, and the others judge
-//! it by what they see of it.
+//! Each node evaluates itself, so all nodes show the same reason. A node of an earlier release does not, and the others
+//! evaluate it from what they can observe.
 //!
-//! An unfit node is not ready. It leaves the leadership and the attempts only to a node that is **fitter**. So a fault of
-//! all nodes stops no work that they can do, and the leadership cannot move in a circle.
+//! An unfit node fails its readiness check, but it hands over the leadership and the attempts only to a node that is
+//! **fitter**. So a fault that affects all nodes stops no work that they can still do, and the leadership cannot move
+//! in a cycle.
 
 mod judge;
 mod settings;
@@ -27,7 +29,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use judge::{Facts, clock_jump};
 pub use settings::{Difference, SharedSettings};
 
-/// What makes a node unfit, from the lightest to the gravest.
+/// What makes a node unfit, in order of increasing severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
@@ -49,7 +51,7 @@ pub enum Cause {
 /// Why a node is not fit. Nodes send this to each other, so its JSON names never change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unfit {
-    /// The gravest cause.
+    /// The most severe cause.
     pub cause: Cause,
     /// The number of secrets that other nodes can read, and this one cannot.
     #[serde(default)]
@@ -64,15 +66,15 @@ pub enum Verdict {
     /// It can lead, and make every attempt.
     #[default]
     Fit,
-    /// It cannot.
+    /// It has a fault, and leaves its work to fitter nodes.
     Unfit(Unfit),
-    /// It was first asked less than 5 seconds ago, and has not answered yet.
+    /// It was first polled less than 5 seconds ago, and has not responded yet.
     Unknown,
-    /// It has not answered for 5 seconds.
+    /// It has not responded for 5 seconds.
     Lost,
 }
 
-/// What a node says about itself.
+/// What a node reports about itself when it is polled.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Statement {
     /// Its own verdict. `None` from a node of an earlier release.
@@ -88,7 +90,6 @@ pub struct Statement {
 /// One node in a [`Fitness`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeFitness {
-    /// Its id.
     pub id: NodeId,
     /// False for a learner.
     pub is_voter: bool,
@@ -115,7 +116,6 @@ pub struct FitnessSource(Arc<dyn Fn() -> Arc<Fitness> + Send + Sync>);
 
 impl Cause {
     /// Returns its name in the API.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::SecretsKey => "secrets_key",
@@ -128,13 +128,11 @@ impl Cause {
     }
 
     /// Returns true if a leader with this fault cannot run jobs on time, not even those without a secret.
-    #[must_use]
     pub fn stops_jobs(self) -> bool {
         self > Self::SecretsKey
     }
 
     /// Returns true if the state of such a node may be far from that of the leader.
-    #[must_use]
     pub fn lacks_data(self) -> bool {
         self >= Self::Behind
     }
@@ -142,7 +140,6 @@ impl Cause {
 
 impl NodeFitness {
     /// Returns why it is not fit. `None` also if it is unknown or lost.
-    #[must_use]
     pub const fn unfit(&self) -> Option<&Unfit> {
         match &self.verdict {
             Verdict::Unfit(unfit) => Some(unfit),
@@ -151,13 +148,11 @@ impl NodeFitness {
     }
 
     /// Returns true if it is unfit in a way that stops the jobs while it leads.
-    #[must_use]
     pub fn would_stop_jobs(&self) -> bool {
         self.unfit().is_some_and(|unfit| unfit.cause.stops_jobs())
     }
 
     /// Returns true if it is known to be less fit than `other`.
-    #[must_use]
     pub fn is_less_fit_than(&self, other: &Self) -> bool {
         self.rank() > other.rank()
     }
@@ -183,26 +178,22 @@ impl Fitness {
     }
 
     /// Returns one member.
-    #[must_use]
     pub fn of(&self, id: NodeId) -> Option<&NodeFitness> {
         self.nodes().find(|node| node.id == id)
     }
 
     /// Returns true if this node sends webhooks and writes backups.
-    #[must_use]
     pub fn takes_attempts(&self) -> bool {
         self.own.unfit().is_none_or(|unfit| !unfit.cause.lacks_data() && !self.may_have_fitter_voter())
     }
 
     /// Returns why clients should use another node. A wrong clock is no reason, because the leader's time applies to
     /// their requests.
-    #[must_use]
     pub fn unfit_for_clients(&self) -> Option<&Unfit> {
         self.own.unfit().filter(|unfit| unfit.cause.lacks_data()).or_else(|| self.unfit_for_secrets())
     }
 
-    /// Returns why this node leaves to others what needs a secret: leases, pings, and new secrets.
-    #[must_use]
+    /// Returns why this node leaves everything that needs a secret to other nodes: leases, pings, and new secrets.
     pub fn unfit_for_secrets(&self) -> Option<&Unfit> {
         self.own.unfit().filter(|unfit| unfit.cause == Cause::SecretsKey && self.may_have_fitter_voter())
     }
@@ -212,26 +203,23 @@ impl Fitness {
         self.other_voters().filter(|node| node.statement.is_some() && self.own.is_less_fit_than(node))
     }
 
-    /// Returns a value that is lower for a better successor of the leader. A lost node has the highest.
-    #[must_use]
+    /// Returns a sort key that is lower for a better successor of the leader. A lost node has the highest.
     pub fn order_of_succession(&self, id: NodeId) -> impl Ord + use<> {
         self.of(id).map_or((false, None), |node| (node.verdict == Verdict::Lost, node.rank()))
     }
 
-    /// Returns true if a voter was not heard yet, and may still answer.
-    #[must_use]
+    /// Returns true if a voter has not responded yet, but does not count as lost either.
     pub fn has_unknown_voter(&self) -> bool {
         self.other_voters().any(|node| node.verdict == Verdict::Unknown)
     }
 
     /// Returns true if every member has this key.
-    #[must_use]
     pub fn all_have_key(&self, key: &str) -> bool {
         self.others.iter().all(|node| node.has_key(key))
     }
 
-    /// Returns why this node must not store a secret with its first key, `key`. Other nodes would become unfit by it.
-    #[must_use]
+    /// Returns why this node must not encrypt a secret with its first key, `key`: other nodes lack that key, and would
+    /// become unfit.
     pub fn refuses_to_encrypt(&self, key: Option<&str>) -> Option<String> {
         if let Some(unfit) = self.unfit_for_secrets() {
             return Some(format!("the leader is not fit, and another node takes over: {}", unfit.detail));
@@ -249,13 +237,11 @@ impl Fitness {
     }
 
     /// Returns the number of secrets whose key no running node has. They make no node unfit, since none is fitter.
-    #[must_use]
     pub fn secrets_without_key(&self) -> usize {
         self.stored_keys.iter().filter(|(key, _)| !self.may_be_held(key)).map(|(_, count)| count).sum()
     }
 
     /// Returns the settings in which the nodes differ.
-    #[must_use]
     pub fn differences(&self) -> Vec<Difference> {
         let stated = self.nodes().filter_map(|node| Some((node.id, node.statement.as_deref()?)));
         settings::differences(stated.map(|(id, it)| (id, &it.settings, &it.secret_keys[..])))
@@ -275,13 +261,10 @@ impl Fitness {
 }
 
 impl FitnessSource {
-    /// Wraps a function that returns the current fitness.
     pub fn new(current: impl Fn() -> Arc<Fitness> + Send + Sync + 'static) -> Self {
         Self(Arc::new(current))
     }
 
-    /// Returns the current fitness.
-    #[must_use]
     pub fn get(&self) -> Arc<Fitness> {
         (self.0)()
     }

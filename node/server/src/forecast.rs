@@ -1,4 +1,5 @@
-//! Predicts what becomes of the scheduled times in a hold, with the planner's own rule.
+//! Predicts what happens to the scheduled times that fall into a hold (a pause, freeze or limit). It uses the planner's
+//! own rule, so that the prediction matches the later decision.
 
 use campanile_api::hold::{Hold as ShownHold, times_name};
 use campanile_api::upcoming::FrozenTimes;
@@ -20,7 +21,7 @@ pub(crate) struct Forecast<'a> {
     schedule: &'a Schedule,
     series: &'a Occurrences,
     options: PlannerOptions,
-    /// The end of the last freeze that was asked for, and the first time that runs after it.
+    /// Caches the end of the most recently queried freeze, and the first of its times that runs afterwards.
     known: Option<(Timestamp, Timestamp)>,
 }
 
@@ -51,7 +52,7 @@ impl<'a> Forecast<'a> {
         if at < first { Times::Skipped } else { times }
     }
 
-    /// Returns what a freeze would do with the `count` times inside it. `None` is one that skips them.
+    /// Returns what a freeze would do with the `count` times inside it. `None` stands for a freeze that skips them.
     pub(crate) fn of_freeze(&self, freeze: Option<Deferral>, count: u64) -> FrozenTimes {
         let late = match (Kind::of_freeze(freeze.is_some()).times_of(&self.schedule.definition), freeze) {
             (Times::CatchUp, Some(freeze)) => {

@@ -1,4 +1,4 @@
-//! Describes the health of a schedule for people. [`campanile_core::health`] decides it.
+//! Describes the health of a schedule in words for users. [`campanile_core::health`] decides it.
 
 use campanile_core::firing::Firing;
 use campanile_core::health::{Judge, Reason, Trouble};

@@ -75,7 +75,7 @@ pub struct HistoryStore {
     most: usize,
     streaming: Arc<Semaphore>,
     results: Arc<results::ResultCache>,
-    /// Says how long firings have waited. Without it, the log's time counts.
+    /// Measures how long firings have waited. Without it, the log's time is used.
     clock: Option<Now>,
 }
 
@@ -104,7 +104,6 @@ pub struct FiringFilter {
 
 impl HistoryStore {
     /// Reads a ledger that was opened with [`HISTORY_KEYS`].
-    #[must_use]
     pub fn new(ledger: LedgerReader) -> Self {
         let (history, streaming) = (History::new(ledger.clone()), Arc::new(Semaphore::new(STREAMS_READING)));
         Self { ledger, history, most: usize::MAX, streaming, results: Arc::default(), clock: None }
@@ -123,17 +122,13 @@ impl HistoryStore {
     }
 
     /// Returns a firing; `None` if it does not exist or if retention has dropped it.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub fn firing(&self, machine: &Machine, id: FiringId) -> Result<Option<Firing>, Problem> {
         HistoryReader::new(self, machine).firing(id)
     }
 
     /// Returns the firings and skips of one schedule, newest scheduled time first.
     ///
-    /// # Errors
-    /// Like [`HistoryStore::firing`]; `bad_request` for a token of another list.
+    /// Fails with `bad_request` for a token of another list.
     pub fn of_schedule(
         &self,
         machine: &Machine,
@@ -144,9 +139,6 @@ impl HistoryStore {
     }
 
     /// Returns the firings and skips of all schedules, newest decision first.
-    ///
-    /// # Errors
-    /// Like [`HistoryStore::of_schedule`].
     pub fn recent(&self, machine: &Machine, filter: &FiringFilter) -> Result<Page<Firing>, Problem> {
         recent::page(&mut HistoryReader::new(self, machine), filter)
     }
@@ -165,7 +157,6 @@ impl HistoryStore {
         .unwrap_or_else(|_| Err(Problem::new(Code::Internal, "reading the ledger panicked")))
     }
 
-    /// Returns the reader of the ledger.
     pub(crate) fn ledger(&self) -> &LedgerReader {
         &self.ledger
     }
@@ -272,7 +263,7 @@ impl<'a> HistoryReader<'a> {
         let (mut items, mut group) = (Vec::new(), Vec::<Entry>::new());
         let records = self.records;
         let scan = records.history.scan(uid.0, window, Order::Descending);
-        // One firing more, because its first row ends the page.
+        // Prefetch one firing more, because only its first row shows that the page is complete.
         let scan = scan.prefetched((filter.limit + 1) * ROWS_PER_FIRING);
         for (scanned, entry) in after.into_iter().fold(scan, Scan::after).enumerate() {
             let entry = entry.map_err(|error| unreadable_ledger(&error))?;

@@ -62,7 +62,6 @@ use workers::WorkersTask;
 /// Everything that the leader's tasks need.
 #[derive(Debug, Clone)]
 pub struct LeaderContext {
-    /// The node's clock.
     pub clock: Clock,
     /// Options for planning that come from the cluster's configuration.
     pub plan: plan::PlannerOptions,
@@ -72,9 +71,9 @@ pub struct LeaderContext {
     pub retention: Retention,
     /// Counters for ticks and runs.
     pub metrics: Arc<Metrics>,
-    /// Reports failures to people. `None` reports nothing, and the notices stay in the state.
+    /// Sends alerts. With `None`, nothing is sent, and the notices stay in the state.
     pub notifier: Option<Arc<Notifier>>,
-    /// Reads long outputs for messages. With `None`, they have only the last lines.
+    /// Reads long outputs for alerts. With `None`, alerts have only the last lines.
     pub outputs: Option<OutputReader>,
     /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay undecided.
     pub workers: Option<WorkerFinder>,

@@ -6,8 +6,8 @@
 //!   frames of other nodes ─┘                             └─ else: send one frame to the leader ─┘
 //! ```
 //! A batch is retried until the deadline of each command, unless it was certainly committed. That is safe, because the
-//! commands are idempotent: `apply` accepts one report per attempt, stores the reply to a take or a change of timers, applies a repeated
-//! extension once, and recognizes an attempt that has already begun.
+//! commands are idempotent: `apply` accepts one report per attempt, stores the reply to a take or a change of timers,
+//! applies a repeated extension once, and recognizes an attempt that has already begun.
 
 mod batch;
 mod submitter;
@@ -56,7 +56,6 @@ struct PendingCommand {
 
 impl LeaseCommands {
     /// Starts the submitter in the current async runtime.
-    #[must_use]
     pub fn start(cluster: Arc<dyn ClusterHandle>, clock: Now) -> Self {
         let (commands, incoming) = mpsc::channel(MAX_WAITING_COMMANDS);
         runtime::spawn(runtime::guarded(
@@ -68,7 +67,6 @@ impl LeaseCommands {
 
     /// Submits commands that fit into one log entry, and returns the result of each.
     ///
-    /// # Errors
     /// Returns [`NotCommitted::Unknown`] if `deadline` has passed and the commands may have been committed. After any
     /// other error, they were not.
     pub async fn submit(&self, work: LeaseOps, deadline: Instant) -> Result<LeaseOpsResult, NotCommitted> {
@@ -86,9 +84,6 @@ impl LeaseCommands {
     }
 
     /// Reports the result of an attempt.
-    ///
-    /// # Errors
-    /// See [`LeaseCommands::submit`].
     pub async fn settle(
         &self,
         item: SettleAttempt,
@@ -99,9 +94,6 @@ impl LeaseCommands {
     }
 
     /// Extends a lease.
-    ///
-    /// # Errors
-    /// See [`LeaseCommands::submit`].
     pub async fn extend(
         &self,
         item: ExtendLease,
@@ -112,9 +104,6 @@ impl LeaseCommands {
     }
 
     /// Leases firings of a queue for a worker.
-    ///
-    /// # Errors
-    /// See [`LeaseCommands::submit`].
     pub async fn take(
         &self,
         take: LeaseFromQueue,
@@ -125,9 +114,6 @@ impl LeaseCommands {
     }
 
     /// Sets and cancels timers.
-    ///
-    /// # Errors
-    /// See [`LeaseCommands::submit`].
     pub async fn change_timers(
         &self,
         change: ChangeTimers,
@@ -139,9 +125,6 @@ impl LeaseCommands {
     }
 
     /// Begins attempts of this node.
-    ///
-    /// # Errors
-    /// See [`LeaseCommands::submit`].
     pub async fn begin(
         &self,
         begin: BeginAttempts,

@@ -95,7 +95,6 @@ impl std::fmt::Debug for Metrics {
 
 impl Metrics {
     /// Creates a registry in which every metric is zero.
-    #[must_use]
     pub fn new() -> Arc<Self> {
         // 46 buckets from 0.5 ms to 67 s (0.5 ms × 1.3^45). Each is 30 % larger than the last, so that a p99 is
         // accurate.
@@ -327,7 +326,6 @@ impl Metrics {
     }
 
     /// Returns all metrics as text, including those in `now`, which were read for this scrape.
-    #[must_use]
     pub fn text(&self, now: &Registry, format: Format) -> String {
         let mut page = String::new();
         // Writing into a `String` cannot fail.
@@ -343,7 +341,6 @@ impl Metrics {
 }
 
 /// Returns an empty registry with the prefix `campanile`.
-#[must_use]
 pub fn registry() -> Registry {
     Registry::with_prefix("campanile")
 }

@@ -1,10 +1,12 @@
-//! Sends messages to people: about failed, missing, late and skipped runs, recovered schedules, and the output of jobs.
+//! Sends alerts: about failed, missing, late and skipped runs, recovered schedules, and the output of jobs.
 //!
 //! ```text
 //!   notices in the state ─> leader task: to whom and when ─> message: the events ─> layout: the text ─> a channel
 //! ```
-//! The nearest recipients apply, and the nearest events: of the schedule, its namespace or the cluster. HTTP requests pass
-//! the egress policy, because users choose the URLs. The mail server comes from the configuration.
+//! A notice is a pending alert in the replicated state, and a recipient is a notification channel. The most specific
+//! settings apply, separately for recipients and for events: those of the schedule, else of its namespace, else of the
+//! cluster. HTTP requests pass the egress policy, because users choose the URLs. The mail server comes from the
+//! configuration.
 
 pub(crate) mod audience;
 mod email;
@@ -43,7 +45,7 @@ use refusals::Refusals;
 
 /// Maximum time for a test message. A write of the API takes at most 10 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(7);
-/// A path of a URL with this length can be a key.
+/// A URL path of at least this length may contain a key, and is masked in errors.
 const SECRET_PATH: usize = 12;
 
 /// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
@@ -73,14 +75,14 @@ pub struct Notifier {
     refusals: Refusals,
 }
 
-/// One recipient of messages.
+/// A notification channel with its address.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Recipient {
     Email(Box<str>),
     Slack(Box<str>),
     PagerDuty(Box<str>),
     Webhook(Box<str>),
-    /// This node cannot read the secret with its address, for this reason.
+    /// The address is in a secret that this node cannot read. The text says why.
     Unreadable(Channel, Box<str>),
 }
 
@@ -88,7 +90,6 @@ impl Notifier {
     /// Creates the channels of the configuration. `post_json` must check the targets. The mail server can have a
     /// certificate of one of the `authorities`.
     ///
-    /// # Errors
     /// Fails if the mail server cannot be used. The error says what to change.
     pub fn new(
         config: &Config,
@@ -115,20 +116,19 @@ impl Notifier {
         })
     }
 
-    /// Sends at this pace.
+    /// Replaces the intervals between events and their messages.
     #[must_use]
     pub fn with_pace(self, pace: Pace) -> Self {
         Self { pace, ..self }
     }
 
     /// Returns true if e-mail can be sent.
-    #[must_use]
     pub fn has_mail_server(&self) -> bool {
         self.mailer.is_some()
     }
 
-    /// Returns the settings that apply, and where their recipients are set. `own` are those of the schedule. A namespace or the cluster
-    /// can have two: from the API, and from the configuration.
+    /// Returns the settings that apply, and the level at which their recipients are set. `own` are those of the
+    /// schedule. A namespace or the cluster can have two sets: one from the API, and one from the configuration.
     pub(crate) fn settings(
         &self,
         machine: &Machine,
@@ -195,7 +195,7 @@ impl Notifier {
         sent.inspect(|()| self.refusals.remove(recipient)).map_err(|error| match recipient {
             Recipient::Slack(address) | Recipient::PagerDuty(address) | Recipient::Webhook(address) => {
                 let url = Url::parse(address).ok();
-                // A mask would also hide the host in our own errors.
+                // Replace the texts directly, because a `Mask` would also hide the host in our own errors.
                 let secrets = [&**address].into_iter().chain(url.as_ref().and_then(secret_path));
                 let why = secrets.fold(error.why, |why, text| why.replace(text, &"*".repeat(text.len())));
                 SendError { why, ..error }
@@ -217,7 +217,7 @@ impl Notifier {
             },
             Recipient::Slack(url) => self.post(url, &slack::body(url, message), &[400, 403, 404, 410]).await,
             Recipient::Unreadable(_, why) => Err(why.to_string().into()),
-            // A receiver can answer 404 while it is deployed.
+            // 404 is not permanent, because a receiver can return it during a deployment.
             Recipient::Webhook(url) => self.post(url, message, &[410]).await,
             Recipient::PagerDuty(key) => {
                 let post = |event| async move { self.post(&self.pagerduty_url, &event, &[400]).await };

@@ -58,23 +58,17 @@ struct Shared {
 
 impl OutputStore {
     /// Uses the files in a folder, which is created at the first use.
-    #[must_use]
     pub fn new(folder: PathBuf, limits: OutputLimits, clock: Now) -> Self {
         let (index, permits) = (OnceLock::new(), Arc::new(Semaphore::new(MAX_OPEN)));
         Self(Arc::new(Shared { folder, limits, clock, index, permits }))
     }
 
-    /// Returns the limits.
-    #[must_use]
     pub fn limits(&self) -> OutputLimits {
         self.0.limits
     }
 
     /// Adds bytes to the output of an attempt, as [`KeptRanges::write`] does. Returns the offset at which the
     /// next ones must start.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub async fn write(
         &self,
         lease: LeaseId,
@@ -86,9 +80,6 @@ impl OutputStore {
     }
 
     /// Returns the kept output of an attempt from `offset` on. Returns `None` if this node has none.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read.
     pub async fn read(&self, lease: LeaseId, offset: u64) -> io::Result<Option<Output>> {
         self.run(move |store| store.read(lease, offset)).await
     }
@@ -176,7 +167,6 @@ fn header(kept: KeptRanges) -> Vec<u8> {
 /// Returns the ranges in the header of a file. A file without a valid header counts as empty: a power cut can
 /// cause this, and the worker then sends the output again.
 ///
-/// # Errors
 /// Fails if a newer version wrote the file.
 fn read_header(file: &File) -> io::Result<KeptRanges> {
     let mut bytes = [0; HEADER];

@@ -28,7 +28,6 @@ pub enum FrameType {
 
 impl FrameType {
     /// Returns the type of a request. `None` if it is empty, or if this release does not know the type.
-    #[must_use]
     pub fn of(frame: &[u8]) -> Option<Self> {
         let all = [Self::Forward, Self::Action, Self::NodeReport, Self::Output, Self::Workers, Self::Lease];
         all.into_iter().find(|known| frame.first() == Some(&(*known as u8)))

@@ -12,13 +12,13 @@ use crate::cancellation;
 /// Search budget of one request: up to half a second if almost everything is excluded.
 pub(crate) const MAX_SEARCH_UNITS: u64 = 500_000;
 
-/// Returns the search budget of a report. It is also used up when the client leaves.
+/// Returns the search budget of a report. It also counts as exhausted when the client disconnects.
 pub(crate) const fn report_budget() -> SearchBudget {
     SearchBudget::up_to(MAX_SEARCH_UNITS).unless(cancellation::is_cancelled)
 }
 
-/// The idle planners. They cache parsed patterns. The pool never has more planners than tasks that run at once, which
-/// the permits of the service limit.
+/// The idle planners, which are reused because they cache parsed cron expressions. The pool never has more planners
+/// than tasks that run at once, which the permits of the service limit.
 #[derive(Debug)]
 pub(crate) struct Planners {
     pub(crate) options: plan::PlannerOptions,

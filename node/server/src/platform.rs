@@ -38,6 +38,6 @@ mod system {
 
     pub(crate) fn disable_huge_pages() {}
 
-    /// The probes and the timeout of a request still end a dead connection.
+    /// Does nothing. The keepalive probes and the timeout of a request still end a dead connection.
     pub(crate) fn limit_unacknowledged_time<R>(_: &mut HttpConnector<R>, _: Duration) {}
 }

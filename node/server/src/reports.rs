@@ -15,7 +15,7 @@ use crate::history::HistoryStore;
 use crate::planners::Planners;
 pub use upcoming::PlannedFreeze;
 
-/// The sources of the reports, besides the state that each of them gets.
+/// Builds reports. It holds their sources, apart from the state, which each call is given.
 #[derive(Clone, Copy)]
 pub struct Reports<'a> {
     pub(crate) history: &'a HistoryStore,

@@ -3,7 +3,7 @@
 //! ```text
 //!   config ─> ports ─> consensus (log, ledger, snapshots) ─> services (API, leader, dispatch) ─> signal ─> stop
 //! ```
-//! The ports are opened first, because that fails most often. The API port answers health checks from then on. This
+//! The ports are opened first, because that fails most often. The API port serves health checks from then on. This
 //! module only connects the parts; it knows nothing about schedules.
 //!
 //! Exit code 2 means that the configuration or the machine needs a fix, which one line describes. Exit code 1 means

@@ -50,7 +50,6 @@ pub struct ScheduleFilter {
     pub target: Option<&'static str>,
     /// Only schedules with this text in the name, display name, description, labels or time zone.
     pub q: Option<TextSearch>,
-    /// The order.
     pub sort: ScheduleOrder,
     /// Maximum number of items.
     pub limit: usize,
@@ -65,8 +64,7 @@ pub struct TextSearch(Regex);
 impl TextSearch {
     /// Creates a search for a text.
     ///
-    /// # Errors
-    /// `bad_request` if the text has more than 256 characters.
+    /// Fails with `bad_request` if the text has more than 256 characters.
     pub fn of(text: &str) -> Result<Self, Problem> {
         let too_long = || Problem::bad_request(format!("\"q\" has at most {MAX_SEARCH} characters"));
         if text.chars().count() > MAX_SEARCH {
@@ -123,7 +121,6 @@ impl ScheduleFilter {
 }
 
 /// Returns the problem that a schedule does not exist.
-#[must_use]
 pub fn schedule_not_found(name: &ScheduleName) -> Problem {
     Problem::not_found(format!("there is no schedule {name}"))
 }

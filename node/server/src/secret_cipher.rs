@@ -38,20 +38,17 @@ struct CipherKey {
 
 impl SecretCipher {
     /// Creates a cipher. The first key encrypts, and all decrypt.
-    #[must_use]
     pub fn new(keys: &[EncryptionKey]) -> Self {
         Self(keys.iter().map(CipherKey::new).collect())
     }
 
     /// Returns the stored form of a text.
-    #[must_use]
     pub fn encrypt(&self, name: &str, text: &SecretText) -> SecretText {
         self.0.first().map_or_else(|| text.clone(), |key| key.encrypt(name, text.expose()))
     }
 
     /// Returns the text of a stored form. A plain text stays as it is.
     ///
-    /// # Errors
     /// Fails if this node does not have the key. The error says what to do.
     pub fn decrypt(&self, name: &str, stored: &SecretText) -> Result<SecretText, String> {
         let Some((id, body)) = split(stored) else { return Ok(stored.clone()) };

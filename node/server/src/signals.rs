@@ -12,7 +12,6 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts to listen for the signals.
     pub fn listen() -> io::Result<Self> {
         Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
     }

@@ -43,7 +43,6 @@ pub fn start_with<W: std::io::Write>(log: &Log, writer: impl Fn() -> W + Send + 
 
 /// Checks the level of a [`Log`].
 ///
-/// # Errors
 /// Returns a text that says what to write instead.
 pub fn check_level(level: &str) -> Result<(), String> {
     filter(level)

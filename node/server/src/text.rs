@@ -1,4 +1,4 @@
-//! Makes what a job has printed fit for a line that people read.
+//! Cleans up the output of a job so that it can be shown in one line.
 
 /// Removes control characters, and the colours of terminals.
 pub(crate) fn printable(line: &str) -> String {
@@ -16,7 +16,7 @@ pub(crate) fn printable(line: &str) -> String {
     clean
 }
 
-/// Returns the first `most` characters of a line, and marks that there are more.
+/// Returns the first `max` characters of a line, with an ellipsis if there are more.
 pub(crate) fn shortened(line: &str, most: usize) -> String {
     line.char_indices().nth(most).map_or_else(|| line.to_owned(), |(end, _)| format!("{}…", &line[..end]))
 }

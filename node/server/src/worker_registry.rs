@@ -30,7 +30,7 @@ pub(crate) struct WorkerRegistry(Mutex<Workers>);
 #[derive(Debug)]
 struct Workers {
     entries: BTreeMap<WorkerKey, Entry>,
-    /// Each entry has a place of the holder of its queue.
+    /// Each entry holds one slot, which is charged to the namespace of its queue.
     places: Places,
     cleaned_at: Option<Instant>,
 }
@@ -42,7 +42,7 @@ impl Default for Workers {
 }
 
 impl Workers {
-    /// Takes a place for a new worker of a queue. If there is none, first forgets the idle workers.
+    /// Acquires a slot for a new worker of a queue. If none is free, first forgets the idle workers.
     fn admit(&mut self, queue: &str) -> bool {
         let holder = holder_of(queue);
         if self.places.share_of(holder) == 0
@@ -98,7 +98,7 @@ impl Announcement {
 pub(crate) struct WorkerQuery {
     /// Only workers of this queue.
     pub(crate) queue: Option<Arc<str>>,
-    /// Only workers with all of these labels. Leaders of format versions 4 and 5 ask so.
+    /// Only workers with all of these labels. Leaders of format versions 4 and 5 use this.
     pub(crate) labels: WorkerLabels,
     /// Only workers after this queue and name.
     pub(crate) after: Option<WorkerKey>,
@@ -115,7 +115,8 @@ pub(crate) struct SeenWorker {
     pub(crate) said: Announcement,
     /// The time since its last request, in milliseconds. The clocks of the nodes can differ.
     pub(crate) idle_ms: u64,
-    /// The same without heartbeats, which a supervisor sends also when its worker is gone. Older nodes leave it out.
+    /// Like `idle_ms`, but ignoring heartbeats, which a supervisor sends even when its worker is gone. Older nodes
+    /// leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) asked_ms: Option<u64>,
 }
@@ -182,7 +183,6 @@ impl WorkerRegistry {
 }
 
 impl SeenWorker {
-    /// Returns its key.
     pub(crate) fn key(&self) -> WorkerKey {
         (self.queue.clone(), self.name.clone())
     }

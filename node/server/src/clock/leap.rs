@@ -16,9 +16,9 @@ const SAME: i64 = 1_000_000;
 pub(super) struct LeapFilter {
     /// The trusted difference between wall clock and monotonic clock: it lasted for [`LASTS`], or is from the start.
     trusted: i64,
-    /// The difference since the clock was last set,
+    /// The difference that has held since the clock was last set.
     set: i64,
-    /// and the monotonic time of that change.
+    /// The monotonic time at which the clock was last set.
     set_at: i64,
     /// The difference at the last reading.
     last: i64,

@@ -52,9 +52,7 @@ pub struct ClockSkew {
 /// A jump that is too large: the clock would advance the log's time by more than the limit. No schedules run then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockJump {
-    /// The time of the clock.
     pub now: Timestamp,
-    /// The log's time.
     pub log: Timestamp,
     /// How far one entry may advance it.
     pub max: Span,
@@ -71,7 +69,6 @@ struct PeerOffset {
 
 impl ClockSkewPolicy {
     /// Compares a clock that shows `now` at `moment` with the readings of all other voters.
-    #[must_use]
     pub fn measure(&self, now: Timestamp, moment: Instant, others: &[Option<PeerClock>]) -> ClockSkew {
         let readings: Vec<Option<PeerOffset>> =
             others.iter().map(|clock| clock.and_then(|clock| reading(&clock, now, moment))).collect();
@@ -79,21 +76,18 @@ impl ClockSkewPolicy {
     }
 
     /// Compares a clock with those of all other voters, which are ahead of it by these milliseconds.
-    #[must_use]
     pub fn compare(&self, offsets: impl Iterator<Item = Option<i64>>) -> ClockSkew {
         let exact = |offset| PeerOffset { offset_millis: bounded(offset), uncertain_millis: 0 };
         self.evaluate(&offsets.map(|offset| offset.map(exact)).collect::<Vec<_>>())
     }
 
-    /// Returns how far the log's time and a clock can be apart without a fault: the allowed difference, and a failover.
-    #[must_use]
+    /// Returns how far the log's time and a clock can be apart in normal operation: the allowed skew plus a failover.
     pub const fn patience(&self) -> Span {
         Span::from_millis(self.max_ahead.as_millis().saturating_add(FAILOVER.as_millis()))
     }
 
     /// Returns the latest time that an entry may carry. That is `now`, or the time of a majority if `now` is too far
     /// ahead of it. If even that would advance the log's time too far, it is the log's time.
-    #[must_use]
     pub fn clamp(
         &self,
         now: Timestamp,
@@ -110,7 +104,6 @@ impl ClockSkewPolicy {
     }
 
     /// Returns the jump that an entry with time `now` would cause, if it is too large.
-    #[must_use]
     pub fn jump(&self, now: Timestamp, log: Timestamp) -> Option<ClockJump> {
         let max = self.max_jump;
         (log >= UNSET && now.since(log) > max).then_some(ClockJump { now, log, max })
@@ -144,7 +137,7 @@ fn reading(clock: &PeerClock, now: Timestamp, moment: Instant) -> Option<PeerOff
     })
 }
 
-/// Limits an offset to more than any real difference, but little enough to avoid an overflow.
+/// Clamps an offset to a range that is wider than any real difference, but narrow enough to rule out an overflow.
 fn bounded(millis: i64) -> i64 {
     millis.clamp(-(1 << 60), 1 << 60)
 }

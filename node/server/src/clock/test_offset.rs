@@ -17,9 +17,9 @@ const READ_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct FileOffset {
     file: PathBuf,
-    /// The last offset of the wall clock,
+    /// The offset of the wall clock at the last read of the file.
     offset_ms: AtomicI64,
-    /// and of the monotonic clock.
+    /// The offset of the monotonic clock at the last read of the file.
     slept_ms: AtomicI64,
     start: Instant,
     /// When to read the file again, in milliseconds since `start`.

@@ -4,7 +4,8 @@
 //! preferred node is unreachable or busy, others take over. The leader does it after 200 ms, or at once if the node is
 //! unreachable or less fit. All other nodes do it after 400 ms.
 //!
-//! A node that got no answer for a firing waits longer than that before its next attempt. The cause may be its own network.
+//! A node whose request got no response delays its next attempt for that firing beyond these times. The fault may be in
+//! its own network, so another node should try first.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +20,15 @@ use crate::cluster_handle::ClusterHandle;
 /// log.
 const LEADER_TAKEOVER: Span = Span::from_millis(200);
 const ANY_TAKEOVER: Span = Span::from_millis(400);
-/// How long a node leaves a firing to the others if it got no answer in an earlier attempt, and in the last one.
+/// How long a node leaves a firing to the others if its own request got no response: in an earlier attempt, and in the
+/// most recent one.
 const AFTER_EARLIER_ATTEMPT: Span = Span::from_millis(700);
 const AFTER_LAST_ATTEMPT: Span = Span::from_millis(1_000);
-/// Maximum number of firings that are remembered for this. With more, the circuits of their hosts open.
+/// Maximum number of such firings that are remembered. With more failures than this, the circuit breakers of their
+/// hosts open anyway.
 const MAX_UNANSWERED: usize = 1_024;
 
-/// The last attempt of each firing for which this node got no answer.
+/// For each firing, the last attempt of this node that got no response.
 #[derive(Debug, Default)]
 pub(super) struct Unanswered {
     attempts: BTreeMap<FiringId, AttemptNumber>,

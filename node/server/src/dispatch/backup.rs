@@ -50,7 +50,7 @@ pub(super) async fn write(
     AttemptReport { result, sent_at: now, status: None, error: error.into(), output: output.into() }
 }
 
-/// Returns what was written and deleted, for people.
+/// Stores the backup, and returns the output of the attempt: what was written and deleted.
 async fn store(
     backups: &BackupService,
     target: &Backup,
@@ -98,7 +98,7 @@ async fn store(
             let bucket = S3Bucket::from_env(bucket).map_err(io::Error::other)?;
             let [stem, key] =
                 [&stem, &name].map(|name| format!("{prefix}/{name}").trim_start_matches('/').to_owned());
-            // Half of the time is left for the error of the last try.
+            // Use only half of the timeout, so that the error of the last retry is reported instead of a timeout.
             bucket.put_file(&key, &partial.0, (Instant::now() + order.within / 2).into_std()).await?;
             let old = surplus(bucket.list(&stem).await?, &stem, &key, keep);
             for key in &old {
@@ -114,7 +114,7 @@ async fn store(
     ))
 }
 
-/// Returns the oldest backups of a schedule, so that `keep` stay. `new` is always one of those.
+/// Returns the backups of a schedule to delete, oldest first, so that `keep` remain. `new` is never among them.
 fn surplus(names: impl IntoIterator<Item = String>, stem: &str, new: &str, keep: usize) -> Vec<String> {
     let is_time = |time: &str| time.replace(|letter: char| letter.is_ascii_digit(), "0") == TIME;
     let is_own = |name: &String| {

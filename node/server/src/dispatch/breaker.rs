@@ -1,4 +1,5 @@
-//! Circuit breakers of one namespace on one node. Hosts that do not respond get fewer requests, so that they do not use up the permits.
+//! Circuit breakers of one namespace on one node. Hosts that do not respond get fewer requests, so that they do not use
+//! up the permits.
 //!
 //! ```text
 //!            THRESHOLD requests in a row without an answer        the pause is over
@@ -7,7 +8,7 @@
 //!     │ ten seconds                                       └── the pause is doubled ──────┤
 //!   returning <── any answer to any request, with any status ────────────────────────────┘
 //! ```
-//! A host that responds again gets its backlog at a growing rate (`pace`), from each node separately.
+//! A host that responds again gets its backlog at a growing rate ([`RampUp`]), from each node separately.
 //!
 //! The state is local to this node, not replicated, and lost at a restart. An error costs only a delay. The result of a
 //! run does not depend on it: see [`super::response_verdict`].
@@ -22,8 +23,8 @@ use tokio::time::Instant;
 
 use pace::RampUp;
 
-/// Number of failed requests in a row that opens the circuit. A restart of a host causes fewer. A host that is down
-/// reaches it with one backlog.
+/// Number of failed requests in a row that opens the circuit. It is above what a restart of a host causes, while a host
+/// that is down reaches it with a single backlog.
 pub const THRESHOLD: u32 = 10;
 /// First pause. It doubles with each probe that gets no response.
 pub const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -50,7 +51,6 @@ pub enum BreakerDecision {
 
 impl BreakerDecision {
     /// Returns the probe, if the request is one.
-    #[must_use]
     pub fn probe(self) -> Option<Probe> {
         match self {
             Self::Probe(probe) => Some(probe),
@@ -89,7 +89,6 @@ pub enum CircuitState {
 
 impl CircuitState {
     /// Returns the name in the API.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Closed => "closed",
@@ -105,7 +104,6 @@ impl CircuitState {
 pub struct BreakerState {
     /// Host and port, as in the URL.
     pub host: String,
-    /// The current state.
     pub state: CircuitState,
     /// Number of failed requests in a row.
     pub failures: u32,
@@ -152,8 +150,6 @@ enum Phase {
 }
 
 impl Breakers {
-    /// Creates an empty set of breakers.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -179,7 +175,6 @@ impl Breakers {
     }
 
     /// Returns how many requests [`Breakers::may_send`] would let through now. Changes nothing.
-    #[must_use]
     pub fn capacity(&self, host: &str, now: Instant) -> usize {
         match self.hosts.get(host).map(|known| known.phase) {
             None | Some(Phase::Closed) => usize::MAX,
@@ -207,13 +202,11 @@ impl Breakers {
     }
 
     /// Returns true if no host has failed recently.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.hosts.is_empty()
     }
 
     /// Returns every host that is failing or has just recovered, by name.
-    #[must_use]
     pub fn list(&self, now: Instant) -> Vec<BreakerState> {
         let kept = self.hosts.iter().filter(|(_, known)| !known.is_well(now));
         let mut list: Vec<BreakerState> = kept.map(|(host, known)| known.show(host, now)).collect();
@@ -271,7 +264,7 @@ impl Host {
         matches!(self.phase, Phase::Open { .. } | Phase::Probing { .. })
     }
 
-    /// Returns true if the host can be removed.
+    /// Returns true if the host has fully recovered, so that it need not be tracked.
     fn is_well(&self, now: Instant) -> bool {
         self.failures == 0
             && match self.phase {

@@ -95,7 +95,7 @@ impl CancellationWatcher {
                 }
             }
             let applied = view.applied();
-            // An old state is freed faster while it is still in the processor's cache.
+            // Drop the state before the wait, because it is freed faster while it is still in the CPU cache.
             drop(view);
             self.quorum.wait_applied(applied).await;
             tokio::time::sleep(MIN_POLL_INTERVAL).await;

@@ -13,7 +13,6 @@ use campanile_api::webhook_host::WebhookHost;
 
 /// Returns every host with running requests or recent failures, by name. `now` is the wall clock, used to convert
 /// monotonic times.
-#[must_use]
 pub fn hosts(limiter: &DispatchLimiter, machine: &Machine, now: Timestamp) -> Vec<WebhookHost> {
     let failing = |breaker: BreakerState| {
         let host = WebhookHost {

@@ -1,7 +1,7 @@
 //! Limits how many webhook requests this node sends at once, in total and per host.
 //!
-//! Namespaces share both kinds of [`Places`], and each has its own circuit breakers. So the paths of one team can hang on a
-//! host that other teams use too.
+//! Both limits are shared fairly between namespaces ([`Places`]), and each namespace has its own circuit breakers. So
+//! if the endpoints of one team hang, other teams can still send to the same host.
 //!
 //! A running request holds a [`RequestPermit`]. A run holds an [`InFlightGuard`] until its result is applied, so that
 //! it is not started twice. Both are released on drop. The guard also has the signal to cancel the attempt
@@ -33,7 +33,8 @@ const SCAN: usize = 4_096;
 /// starts.
 const UNSETTLED: usize = 4;
 
-/// Maximum number of requests at once. A namespace without a request can start one even above them.
+/// Limits on concurrent requests. A namespace with no request in flight may exceed them by one, so that it never
+/// starves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DispatchLimits {
     /// In total.
@@ -61,7 +62,7 @@ struct LimiterState {
     places: Places,
     hosts: HashMap<Arc<str>, Host>,
     claims: BTreeMap<FiringId, Arc<StopSignal>>,
-    /// By namespace. None is empty.
+    /// By namespace. A namespace is removed when it has no failing host.
     breakers: BTreeMap<Arc<str>, Breakers>,
     unanswered: Unanswered,
 }
@@ -88,9 +89,9 @@ pub(super) enum Selection {
 #[derive(Default)]
 struct Candidates<'a> {
     candidates: Vec<Candidate<'a>>,
-    /// True if a run has no free permit.
+    /// True if a run had to be left out for lack of a permit.
     full: bool,
-    /// Number of schedules of the present namespace that may still be visited.
+    /// Number of schedules of the current namespace that may still be visited.
     scan: usize,
 }
 
@@ -127,7 +128,7 @@ pub(super) struct RequestPermit {
     ended: RequestResult,
 }
 
-/// Prevents that a run is started twice on this node.
+/// Prevents a run from being started twice on this node.
 #[derive(Debug)]
 pub(super) struct InFlightGuard {
     taken: Arc<SharedState>,
@@ -137,15 +138,14 @@ pub(super) struct InFlightGuard {
 
 impl DispatchLimiter {
     /// Creates a limiter without running requests.
-    #[must_use]
     pub fn new(limits: DispatchLimits) -> Self {
         let book = LimiterState { places: Places::new(limits.in_flight), ..LimiterState::default() };
         Self { limits, taken: Arc::new(SharedState { book: Mutex::new(book), freed: Arc::default() }) }
     }
 
-    /// Returns up to `most` runs that can start at `now`, with permits: namespaces in turn, and the oldest first. `is_preferred` returns whether
-    /// this node should send a schedule after the given waiting time. Runs are skipped if their host or schedule has no
-    /// free permit, or if the circuit is open. They do not delay others.
+    /// Returns up to `max` runs that can start at `now`, with their permits: round robin across namespaces, and oldest
+    /// first within each. `is_preferred` returns whether this node should send a schedule after the given waiting time.
+    /// A run is skipped, without delaying others, if its host or schedule has no free permit or if the circuit is open.
     pub(super) fn select_ready(
         &self,
         machine: &Machine,
@@ -155,7 +155,8 @@ impl DispatchLimiter {
     ) -> Selection {
         let mut book = self.taken.lock();
         let free = self.limits.in_flight.saturating_sub(book.places.taken());
-        // Requests above the limit are the first ones of their namespaces, and must not keep out a further one.
+        // Each namespace may start its first request above the limit. Those requests must not count against a further
+        // namespace that needs the same exception.
         let above_limit = book.places.taken().saturating_sub(self.limits.in_flight);
         if book.claims.len() >= UNSETTLED * self.limits.in_flight + above_limit {
             let waits = query::next_work(machine).is_some_and(|at| at <= now);
@@ -261,7 +262,7 @@ impl DispatchLimiter {
         }
     }
 
-    /// Acquires a permit. Returns `None` if others have taken the places, the circuit is open or the schedule was deleted.
+    /// Acquires a permit. Returns `None` if none is left, the circuit is open or the schedule was deleted.
     fn acquire(
         &self,
         book: &mut LimiterState,
@@ -301,7 +302,7 @@ impl DispatchLimiter {
         Some(ReadyFiring { firing: Arc::clone(firing), name, seat, claim })
     }
 
-    /// Leaves the next attempt of a firing to other nodes for a moment.
+    /// Records that a request got no response, so that other nodes get a head start on the next attempt.
     pub(super) fn note_unanswered(&self, firing: FiringId, attempt: AttemptNumber) {
         self.taken.lock().unanswered.insert(firing, attempt);
     }
@@ -311,8 +312,8 @@ impl DispatchLimiter {
         self.taken.lock().unanswered.retain(keep);
     }
 
-    /// Returns the breakers of the failing hosts, by name. Of several namespaces, it is the one with the most failures.
-    #[must_use]
+    /// Returns the breakers of the failing hosts, by name. If several namespaces have one for a host, returns the one
+    /// with the most failures.
     pub fn breakers(&self) -> Vec<BreakerState> {
         let mut all: Vec<_> =
             self.taken.lock().breakers.values().flat_map(|own| own.list(Instant::now())).collect();
@@ -322,14 +323,12 @@ impl DispatchLimiter {
     }
 
     /// Returns the number of hosts with an open or half-open circuit.
-    #[must_use]
     pub fn open_circuits(&self) -> usize {
         let book = self.taken.lock();
         book.breakers.values().flat_map(Breakers::open_hosts).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns the hosts with running requests and their number, by name.
-    #[must_use]
     pub fn hosts(&self) -> Vec<(Arc<str>, usize)> {
         let book = self.taken.lock();
         let mut hosts: Vec<_> =
@@ -350,7 +349,6 @@ impl DispatchLimiter {
     }
 
     /// Returns the number of running requests.
-    #[must_use]
     pub fn in_flight(&self) -> usize {
         self.taken.lock().places.taken()
     }

@@ -21,7 +21,6 @@ pub enum RequestFailure {
 }
 
 /// Returns the result for a status. `Retry-After` is used only for 429 and 503 (RFC 9110 §10.2.3, RFC 6585 §4).
-#[must_use]
 pub fn result_for_response(status: u16, retry_after: Option<&str>, now: Timestamp) -> AttemptResult {
     match status {
         200..=299 => AttemptResult::Succeeded,
@@ -34,7 +33,6 @@ pub fn result_for_response(status: u16, retry_after: Option<&str>, now: Timestam
 }
 
 /// Returns the result for a failed request.
-#[must_use]
 pub fn failed(failure: RequestFailure) -> AttemptResult {
     match failure {
         RequestFailure::NotConnected | RequestFailure::CannotSign => AttemptResult::NotSent,

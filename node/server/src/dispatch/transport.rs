@@ -30,17 +30,14 @@ pub(crate) use tls::read_certificates;
 pub trait WebhookTransport: Debug + Send + Sync {
     /// Sends a request and returns when the head of the response has arrived.
     ///
-    /// # Errors
-    /// [`TransportError`] if there is no response within [`OutgoingRequest::timeout`].
+    /// Fails with [`TransportError`] if there is no response within [`OutgoingRequest::timeout`].
     fn send(&self, outgoing: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>>;
 }
 
 /// A request to send.
 #[derive(Debug, Clone)]
 pub struct OutgoingRequest {
-    /// The method.
     pub method: Method,
-    /// The URL.
     pub url: Url,
     /// All headers except those of the connection.
     pub headers: HeaderMap,
@@ -52,7 +49,6 @@ pub struct OutgoingRequest {
 
 /// A response: its head, and a stream of its body.
 pub struct WebhookResponse {
-    /// The status.
     pub status: u16,
     /// The value of `Retry-After`, if it is text.
     pub retry_after: Option<String>,
@@ -65,7 +61,7 @@ pub struct WebhookResponse {
 pub struct TransportError {
     /// The kind of failure. Says whether the receiver may have processed the request.
     pub failure: RequestFailure,
-    /// The reason, for people.
+    /// The reason, as shown to users.
     pub why: String,
 }
 
@@ -75,9 +71,6 @@ const POST_TIMEOUT: Duration = Duration::from_secs(10);
 const POST_RESPONSE: usize = 200;
 
 /// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
-///
-/// # Errors
-/// Returns why there is no response.
 pub async fn post_json(
     transport: &dyn WebhookTransport,
     url: Url,
@@ -96,7 +89,6 @@ pub async fn post_json(
 
 impl WebhookResponse {
     /// Creates a response with a complete body.
-    #[must_use]
     pub fn from_bytes(status: u16, retry_after: Option<String>, body: Bytes) -> Self {
         Self { status, retry_after, body: stream::iter([Ok(body)]).boxed() }
     }
@@ -113,7 +105,6 @@ impl Debug for WebhookResponse {
 }
 
 impl TransportError {
-    /// Creates an error.
     pub fn new(failure: RequestFailure, why: impl Into<String>) -> Self {
         Self { failure, why: why.into() }
     }

@@ -41,13 +41,11 @@ pub struct WebhookSender {
 /// A webhook to send.
 #[derive(Debug, Clone, Copy)]
 pub struct WebhookRequest<'a> {
-    /// The run.
     pub firing: &'a Firing,
     /// The name of its schedule.
     pub name: &'a ScheduleName,
     /// The lease of the attempt.
     pub lease: &'a Lease,
-    /// This node.
     pub node: NodeId,
     /// Timeout for the whole request.
     pub within: Duration,
@@ -65,16 +63,12 @@ pub struct SendResult {
 impl WebhookSender {
     /// Creates a sender for the targets that `egress` allows. Also returns a warning if this machine has no CA
     /// certificates for `https`.
-    ///
-    /// # Errors
-    /// As [`HttpTransport::new`].
     pub fn new(egress: Arc<EgressPolicy>) -> Result<(Self, Option<String>), ClientBuildError> {
         let (clients, warning) = HttpTransport::new(egress)?;
         Ok((Self::with_transport(Arc::new(clients)), warning))
     }
 
     /// Returns the transport, for other requests to targets that users choose.
-    #[must_use]
     pub fn transport(&self) -> Arc<dyn WebhookTransport> {
         Arc::clone(&self.exit)
     }
@@ -111,7 +105,7 @@ impl WebhookSender {
             headers::add_secrets(&mut outgoing.headers, &secrets).map_err(invalid)?;
             Ok((outgoing, Mask::new(secrets.iter().map(|(_, value)| value.expose()))))
         });
-        // Otherwise each slow request would keep its own copy of every schedule that changes meanwhile.
+        // Release the state now, or each slow request would keep an old version of every changed schedule alive.
         drop(machine);
         let (outgoing, mask) = match built {
             Ok(built) => built,
@@ -157,7 +151,8 @@ impl WebhookSender {
                     let key = SigningKey::parse(text.expose());
                     keys.push(key.map_err(|bad| invalid(format!("the secret {name} {bad}")))?);
                 }
-                // After a restore with another key, the user has set the secret again. The replaced text is lost.
+                // Only the previous text is unreadable: after a restore with another key, the user has set the secret
+                // again. Sign with the current text alone.
                 Err(_) if !keys.is_empty() => {}
                 Err(why) => return Err(TransportError::new(RequestFailure::CannotSign, why)),
             }

@@ -10,7 +10,7 @@ use crate::clock::skew::{ClockJump, ClockSkew, ClockSkewPolicy};
 /// The number of committed entries that a node may lack.
 const MAX_LAG: u64 = 10_000;
 
-/// What is known of a node, apart from its role and its keys.
+/// What is known about a node, apart from its role and its keys.
 #[derive(Debug, Clone)]
 pub(crate) struct Facts {
     /// False if it lacks what the leader had committed some seconds ago.
@@ -19,23 +19,24 @@ pub(crate) struct Facts {
     pub(crate) lag: u64,
     /// The snapshot that it waits for.
     pub(crate) snapshot: Option<AwaitedSnapshot>,
-    /// The time of its clock,
+    /// The time of its clock.
     pub(crate) now: Timestamp,
-    /// and how far that is from the clocks of a majority.
+    /// How far its clock is from the clocks of a quorum.
     pub(crate) skew: ClockSkew,
     /// The log's time.
     pub(crate) log_time: Timestamp,
 }
 
 impl Fitness {
-    /// Returns the verdict about one of the nodes. It does not depend on the verdicts about those that have answered.
+    /// Returns the verdict about one of the nodes: the most severe cause that applies. It does not depend on the
+    /// verdicts about the nodes that have responded.
     pub(crate) fn judge(&self, node: &NodeFitness, facts: &Facts, policy: ClockSkewPolicy) -> Verdict {
         let unfit = data(node, facts).or_else(|| clock(facts, policy)).or_else(|| self.keys(node));
         unfit.map_or(Verdict::Fit, Verdict::Unfit)
     }
 
-    /// The keys of the cluster are those of the stored secrets. If no node has any of these, it is the key with which a
-    /// majority would encrypt the next secret.
+    /// Checks that a node has the keys of the cluster, which are those of the stored secrets. If no node has any of
+    /// these, it needs the key with which a majority would encrypt the next secret.
     fn keys(&self, node: &NodeFitness) -> Option<Unfit> {
         let usable = self.stored_keys.iter().filter(|(key, _)| self.may_be_held(key));
         let (key, unreadable_secrets) = match usable.clone().next() {
@@ -90,7 +91,8 @@ fn clock(&Facts { now, skew, log_time, .. }: &Facts, policy: ClockSkewPolicy) ->
     if skew.is_too_far_ahead {
         return differs("ahead of");
     }
-    // A majority whose time the log does not accept could run no job, so its time does not count.
+    // If the majority's time is so far ahead that the log rejects it, those nodes could run no job. Being behind them
+    // is no fault then.
     let of_majority = Timestamp::from_millis(now.as_millis().saturating_sub(skew.offset_millis));
     if skew.is_too_far_behind && policy.jump(of_majority, log_time).is_none() {
         return differs("behind");

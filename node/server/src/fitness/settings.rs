@@ -14,12 +14,13 @@ use super::node_names;
 /// The setting whose value is the list of the ids of a node's keys. Every release reports these.
 const KEYS: &str = "secrets.key_file";
 
-/// The hash of each such setting, by its key in the configuration. Releases compare the keys that both know, so the way
-/// in which a value becomes a hash never changes.
+/// The settings that must be the same on all nodes, as a hash for each key of the configuration. Nodes exchange only
+/// these hashes, never the values. Different releases compare the keys that both know, so the hash function must never
+/// change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedSettings(BTreeMap<String, String>);
 
-/// Nodes that differ from the others.
+/// Nodes whose settings differ from those of the others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     /// The nodes that do not have the most frequent value. All nodes, if there is no such value.

@@ -20,9 +20,6 @@ pub struct AttemptHistory {
 
 impl HistoryStore {
     /// Returns the records of an attempt.
-    ///
-    /// # Errors
-    /// Like [`HistoryStore::firing`].
     pub fn attempt(&self, id: FiringId, number: AttemptNumber) -> Result<AttemptHistory, Problem> {
         let (mut history, mut end) = (AttemptHistory::default(), None);
         for entry in self.firing_entries(id, id.run.0)? {

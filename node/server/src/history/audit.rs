@@ -74,8 +74,7 @@ impl ScanBudget {
 impl HistoryStore {
     /// Returns a page of the audit log, newest first. Call this on a blocking thread.
     ///
-    /// # Errors
-    /// `bad_request` for a token of another list; `internal` if the ledger cannot be read.
+    /// Fails with `bad_request` for a token of another list.
     pub(crate) fn audit(&self, machine: &Machine, filter: &AuditFilter) -> Result<Page<AuditEntry>, Problem> {
         let behind = filter.page_token.as_deref().map(|given| read_cursor(REQUESTS, given)).transpose()?;
         let window = self.request_window(filter)?;

@@ -12,7 +12,6 @@ use campanile_api::problem::Problem;
 /// A change of a schedule.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ScheduleChange {
-    /// The kind of the change.
     pub(crate) change: ChangeKind,
     /// The index entry of its row.
     pub(crate) entry: Entry,
@@ -30,9 +29,6 @@ pub(crate) enum ControlFlow {
 impl HistoryStore {
     /// Calls `visit` for each change of a schedule, from the entry at `index` backwards, until it returns `Enough`.
     /// Rows are read only if `visit` reads them ([`HistoryStore::row_of`]). Call this on a blocking thread.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read. Also returns the errors of `visit`.
     pub(crate) fn scan_changes_desc(
         &self,
         uid: ScheduleUid,
@@ -50,17 +46,11 @@ impl HistoryStore {
     }
 
     /// Returns true if no row was ever dropped.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn is_complete(&self) -> Result<bool, Problem> {
         self.ledger.has_rows_since(None).map_err(|error| unreadable_ledger(&error))
     }
 
     /// Reads the row of an index entry; `None` if retention has dropped it.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn row_of(&self, entry: &Entry) -> Result<Option<CoreRow>, Problem> {
         let body = self.ledger.fetch(entry.key.position, entry.place);
         let body = body.map_err(|error| unreadable_ledger(&error))?;
@@ -68,9 +58,6 @@ impl HistoryStore {
     }
 
     /// Returns the newest row up to the entry at `index` that contains the whole definition of a schedule.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn definition_at(
         &self,
         uid: ScheduleUid,
@@ -88,9 +75,6 @@ impl HistoryStore {
     }
 
     /// Returns the name of a schedule from its newest definition in the ledger.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(super) fn newest_name(
         &self,
         uid: ScheduleUid,

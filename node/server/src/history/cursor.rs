@@ -14,8 +14,7 @@ pub(super) fn cursor_token(key: Key) -> String {
 
 /// Decodes a token of a list under `uid`.
 ///
-/// # Errors
-/// `bad_request` for any other text.
+/// Fails with `bad_request` for any other text.
 pub(super) fn read_cursor(uid: ScheduleUid, given: &str) -> Result<Key, Problem> {
     let [scheduled_at, run, position] = decode_page_token::<3>(given)?;
     match (scheduled_at.parse(), run.parse(), parse_position(&position)) {

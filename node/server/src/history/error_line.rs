@@ -7,7 +7,7 @@ use regex::Regex;
 
 use crate::text::{printable, shortened};
 
-/// The most characters of an error, and of a line of the output.
+/// Maximum number of characters of an error, and of a line of the output.
 const MAX_CHARS: usize = 150;
 
 /// Words of error messages, including those of the C library.
@@ -16,7 +16,7 @@ static ERROR_WORDS: LazyLock<Regex> = LazyLock::new(|| {
         r"error\b|exception\b|\b(fatal|panic|fail(ed|ure)|cannot|can't|could not|unable|denied|refused|invalid|exceeded|killed|timed out|no (space|such|route)|not (found|permitted)|out of memory|read-only|unreachable|broken pipe)\b",
     )
 });
-/// A summary that counts no errors.
+/// Matches summaries such as "0 errors", which contain an error word but report no error.
 static NO_ERRORS: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"\b(0|no) (error|fail\w+)|(error|fail\w+)[:=] ?0\b"));
 
@@ -44,12 +44,13 @@ pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<Strin
     }
 }
 
-/// Proxies answer with a page, whose title has the error.
+/// Returns the title of an HTML page, which is where the error pages of proxies state the error.
 fn page_title(body: &str) -> Option<&str> {
     Some(body.split_once("<title>")?.1.split_once("</title>")?.0)
 }
 
-/// A command has one pipe for both streams, which keeps their order. So only its words show what was standard error.
+/// Returns the last line that looks like an error, or else the last line. A command writes stdout and stderr to one
+/// pipe to keep their order, so only the wording tells them apart.
 fn telling_line(text: &str) -> Option<String> {
     let lines = || text.rsplit(['\n', '\r']).map(printable).filter(|line| !line.trim().is_empty());
     let is_error = |line: &String| ERROR_WORDS.is_match(line) && !NO_ERRORS.is_match(line);

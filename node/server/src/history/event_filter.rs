@@ -26,7 +26,6 @@ pub struct EventFilter {
 
 impl EventFilter {
     /// Selects events of these types (all if empty) and of this schedule.
-    #[must_use]
     pub fn new(types: Vec<&'static str>, schedule: Option<ScheduleName>) -> Self {
         Self { types, schedule, ..Self::default() }
     }

@@ -25,7 +25,7 @@ use campanile_api::payload::Payload;
 use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
 
-/// The name under which a rule cancels firings.
+/// The user name that is recorded when Campanile itself cancels a firing.
 const RULE: &str = "campanile";
 
 /// What the rows have provided so far.
@@ -39,7 +39,7 @@ pub(super) struct FiringBuilder {
     payload: Option<Box<str>>,
     timer: Option<Box<str>>,
     period: Option<Period>,
-    /// It ended as `unknown` while no attempt was running.
+    /// It ended as `unknown` while no attempt was running, because it was in doubt after a restore.
     is_doubted: bool,
     cancel_requested_at: Option<Timestamp>,
     cancelled_by: Option<Box<str>>,
@@ -60,7 +60,7 @@ struct DecisionRow {
 }
 
 impl FiringBuilder {
-    /// Starts with one row.
+    /// Creates a builder that has applied one row.
     pub(super) fn of(position: Position, row: &EventRow) -> Self {
         let mut builder = Self::default();
         builder.apply_event(position, row);
@@ -222,7 +222,8 @@ impl FiringBuilder {
         }
     }
 
-    /// Returns true if the reason can name a worker. Those of format version 4 stay as that release has shown them.
+    /// Returns true if the reason may name a worker. Firings that ended under format version 4 keep the text that that
+    /// release showed.
     fn names_workers(&self, machine: &Machine) -> bool {
         self.ended_in.is_some_and(|index| !machine.is_of_version_4(index))
     }
@@ -262,7 +263,7 @@ impl FiringBuilder {
             && let Some(hold) = pending::lasting_hold(machine, live, now)
         {
             let text = pending::of_hold(machine, &live.definition, hold);
-            // Programs compare these texts. Only that of a freeze has a subject.
+            // Clients compare these texts, so they must not change: only that of a freeze starts with "it".
             return Some(if matches!(hold, Hold::Freeze(_)) { text } else { text.replacen("it ", "", 1) });
         }
         if self.overdue {
@@ -291,7 +292,7 @@ impl FiringBuilder {
                 }
             }),
             ("succeeded", _) => return None,
-            // The deadline ends a lease too.
+            // A deadline also ends the lease, which must not be shown as a lost worker.
             ("timed_out", _) => None,
             _ => self.lost_worker().filter(|_| self.names_workers(machine)),
         };

@@ -1,8 +1,12 @@
-//! Indexes the changes of schedules by log index. So the state at an earlier entry is one lookup backwards from there,
-//! however many firings there were since.
+//! Defines the keys under which the index finds ledger rows.
 //!
-//! Uids are below 2^53 ([`ScheduleUid::of`]), so one high bit separates each index space from the schedules and from
-//! the others.
+//! The index is sorted by uid, scheduled time and run. Firings use these fields as they are. Everything else has its
+//! own index space, a pseudo uid, and reuses the fields for other values. For example, the changes of a schedule are
+//! sorted by log index, so its state at an earlier entry is one lookup backwards from there, however many firings there
+//! were since.
+//!
+//! Real uids are below 2^53 (see [`ScheduleUid`]), so one high bit separates each index space from the schedules and
+//! from the others.
 
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::Event;
@@ -128,14 +132,14 @@ pub(crate) fn changes_of(uid: ScheduleUid) -> ScheduleUid {
     ScheduleUid(uid.0 | CHANGES)
 }
 
-/// Returns the index space for the rows with this name, sorted by log index. Other names may have the same hash:
-/// compare.
+/// Returns the index space for the rows with this name, sorted by log index. Hashes can collide, so the caller must
+/// compare the name.
 pub(crate) fn named(name: &ScheduleName) -> ScheduleUid {
     ScheduleUid(NAMES | hash(name.as_str()))
 }
 
-/// Returns the index space for the rows with this calendar, sorted by log index. Other names may have the same hash:
-/// compare.
+/// Returns the index space for the rows with this calendar, sorted by log index. Hashes can collide, so the caller must
+/// compare the name.
 pub(crate) fn calendar_named(name: &str) -> ScheduleUid {
     ScheduleUid(CALENDARS | hash(name))
 }
@@ -145,13 +149,14 @@ pub(crate) fn timers_of(uid: ScheduleUid) -> ScheduleUid {
     ScheduleUid(uid.0 | TIMERS)
 }
 
-/// Returns the scheduled time under which the key of a timer is indexed. Other keys may have the same one: compare.
+/// Returns the scheduled time under which the key of a timer is indexed. Hashes can collide, so the caller must compare
+/// the key.
 pub(crate) fn timer_hash(key: &str) -> i64 {
-    // 32 bits are enough to find few rows, and take less space.
+    // 32 bits make collisions rare enough, and take less space in the index.
     i64::from(hash(key) as u32)
 }
 
-/// Returns the run number for the requests of a user. Other users may have the same one: compare.
+/// Returns the run number for the requests of a user. Hashes can collide, so the caller must compare the user.
 pub(crate) fn user_hash(user: &str) -> u32 {
     hash(user) as u32
 }

@@ -16,37 +16,32 @@ pub struct NamespaceFilter {
 
 impl NamespaceFilter {
     /// Selects one namespace.
-    #[must_use]
     pub fn only(namespace: &str) -> Self {
         Self { names: vec![namespace.into()], lacks_admin: true }
     }
 
     /// Returns true if all namespaces are selected.
-    #[must_use]
     pub fn is_all(&self) -> bool {
         self.names.is_empty()
     }
 
     /// Returns true if the namespace is selected.
-    #[must_use]
     pub fn has(&self, namespace: &str) -> bool {
         self.is_all() || self.names.iter().any(|own| **own == *namespace)
     }
 
     /// Returns true if the namespace of the schedule is selected.
-    #[must_use]
     pub fn includes(&self, name: &ScheduleName) -> bool {
         self.has(name.namespace())
     }
 
     /// Returns true if all namespaces are selected, or if a name such as `shop.db` has the prefix of a selected one.
-    #[must_use]
     pub fn owns(&self, machine: &Machine, name: &str) -> bool {
         self.is_all() || self.owner(machine, name).is_some_and(|owner| self.has(owner))
     }
 
-    /// Returns the other namespace whose prefix a name has. Names without one are for all.
-    #[must_use]
+    /// Returns the namespace that owns a name by its prefix, if that namespace is not selected. Names without such a
+    /// prefix are shared by all.
     pub fn foreign_owner<'a>(&self, machine: &Machine, name: &'a str) -> Option<&'a str> {
         if self.is_all() { None } else { self.owner(machine, name).filter(|owner| !self.has(owner)) }
     }
@@ -64,7 +59,6 @@ impl NamespaceFilter {
     }
 
     /// Returns true if an event is about a setting of a selected namespace, such as its freeze or its secret.
-    #[must_use]
     pub fn owns_setting(&self, machine: &Machine, event: &Event) -> bool {
         match event {
             Event::MaintenancePut { window, .. } | Event::MaintenanceDeleted { window, .. } => {
@@ -85,20 +79,17 @@ impl NamespaceFilter {
     }
 
     /// Returns true if all namespaces are selected, or if `served` names a selected one.
-    #[must_use]
     pub fn is_named_in(&self, served: &Namespaces) -> bool {
         self.is_all() || served.0.iter().any(|name| self.names.contains(name))
     }
 
     /// Returns true if all namespaces are selected, or if a queue has the prefix of a selected one or names one.
-    #[must_use]
     pub fn owns_queue(&self, machine: &Machine, queue: &str) -> bool {
         self.owns(machine, queue)
             || machine.queue(queue).is_some_and(|queue| self.is_named_in(&queue.settings.namespaces.0))
     }
 
     /// Returns the selected namespaces. Empty for all.
-    #[must_use]
     pub fn names(&self) -> &[Box<str>] {
         &self.names
     }

@@ -49,9 +49,9 @@ pub(crate) struct OccurrenceRecord {
     pub(crate) skip: Option<SkipRecord>,
     /// Whether every range of skips that may contain it was checked.
     pub(crate) search_complete: bool,
-    /// Everything up to this time had been decided before.
+    /// The watermark: everything up to this time had been decided before.
     pub(crate) mark: Option<Timestamp>,
-    /// The gap between leaders that lies between the scheduled time and its decision.
+    /// The outage (a time without a working leader) between the scheduled time and its decision.
     pub(crate) gap: Option<LeaderGap>,
     /// The leader that made the decision, if it became the leader after the scheduled time.
     pub(crate) new_leader: Option<(Timestamp, u64)>,
@@ -97,7 +97,7 @@ pub(crate) struct SkipRecord {
     pub(crate) freeze: Option<Arc<str>>,
 }
 
-/// A gap between leaders.
+/// An outage: a time without a working leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaderGap {
     pub(crate) position: Position,
@@ -108,9 +108,6 @@ pub(crate) struct LeaderGap {
 impl HistoryStore {
     /// Returns what is known about the schedule with this name at `at`. Returns `None` if no schedule had the name, as
     /// far as the ledger reaches back. Call this on a blocking thread.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn occurrence_record(
         &self,
         machine: &Machine,

@@ -1,4 +1,4 @@
-//! Gaps between leaders. The index finds them, and the rows after them show their effects.
+//! Lists outages, the times without a working leader. The index finds them, and the rows after them show their effects.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -19,8 +19,8 @@ use campanile_api::page::Page;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 
-/// How long after a gap its effects are searched. The next leader decides missed times immediately, a limited number
-/// per tick. Later rows have other causes.
+/// How long after an outage its effects are searched. The next leader decides missed times immediately, a limited
+/// number per tick, so later rows have other causes.
 const SEARCHED: Span = Span::from_secs(120);
 
 /// The maximum number of scanned rows: for a single outage, for an outage in a list, and for a page of a list.
@@ -79,8 +79,7 @@ impl HistoryStore {
 impl HistoryStore {
     /// Returns a page of outages, newest first, with their effects in these namespaces. Call this on a blocking thread.
     ///
-    /// # Errors
-    /// `bad_request` for a token of another list; `internal` if the ledger cannot be read.
+    /// Fails with `bad_request` for a token of another list.
     pub(crate) fn outages(
         &self,
         machine: &Machine,
@@ -112,9 +111,6 @@ impl HistoryStore {
 
     /// Returns the outage at `position`, with its effects in these namespaces; `None` if there is none. Call this on a
     /// blocking thread.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn outage(
         &self,
         machine: &Machine,

@@ -122,8 +122,7 @@ impl OutcomeEvent {
 impl HistoryStore {
     /// Calls `visit` for every event in the window, up to a limit. Call this on a blocking thread.
     ///
-    /// # Errors
-    /// `bad_request` for an invalid `next`; `internal` if the ledger cannot be read.
+    /// Fails with `bad_request` for an invalid `next`.
     pub(crate) fn count(
         &self,
         machine: &Machine,
@@ -145,9 +144,6 @@ impl HistoryStore {
 
 impl HistoryStore {
     /// Returns the names of schedules, including deleted ones. Call this on a blocking thread.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn names_of(
         &self,
         machine: &Machine,

@@ -18,8 +18,7 @@ impl HistoryStore {
     /// Returns the rows after a position, or from the oldest one. With a filter, a page scans at most 20,000 rows. So
     /// it may be short or empty, and still have a next page.
     ///
-    /// # Errors
-    /// `watch_expired` if retention has dropped rows after the position; `internal` if the ledger cannot be read.
+    /// Fails with `watch_expired` if retention has dropped rows after the position.
     pub fn ledger_page(
         &self,
         machine: &Machine,

@@ -22,8 +22,7 @@ use campanile_api::problem::Problem;
 impl HistoryStore {
     /// Calls `plan` with all firings up to the last entry that `machine` has applied.
     ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read. The plan is discarded then, because it may be based on incomplete data.
+    /// If the ledger cannot be read, the plan is discarded, because it may be based on incomplete data.
     pub fn with_past_firings<T>(
         &self,
         machine: &Machine,
@@ -104,7 +103,7 @@ impl FiringHistory for LedgerPast<'_> {
     }
 }
 
-/// The key of a timer, and the highest run number of its place.
+/// The key of a timer, and the highest run number among the firing and its reruns.
 type Placed = (Option<Box<str>>, RerunNumber);
 
 impl LedgerPast<'_> {

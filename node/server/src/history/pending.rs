@@ -17,9 +17,9 @@ use campanile_core::time::{Span, Timestamp};
 
 use campanile_api::webhook_host::WebhookHost;
 
-/// The maximum number of firings that are searched for those that fill a worker.
+/// The maximum number of running firings that are scanned to find out what occupies a worker.
 const LOOKED_AT: usize = 1_000;
-/// A shorter wait in a queue is normal.
+/// A wait in a queue is shown only after this time, because a shorter one is normal.
 const SHOWN_AFTER: Span = Span::from_secs(5);
 /// The maximum number of schedules that are named for a full worker.
 const NAMED_JOBS: usize = 3;
@@ -61,7 +61,7 @@ pub(crate) fn waiting_reason(
     }
 }
 
-/// Returns the hold of a firing, unless it is one of its queue. Those count only once the firing is ready.
+/// Returns the hold of a firing, except for pauses and limits of its queue, which matter only once the firing is ready.
 pub(crate) fn lasting_hold<'a>(machine: &'a Machine, firing: &'a Firing, now: Timestamp) -> Option<Hold<'a>> {
     hold::of_firing(machine, firing, now)
         .filter(|hold| !matches!(hold, Hold::QueuePause(..) | Hold::QueueLimit(_)))
@@ -155,7 +155,8 @@ fn of_limit(machine: &Machine, definition: &Definition, name: &Arc<str>, limit: 
     }
 }
 
-/// Describes what the state knows against a lease: a limit, the namespaces of the queue, or workers that are away.
+/// Describes what prevents a lease according to the replicated state: a limit, the namespaces of the queue, or workers
+/// that are away.
 fn obstacle(
     machine: &Machine,
     schedule: &Schedule,

@@ -2,8 +2,8 @@
 //!
 //! A dashboard requests the same time range again and again, and each firing has about three rows. So the results are
 //! cached in memory: for each schedule, one range of scheduled times without gaps. In this range, only firings that had
-//! not ended, or whose worker had not reported, can change. Reruns and backfills add firings, but the schedule counts them, and then its results are read
-//! again.
+//! not ended, or whose worker had not reported, can change. Reruns and backfills add firings, but the schedule counts
+//! them, and then its results are read again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -26,7 +26,8 @@ const ROWS: usize = 300_000;
 const CACHED: usize = 500_000;
 /// What a schedule without results counts towards that limit.
 const OVERHEAD: usize = 5;
-/// A longer lateness is checked: users and backfills choose older scheduled times.
+/// Above this lateness, the kind of the firing is read. Users and backfills choose past scheduled times, and that is
+/// not real lateness.
 const CHECKED_LATENESS: Span = Span::from_secs(1);
 
 /// The result of a firing, or of a range of skipped times.
@@ -92,12 +93,9 @@ struct CachedResults {
 }
 
 impl HistoryStore {
-    /// Calls `visit` with each result in a range of scheduled times and the place of its schedule in `schedules`, oldest
-    /// first. Returns false if older ones are missing because of a limit; the next call reads further back. Call this
-    /// on a blocking thread.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
+    /// Calls `visit` with each result in a range of scheduled times and the index of its schedule in `schedules`,
+    /// oldest first. Returns false if older ones are missing because of a limit; the next call reads further back. Call
+    /// this on a blocking thread.
     pub(crate) fn results(
         &self,
         machine: &Machine,
@@ -226,7 +224,7 @@ impl CachedResults {
         self.refire_count == schedule.refire_count && range.start <= self.until && range.end >= self.from
     }
 
-    /// Reads what is missing in the range, and keeps about `most` results. Returns whether that is all.
+    /// Reads what is missing in the range, and keeps about `max` results. Returns whether the range is now complete.
     fn update(
         &mut self,
         records: &HistoryStore,

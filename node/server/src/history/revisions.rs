@@ -15,8 +15,7 @@ impl HistoryStore {
     /// Returns a page of the definitions of one incarnation. Definitions that retention has dropped are missing, except
     /// the current one, which is in the state.
     ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read; `bad_request` for a token of another list.
+    /// Fails with `bad_request` for a token of another list.
     pub fn revisions(
         &self,
         schedule: &Schedule,

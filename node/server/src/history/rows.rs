@@ -16,17 +16,18 @@ use campanile_api::problem::{Code, Problem};
 /// The index space for leaders, by the index of their epoch entry. No schedule has this uid. So the leader at an index
 /// is one lookup.
 pub(super) const LEADERS: ScheduleUid = ScheduleUid(1 << 57);
-/// The index space for gaps between leaders, by the time when they ended. No schedule has this uid.
+/// The index space for outages, by the time when they ended. No schedule has this uid.
 pub(super) const OUTAGES: ScheduleUid = ScheduleUid(1 << 58);
 /// Definitions are indexed by revision, under the uid of their schedule with this bit set. So the newest one is one
-/// lookup that passes no firings. Uids are below 2^53 ([`ScheduleUid::of`]), so no schedule has such a uid.
+/// lookup that passes no firings.
 const DEFINITIONS: u64 = 1 << 63;
-/// Ranges of skips are indexed under this run number. No firing has it: no scheduled time is run again
-/// billions of times, and the numbers of timers end below it. So every other run number is a firing, and past firings are known from the keys alone.
+/// Ranges of skips are indexed under this run number. No firing has it: no scheduled time is run again billions of
+/// times, and the numbers of timers end below it. So every other run number is a firing, and past firings are known
+/// from the keys alone.
 pub(crate) const SKIPS: u32 = u32::MAX;
 
 /// Returns the index keys of a row: a firing by its scheduled time, a range of skips by its last time, and changes of a
-/// schedule also by log index (see `index_keys`). A change of these keys needs a new version.
+/// schedule also by log index. A change of these keys needs a new version.
 pub const HISTORY_KEYS: KeyExtractor = KeyExtractor { version: 2, extract: history_keys };
 
 fn history_keys(position: Position, body: &[u8], keys: &mut Vec<Key>) {
@@ -75,15 +76,14 @@ pub(super) fn firing_of(key: Key) -> FiringId {
 
 /// Decodes the event in a row.
 ///
-/// # Errors
-/// `internal` if a newer version wrote it, or if it is damaged.
+/// Fails with `internal` if a newer version wrote it, or if it is damaged.
 pub fn read_row(row: &Row) -> Result<CoreRow, Problem> {
     read_body(row.position, &row.body)
 }
 
 /// Decodes the event in the body of the row at a position.
 pub(super) fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Problem> {
-    // Every report decodes rows, so this one check stops them all.
+    // Every report decodes rows, so this single check cancels any of them when its client disconnects.
     crate::cancellation::check()?;
     versioned::decode(Kind::Event, body).map_err(|error| {
         Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
@@ -91,8 +91,6 @@ pub(super) fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Prob
 }
 
 impl HistoryStore {
-    /// Returns the reader of the ledger.
-    #[must_use]
     pub fn reader(&self) -> LedgerReader {
         self.ledger.clone()
     }
@@ -104,7 +102,6 @@ pub(super) fn row_view(row: &Row) -> Result<ShownRow, Problem> {
 }
 
 /// Parses a position, `index.n`. An `index` alone is the position after all rows of that entry.
-#[must_use]
 pub fn parse_position(text: &str) -> Option<Position> {
     match text.split_once('.') {
         Some((index, n)) => Some(Position::new(index.parse().ok()?, n.parse().ok()?)),

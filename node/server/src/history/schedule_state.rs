@@ -67,9 +67,6 @@ impl ScheduleAt {
 
 impl HistoryStore {
     /// Returns a schedule as it was after the entry at `index`. Call this on a blocking thread.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn schedule_at(&self, uid: ScheduleUid, index: u64) -> Result<ScheduleAt, Problem> {
         let mut found = Found::default();
         self.scan_changes_desc(uid, index, |changed| {
@@ -142,7 +139,8 @@ impl Found {
         self.moved_to = self.moved_to.max(mark);
     }
 
-    /// An edit after this state has released an errored or finished schedule. It does not end a pause.
+    /// Records a state unless a newer one is known. A later edit has reactivated an errored or finished schedule, but
+    /// does not end a pause.
     fn set_state(&mut self, state: ScheduleState, since: Option<Timestamp>, by: Option<Box<str>>) {
         let is_released = self.edited_at.is_some() && !matches!(state, ScheduleState::Paused { .. });
         let found = if is_released { self.released() } else { (state, (since, by)) };

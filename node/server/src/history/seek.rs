@@ -15,9 +15,6 @@ const READ: usize = 8_192;
 impl HistoryStore {
     /// Returns the lowest log index from which on no row is older than `at`, or the index after the last row. Needs
     /// about twenty reads of one row each.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub(crate) fn first_index_at(&self, at: Timestamp) -> Result<u64, Problem> {
         let mut low = self.ledger.base().position.map_or(0, |last| last.index + 1);
         let mut high = self.ledger.head().position.map_or(low, |last| last.index + 1);
@@ -32,11 +29,8 @@ impl HistoryStore {
         Ok(low)
     }
 
-    /// Calls `visit` for the rows after `after`, at most `most` of them, until it breaks. If rows remain because of
-    /// that limit, returns the last row that was read, so that the next scan can continue there.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read. Also returns the errors of `visit`.
+    /// Calls `visit` for the rows after `after`, at most `max` of them, until it breaks. If rows remain because of that
+    /// limit, returns the last row that was read, so that the next scan can continue there.
     pub(crate) fn for_each_row(
         &self,
         after: Option<Position>,

@@ -48,7 +48,7 @@ pub(crate) struct LedgerBatch {
     pub(crate) left: u64,
 }
 
-/// The same for a client with a filter.
+/// A [`LedgerBatch`] after a client's filter was applied.
 #[derive(Debug)]
 pub(crate) struct FilteredBatch {
     /// The rows that match the filter.
@@ -75,8 +75,7 @@ impl HistoryStore {
 
     /// Checks that every row after a cursor still exists.
     ///
-    /// # Errors
-    /// `watch_expired` if one does not; `internal` if the ledger cannot be read.
+    /// Fails with `watch_expired` if one does not.
     pub(crate) async fn check_retained(&self, bookmark: LedgerCursor) -> Result<(), Problem> {
         self.run_blocking(move |records| records.require_retained(bookmark)).await
     }
@@ -84,8 +83,7 @@ impl HistoryStore {
     /// Returns a page after `bookmark`, of entries that `machine` has applied; `None` if retention has dropped rows of
     /// it. Also returns the filter, because it caches names.
     ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read or its chain is broken.
+    /// Fails with `internal` if the ledger cannot be read or its chain is broken.
     pub(crate) async fn follow(
         &self,
         machine: Arc<Machine>,
@@ -107,9 +105,6 @@ impl HistoryStore {
 
     /// Returns a page after `bookmark`, of entries up to `through`; `None` if retention has dropped rows of it. Reads
     /// files.
-    ///
-    /// # Errors
-    /// Like [`HistoryStore::follow`].
     pub(crate) fn read_after(
         &self,
         bookmark: LedgerCursor,

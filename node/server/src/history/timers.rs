@@ -12,9 +12,9 @@ use super::{HistoryReader, HistoryStore};
 use campanile_api::firing::Firing;
 use campanile_api::problem::Problem;
 
-/// The most firings of one key that are returned.
+/// Maximum number of firings that are returned for one key.
 const MAX_FIRINGS: usize = 10;
-/// The most rows that are read.
+/// Maximum number of rows that are read for one key.
 const MAX_ROWS: usize = 100;
 
 /// The past of one key.

@@ -1,8 +1,7 @@
 //! Advances running backfills on the leader, one bounded step at a time.
 //!
 //! ```text
-//!   sleep until a backfill is due or an entry is applied ──> read the state ──> plan with the history ──> propose ──>
-//! repeat
+//!   sleep until a backfill is due or an entry is applied ─> read the state ─> plan with the history ─> propose
 //! ```
 //! Past runs are on disk, so a step is planned on a blocking thread, before the proposal. The step contains the
 //! versions that it was planned with. `apply` ignores it if any of them has changed, so lost, late or repeated steps
@@ -30,12 +29,12 @@ use crate::metrics::Metrics;
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
 const SLICE: Duration = Duration::from_millis(250);
-/// Pause after a failed step. It doubles with each failure in a row,
+/// Pause after a failed step. It doubles with each failure in a row, up to [`WARN_AFTER_FAILURES`].
 const PAUSE: Duration = Duration::from_millis(20);
-/// up to this number of failures (0.64 s). Then a warning is logged.
+/// After this many failures in a row, a warning is logged and the pause stops growing (at 0.64 s).
 const WARN_AFTER_FAILURES: u32 = 6;
-/// Maximum number of backfills that advance at once. Namespaces take turns, so none starves. The
-/// limit also leaves capacity for other proposals: each step is a log entry of a few kilobytes.
+/// Maximum number of backfills that advance at once. Namespaces are served round robin, so none starves. The limit also
+/// leaves capacity for other proposals: each step is a log entry of a few kilobytes.
 const MAX_CONCURRENT: usize = 16;
 
 /// Advances backfills while this node leads.

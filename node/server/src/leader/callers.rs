@@ -22,7 +22,7 @@ use crate::clock::Clock;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two log entries, which leaves room for ticks.
+/// Pause between two log entries, so that ticks are not delayed.
 const PACE: Duration = Duration::from_millis(10);
 /// How long a schedule is left alone after it was rejected, for example because the new queue is at a limit.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -61,7 +61,7 @@ impl<O: LeaderHandle> CallerUpdater<O> {
             .collect()
     }
 
-    /// Proposes changes. Returns the place of one that was rejected, and the reason.
+    /// Proposes changes. If one is rejected, returns its index and the reason.
     async fn update(&self, machine: Arc<Machine>, puts: Puts) -> Result<(), (usize, String)> {
         let (options, at) = (self.options, self.clock.now().max(machine.clock()));
         let prepared = run_blocking_if(true, move || plan(options, &machine, at, puts))?;

@@ -1,4 +1,5 @@
-//! Commits the start and the end of each lasting problem of the cluster itself, and each time in which no job could start.
+//! Commits the start and the end of each lasting problem of the cluster itself, and each outage, in which no job could
+//! start.
 //!
 //! The state machine turns them into notices, so a failover neither repeats nor forgets one.
 
@@ -19,7 +20,8 @@ use super::problems::CHECKS;
 use super::task::LeaderTask;
 use crate::clock::Clock;
 
-/// A problem has ended when so many checks in a row have not found it. A node that has just started knows little.
+/// A problem has ended when this many checks in a row have not found it. One is not enough, because a node that has
+/// just started may not have detected it again.
 const CHECKS_TO_END: u64 = 3;
 
 /// Asks all nodes what is wrong.
@@ -58,7 +60,7 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
         }
         let found = (self.finder.0)().await;
         let (state, now) = (self.leader_handle.state(), self.clock.now());
-        // The clock can be the problem.
+        // The problem may be this very clock, so use the log's time unless the clock is trusted.
         let at =
             if self.leader_handle.clock_is_trusted(now) { now.max(state.clock()) } else { state.clock() };
         let mut watch = self.watch.clone();
@@ -78,14 +80,15 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
     }
 }
 
-/// The problems that the last checks have found, by their keys. It counts checks, and so needs no right clock.
+/// The problems that the last checks have found, by key. It counts checks instead of time, so it works with a wrong
+/// clock.
 #[derive(Debug, Clone, Default)]
 struct Watch(BTreeMap<Box<str>, Watched>);
 
 #[derive(Debug, Clone)]
 struct Watched {
     problem: ClusterProblem,
-    /// The checks that have found it, and those since the last of them.
+    /// `hits` counts the checks that have found the problem, and `misses` those since the last hit.
     hits: u64,
     misses: u64,
 }
@@ -97,9 +100,9 @@ impl Watch {
         Self(reported.iter().map(|problem| (problem.key.clone(), watched(problem))).collect())
     }
 
-    /// Counts one check. Returns since when no job could start, if that has just ended.
+    /// Counts one check. If an outage has just ended, returns its start.
     fn check(&mut self, found: &[Found], now: Timestamp) -> Option<Timestamp> {
-        // A lost node says nothing about its other problems.
+        // A lost node cannot report its other problems, so their absence does not count as a miss.
         let lost = found.iter().filter(|problem| problem.kind == Found::NODE_LOST);
         let unknown: Vec<String> = lost.map(|problem| key("", problem.node)).collect();
         for (key, watched) in &mut self.0 {
@@ -116,12 +119,13 @@ impl Watch {
             (watched.hits, watched.misses) = (watched.hits + 1, 0);
         }
         self.0.retain(|_, watched| watched.misses < CHECKS_TO_END);
-        // The outage must end when the jobs start again. A single check can fall into a change of the leader.
+        // An outage ends at the first miss, when jobs start again. One that only a single check has found is ignored,
+        // because that check may have fallen into a leader change.
         self.0.get(Found::JOBS_STOPPED).filter(|stop| stop.misses > 0)?;
         self.0.remove(Found::JOBS_STOPPED).filter(|stop| stop.hits > 1).map(|stop| stop.problem.since)
     }
 
-    /// Returns the problems that have outlasted the patience. A restart of a node takes less.
+    /// Returns the problems that have lasted for the whole grace period, which is longer than a restart of a node.
     fn lasting(&self) -> Vec<ClusterProblem> {
         self.0
             .values()

@@ -7,7 +7,8 @@
 //!   runs       ✓ ✗ ✓ ✓ ✗ ✓ ✓ ✓ ✗ ✓ ✗ ✓ ✓ ✓ ✓ ✓ ✓ ✓ ✓
 //!   messages     ▲ ▼   ▲             └── stable ──┘ ▼
 //! ```
-//! Only the leader's memory has this. A new leader recognizes the open problems that were kept open.
+//! This state is only in the leader's memory. A new leader infers from the replicated state which problems were kept
+//! open for flapping.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,13 +25,15 @@ use campanile_core::time::{Span, Timestamp};
 
 use crate::notify::Pace;
 
-/// A schedule is stable after this many runs. One that fails one run in five does that by chance once in 7,500 failures.
+/// A schedule is stable after this many good runs. One that fails one run in five has such a streak by chance only once
+/// in 7,500 failures.
 const STABLE_RUNS: u64 = 40;
-/// The longest period of stability, in multiples of the shortest.
+/// The longest period of stability, in multiples of [`Pace::stable_after`].
 const LONGEST_PERIOD: u64 = 12;
-/// With a longer interval than this, in the same unit, each failure of a schedule is news.
+/// If the interval of a schedule exceeds this multiple of [`Pace::stable_after`], its period of stability is not
+/// extended, because each failure of such a rare job deserves an alert.
 const LONGEST_INTERVAL: u64 = 4;
-/// A flapping problem that lasts for this part of the period without a break is reported again.
+/// A flapping problem is reported again if it lasts without a break for the period of stability divided by this.
 const LASTING: u64 = 4;
 
 /// What the leader's tasks know about flapping. Clones share it.
@@ -56,17 +59,17 @@ struct OpenProblem {
     /// [`Problem::confirmed`] at the last check. A failure between two checks changes it.
     confirmed: LogIndex,
     unhealthy_at: Timestamp,
-    /// The start of the present stretch without a success, and whether it has had a message.
+    /// The start of the current streak without a success, and whether it has been alerted.
     stretch: Option<(Timestamp, bool)>,
     longest_stretch: Span,
-    /// The reasons that share the event `missing`.
+    /// The reasons seen so far among those that are all reported as the event `missing`.
     reasons: BTreeSet<Reason>,
 }
 
 #[derive(Debug)]
 struct Presence {
     is_away: bool,
-    /// When that last changed.
+    /// When `is_away` last changed.
     since: Timestamp,
     is_flapping: bool,
 }
@@ -76,7 +79,7 @@ struct Presence {
 pub(super) enum Verdict {
     Close,
     Keep,
-    /// It was flapping, and is now something worse.
+    /// It was flapping, and has become worse.
     ReportAgain,
 }
 
@@ -100,10 +103,10 @@ impl Flapping {
         Self { pace, known: Arc::new(Mutex::new(known)) }
     }
 
-    /// Starts a check: follows the machines, and forgets what no longer matters.
+    /// Starts a check: updates which machines are away, and forgets what no longer matters.
     pub(super) fn advance(&self, state: &Machine, now: Timestamp) {
         let Known { open, recovered, workers } = &mut *self.lock();
-        // A problem that a person has dismissed leaves no trace, so the next failure is news.
+        // Forget a problem that a user has dismissed, so that the next failure is alerted as a new one.
         open.retain(|uid, known| {
             state.problems().of(*uid).is_some_and(|problem| problem.since == known.since)
         });
@@ -123,7 +126,7 @@ impl Flapping {
         workers.retain(|_, worker| worker.is_away || now.since(worker.since) < self.pace.stable_after);
     }
 
-    /// Judges the open problem of a schedule at one check. `has_ended` says whether its cause is gone.
+    /// Decides what happens to the open problem of a schedule at one check. `has_ended` says whether its cause is gone.
     pub(super) fn judge(
         &self,
         (schedule, problem): (&Schedule, &Problem),
@@ -151,7 +154,8 @@ impl Flapping {
         Verdict::Close
     }
 
-    /// Returns true if the problem of a schedule has just returned. One that has got worse since is no mere flapping.
+    /// Returns true if the problem of a schedule has just returned. A problem that has become worse since then no
+    /// longer counts as mere flapping.
     pub(super) fn has_relapsed(&self, uid: ScheduleUid) -> bool {
         let is_first =
             |known: &OpenProblem| known.longest_stretch == Span::ZERO || known.stretch.is_none_or(|it| !it.1);
@@ -163,7 +167,7 @@ impl Flapping {
         self.lock().workers.get(name).is_some_and(|worker| worker.is_flapping)
     }
 
-    /// Returns how long a machine can be away before that is news, although it is flapping.
+    /// Returns how long a flapping machine can be away before it is alerted anyway.
     pub(super) const fn lasting_absence(&self) -> Span {
         Span::from_millis(self.pace.stable_after.as_millis() / LASTING)
     }
@@ -197,7 +201,8 @@ impl OpenProblem {
         }
     }
 
-    /// Returns true once if trouble lasts much longer than before, or has another reason than its event had.
+    /// Returns true, once, if a condition lasts much longer than earlier ones, or is reported as `missing` for a new
+    /// reason.
     fn is_worse(&mut self, trouble: &Trouble, period: Span, now: Timestamp) -> bool {
         let (start, has_message) = self.stretch.get_or_insert((trouble.since, trouble.since <= self.since));
         let most =
@@ -216,7 +221,7 @@ impl OpenProblem {
     }
 }
 
-/// Returns true if a problem has outlasted a success, which only that of a flapping schedule does.
+/// Returns true if a problem has stayed open after a success, which only happens to a flapping schedule.
 fn was_kept_open(problem: &Problem, schedule: &Schedule, now: Timestamp, pace: Pace) -> bool {
     let mut earlier = schedule.newest_outcomes().skip(1);
     let has_succeeded = earlier

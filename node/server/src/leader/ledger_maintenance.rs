@@ -37,9 +37,9 @@ const CHECK_AFTER: Duration = Duration::from_secs(60);
 /// How much of the ledger is kept, and how often it is maintained.
 #[derive(Debug, Clone, Copy)]
 pub struct Retention {
-    /// Minimum age of the rows that are deleted,
+    /// Minimum age of the rows that are deleted, unless the ledger exceeds `max_bytes`.
     pub age: Span,
-    /// unless the ledger is larger than this many bytes.
+    /// Above this size, the oldest rows are deleted whatever their age.
     pub max_bytes: u64,
     /// Minimum time between two checkpoints. If the ledger grows fast, a sixtieth of it.
     pub min_checkpoint_interval: Span,
@@ -85,7 +85,7 @@ pub struct LedgerMaintenance<O> {
     retention: Retention,
     /// Number of rows at the last comparison, and its time. `None` before the first one in this term.
     checked_at: Option<(u64, Instant)>,
-    /// Cached number of bytes before a position. Reading it scans a segment.
+    /// Caches the number of bytes before a log index, because reading it scans a segment.
     bytes_before: BTreeMap<LogIndex, u64>,
 }
 
@@ -130,7 +130,7 @@ impl<O: LeaderHandle> LedgerMaintenance<O> {
     async fn due_check(&mut self) -> Option<Operation> {
         let rows = self.ledger.head().rows;
         let is_due = self.checked_at.is_none_or(|(checked, at)| {
-            // A comparison writes a row itself.
+            // A comparison writes a row itself, which must not trigger the next one.
             let is_old = rows > checked + 1 && at.elapsed() >= runtime::poll_interval(CHECK_AFTER);
             is_old || rows >= checked.saturating_add(self.retention.check_rows)
         });
@@ -209,10 +209,10 @@ fn truncation_point(
     by_age.or_else(|| later().map(|place| place.from).next().filter(|_| size.kept > retention.max_bytes))
 }
 
-/// The number of bytes before each position, and the time of the oldest row.
+/// The number of bytes before each log index, and the time of the oldest row.
 type Ages = (Vec<(LogIndex, u64)>, Option<Timestamp>);
 
-/// Reads the bytes before each position from disk, and the time of the oldest row if `first_too` is true.
+/// Reads the bytes before each index from disk, and the time of the oldest row if `read_oldest` is true.
 fn measure(ledger: &LedgerReader, places: &[LogIndex], first_too: bool) -> Result<Ages, StorageError> {
     let bytes = |place: &LogIndex| Ok((*place, ledger.head_before(place.0)?.bytes));
     let found = places.iter().map(bytes).collect::<Result<_, StorageError>>()?;

@@ -1,15 +1,17 @@
-//! Reports notices to people while this node leads, in few messages.
+//! Sends alerts while this node leads. A notice is a pending alert in the replicated state; a message groups the
+//! notices for one recipient (a notification channel).
 //!
 //! ```text
 //!   notices in the state ──> group by route ──> send when due ──> remove when all have accepted
 //! ```
-//! A new problem is due after the group wait, whatever was sent before. Repetitions and recoveries wait for the gap after
-//! the last message, or go along with the next new problem.
+//! A new problem is due after the group wait, whatever was sent before. Repetitions and recoveries wait for the repeat
+//! interval ([`Pace::gap`](crate::notify::Pace::gap)) after the last message, or go along with the next new problem.
 //!
 //! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
 //! in memory. So a new leader can repeat a message, but none is lost.
 //!
-//! Each message is sent on its own, in [`Places`] that the namespaces share. So no recipient waits for another.
+//! Messages are sent concurrently, with permits that the namespaces share fairly ([`Places`]). So a slow recipient
+//! delays no other.
 
 mod sender;
 
@@ -48,9 +50,9 @@ pub(super) use sender::Sender;
 
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 32;
-/// Maximum wait that a recipient can ask for.
+/// Upper limit for the `Retry-After` of a recipient.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
-/// How often a message is repeated at least.
+/// Minimum number of retries before a message is given up, however old its notices are.
 const MIN_RETRIES: u32 = 5;
 /// Maximum number of notices that one log entry removes.
 const REMOVED_AT_ONCE: usize = 1_000;
@@ -83,11 +85,12 @@ struct Route {
 #[derive(Default)]
 struct RouteState {
     accepted: BTreeMap<(ScheduleUid, NoticeKind), ReportedNotice>,
-    /// The end of the gap after the last message with such a notice. Until then, another one is a repetition.
+    /// For each notice that was sent, the end of its repeat interval. Until then, another one of its kind is a
+    /// repetition.
     recent: BTreeMap<(ScheduleUid, NoticeKind), Instant>,
-    /// The end of the gap after the last message.
+    /// The end of the repeat interval after the last message.
     repeat_at: Option<Instant>,
-    /// The end of the wait after a failed message.
+    /// The end of the backoff after a failed message.
     retry_at: Option<Instant>,
     /// Number of failed messages in a row.
     failures: u32,
@@ -97,7 +100,7 @@ struct RouteState {
 
 /// The notices for one route.
 struct Message {
-    /// The namespace whose place it takes: that of its first notice.
+    /// The namespace that its permit is charged to: that of its first notice.
     namespace: Arc<str>,
     route: Route,
     unsent: Vec<UnsentNotice>,
@@ -206,8 +209,8 @@ impl<O: LeaderHandle> NotificationTask<O> {
         outbox
     }
 
-    /// Returns true for a notice in a silence, and for the end of a problem that has returned or is likely to. That is sent
-    /// with the last end.
+    /// Returns true for a notice in a silence, and for the recovery of a problem that has returned or is likely to.
+    /// Such a recovery is sent together with the final one.
     fn must_wait(&self, view: &Machine, notice: &Notice, now: Timestamp) -> bool {
         let is_overtaken = !notice.about.0.ended.is_empty() && view.problems().of(notice.uid).is_some();
         let is_unstable = notice.kind == NoticeKind::Served(Needs)
@@ -219,7 +222,8 @@ impl<O: LeaderHandle> NotificationTask<O> {
         is_overtaken || is_unstable || silence::is_muted(view, notice, now)
     }
 
-    /// For the absence of machines whose earlier return a route has not heard of, returns whether it still lasts.
+    /// Handles the absence of machines whose previous return has not been sent to this route, so that the recipient
+    /// still believes them to be away. Returns whether they still are, or `None` for any other notice.
     fn absence_after_unsent_return(&self, view: &Machine, route: &Route, notice: &Notice) -> Option<bool> {
         let served = view.notices().get(notice.uid, NoticeKind::Served(Needs))?;
         let is_known = notice.kind == NoticeKind::WorkerAway(Needs)
@@ -268,11 +272,12 @@ impl<O: LeaderHandle> NotificationTask<O> {
         })
     }
 
-    /// Returns the messages to send now: namespaces in turn, and first tries before retries.
+    /// Returns the messages to send now: round robin across namespaces, and first attempts before retries.
     fn due(&self, unsent: BTreeMap<Route, Vec<UnsentNotice>>, now: Timestamp) -> Vec<Message> {
         let (pace, fresh) = (self.notifier.pace, RouteState::default());
         let state_of = |route: &Route| self.routes.get(route).unwrap_or(&fresh);
-        // While the clock is behind the log, `now` stands still, and so do the jobs.
+        // While the clock is behind the log's time, `now` stands still, and so do the jobs. The group wait would never
+        // end.
         let stands_still = now.since(self.clock.now()) >= pace.group_wait;
         let has_waited = |it: &UnsentNotice| stands_still || now.since(it.notice.first_at) >= pace.group_wait;
         let is_due = |state: &RouteState, unsent: &[UnsentNotice]| {
@@ -289,7 +294,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
         in_turn.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
     }
 
-    /// Starts to send a message, if its namespace has a place.
+    /// Starts to send a message, if its namespace can get a permit.
     fn send(&mut self, view: &Arc<Machine>, message: Message) {
         if self.places.room_for(&message.namespace) == 0 {
             return;
@@ -315,7 +320,8 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let outcome = match result {
             Ok(()) => NotificationResult::Sent,
             Err(SendError { why: error, is_permanent, retry_after }) => {
-                // After a long silence, a notice is old at its first try.
+                // Age alone is not enough to give up: after a long silence, a notice is already old at its first
+                // attempt.
                 let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
                 let is_over = is_permanent || (is_old && state.failures >= MIN_RETRIES);
                 if is_over {
@@ -323,7 +329,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 } else if state.failures == 0 {
                     tracing::warn!(%recipient, error, "cannot send a notification; retrying");
                 }
-                // A single failure can be a restart of the receiver.
+                // Do not report the first failure, which may only be a restart of the receiver.
                 if is_over || state.failures > 0 {
                     self.notifier.record_refusal(
                         &self.leader_handle.state(),
@@ -369,7 +375,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
 }
 
 impl RouteState {
-    /// Returns false if a new state would have the same effect.
+    /// Returns false if this state is equivalent to the default, so that it can be dropped.
     fn is_needed(&self) -> bool {
         !self.is_ready() || !has_passed(self.repeat_at) || self.failures > 0 || !self.accepted.is_empty()
     }

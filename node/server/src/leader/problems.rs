@@ -27,11 +27,11 @@ use crate::clock::Clock;
 use crate::health::detail;
 use crate::notify::{Notifier, audience};
 
-/// The number of checks within the patience.
+/// The number of checks per grace period.
 pub(super) const CHECKS: u64 = 12;
-/// The most problems that one log entry opens. Each has a text.
+/// Maximum number of problems that one log entry opens. It is low because each has a text.
 const OPENED_AT_ONCE: usize = 200;
-/// The most problems that one log entry closes, and the most that it mutes.
+/// Maximum number of problems that one log entry closes or mutes.
 const CLOSED_AT_ONCE: usize = 1_000;
 /// Number of schedules that are read directly on an async worker. More take milliseconds.
 const INLINE: usize = 5_000;
@@ -43,8 +43,9 @@ pub(super) struct ProblemTask<O> {
     clock: Clock,
     notifier: Arc<Notifier>,
     flapping: Flapping,
-    /// The schedules that the last check found unhealthy without a report. A single check can fall between two steps of
-    /// normal work, such as a report and the next lease.
+    /// The schedules that the last check found unhealthy and that are not reported yet. A problem opens only if two
+    /// checks in a row find it, because a single one can fall between two steps of normal work, such as a report and
+    /// the next lease.
     suspects: BTreeSet<ScheduleUid>,
 }
 
@@ -78,7 +79,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
 
     fn plan(&mut self, state: &Machine, now: Timestamp) -> UpdateProblems {
         let judge = Judge { state, now: now.max(state.clock()), patience: self.notifier.pace.patience };
-        // After an outage, workers and catch-up need time.
+        // A new leader waits for one grace period, because workers and catch-up need time after an outage.
         let has_settled = judge.now.since(state.current_leader().since) >= judge.patience;
         let (mut update, earlier) = (UpdateProblems::default(), std::mem::take(&mut self.suspects));
         self.flapping.advance(state, judge.now);
@@ -99,7 +100,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
                     update.muted.extend(problem.filter(|it| !it.is_muted).map(|_| uid))
                 }
                 Some(trouble) if trouble.reason.is_intended() => {}
-                // A muted problem is reported again.
+                // Muting a problem makes a later check report it again.
                 Some(trouble) if self.is_reported(state, schedule, &trouble) => {
                     update.muted.extend((verdict == Some(Verdict::ReportAgain)).then_some(uid));
                 }
@@ -123,11 +124,11 @@ impl<O: LeaderHandle> ProblemTask<O> {
     }
 
     fn is_reported(&self, state: &Machine, schedule: &Schedule, trouble: &Trouble) -> bool {
-        // The absence of a machine was reported to the schedules that needed it then.
+        // The absence of a machine was reported only to the schedules that needed it at that time.
         let knows_of_absence =
             || state.roster().away_since(schedule).is_some_and(|since| since >= schedule.updated_at);
-        // The failed firing of an `after` schedule says that it waits, and failed attempts continue a failure. That is only
-        // known to those whose filters have let the failure pass.
+        // The alert about a failed firing already covers an `after` schedule that waits, and retries that continue to
+        // fail. But it counts as known only if the filters of all recipients have let that alert pass.
         let knows_of_failure = |problem: &Problem| {
             let own = schedule.definition.policy.notify.as_deref();
             let settings = self.notifier.settings(state, Some(schedule.name.namespace()), own);
@@ -150,7 +151,8 @@ impl<O: LeaderHandle> ProblemTask<O> {
     }
 }
 
-/// Returns true if trouble is old enough for a message. What is certain at once was in a silence or a full table.
+/// Returns true if a condition has lasted long enough for an alert. Some reasons need no grace period; they are still
+/// unreported only if they arose in a silence or while a table was full.
 fn is_due(judge: Judge<'_>, trouble: &Trouble, has_settled: bool) -> bool {
     let is_certain = matches!(
         trouble.reason,
@@ -161,7 +163,7 @@ fn is_due(judge: Judge<'_>, trouble: &Trouble, has_settled: bool) -> bool {
             | Reason::TooLate
             | Reason::Dropped
     );
-    // The firings of an ephemeral worker end when it is known to have left.
+    // Allow extra time for an ephemeral worker, because its firings end by themselves once it is known to have left.
     let is_for_ephemeral_worker =
         trouble.firing.and_then(|id| judge.state.firing(id)).is_some_and(|firing| {
             let key = firing.definition.target.queue().cloned().zip(firing.worker.as_deref().cloned());

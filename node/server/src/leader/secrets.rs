@@ -18,11 +18,11 @@ use crate::clock::Clock;
 use crate::fitness::FitnessSource;
 use crate::secret_cipher::SecretCipher;
 
-/// Time between two checks. Keys change once a year.
+/// Time between two checks. It can be long, because keys change about once a year.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of secrets in one log entry. They take up to 50 KB, and an entry can have 100 KiB.
 const BATCH: usize = 100;
-/// No further secret joins a log entry whose texts have this many bytes.
+/// A batch is closed once its texts have this many bytes.
 const BATCH_BYTES: usize = 48 * 1024;
 
 /// The keys of this node for secrets.

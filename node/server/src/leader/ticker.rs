@@ -4,9 +4,9 @@
 //!   something is due ──> plan ──> propose ──> plan the rest ──> propose ──> await the first reply ──> plan …
 //!   nothing is due   ──> sleep in short slices, or until an entry is applied
 //! ```
-//! Up to [`UNDER_WAY`] ticks are in flight at once, for different schedules, so that planning does not wait for disks
-//! and peers. A lost, late or repeated tick is harmless, because the watermark in the state decides. After a failure
-//! the ticker plans again from the applied state. It sends no requests.
+//! Up to [`MAX_IN_FLIGHT`] ticks are in flight at once, for different schedules, so that planning does not wait for
+//! disks and peers. A lost, late or repeated tick is harmless, because the watermark in the state decides. After a
+//! failure the ticker plans again from the applied state. It sends no requests.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -172,8 +172,8 @@ impl<O: LeaderHandle> Ticker<O> {
         }
     }
 
-    /// Returns for how long a lease has been over without a check, if that is long enough for an outage. The process was
-    /// then stopped, or could not commit, without a change of the leader.
+    /// Returns how long an expired lease has gone unchecked, if that is long enough to count as an outage. It means
+    /// that the process was paused, or could not commit, without a change of the leader.
     fn stall(&mut self, view: &Machine, now: Timestamp) -> Span {
         let checked_at = self.checked_leases_at.replace(now).filter(|_| view.format_level().0 >= 5);
         let first_end = view.due().leases().next().map(|(at, _)| at);
@@ -209,7 +209,7 @@ impl<O: LeaderHandle> Ticker<O> {
                 return;
             }
         }
-        // Not inside of the timeout, which would shorten the pause after a failure.
+        // Handle the reply outside the timeout, which would otherwise shorten the pause after a failure.
         self.handle_reply().await;
     }
 

@@ -230,7 +230,7 @@ impl Site {
     }
 
     fn step(&mut self, second: u64) {
-        // The nodes restart one after the other, and each is the leader at its turn.
+        // The nodes restart one after the other, and each is the leader when it does.
         if [0, MINUTE, 2 * MINUTE].iter().any(|turn| second == self.restart + turn) {
             self.elect();
         }

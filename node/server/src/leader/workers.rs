@@ -1,7 +1,12 @@
-//! Brings what the nodes know of workers into the state.
+//! Tracks workers on the leader, and commits what it learns to the replicated state.
 //!
-//! Workers ask any node for work, so the leader asks all nodes, and keeps one [`View`]. The state has two tables that follow
-//! from it, because released formats store both: the [`lists`] for `deliver: every_worker`, and the [`roster`].
+//! Workers ask any node for work, so the leader polls all nodes and merges their responses into one [`View`]. Two
+//! tables of the state follow from it, because released formats store both:
+//!
+//! - The **lists** of live workers for `deliver: every_worker`. Being replicated, they make a decision the same on
+//!   every node, and let the next leader decide immediately.
+//! - The **roster** of permanent workers, which records those that stop asking for work, and the schedules that have a
+//!   worker again. The state machine adds the notices for each change.
 
 mod lists;
 mod roster;
@@ -30,11 +35,11 @@ use view::View;
 
 /// Longest time between two updates of the lists. A new worker waits this long for its first firing.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The number of updates within the time after which something is reported.
+/// The number of updates per grace period.
 const CHECKS: u32 = 12;
-/// Pause between two checks for other schedules.
+/// Pause between two checks of whether the state needs other tables.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Number of workers in one request. A node answers it in time, however many workers another team has.
+/// Number of workers in one request, so that a node responds in time however many workers a team has.
 const PAGE: usize = 1_000;
 /// Number of schedules that are read directly on an async worker. More take milliseconds.
 const INLINE: usize = 5_000;
@@ -74,7 +79,7 @@ impl fmt::Debug for WorkerFinder {
     }
 }
 
-/// The tables that a state needs. Without one, no node is asked.
+/// The tables that the state needs. If it needs none, no node is polled.
 #[derive(Debug, PartialEq, Eq)]
 struct Tables {
     lists: BTreeSet<WorkerGroup>,
@@ -121,7 +126,7 @@ impl<O: LeaderHandle> LeaderTask for WorkersTask<O> {
             })
             .await;
         }
-        // In both cases, the next step updates the tables.
+        // Whether the interval ends or the tables change, the next step updates them.
         let _ = timeout(interval, self.wait_for_change(&tables)).await;
     }
 }

@@ -16,7 +16,7 @@ const BYTES: usize = 64 * 1024;
 /// Estimated size of one command without its texts, in bytes.
 const PART: usize = 96;
 
-/// Commands that are submitted together.
+/// Commands that are combined into one log entry. The batch also splits the reply between them.
 #[derive(Debug)]
 pub(super) struct Batch {
     commands: Vec<PendingCommand>,
@@ -33,7 +33,6 @@ impl Batch {
 
     /// Adds a command.
     ///
-    /// # Errors
     /// Returns the command if the log entry would get too large.
     pub(super) fn add(&mut self, command: PendingCommand) -> Result<(), Box<PendingCommand>> {
         let (bytes, places) = (self.bytes + bytes_of(&command.work), self.leases + places_of(&command.work));
@@ -65,7 +64,7 @@ impl Batch {
         self.commands.iter().map(|command| command.deadline).max()
     }
 
-    /// Removes commands whose deadline has passed, and sends them the error `undone`. Returns `false` if none is left.
+    /// Removes commands whose deadline has passed, and sends them `error`. Returns `false` if none is left.
     pub(super) fn expire(&mut self, now: Instant, undone: &NotCommitted) -> bool {
         let (late, left) = self.commands.drain(..).partition(|command| command.deadline <= now);
         self.commands = left;

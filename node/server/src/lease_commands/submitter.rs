@@ -74,8 +74,8 @@ async fn receive(
     }
 }
 
-/// Answers a command that the format version of the cluster does not have, so that it cannot fail a whole batch. Returns
-/// any other command.
+/// Rejects a command that the format version of the cluster does not have, so that it cannot fail a whole batch.
+/// Returns any other command.
 fn refuse_if_too_new(command: PendingCommand, cluster: &dyn ClusterHandle) -> Option<PendingCommand> {
     let Err(upgrade) = versioned::check_writable(cluster.state().format_level(), &command.work) else {
         return Some(command);

@@ -16,7 +16,6 @@ pub enum Format {
 
 impl Format {
     /// Returns the value of `Content-Type`.
-    #[must_use]
     pub const fn content_type(self) -> &'static str {
         match self {
             Self::Classic => prometheus_text::CONTENT_TYPE,

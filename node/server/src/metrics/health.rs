@@ -8,7 +8,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// The most unhealthy schedules with their own series, and the most held ones.
+/// Maximum number of unhealthy schedules with their own series. The same limit applies to held ones.
 const LISTED: usize = 2_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -6,7 +6,7 @@ use prometheus_client::registry::Registry;
 
 use super::{ByOutcome, Metrics};
 
-/// The result of a message to one recipient.
+/// The result of sending an alert to one recipient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotificationResult {
     /// The recipient accepted it.

@@ -13,7 +13,7 @@ use rustix::time::clock_gettime;
 use crate::clock::Clock;
 use crate::platform::BOOT_CLOCK;
 
-/// Units per second in which Linux reports processor and start times. It is the same on all architectures that matter.
+/// Units per second in which Linux reports CPU and start times. It is the same on all architectures that matter.
 const USER_HZ: f64 = 100.0;
 
 /// Registers the metrics of this process. `to` must not have a prefix.
@@ -43,7 +43,7 @@ fn resident_bytes() -> Option<u64> {
     line.split_whitespace().next()?.parse().ok().map(|kib: u64| kib * 1024)
 }
 
-/// Returns the processor time that this process has used, and when it started since the Unix epoch, both in seconds.
+/// Returns the CPU time that this process has used, and when it started since the Unix epoch, both in seconds.
 fn times() -> Option<(f64, f64)> {
     /// Computed once, so that it does not move with the clock.
     static START: OnceLock<f64> = OnceLock::new();

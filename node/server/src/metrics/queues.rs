@@ -14,9 +14,9 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::seconds;
 
-/// Maximum number of queues with their own label.
+/// Maximum number of queues with their own label. They are the first ones by name.
 const NAMED: usize = 100;
-/// The label for all other queues.
+/// The label under which all other queues are added up.
 const OTHER_QUEUES: &str = "other";
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]

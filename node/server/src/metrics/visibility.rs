@@ -23,7 +23,6 @@ const COMMON_LABELS: [&str; 14] = [
 
 /// Removes the series of namespaces that the user cannot see, and those with names that other namespaces may have chosen,
 /// such as queues and hosts. Keeps the help texts.
-#[must_use]
 pub fn visible_to(text: String, access: &Access) -> String {
     if access.covers_all() {
         return text;

@@ -1,4 +1,8 @@
-//! Decides who gets a notice: which settings apply to a schedule, and whether they ask for it.
+//! Decides who gets a notice: which settings apply to a schedule, whether they ask for it, and what a silence does to
+//! it.
+//!
+//! In a silence, a notice waits until the end, and is then sent only if it still matters. Health problems do not open
+//! in a silence, so this concerns single events, absent machines, and format version 5.
 
 use campanile_core::definition::{NoticeKind, NotifySettings};
 use campanile_core::format::{Needs, Since};
@@ -6,8 +10,8 @@ use campanile_core::notice::Notice;
 
 use super::Recipient;
 
-/// Returns the settings that apply if `own` are nearer to a schedule than `outer`. Recipients and events are inherited
-/// separately, and settings that name neither turn messages off.
+/// Returns the settings that apply if `own` are more specific than `outer`. Recipients and events are inherited
+/// separately, and settings that name neither turn alerts off.
 pub(super) fn inherit(own: &[&NotifySettings], outer: Vec<NotifySettings>) -> Vec<NotifySettings> {
     if own.is_empty() {
         return outer;
@@ -47,7 +51,7 @@ pub(crate) fn interest(
 ) -> Option<Interest> {
     let (about, least) = (&notice.about.0, settings.after_failures.0.unwrap_or(1));
     let has_enough_failures = !(1..least).contains(&notice.in_a_row.0);
-    // An incident must end, also if nobody wants to read about that.
+    // A PagerDuty incident must be resolved, even if the settings do not select recoveries.
     let has_incidents = matches!(recipient, Recipient::PagerDuty(_));
     let ends = |starts: &[NoticeKind]| {
         let was_sent = |kind: &NoticeKind| {
@@ -56,7 +60,8 @@ pub(crate) fn interest(
         (has_incidents || settings.selects(NoticeKind::Recovered)) && starts.iter().any(was_sent)
     };
     let is_wanted = match notice.kind {
-        // Those who get no recovery need each failure, to know that a job still fails.
+        // Only recipients that get recoveries can do without repeated failures. The others need each one, to know that
+        // a job still fails.
         NoticeKind::Failed if about.news_from > 0 && settings.selects(NoticeKind::Recovered) => {
             let is_news = (about.news_from..=notice.in_a_row.0).contains(&least);
             return (is_news && settings.selects(NoticeKind::Failed)).then_some(Interest::Once);

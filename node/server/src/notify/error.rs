@@ -1,6 +1,6 @@
 //! Why a recipient has not accepted a message.
 
-/// A failed message, and whether to send it again.
+/// Why a recipient has not accepted a message, and whether to send it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SendError {
     pub(crate) why: String,

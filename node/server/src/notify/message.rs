@@ -1,4 +1,5 @@
-//! Turns the notices for one recipient into the events of a message, the worst news first. [`super::layout`] writes its text.
+//! Turns the notices for one recipient into the events of a message, the most severe first. [`super::layout`] writes
+//! its text.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
     events
         .sort_by_cached_key(|(event, _)| (layout::rank(event), Reverse(event.count), event.schedule.clone()));
     let with_run = |(position, (event, id)): (usize, (NotifyEvent, Option<FiringId>))| {
-        // Without its run, an event is still worth a message.
+        // If its run cannot be read, the event is sent without it.
         match id.filter(|_| position < READ).and_then(|id| records.firing(machine, id).ok().flatten()) {
             Some(firing) => with_firing(event, firing),
             None => event,
@@ -109,7 +110,7 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
         NoticeKind::Output(_) => {
             let (outputs, mut left) = (&outputs[newest(outputs.len())..], unsent.count);
             let of_run = |(position, id): (usize, &FiringId)| {
-                // The first one also stands for older runs that the notice had no room for.
+                // The first event also counts the older runs that did not fit into the notice.
                 let count = left.saturating_sub((outputs.len() - position - 1) as u64);
                 left -= count;
                 (NotifyEvent { count, output: Some(String::new()), ..event.clone() }, Some(*id))
@@ -248,7 +249,7 @@ fn next_steps(notice: &Notice, target: Option<&Target>) -> Vec<String> {
     }
 }
 
-/// Returns true if notices of a kind are good news.
+/// Returns true if notices of a kind report the end of a problem.
 pub(crate) const fn is_end(kind: NoticeKind) -> bool {
     matches!(
         kind,

@@ -14,15 +14,17 @@ const VARIABLE: &str = "CAMPANILE_TEST_NOTIFY_SPEEDUP";
 pub struct Pace {
     /// A message collects events for this long after its first one.
     pub group_wait: Span,
-    /// The minimum time between a message and the next one to the same recipient, unless that has a new problem.
+    /// The repeat interval: the minimum time between two messages to the same recipient, unless the second has a new
+    /// problem.
     pub gap: Duration,
-    /// The wait after a failed message. It doubles with each failure in a row, up to `gap`.
+    /// The initial backoff after a failed message. It doubles with each failure in a row, up to `gap`.
     pub retry: Duration,
     /// The time between two checks.
     pub poll: Duration,
     /// Events are dropped if a recipient has not accepted them for this long.
     pub give_up: Span,
-    /// A permanent worker without a request is away after this time. It is also the patience of health.
+    /// The grace period before a schedule counts as unhealthy, and before a permanent worker without a request counts
+    /// as away.
     pub patience: Span,
     /// A problem that returns within this time after its end is flapping, and then ends only when it has been gone for as
     /// long. Schedules with an interval of minutes or hours get up to twelve times as much.
@@ -66,7 +68,7 @@ impl Pace {
             retry: self.retry / factor,
             poll: self.poll / factor,
             give_up: self.give_up,
-            // An idle worker asks at most once a second.
+            // Keep a minimum, because an idle worker asks at most once a second.
             patience: span(self.patience).max(Span::from_secs(6)),
             stable_after: span(self.stable_after),
         }

@@ -13,7 +13,8 @@ use sha2::{Digest, Sha256};
 use super::error::SendError;
 use super::layout::{headline, last_lines, scheduled_at, section};
 
-/// Maximum number of incidents that one message opens. Further schedules share one. Problems of the cluster never do.
+/// Maximum number of incidents that one message opens. Further schedules share one incident, but problems of the
+/// cluster always get their own.
 const MAX_INCIDENTS: usize = 10;
 /// Maximum length of a `dedup_key`.
 const MAX_KEY: usize = 255;
@@ -37,11 +38,12 @@ struct Incidents {
     own: BTreeSet<String>,
     /// The keys of the problems in the shared incident.
     shared: BTreeSet<String>,
-    /// Whether a problem has ended that another leader has reported. The shared incident can then have unknown ones.
+    /// Whether a problem has ended that an earlier leader reported. The shared incident may then contain problems that
+    /// this node does not know.
     has_foreign: bool,
 }
 
-/// A request to the Events API, with an id that only a repetition of it has.
+/// A request to the Events API, with an id that identifies it across retries.
 type Request = (String, Value);
 
 impl PagerDuty {
@@ -64,7 +66,7 @@ impl PagerDuty {
             }
             match post(event).await {
                 Err(error) if !error.is_permanent => return Err(error),
-                // One rejected event must not keep the others back.
+                // Continue after a permanent error, so that one rejected event does not block the others.
                 sent => result = result.and(sent),
             }
             self.with(key, |progress| progress.accepted.insert(id));

@@ -1,4 +1,5 @@
-//! Remembers the recipients that do not accept their messages. Each is a problem of the cluster, because its alerts are lost.
+//! Tracks the recipients that do not accept their messages. Each is a problem of the cluster, because its alerts are
+//! lost.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,9 +13,9 @@ use sha2::{Digest, Sha256};
 use super::{Notifier, Recipient};
 use crate::text::{printable, shortened};
 
-/// The most recipients that are remembered.
+/// Maximum number of recipients that are tracked.
 const MAX_RECIPIENTS: usize = 20;
-/// The most characters of an error.
+/// Maximum number of characters of an error.
 const MAX_ERROR: usize = 200;
 
 /// The recipients whose last message has failed, each with its description.
@@ -29,7 +30,8 @@ pub(crate) struct Origin {
 }
 
 impl Notifier {
-    /// Records that a recipient has refused a message. Its next accepted one ends that, also a test message.
+    /// Records that a recipient has refused a message. The next message that it accepts clears this, even a test
+    /// message.
     pub(crate) fn record_refusal(
         &self,
         machine: &Machine,

@@ -16,7 +16,7 @@ const BLOCK: u64 = 4_096;
 /// Time between two checks of the age.
 const CHECK_INTERVAL: Span = Span::from_secs(3_600);
 
-/// The output files of a node.
+/// The size and the age of each output file, kept in memory to find the oldest ones without reading the folder.
 #[derive(Debug, Default)]
 pub(super) struct FileIndex {
     files: BTreeMap<LeaseId, StoredFile>,

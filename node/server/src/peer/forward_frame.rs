@@ -27,7 +27,6 @@ const PREFIX: usize = 5;
 pub struct ForwardedRequest {
     /// Method, path, headers and caller.
     pub head: RequestHead,
-    /// The body of the request.
     pub body: Bytes,
 }
 
@@ -60,7 +59,6 @@ pub struct RequestHead {
 pub struct ForwardedResponse {
     /// Status and headers.
     pub head: ResponseHead,
-    /// The body of the response.
     pub body: Bytes,
 }
 
@@ -69,7 +67,6 @@ pub struct ForwardedResponse {
 pub struct ResponseHead {
     /// The HTTP status.
     pub status: u16,
-    /// The headers.
     pub headers: BTreeMap<String, String>,
     /// Set if the leader could not commit the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -81,7 +78,7 @@ pub struct ResponseHead {
 pub struct ForwardFailure {
     /// Whether the outcome is known.
     pub kind: FailureKind,
-    /// The reason, for people.
+    /// The reason, as shown to users.
     pub why: String,
 }
 
@@ -108,13 +105,11 @@ pub enum FrameError {
 
 impl ForwardFailure {
     /// Creates a failure for a request that was not committed.
-    #[must_use]
     pub fn not_sent(why: &str) -> Self {
         Self { kind: FailureKind::NotSent, why: why.to_owned() }
     }
 
     /// Creates a failure for a request that may have been committed.
-    #[must_use]
     pub fn unknown(why: &str) -> Self {
         Self { kind: FailureKind::Unknown, why: why.to_owned() }
     }
@@ -135,32 +130,22 @@ impl From<&NotCommitted> for ForwardFailure {
 }
 
 impl ForwardedRequest {
-    /// Encodes the frame.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         encode(&self.head, &self.body)
     }
 
     /// Decodes a frame.
-    ///
-    /// # Errors
-    /// Fails if the version is unknown or the frame is damaged.
     pub fn decode(frame: &Bytes) -> Result<Self, FrameError> {
         decode(frame).map(|(head, body)| Self { head, body })
     }
 }
 
 impl ForwardedResponse {
-    /// Encodes the frame.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         encode(&self.head, &self.body)
     }
 
     /// Decodes a frame.
-    ///
-    /// # Errors
-    /// Fails if the version is unknown or the frame is damaged.
     pub fn decode(frame: &Bytes) -> Result<Self, FrameError> {
         decode(frame).map(|(head, body)| Self { head, body })
     }

@@ -67,7 +67,7 @@ impl NodeReport {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LeaderReport {
-    /// The nodes that answer it.
+    /// The nodes that respond to it.
     pub(crate) followers: Vec<u64>,
     /// Why it commits no firings.
     pub(crate) obstacle: Option<String>,

@@ -4,7 +4,7 @@
 //! index or time ──▶ last log entry ──▶ definition, state, watermark ──▶ next scheduled times
 //! ```
 //! The cost does not depend on how many runs came later: each schedule needs a few index reads. Time zones come from
-//! this program's data, calendars from the ledger. If retention has deleted the needed rows, the request fails.
+//! the data of this binary, calendars from the ledger. If retention has deleted the needed rows, the request fails.
 
 mod calendars;
 mod list;
@@ -39,9 +39,8 @@ const NEXT_SHOWN: usize = 5;
 impl Reports<'_> {
     /// Returns a schedule as it was at an earlier time, by its name at that time. Slow.
     ///
-    /// # Errors
-    /// `not_found` if it did not exist; `watch_expired` if retention has deleted the needed rows; `bad_request` if the
-    /// time is in the future.
+    /// Fails with `not_found` if it did not exist, and with `watch_expired` if retention has deleted the needed rows,
+    /// and with `bad_request` if the time is in the future.
     pub fn schedule_as_of(
         &self,
         machine: &Machine,

@@ -54,18 +54,15 @@ struct ExplainContext<'a> {
     runs_after_freeze: Option<bool>,
     /// With `after`: the period that contains the time, if another schedule has ended in it.
     period: Option<PeriodStatus>,
-    /// True if there is a leader.
     is_led: bool,
     verdict: Verdict,
 }
 
 impl Reports<'_> {
     /// Explains why a schedule ran, or did not run, at a time. `hosts` are the webhook hosts as this node sees them.
-    /// `lacks_worker` means that no worker with the required labels has asked for work. `is_led` means that
-    /// the cluster has a leader. Slow.
+    /// `lacks_worker` means that no worker with the required labels has asked for work. Slow.
     ///
-    /// # Errors
-    /// `not_found` if the ledger has no schedule of that name.
+    /// Fails with `not_found` if the ledger has no schedule of that name.
     pub fn explain(
         &self,
         machine: &Machine,

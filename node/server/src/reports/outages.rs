@@ -28,8 +28,7 @@ pub struct OutageFilter {
 impl Reports<'_> {
     /// Returns a page of outages, newest first. Slow.
     ///
-    /// # Errors
-    /// `bad_request` if the page token does not belong to this list; `internal` if the ledger cannot be read.
+    /// Fails with `bad_request` if the page token does not belong to this list.
     pub fn outages(&self, machine: &Machine, filter: &OutageFilter) -> Result<Page<Outage>, Problem> {
         let window = Window {
             after: filter.after.map(Timestamp::as_millis),
@@ -40,8 +39,7 @@ impl Reports<'_> {
 
     /// Returns an outage with the affected schedules in these namespaces. Slow.
     ///
-    /// # Errors
-    /// `not_found` if it does not exist; `internal` if the ledger cannot be read.
+    /// Fails with `not_found` if it does not exist.
     pub fn outage(
         &self,
         machine: &Machine,

@@ -99,8 +99,7 @@ fn waiting(machine: &Machine, namespaces: &NamespaceFilter, now: Timestamp) -> V
 impl Reports<'_> {
     /// Returns the statistics for a time range. Slow.
     ///
-    /// # Errors
-    /// `bad_request` if the time range is not valid.
+    /// Fails with `bad_request` if the time range is not valid.
     pub fn stats(&self, machine: &Machine, query: &TimeRangeQuery) -> Result<Stats, Problem> {
         let (now, mut delays) = (self.now().max(machine.clock()), StartDelays::default());
         let (from, to) = query.resolve(now)?;

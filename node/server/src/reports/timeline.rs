@@ -40,8 +40,7 @@ pub struct TimeRangeQuery {
 impl TimeRangeQuery {
     /// Returns the start and the end.
     ///
-    /// # Errors
-    /// `bad_request` if the range is empty or longer than 400 days.
+    /// Fails with `bad_request` if the range is empty or longer than 400 days.
     pub(super) fn resolve(&self, now: Timestamp) -> Result<(Timestamp, Timestamp), Problem> {
         let before = self.before.unwrap_or_else(|| now.max(self.after.unwrap_or(now)).next_millis());
         let after = self.after.unwrap_or(before - DEFAULT_RANGE);
@@ -60,8 +59,7 @@ impl TimeRangeQuery {
 impl Reports<'_> {
     /// Counts the runs of a time range in at most `buckets` buckets. Slow.
     ///
-    /// # Errors
-    /// `bad_request` if the time range is not valid; `not_found` if the schedule does not exist.
+    /// Fails with `bad_request` if the time range is not valid, and with `not_found` if the schedule does not exist.
     pub fn timeline(
         &self,
         machine: &Machine,

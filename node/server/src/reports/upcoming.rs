@@ -24,11 +24,11 @@ use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_api::upcoming::{Upcoming, UpcomingWork};
 
-/// The most schedules that are evaluated.
+/// Maximum number of schedules that are evaluated.
 const MAX_SCHEDULES: u64 = 10_000;
-/// The most items of a response.
+/// Maximum number of items in a response.
 const MAX_ITEMS: usize = 1_000;
-/// A schedule with more times than this gets one item.
+/// A schedule with more times than this is summarized in one item.
 const LISTED: usize = 24;
 /// The number of successes from which the usual duration is taken.
 const SAMPLES: usize = 3;
@@ -37,7 +37,7 @@ const MILLISECOND: Span = Span::from_millis(1);
 /// The first times of one schedule, each with its hold, and the number of all its times.
 type Times = (Vec<(Timestamp, Option<ShownHold>)>, u64);
 
-/// A freeze over the whole range that does not exist yet: what it does with scheduled times.
+/// A hypothetical freeze over the whole range, by what it would do with scheduled times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlannedFreeze {
     /// It skips them.
@@ -50,9 +50,6 @@ pub enum PlannedFreeze {
 
 impl Reports<'_> {
     /// Lists the work of the selected schedules in a range that is not in the past. Slow.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub fn upcoming(
         &self,
         machine: &Machine,
@@ -91,7 +88,7 @@ impl Reports<'_> {
                 };
                 let mut forecast = Forecast::new(machine, schedule, &series, self.planners);
                 let (times, count) = own_times(machine, schedule, &range, &series, &mut forecast, &work);
-                // A job that runs elsewhere is not held.
+                // A freeze cannot hold a job that runs elsewhere and only pings.
                 if freeze.is_some() && count > 0 && schedule.definition.target.ping().is_none() {
                     found.frozen.extend(
                         (found.frozen.len() < MAX_ITEMS).then(|| forecast.of_freeze(deferral, count)),
@@ -197,7 +194,8 @@ fn period_times(
     (starts.iter().take(LISTED + 1).chain(later).map(with_hold).collect(), starts.len() as u64)
 }
 
-/// Returns when freezes of a schedule begin in a range. They can hold a frequent one after its listed times.
+/// Returns the starts of a schedule's freezes in a range. A freeze can hold a frequent schedule after the times that
+/// are listed.
 fn freeze_starts<'a>(
     state: &'a MachineState,
     schedule: &'a Schedule,

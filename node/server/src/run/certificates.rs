@@ -8,7 +8,8 @@ use super::error::ServeError;
 use crate::config::Config;
 use crate::http::ApiTls;
 
-/// The certificates of a node. Without TLS there are none.
+/// The certificates of a node: one for its peers, and one for the API. They can be in the same files. Without TLS there
+/// are none.
 pub(super) struct Certificates {
     pub(super) peer: Option<PeerTls>,
     pub(super) api: Option<Arc<CertificateStore>>,
@@ -17,8 +18,7 @@ pub(super) struct Certificates {
 impl Certificates {
     /// Reads the certificates.
     ///
-    /// # Errors
-    /// Returns one line with the file and what to do.
+    /// The error is one line with the file and what to do.
     pub(super) fn load(config: &Config) -> Result<Self, ServeError> {
         let load =
             |files: Option<_>| files.map(CertificateStore::load).transpose().map_err(ServeError::Usage);

@@ -29,7 +29,6 @@ pub(super) struct ClockSkewMonitor {
 }
 
 /// Returns the function with which consensus limits the timestamp of each entry.
-#[must_use]
 pub fn stamp_bound(guard: ClockSkewPolicy) -> TimestampLimit {
     Arc::new(move |now, log, others| guard.clamp(now, log, Instant::now(), others))
 }
@@ -82,7 +81,7 @@ impl ClockSkewMonitor {
     }
 }
 
-/// Returns an error text if something has been `due` for longer than `patience` and the time of the `log` has not
+/// Returns an error text if something has been `due` for longer than `tolerance` and the time of the `log` has not
 /// reached it. A leader that works off a backlog advances the log's time with each tick.
 fn overdue(due: Option<Timestamp>, log: Timestamp, now: Timestamp, patience: Span) -> Option<String> {
     let due = due.filter(|due| now.since(*due) > patience && log <= *due)?;

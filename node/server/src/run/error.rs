@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use campanile_raft::StartError;
 use campanile_storage::StorageError;
 
-/// The reason why a node does not run, which also determines the exit code.
+/// The reason why a node does not run, which also determines the exit code. Each text says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ServeError {
     /// The configuration or the machine needs a fix first. Exit code 2.

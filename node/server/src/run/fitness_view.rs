@@ -13,9 +13,9 @@ use super::clock_skew::ClockSkewMonitor;
 use crate::fitness::{Facts, Fitness, NodeFitness, Statement, Verdict};
 use crate::secret_cipher;
 
-/// How long a result is used again. It counts the keys of up to 10,000 secrets.
+/// How long a result is cached, because computing it counts the keys of up to 10,000 secrets.
 const MAX_AGE: Duration = Duration::from_millis(50);
-/// A node that has not answered for this long is lost. It is asked every second.
+/// A node that has not responded for this long is lost. It is polled every second.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
 /// The source of the [`Fitness`] of a running node.
@@ -39,7 +39,7 @@ impl FitnessView {
         Self { consensus, clocks, own: Arc::new(own), known: Mutex::default() }
     }
 
-    /// Records the answer of a node, or that there was none.
+    /// Records the response of a node, or that there was none.
     pub(super) fn record(&self, node: NodeId, statement: Option<Statement>) {
         let mut known = self.lock();
         let last = known.statements.entry(node).or_insert((Instant::now(), None));
@@ -94,7 +94,7 @@ impl FitnessView {
         fitness
     }
 
-    /// Returns what this node sees of one that does not judge itself. `own` are the facts of this node.
+    /// Returns what this node can observe about one that does not evaluate itself. `own` are the facts of this node.
     fn seen_of(&self, member: &Member, others: &[&Member], fitness: &Fitness, own: &Facts) -> Facts {
         let offset = member.clock_offset_millis.unwrap_or_default();
         let third =

@@ -9,10 +9,11 @@ use crate::telemetry::LogFormat;
 
 /// The address that the command line uses without `--endpoint`.
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7700";
-/// Time for the log lines that follow a start, so that they stand above the greeting.
+/// Delay of the greeting, so that the log lines of the start appear above it.
 const AFTER: Duration = Duration::from_millis(500);
 
-/// Returns the greeting of a test node. A log in JSON has a program as its reader, and gets none.
+/// Returns the last lines of the start of `serve --dev`: where the dashboard is, and what to type next. There are none
+/// if the log is JSON, because a program reads that.
 pub(super) fn of(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Option<String> {
     if !args.dev || config.log.format == LogFormat::Json {
         return None;
@@ -40,6 +41,6 @@ pub(super) fn of(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Op
 /// Prints the greeting to standard error.
 pub(super) async fn print(greeting: String) {
     tokio::time::sleep(AFTER).await;
-    // A node also runs without a reader of its messages.
+    // Ignore the error: a closed stderr is no reason to stop the node.
     let _ = std::io::stderr().write_all(greeting.as_bytes());
 }

@@ -167,7 +167,7 @@ struct ByMember {
     member: u64,
 }
 
-/// Registers which members answer this leader, and how far they are behind it.
+/// Registers which members respond to this leader, and how far they are behind it.
 fn register_members(nodes: &[Node], to: &mut Registry) {
     let (members, lag) = <(Family<ByState, Gauge>, Family<ByMember, Gauge>)>::default();
     for state in ["reachable", "unreachable"] {

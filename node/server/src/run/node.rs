@@ -148,7 +148,7 @@ impl Node {
     }
 }
 
-/// Returns what the API answers until the node has started.
+/// Returns the text with which the API responds until the node has started.
 fn starting(config: &Config) -> String {
     let others = config.cluster.peers.iter().filter(|peer| **peer != config.peer.advertise);
     match others.cloned().collect::<Vec<_>>().join(", ") {

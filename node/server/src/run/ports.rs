@@ -14,8 +14,7 @@ use crate::config::ListenAddress;
 
 /// Listens on an address.
 ///
-/// # Errors
-/// Returns one line with the address, the configuration key, and what to do.
+/// The error is one line with the address, the configuration key, and what to do.
 pub(super) async fn bind(listen: &ListenAddress, key: &str, flag: &str) -> Result<TcpListener, ServeError> {
     let taken = TcpListener::bind((listen.host(), listen.port())).await;
     taken.map_err(|error| ServeError::Usage(refused(listen, key, flag, &error)))

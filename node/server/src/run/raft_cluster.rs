@@ -82,7 +82,7 @@ impl RaftCluster {
         (self.consensus.leader().map(|(node, _)| node), self.consensus.machine().epoch().0, self.is_leader())
     }
 
-    /// Returns the voter that lags least, of the fittest ones that answer.
+    /// Returns the voter that lags least, among the fittest ones that respond.
     fn successor(&self) -> Option<NodeId> {
         let (status, fitness) = (self.consensus.status(), self.fitness());
         let order = |member: &Member| fitness.order_of_succession(member.node);
@@ -179,7 +179,7 @@ impl ClusterHandle for RaftCluster {
         let status = self.consensus.status();
         let (itself, leader) = (status.node, status.leader_with_quorum);
         let (leads, now) = (leader == Some(itself), self.clocks.now());
-        // A leader knows more from its heartbeats than from its last probe.
+        // A leader's heartbeats are more recent than its last probe, so a response to them overrides an absence.
         let absence = |member: &Member| {
             member
                 .absence
@@ -193,7 +193,7 @@ impl ClusterHandle for RaftCluster {
             role: role(member, leader).to_owned(),
             reachable: match member.answers() {
                 _ if member.node == itself => Some(true),
-                // A node that has not answered this leader yet was down before its election.
+                // A node that has not responded to this leader yet was down before its election.
                 None if leads => Some(false),
                 answers => answers,
             },

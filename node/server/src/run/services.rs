@@ -53,13 +53,10 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that a node needs to start.
 pub struct NodeDependencies {
-    /// The name of the cluster.
     pub cluster: String,
-    /// The wall clock of the machine.
     pub clock: Clock,
     /// Limits for the clock. Consensus must use the same ones ([`stamp_bound`]).
     pub guard: ClockSkewPolicy,
-    /// Options for planning.
     pub plan: plan::PlannerOptions,
     /// How much of the ledger is kept.
     pub retention: Retention,
@@ -85,7 +82,7 @@ pub struct NodeDependencies {
     pub keeping: Option<BackupServices>,
     /// Stores the outputs of jobs. `None` if there is no disk.
     pub outputs: Option<OutputStore>,
-    /// Sends messages to people. `None` sends none.
+    /// Sends alerts. `None` sends none.
     pub notifier: Option<Arc<Notifier>>,
     /// Limits the work by the free space of the disk.
     pub disk: DiskGuard,
@@ -112,7 +109,6 @@ pub struct NodeServices {
 
 impl NodeServices {
     /// Starts all services on a running `consensus`, in the current async runtime.
-    #[must_use]
     pub fn start(consensus: Consensus, setting: NodeDependencies) -> Self {
         let node = consensus.clone();
         node.enter(|| Self::begin(consensus, setting))
@@ -242,19 +238,16 @@ impl NodeServices {
     }
 
     /// Returns the state of the HTTP API.
-    #[must_use]
     pub fn app(&self) -> &App {
         &self.app
     }
 
     /// Returns the consensus that the services use.
-    #[must_use]
     pub fn consensus(&self) -> &Consensus {
         &self.consensus
     }
 
     /// Returns the cluster as this node sees it.
-    #[must_use]
     pub fn quorum(&self) -> Arc<dyn ClusterHandle> {
         Arc::clone(&self.cluster) as Arc<dyn ClusterHandle>
     }

@@ -1,4 +1,4 @@
-//! Installs the time zone data of `tzdata_dir`, if it is newer than that of the program.
+//! Installs the time zone data of `tzdata_dir`, if it is newer than that of the binary.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::error::ServeError;
 /// The file with the version and the names of all zones. `make install` of the tz database writes it.
 const INDEX: &str = "tzdata.zi";
 
-/// Reads the directory. It must be called before any pattern is parsed.
+/// Reads the directory. It must be called before any cron expression is parsed.
 pub(super) fn install(directory: &Path) -> Result<(), ServeError> {
     let invalid = |why: String| {
         let directory = directory.display();

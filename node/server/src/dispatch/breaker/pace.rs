@@ -6,10 +6,11 @@ use tokio::time::Instant;
 /// Length of a counting step. Spreads the requests over each second.
 const STEP: Duration = Duration::from_millis(100);
 const STEPS_PER_SECOND: u32 = 10;
-/// The limit ends after 10 seconds. The last second allows more than a node sends.
+/// The ramp-up ends after 10 seconds, because by then it allows more than a node can send.
 const STEPS: u32 = 10 * STEPS_PER_SECOND;
 
-/// The rate limit of one host since it responds again.
+/// The slow start of a host that responds again: 10 requests in the first second, and twice as many in each further
+/// one.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RampUp {
     since: Instant,
@@ -20,7 +21,6 @@ pub(super) struct RampUp {
 }
 
 impl RampUp {
-    /// Starts the limit at `now`.
     pub(super) const fn new(now: Instant) -> Self {
         Self { since: now, step: 0, passed: 0 }
     }

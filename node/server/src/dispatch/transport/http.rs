@@ -65,17 +65,13 @@ pub struct HttpTransport {
 impl HttpTransport {
     /// Creates a transport for the targets that `egress` allows. Also returns a warning if this machine has no CA
     /// certificates for `https`.
-    ///
-    /// # Errors
-    /// As [`Self::with_ca_file`].
     pub fn new(egress: Arc<EgressPolicy>) -> Result<(Self, Option<String>), ClientBuildError> {
         Self::with_ca_file(egress, None)
     }
 
     /// Like [`Self::new`], and trusts the CA certificates in a file, in addition to those of the system.
     ///
-    /// # Errors
-    /// [`ClientBuildError`] if the file has no valid CA certificate.
+    /// Fails with [`ClientBuildError`] if the file has no valid CA certificate.
     pub fn with_ca_file(
         egress: Arc<EgressPolicy>,
         ca_file: Option<&Path>,

@@ -5,16 +5,17 @@
 
 use std::fmt::Write as _;
 
-/// The CloudEvents version.
 const SPEC_VERSION: &str = "1.0";
-/// The event type. Receivers filter by it, so it must never change.
+/// The CloudEvents type. Receivers filter by it, so it must never change.
 const TYPE: &str = "dev.campanile.firing";
 
-/// Returns the headers for a run.
+/// Returns the CloudEvents headers for a run: version 1.0, HTTP binding in binary mode.
+///
+/// The body is the unchanged payload. `content-type` is the `datacontenttype` of the event, so that attribute has no
+/// header. There is no `ce-subject`, because the schedule is already the source.
 ///
 /// `firing` is the id of the run. It is the same in every attempt, so receivers can detect duplicates by source and id.
 /// `schedule` is `namespace/name`. `scheduled_at` is the scheduled time in RFC 3339.
-#[must_use]
 pub fn headers(firing: &str, schedule: &str, scheduled_at: &str) -> [(&'static str, String); 5] {
     [
         ("ce-specversion", SPEC_VERSION.to_owned()),

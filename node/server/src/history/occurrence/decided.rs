@@ -21,9 +21,9 @@ const RUNS: u32 = 10;
 const PASSED: usize = 4_096;
 /// The maximum number of rows that one search reads.
 const READ: usize = 64;
-/// Shorter waits need no explanation.
+/// Shorter delays need no explanation.
 pub(crate) const NOTABLE_DELAY: Span = Span::from_millis(100);
-/// Firings in the same minute count as neighbours. In milliseconds.
+/// One minute in milliseconds. Firings in the same minute count as nearby.
 const MINUTE: i64 = 60_000;
 
 impl HistoryReader<'_> {
@@ -233,7 +233,7 @@ impl HistoryReader<'_> {
         Ok(found)
     }
 
-    /// Scans the keys of a schedule in a window, at most [`PASSED`]. Returns `false` if there are more.
+    /// Scans the keys of a schedule in a window, at most [`MAX_SCANNED_KEYS`]. Returns `false` if there are more.
     fn scan<'b>(
         &'b self,
         uid: ScheduleUid,

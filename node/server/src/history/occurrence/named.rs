@@ -13,7 +13,8 @@ use crate::history::index_keys::{ChangeKind, named};
 use crate::history::{HistoryReader, HistoryStore, rows};
 use campanile_api::problem::Problem;
 
-/// The incarnation of a name. If it was created after the scheduled time, also when and by whom.
+/// The incarnation of a name: one of the schedules that have had it. If it was created after the scheduled time, also
+/// when and by whom.
 type CreatedAfter = (ScheduleUid, Option<(Timestamp, String)>);
 
 impl HistoryReader<'_> {
@@ -145,7 +146,7 @@ impl HistoryStore {
         if is_whole { Ok(Timestamp::from_millis(i64::MIN)) } else { self.known_since(machine) }
     }
 
-    /// Returns the gap between leaders that contains the scheduled time `at`, for a decision at `decided`.
+    /// Returns the outage that contains the scheduled time `at`, for a decision at `decided`.
     pub(super) fn leader_gap_at(
         &self,
         at: Timestamp,

@@ -33,7 +33,7 @@ impl fmt::Debug for OutputReader {
     }
 }
 
-/// The channels, and the sources of the details in messages.
+/// Composes one message and sends it. It has the channels, and the sources of the details in messages.
 #[derive(Clone)]
 pub(in crate::leader) struct Sender {
     pub(in crate::leader) notifier: Arc<Notifier>,
@@ -55,7 +55,7 @@ impl Sender {
         if events.is_empty() {
             return Ok(());
         }
-        // A node that hangs must not keep back the last lines.
+        // If the node with the output hangs, send the message with only the last lines.
         let _ = timeout(SEND_TIMEOUT, self.complete_outputs(&mut events)).await;
         let (cluster, notices, most) =
             (self.notifier.cluster.clone(), unsent.to_vec(), recipient.max_events());
@@ -65,7 +65,7 @@ impl Sender {
         sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
     }
 
-    /// Replaces the last lines, which the ledger has, by the whole outputs.
+    /// Replaces the last lines, which are all that the ledger has, with the complete outputs.
     async fn complete_outputs(&self, events: &mut [NotifyEvent]) {
         let (Some(OutputReader(read)), mut bytes) = (&self.outputs, 0) else { return };
         for event in events.iter_mut().filter(|event| event.output.as_deref().is_some_and(is_cut)) {

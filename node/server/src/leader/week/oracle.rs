@@ -46,7 +46,7 @@ pub(super) fn check(ledger: &[EventRow], messages: &[(Timestamp, NotifyMessage)]
         assert!(!alerts.is_empty(), "{name} was never reported");
     }
 
-    // Gone, back, gone again, and back for good. The short reboots are no news.
+    // Gone, back, gone again, and permanently back. The short reboots cause no alert.
     assert_eq!(about(&is_of_reboot).len(), 4, "{:?}", about(&is_of_reboot));
     let expected = ["db/payroll", "web/sync", "batch/", "web/flaky", "db/sometimes-long"];
     let others = messages.iter().flat_map(|(_, message)| &message.events).filter(|event| {

@@ -52,7 +52,7 @@ pub(super) fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Opti
     operation(update)
 }
 
-/// Returns the schedules that have ended to wait.
+/// Returns the change for the schedules that no longer wait for a worker.
 pub(super) fn plan_waits(state: &Machine, view: &View, now: Timestamp, patience: Span) -> Option<Operation> {
     let (roster, now) = (state.roster(), now.max(state.clock()));
     let mut ready = Ready::new();

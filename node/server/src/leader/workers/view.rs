@@ -12,9 +12,10 @@ use crate::worker_registry::{Announcement, SeenWorker};
 /// A worker is live if it has sent any request within this time.
 pub(in crate::leader) const LIVE_FOR: Duration = Duration::from_secs(120);
 
-/// The workers that the nodes have reported in this term.
+/// The workers that the nodes have reported in this term. The leader remembers them, because the node that received
+/// their requests can fail.
 ///
-/// Ages count up to the start of the last update. So a node that hangs makes no worker look silent.
+/// Ages are measured up to the start of the last update, so that a node that hangs makes no worker look silent.
 #[derive(Debug)]
 pub(super) struct View {
     workers: BTreeMap<WorkerKey, Sighting>,
@@ -30,7 +31,7 @@ struct Sighting {
     said: Announcement,
     /// When it last asked for work or signed off.
     asked_at: Instant,
-    /// The same with heartbeats.
+    /// When it last sent any request, including a heartbeat.
     seen_at: Instant,
 }
 
@@ -51,7 +52,7 @@ impl View {
         self.updated_at = now;
     }
 
-    /// Records a worker of the answer to a request that was sent `at` this time.
+    /// Records a worker from the response to a poll that was sent `at` this time.
     pub(super) fn record(&mut self, worker: SeenWorker, at: Instant) {
         let (key, before) = (worker.key(), |age| at.checked_sub(age).unwrap_or(at));
         let mut asked_at = before(worker.asked_ago());
@@ -75,8 +76,8 @@ impl View {
         self.age(asked_at.max(self.started_at)) >= self.patience
     }
 
-    /// Returns the live workers of a queue by name, with what they have said. A new leader adds those of `listed` that can
-    /// still be live.
+    /// Returns the live workers of a queue by name, with their announcements. A new leader adds those of `listed` that
+    /// may still be live.
     pub(super) fn live<'a>(
         &'a self,
         queue: &Arc<str>,

@@ -17,7 +17,7 @@ use crate::history::changes::until_index;
 use crate::history::index_keys::calendar_named;
 use campanile_api::problem::Problem;
 
-/// The calendars at an earlier time.
+/// The calendars at an earlier time, with the previous versions that were kept then.
 pub(super) struct PastCalendars<'a> {
     history: &'a HistoryStore,
     moment: LogPosition,

@@ -20,8 +20,10 @@ const LOOKED_AT: usize = 2_000;
 impl Reports<'_> {
     /// Returns a page of the schedules that existed at an earlier time. Slow.
     ///
-    /// # Errors
-    /// As [`Reports::schedule_as_of`]; `bad_request` if the page token does not belong to this list.
+    /// They are ordered by uid, which is the order of their creation. The ledger has no index by name, so a list by
+    /// name would have to read all schedules for each page.
+    ///
+    /// Fails like [`Reports::schedule_as_of`], and with `bad_request` if the page token does not belong to this list.
     pub fn list_as_of(
         &self,
         machine: &Machine,

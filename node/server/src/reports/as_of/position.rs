@@ -24,8 +24,7 @@ pub enum AsOf {
 impl AsOf {
     /// Parses a log index or a time.
     ///
-    /// # Errors
-    /// `bad_request` if the text is neither.
+    /// Fails with `bad_request` if the text is neither.
     pub fn read(text: &str) -> Result<Self, Problem> {
         if let Ok(index) = text.parse() {
             return Ok(Self::Index(index));

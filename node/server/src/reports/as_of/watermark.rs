@@ -24,7 +24,7 @@ pub(super) fn find(
     series: Option<&Occurrences>,
     moment: LogPosition,
 ) -> Result<Timestamp, Problem> {
-    // Nothing is decided before its time, except when a user moves the watermark forward. `standing` contains that.
+    // Nothing is decided before its time, except when a user moves the watermark forward. `past` includes that case.
     let before = Some(moment.at.next_millis().as_millis());
     let window = Window { after: Some(standing.watermark_at_least.as_millis()), before };
     for (scanned, entry) in history.entries(uid, None, window, Order::Descending).enumerate() {

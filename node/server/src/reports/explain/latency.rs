@@ -10,7 +10,8 @@ use campanile_api::explain::LatencyStep;
 use campanile_api::firing::{Attempt, Firing, LeaseHolder};
 use campanile_api::time::Rfc3339;
 
-/// Returns the steps of the first run, or nothing if there was none. `cause` is the known reason for a late decision.
+/// Splits the time from the scheduled time to the end of the first run into steps, and explains the long ones. Returns
+/// nothing if there was no run. `cause` is the known reason for a late decision.
 pub(super) fn of(account: &OccurrenceRecord, cause: Option<String>) -> Vec<LatencyStep> {
     let Some(firing) = account.firings.first() else { return Vec::new() };
     let mut way = StepBuilder { last: firing.scheduled_at.0, hops: Vec::new() };

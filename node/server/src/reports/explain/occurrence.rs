@@ -13,7 +13,7 @@ use campanile_core::time::{Span, Timestamp};
 const DST: Span = Span::from_secs(3 * 3600);
 const MINUTE: i64 = 60_000;
 
-/// What the specs say about a time.
+/// Whether a time is a scheduled time of a definition, and if not, why.
 #[derive(Debug, Default)]
 pub(super) struct OccurrenceCheck {
     /// Whether it is a scheduled time. `None` if this node cannot evaluate the definition.

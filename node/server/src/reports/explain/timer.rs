@@ -16,16 +16,15 @@ use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_api::timer::{FoundTimers, Timer, TimerExplanation};
 
-/// The most schedules whose past is searched for a key.
+/// Maximum number of schedules whose history is searched for a key.
 const SEARCHED: usize = 5_000;
-/// The most timers that a search returns.
+/// Maximum number of timers that a search returns.
 const FOUND: usize = 100;
 
 impl Reports<'_> {
     /// Explains what happened last to the timer with a key.
     ///
-    /// # Errors
-    /// `not_found` if the ledger has no schedule of that name.
+    /// Fails with `not_found` if the ledger has no schedule of that name.
     pub fn explain_timer(
         &self,
         machine: &Machine,
@@ -60,9 +59,6 @@ impl Reports<'_> {
     }
 
     /// Explains the timers with a key, in all schedules of these namespaces.
-    ///
-    /// # Errors
-    /// `internal` if the ledger cannot be read.
     pub fn find_timers(
         &self,
         machine: &Machine,

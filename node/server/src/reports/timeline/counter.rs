@@ -6,7 +6,7 @@ use campanile_core::machine::Machine;
 use crate::history::outcomes::OutcomeEvent;
 use campanile_api::timeline::{Lateness, OutcomeCounts};
 
-/// A running count.
+/// A running count of the results of scheduled times.
 #[derive(Debug, Default)]
 pub(in crate::reports) struct OutcomeCounter {
     counts: OutcomeCounts,
@@ -28,7 +28,7 @@ impl OutcomeCounter {
             OutcomeEvent::Started { .. } => {}
             OutcomeEvent::Ended { state, .. } => *ended(counts, state) += 1,
             OutcomeEvent::Corrected { correction, .. } => {
-                // If an earlier part of the count has the first result, it stays.
+                // If the original result was counted in an earlier page of this report, it cannot be corrected here.
                 if let Some(fewer) = ended(counts, correction.from).checked_sub(1) {
                     *ended(counts, correction.from) = fewer;
                     *ended(counts, correction.to) += 1;

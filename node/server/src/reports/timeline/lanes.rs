@@ -39,8 +39,7 @@ impl Reports<'_> {
     /// Returns the past and planned firings of these schedules in at most `buckets` buckets. Slow if they were not
     /// requested before.
     ///
-    /// # Errors
-    /// `bad_request` if the time range is not valid; `internal` if the ledger cannot be read.
+    /// Fails with `bad_request` if the time range is not valid.
     pub fn lanes(
         &self,
         machine: &Machine,

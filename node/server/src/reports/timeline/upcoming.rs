@@ -12,12 +12,12 @@ use crate::history::NamespaceFilter;
 use crate::planners::report_budget;
 use crate::reports::Reports;
 
-/// Maximum number of schedules that are counted. Those that are due first count.
+/// Maximum number of schedules whose future times are counted. Those that are due first are included.
 const SCHEDULES: usize = 10_000;
 /// Up to this number, the scheduled times of a schedule are listed one by one. Above it, each bucket is counted.
 const WALKED: u64 = 500;
 
-/// The number of future scheduled times.
+/// The number of future scheduled times, by the current definitions and calendars and this node's time zone data.
 #[derive(Debug)]
 pub(super) struct UpcomingCounts {
     /// Scheduled times per bucket.

@@ -80,7 +80,7 @@ fn overlap(case: &ExplainContext<'_>, skip: &SkipRecord, late: &str) -> String {
         (None, None) => "another of its firings was still running".to_owned(),
     };
     let full = if rule == "skip" { "" } else { ", and no more may wait" };
-    // The runs at the time of the decision count, which can be long after the scheduled time.
+    // Overlap is checked at the time of the decision, which can be long after the scheduled time.
     if skip.decided.at.0.since(case.at) < LATE {
         return format!("When it was due, {other}{full}: overlap is {rule}.");
     }
