@@ -50,28 +50,28 @@ impl BackupService {
         &self,
         stale_since: Option<Rfc3339>,
     ) -> Result<(BackupHeader, impl Stream<Item = io::Result<Bytes>> + Send + use<>), Problem> {
-        let place = self.permit.clone().try_acquire_owned().map_err(|_| {
+        let permit = self.permit.clone().try_acquire_owned().map_err(|_| {
             Problem::new(
                 Code::RateLimited,
                 "another backup of this node is running; try again when it has ended",
             )
         })?;
-        let image = self.consensus.snapshot_now().await;
-        let image = image.map_err(|error| Problem::new(Code::NotReady, error.to_string()))?;
-        let note = self.note(&image, stale_since);
+        let snapshot = self.consensus.snapshot_now().await;
+        let snapshot = snapshot.map_err(|error| Problem::new(Code::NotReady, error.to_string()))?;
+        let header = self.header(&snapshot, stale_since);
         let (chunks, received) = mpsc::channel(runtime::blocking_channel_size(IN_FLIGHT));
-        let head = serde_json::to_vec(&note).unwrap_or_default();
+        let encoded = serde_json::to_vec(&header).unwrap_or_default();
         runtime::blocking(move || {
             // Released when the copy ends or the client disconnects.
-            let _place = place;
-            copy(&image, &head, &ChunkWriter(chunks));
+            let _permit = permit;
+            copy(&snapshot, &encoded, &ChunkWriter(chunks));
         });
         let chunks =
             stream::unfold(received, |mut chunks| async move { Some((chunks.recv().await?, chunks)) });
-        Ok((note, chunks))
+        Ok((header, chunks))
     }
 
-    fn note(&self, image: &LocalSnapshot, stale_since: Option<Rfc3339>) -> BackupHeader {
+    fn header(&self, snapshot: &LocalSnapshot, stale_since: Option<Rfc3339>) -> BackupHeader {
         BackupHeader {
             kind: KIND.into(),
             format: FORMAT,
@@ -79,17 +79,17 @@ impl BackupService {
             cluster: self.cluster.clone(),
             node: self.consensus.node().0,
             made_at: Rfc3339(self.clock.now()).to_string(),
-            index: image.index().0,
+            index: snapshot.index().0,
             stale_since: stale_since.map(|at| at.to_string()),
         }
     }
 }
 
-fn copy(image: &LocalSnapshot, note: &[u8], chunks: &ChunkWriter) {
-    match image.write(note, BufWriter::with_capacity(CHUNK_BYTES, chunks)) {
-        Ok(()) => tracing::info!(index = image.index().0, "backup completed"),
+fn copy(snapshot: &LocalSnapshot, header: &[u8], chunks: &ChunkWriter) {
+    match snapshot.write(header, BufWriter::with_capacity(CHUNK_BYTES, chunks)) {
+        Ok(()) => tracing::info!(index = snapshot.index().0, "backup completed"),
         Err(error) => {
-            tracing::warn!(index = image.index().0, %error, "backup failed");
+            tracing::warn!(index = snapshot.index().0, %error, "backup failed");
             // The client has often disconnected. If not, the error keeps it from accepting an incomplete file.
             let _ = chunks.send(Err(io::Error::other(error)));
         }

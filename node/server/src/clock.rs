@@ -1,7 +1,7 @@
 //! The wall clock of a node. Only this module reads it; all other code receives the time as a parameter.
 //!
 //! A node's clock ignores short jumps ahead ([`Clock::without_leaps`]). [`skew`] checks whether it differs too much from
-//! the peers. Tests can move the clock of a running node with a file ([`Clock::of_node`]), and simulations provide
+//! the peers. Tests can move the clock of a running node with a file ([`Clock::for_node`]), and simulations provide
 //! their own ([`Clock::from_source`]).
 
 mod leap;
@@ -47,7 +47,7 @@ enum Source {
 struct Filtered {
     wall: Clock,
     /// Creation time, by the monotonic clock of the runtime.
-    began: tokio::time::Instant,
+    started_at: tokio::time::Instant,
     filter: Mutex<LeapFilter>,
 }
 
@@ -63,7 +63,7 @@ impl Clock {
 
     /// Returns the clock of a node, without jumps. It is the system's clock, unless `CAMPANILE_TEST_CLOCK_FILE` names a
     /// file with an offset for tests. A warning is logged then.
-    pub fn of_node() -> Self {
+    pub fn for_node() -> Self {
         Self(FileOffset::from_environment().map_or(Source::System, Source::Moved)).without_leaps()
     }
 
@@ -76,9 +76,9 @@ impl Clock {
     /// time continues by the monotonic clock. The state is leaked, so that the clock can be copied.
     #[must_use]
     pub fn without_leaps(self) -> Self {
-        let began = tokio::time::Instant::now();
-        let filter = Mutex::new(LeapFilter::new(saturated(self.micros()), self.monotonic(began)));
-        Self(Source::Filtered(Box::leak(Box::new(Filtered { wall: self, began, filter }))))
+        let started_at = tokio::time::Instant::now();
+        let filter = Mutex::new(LeapFilter::new(saturated(self.micros()), self.monotonic(started_at)));
+        Self(Source::Filtered(Box::leak(Box::new(Filtered { wall: self, started_at, filter }))))
     }
 
     /// Returns how far the system's clock is ahead of this one, while a jump is ignored.
@@ -121,10 +121,10 @@ impl Clock {
     }
 
     /// Returns microseconds of a clock that is never set and that continues while the machine sleeps. A simulation uses
-    /// its runtime's clock, which starts at `began`.
-    fn monotonic(&self, began: tokio::time::Instant) -> i64 {
+    /// its runtime's clock, which starts at `started_at`.
+    fn monotonic(&self, started_at: tokio::time::Instant) -> i64 {
         match self.0 {
-            Source::Given(_) => i64::try_from(began.elapsed().as_micros()).unwrap_or(i64::MAX),
+            Source::Given(_) => i64::try_from(started_at.elapsed().as_micros()).unwrap_or(i64::MAX),
             Source::Moved(moved) => boot_micros() + moved.slept_ms() * 1_000,
             _ => boot_micros(),
         }
@@ -137,7 +137,7 @@ impl Filtered {
         let mut filter = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
         // Read the monotonic clock first. A pause between the two reads then looks like a jump ahead, and not like a
         // step back.
-        let monotonic = self.wall.monotonic(self.began);
+        let monotonic = self.wall.monotonic(self.started_at);
         let shown = filter.read(saturated(self.wall.micros()), monotonic);
         action(&mut filter, shown, monotonic)
     }

@@ -145,12 +145,12 @@ pub enum NotCommitted {
     #[error("too many requests are in flight")]
     Busy,
     /// Not committed: the operation is larger than a log entry may be. A retry does not help.
-    #[error("the log entry would have {bytes} bytes; the maximum is {most}")]
+    #[error("the log entry would have {bytes} bytes; the maximum is {max}")]
     TooLarge {
         /// The size of the operation.
         bytes: usize,
         /// The maximum size.
-        most: usize,
+        max: usize,
     },
     /// Not committed: the format version of the cluster does not have the operation. A retry does not help.
     #[error(transparent)]
@@ -171,7 +171,7 @@ impl From<ProposeError> for NotCommitted {
         match error {
             ProposeError::NotLeader => Self::NotSent(error.to_string()),
             ProposeError::Busy => Self::Busy,
-            ProposeError::TooLarge { bytes } => Self::TooLarge { bytes, most: COMMAND_LIMIT },
+            ProposeError::TooLarge { bytes } => Self::TooLarge { bytes, max: COMMAND_LIMIT },
             ProposeError::NeedsUpgrade(upgrade) => Self::NeedsUpgrade(upgrade),
             ProposeError::Unknown(why) => Self::Unknown(why),
             ProposeError::Stopped(why) => Self::Stopped(why),

@@ -68,7 +68,7 @@ struct GuardState {
 
 impl DiskGuard {
     /// Creates a guard for the disk with this directory. It has no limit if `limit` is 0.
-    pub fn of_directory(path: &Path, limit: u64) -> Self {
+    pub fn for_directory(path: &Path, limit: u64) -> Self {
         let path = path.to_owned();
         Self::new(limit, move || free_space(&path))
     }
@@ -139,7 +139,7 @@ impl DiskGuard {
 
     /// Checks whether the free space allows an operation of a user.
     ///
-    /// Fails with `insufficient_storage` with the free space and the limit.
+    /// Fails with `insufficient_storage`, and names the free space and the limit.
     pub fn check(&self, operation: &Operation) -> Result<(), Problem> {
         if is_always_allowed(operation) { Ok(()) } else { self.check_space() }
     }

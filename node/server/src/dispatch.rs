@@ -70,7 +70,7 @@ const SATURATED_POLL: Duration = Duration::from_millis(10);
 /// Pause after a command that could not be committed.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Timeout for acquiring leases. Most of a lease must be left when the reply arrives.
-const BEGIN_WITHIN: Duration = Duration::from_secs(2);
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two checks while there is only work that other nodes prefer, or while this node is not fit.
 const FOREIGN_WORK_POLL: Duration = Duration::from_millis(50);
 /// Maximum age of the member list that is used to share the work.
@@ -97,20 +97,20 @@ pub struct DispatchContext {
 }
 
 /// Runs the dispatcher until `stop`. After `drain` no new attempts start, but running ones continue.
-pub async fn run(tools: DispatchContext, begin_nothing: CancellationToken, stop: CancellationToken) {
-    let listener = CancellationWatcher::new(Arc::clone(&tools.quorum), Arc::clone(&tools.limiter));
-    let shares = ScheduleAffinity::of(&*tools.quorum);
+pub async fn run(context: DispatchContext, drain: CancellationToken, stop: CancellationToken) {
+    let watcher = CancellationWatcher::new(Arc::clone(&context.quorum), Arc::clone(&context.limiter));
+    let affinity = ScheduleAffinity::new(&*context.quorum);
     let dispatcher =
-        Dispatcher { tools, shares, seen_at: Instant::now(), clock_ahead_by: Span::ZERO, failing: false };
-    tokio::join!(dispatcher.run(begin_nothing, stop.clone()), listener.run(stop));
+        Dispatcher { context, affinity, refreshed_at: Instant::now(), clock_ahead_by: Span::ZERO, failing: false };
+    tokio::join!(dispatcher.run(drain, stop.clone()), watcher.run(stop));
 }
 
 /// Acquires leases and starts attempts.
 struct Dispatcher {
-    tools: DispatchContext,
-    shares: ScheduleAffinity,
+    context: DispatchContext,
+    affinity: ScheduleAffinity,
     /// When the member list was last read.
-    seen_at: Instant,
+    refreshed_at: Instant,
     /// How far this node's clock is ahead of the log's time. Set when a lease was requested too early; usually zero.
     clock_ahead_by: Span,
     /// True if the last command failed, so that a long outage is logged only once.
@@ -119,25 +119,25 @@ struct Dispatcher {
 
 impl Dispatcher {
     /// Runs until either token is cancelled. If a command is in progress at `stop`, its leases expire unused.
-    async fn run(mut self, begin_nothing: CancellationToken, stop: CancellationToken) {
+    async fn run(mut self, drain: CancellationToken, stop: CancellationToken) {
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            () = begin_nothing.cancelled() => return,
+            () = drain.cancelled() => return,
             () = self.catch_up() => {}
         }
         loop {
-            let places = tokio::select! {
+            let batch = tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = begin_nothing.cancelled() => return,
-                places = self.next() => places,
+                () = drain.cancelled() => return,
+                batch = self.next() => batch,
             };
             // Do not cancel this on `drain`: committed leases would stay unused until they expire.
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = self.begin(places) => {}
+                () = self.begin(batch) => {}
             }
         }
     }
@@ -145,99 +145,99 @@ impl Dispatcher {
     /// Waits until this node has applied everything that is committed now. An earlier process of this node may have
     /// sent attempts that are not in the state on disk.
     async fn catch_up(&self) {
-        while let Err(why) = self.tools.quorum.read_barrier().await {
+        while let Err(why) = self.context.quorum.read_barrier().await {
             tracing::debug!(%why, "waiting for this node to catch up before it sends webhooks");
-            self.tools.quorum.wait_leader_change(PAUSE).await;
+            self.context.quorum.wait_leader_change(PAUSE).await;
         }
     }
 
     /// Waits for runs that can start. Cancel safe.
     async fn next(&mut self) -> Vec<ReadyFiring> {
         loop {
-            if !self.tools.quorum.fitness().takes_attempts() {
+            if !self.context.quorum.fitness().takes_attempts() {
                 tokio::time::sleep(FOREIGN_WORK_POLL).await;
                 continue;
             }
-            let view = self.tools.quorum.state();
+            let view = self.context.quorum.state();
             self.refresh_membership();
-            let now = (self.tools.clock.now() - self.clock_ahead_by).max(view.clock());
+            let now = (self.context.clock.now() - self.clock_ahead_by).max(view.clock());
             // Subscribe before the check, so that a permit that is released in between is not missed.
-            let freed = self.tools.limiter.released();
-            let sends = |uid, waited| self.shares.should_send(uid, waited);
-            match self.tools.limiter.select_ready(&view, now, MAX_BATCH, sends) {
-                Selection::Found(places) => return places,
+            let freed = self.context.limiter.released();
+            let sends = |uid, waited| self.affinity.should_send(uid, waited);
+            match self.context.limiter.select_ready(&view, now, MAX_BATCH, sends) {
+                Selection::Found(batch) => return batch,
                 Selection::Idle => self.wait(&view, now).await,
-                Selection::Saturated => self.wait_for_seat(freed).await,
+                Selection::Saturated => self.wait_for_permit(freed).await,
             }
         }
     }
 
     /// Refreshes the member list, which decides how the work is shared.
     fn refresh_membership(&mut self) {
-        if self.seen_at.elapsed() >= runtime::poll_interval(MEMBERSHIP_MAX_AGE) {
-            self.shares = ScheduleAffinity::of(&*self.tools.quorum);
-            let (view, has_others) = (self.tools.quorum.state(), self.shares.has_others());
-            self.tools.limiter.retain_unanswered(|firing| has_others && view.firing(firing).is_some());
-            self.seen_at = Instant::now();
+        if self.refreshed_at.elapsed() >= runtime::poll_interval(MEMBERSHIP_MAX_AGE) {
+            self.affinity = ScheduleAffinity::new(&*self.context.quorum);
+            let (view, has_others) = (self.context.quorum.state(), self.affinity.has_others());
+            self.context.limiter.retain_unanswered(|firing| has_others && view.firing(firing).is_some());
+            self.refreshed_at = Instant::now();
             self.clock_ahead_by = Span::ZERO;
         }
     }
 
     /// Requests leases for these runs, and starts those that get one.
-    async fn begin(&mut self, places: Vec<ReadyFiring>) {
+    async fn begin(&mut self, batch: Vec<ReadyFiring>) {
         // Count the lease from before the request, so that it ends here no later than on any other node.
-        let asked_at = Instant::now();
-        let item = |place: &ReadyFiring| BeginAttempt {
-            firing: place.firing.id,
-            attempt: next_attempt(&place.firing),
-            ttl: lease_of(&place.firing),
+        let requested_at = Instant::now();
+        let item = |ready: &ReadyFiring| BeginAttempt {
+            firing: ready.firing.id,
+            attempt: next_attempt(&ready.firing),
+            ttl: lease_duration(&ready.firing),
         };
-        let holder = Holder::Node(self.tools.quorum.node());
-        let begin = BeginAttempts { holder, items: places.iter().map(item).collect() };
-        let under_way = self.tools.metrics.begin_in_flight(places.len());
-        let result = self.tools.lease_commands.begin(begin, asked_at + BEGIN_WITHIN).await;
-        drop(under_way);
+        let holder = Holder::Node(self.context.quorum.node());
+        let begin = BeginAttempts { holder, items: batch.iter().map(item).collect() };
+        let in_flight = self.context.metrics.begin_in_flight(batch.len());
+        let result = self.context.lease_commands.begin(begin, requested_at + BEGIN_TIMEOUT).await;
+        drop(in_flight);
         match result {
             Ok(leases) => {
                 self.recovered();
-                for (place, lease) in places.into_iter().zip(leases) {
+                for (ready, lease) in batch.into_iter().zip(leases) {
                     match lease {
-                        Ok(lease) => self.start(Attempt { place, lease, requested_at: asked_at }),
+                        Ok(lease) => self.start(Attempt { ready, lease, requested_at }),
                         // Another node has the lease, or this node got it in a request whose reply was lost.
                         Err(LeaseError::OtherAttempt | LeaseError::NotLive) => {
-                            self.recover_lease(place, asked_at)
+                            self.recover_lease(ready, requested_at)
                         }
-                        Err(refused) => self.skip(&place, refused),
+                        Err(refused) => self.skip(&ready, refused),
                     }
                 }
             }
-            Err(undone) => {
-                if let NotCommitted::Unknown(_) = undone {
-                    places.into_iter().for_each(|place| self.recover_lease(place, asked_at));
+            Err(error) => {
+                if let NotCommitted::Unknown(_) = error {
+                    batch.into_iter().for_each(|ready| self.recover_lease(ready, requested_at));
                 }
-                self.failed(&undone.to_string()).await;
+                self.failed(&error.to_string()).await;
             }
         }
     }
 
     /// Handles a rejected lease. If it was requested too early, this node's clock is ahead of the leader's. The
     /// dispatcher then uses the log's time for a moment, so that it does not repeat the request.
-    fn skip(&mut self, place: &ReadyFiring, refused: LeaseError) {
-        tracing::debug!(firing = %place.firing.id, ?refused, "lease rejected");
+    fn skip(&mut self, ready: &ReadyFiring, refused: LeaseError) {
+        tracing::debug!(firing = %ready.firing.id, ?refused, "lease rejected");
         if let LeaseError::NotYet(_) = refused {
-            let log_time = self.tools.quorum.state().clock();
-            self.clock_ahead_by = self.clock_ahead_by.max(self.tools.clock.now().since(log_time));
+            let log_time = self.context.quorum.state().clock();
+            self.clock_ahead_by = self.clock_ahead_by.max(self.context.clock.now().since(log_time));
         }
     }
 
     fn start(&self, attempt: Attempt) {
-        runtime::spawn_on(&self.tools.attempts, attempt.run(self.tools.clone()));
+        runtime::spawn_on(&self.context.attempts, attempt.run(self.context.clone()));
     }
 
-    fn recover_lease(&self, place: ReadyFiring, asked_at: Instant) {
+    fn recover_lease(&self, ready: ReadyFiring, requested_at: Instant) {
         runtime::spawn_on(
-            &self.tools.attempts,
-            lease_recovery::recover_lease(place, asked_at, self.tools.clone()),
+            &self.context.attempts,
+            lease_recovery::recover_lease(ready, requested_at, self.context.clone()),
         );
     }
 
@@ -256,17 +256,17 @@ impl Dispatcher {
 
     /// Waits until runs may be ready, after a log entry or at the next due time.
     async fn wait(&self, view: &Machine, now: Timestamp) {
-        let duration = sleep_duration(query::next_work(view), now, &self.tools.clock, self.clock_ahead_by);
+        let duration = sleep_duration(query::next_work(view), now, &self.context.clock, self.clock_ahead_by);
         tokio::select! {
             biased;
-            () = self.tools.quorum.wait_applied(view.applied()) => {}
+            () = self.context.quorum.wait_applied(view.applied()) => {}
             () = tokio::time::sleep(duration) => {}
         }
     }
 
     /// Waits for a released permit. It does not wake up for every log entry, because with a long backlog that would use
     /// all CPU time.
-    async fn wait_for_seat(&self, freed: OwnedNotified) {
+    async fn wait_for_permit(&self, freed: OwnedNotified) {
         tokio::select! {
             biased;
             () = freed => {}
@@ -290,7 +290,7 @@ fn next_attempt(firing: &Firing) -> AttemptNumber {
 }
 
 /// Returns the duration of a lease: the timeout of the target, and 10 seconds to report the result.
-fn lease_of(firing: &Firing) -> Span {
+fn lease_duration(firing: &Firing) -> Span {
     let timeout = firing.definition.target.host().map_or(Span::ZERO, |(_, timeout)| timeout);
     Span::from_millis(timeout.as_millis() + REPORT_MARGIN.as_millis())
 }

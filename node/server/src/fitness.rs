@@ -244,7 +244,7 @@ impl Fitness {
     /// Returns the settings in which the nodes differ.
     pub fn differences(&self) -> Vec<Difference> {
         let stated = self.nodes().filter_map(|node| Some((node.id, node.statement.as_deref()?)));
-        settings::differences(stated.map(|(id, it)| (id, &it.settings, &it.secret_keys[..])))
+        find_differences(stated.map(|(id, it)| (id, &it.settings, &it.secret_keys[..])))
     }
 
     fn other_voters(&self) -> impl Iterator<Item = &NodeFitness> {

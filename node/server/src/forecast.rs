@@ -53,7 +53,7 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns what a freeze would do with the `count` times inside it. `None` stands for a freeze that skips them.
-    pub(crate) fn of_freeze(&self, freeze: Option<Deferral>, count: u64) -> FrozenTimes {
+    pub(crate) fn frozen_times(&self, freeze: Option<Deferral>, count: u64) -> FrozenTimes {
         let late = match (Kind::of_freeze(freeze.is_some()).times_of(&self.schedule.definition), freeze) {
             (Times::CatchUp, Some(freeze)) => {
                 let first = self.first_run(&[freeze], freeze.from).min(freeze.until);

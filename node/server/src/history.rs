@@ -62,7 +62,7 @@ const MAX_SCANNED_ROWS: usize = 20_000;
 /// The usual number of rows of a firing: its decision, the start and the end of its attempt.
 const ROWS_PER_FIRING: usize = 3;
 /// The number of streams that may read at the same time.
-const STREAMS_READING: usize = 4;
+const MAX_STREAM_READS: usize = 4;
 /// The maximum bytes of rows in one page of the ledger.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
@@ -72,7 +72,7 @@ pub struct HistoryStore {
     ledger: LedgerReader,
     history: History,
     /// The maximum number of rows that one count scans, if its own limit is not lower.
-    most: usize,
+    scan_limit: usize,
     streaming: Arc<Semaphore>,
     results: Arc<results::ResultCache>,
     /// Measures how long firings have waited. Without it, the log's time is used.
@@ -105,8 +105,8 @@ pub struct FiringFilter {
 impl HistoryStore {
     /// Reads a ledger that was opened with [`HISTORY_KEYS`].
     pub fn new(ledger: LedgerReader) -> Self {
-        let (history, streaming) = (History::new(ledger.clone()), Arc::new(Semaphore::new(STREAMS_READING)));
-        Self { ledger, history, most: usize::MAX, streaming, results: Arc::default(), clock: None }
+        let (history, streaming) = (History::new(ledger.clone()), Arc::new(Semaphore::new(MAX_STREAM_READS)));
+        Self { ledger, history, scan_limit: usize::MAX, streaming, results: Arc::default(), clock: None }
     }
 
     /// Measures waits with this clock. The log's time stands still in an idle cluster.
@@ -118,7 +118,7 @@ impl HistoryStore {
     /// Limits the rows that each count (timeline, statistics, outages) scans, if its own limit is not lower.
     #[must_use]
     pub fn with_scan_limit(self, rows: usize) -> Self {
-        Self { most: rows, ..self }
+        Self { scan_limit: rows, ..self }
     }
 
     /// Returns a firing; `None` if it does not exist or if retention has dropped it.
@@ -135,7 +135,7 @@ impl HistoryStore {
         uid: ScheduleUid,
         filter: &FiringFilter,
     ) -> Result<Page<Firing>, Problem> {
-        HistoryReader::new(self, machine).of_schedule(uid, filter)
+        HistoryReader::new(self, machine).schedule_page(uid, filter)
     }
 
     /// Returns the firings and skips of all schedules, newest decision first.
@@ -148,10 +148,10 @@ impl HistoryStore {
         &self,
         work: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        let (records, place) = (self.clone(), self.streaming.clone().acquire_owned().await.ok());
+        let (store, permit) = (self.clone(), self.streaming.clone().acquire_owned().await.ok());
         runtime::blocking(move || {
-            let _place = place;
-            work(&records)
+            let _permit = permit;
+            work(&store)
         })
         .await
         .unwrap_or_else(|_| Err(Problem::new(Code::Internal, "reading the ledger panicked")))
@@ -208,7 +208,7 @@ impl HistoryStore {
 
 /// Builds one response. Caches the names and leaders that it has looked up.
 pub(crate) struct HistoryReader<'a> {
-    records: &'a HistoryStore,
+    store: &'a HistoryStore,
     machine: &'a Machine,
     names: BTreeMap<ScheduleUid, Option<ScheduleName>>,
     /// The leaders by the index of their epoch entry: the last index for which each was found, its node and its term.
@@ -216,15 +216,15 @@ pub(crate) struct HistoryReader<'a> {
 }
 
 impl<'a> HistoryReader<'a> {
-    fn new(records: &'a HistoryStore, machine: &'a Machine) -> Self {
-        Self { records, machine, names: BTreeMap::new(), leaders: BTreeMap::new() }
+    fn new(store: &'a HistoryStore, machine: &'a Machine) -> Self {
+        Self { store, machine, names: BTreeMap::new(), leaders: BTreeMap::new() }
     }
 
     /// Returns a firing. If the scheduled time has not fired, returns the range of skips that ends with it.
     fn firing(&mut self, id: FiringId) -> Result<Option<Firing>, Problem> {
-        let fired = self.records.firing_entries(id, id.run.0)?;
+        let fired = self.store.firing_entries(id, id.run.0)?;
         let entries = if fired.is_empty() && id.run == RerunNumber(0) && self.machine.firing(id).is_none() {
-            self.records.firing_entries(id, SKIPS)?
+            self.store.firing_entries(id, SKIPS)?
         } else {
             fired
         };
@@ -235,7 +235,7 @@ impl<'a> HistoryReader<'a> {
     fn build(&mut self, id: FiringId, entries: &[Entry]) -> Result<Option<Firing>, Problem> {
         let mut builder = FiringBuilder::default();
         for entry in entries {
-            if let Some(row) = self.records.row_of(entry)? {
+            if let Some(row) = self.store.row_of(entry)? {
                 builder.apply_event(entry.key.position, &row);
             }
         }
@@ -244,7 +244,7 @@ impl<'a> HistoryReader<'a> {
 
     /// Completes a firing with what only the machine and other rows contain.
     fn complete_firing(&mut self, id: FiringId, builder: FiringBuilder) -> Result<Option<Firing>, Problem> {
-        let now = self.records.clock.as_ref().map_or(Timestamp::EPOCH, |now| now());
+        let now = self.store.clock.as_ref().map_or(Timestamp::EPOCH, |now| now());
         let Some(mut firing) = builder.build(id, self.machine, now) else { return Ok(None) };
         firing.schedule = self.name_of(id.uid)?.map(|name| name.to_string());
         if let Some((node, term)) = self.leader_at(firing.decided.index)? {
@@ -254,15 +254,15 @@ impl<'a> HistoryReader<'a> {
         Ok(Some(firing))
     }
 
-    fn of_schedule(&mut self, uid: ScheduleUid, filter: &FiringFilter) -> Result<Page<Firing>, Problem> {
+    fn schedule_page(&mut self, uid: ScheduleUid, filter: &FiringFilter) -> Result<Page<Firing>, Problem> {
         let window = Window {
             after: filter.after.map(Timestamp::as_millis),
             before: filter.before.map(Timestamp::as_millis),
         };
         let after = filter.page_token.as_deref().map(|given| read_cursor(uid, given)).transpose()?;
         let (mut items, mut group) = (Vec::new(), Vec::<Entry>::new());
-        let records = self.records;
-        let scan = records.history.scan(uid.0, window, Order::Descending);
+        let store = self.store;
+        let scan = store.history.scan(uid.0, window, Order::Descending);
         // Prefetch one firing more, because only its first row shows that the page is complete.
         let scan = scan.prefetched((filter.limit + 1) * ROWS_PER_FIRING);
         for (scanned, entry) in after.into_iter().fold(scan, Scan::after).enumerate() {
@@ -304,7 +304,7 @@ impl<'a> HistoryReader<'a> {
         if let Some(known) = self.names.get(&uid) {
             return Ok(known.clone());
         }
-        let name = self.records.newest_name(uid)?;
+        let name = self.store.newest_name(uid)?;
         self.names.insert(uid, name.clone());
         Ok(name)
     }
@@ -322,7 +322,7 @@ impl<'a> HistoryReader<'a> {
             return Ok(Some(backfill.uid));
         }
         let before = id.0.checked_sub(1).map(Position::end_of);
-        let created = self.records.rows_after(before, 1)?;
+        let created = self.store.rows_after(before, 1)?;
         Ok(match created.first().map(read_row).transpose()?.map(|row| row.event) {
             Some(Event::BackfillCreated { id: created, uid, .. }) if created == *id => Some(uid),
             _ => None,
@@ -340,8 +340,8 @@ impl<'a> HistoryReader<'a> {
         if let Some((_, (_, leader))) = known {
             return Ok(Some(*leader));
         }
-        let Some(entry) = self.records.leader_entry(index)? else { return Ok(None) };
-        let found = self.records.row_of(&entry)?.map(|row| row.event);
+        let Some(entry) = self.store.leader_entry(index)? else { return Ok(None) };
+        let found = self.store.row_of(&entry)?.map(|row| row.event);
         let Some(Event::LeaderEpoch { node, term, .. }) = found else { return Ok(None) };
         self.leaders.insert(entry.key.position.index, (index, (node.0, term.0)));
         Ok(Some((node.0, term.0)))

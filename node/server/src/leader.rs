@@ -99,13 +99,13 @@ pub struct Shutdown {
 /// Runs the leader's tasks whenever this node leads, until `stop`. All tasks have ended when it returns.
 pub async fn run_while_leader<O: LeaderHandle>(
     mut leadership: watch::Receiver<Option<O>>,
-    duties: LeaderContext,
+    context: LeaderContext,
     stop: Shutdown,
 ) {
     while !stop.stop.is_cancelled() {
         // Clone at once: a borrow that is held across an await would block consensus.
         let leader_handle = leadership.borrow_and_update().clone();
-        let scope = leader_handle.map(|leader_handle| LeaderTasks::open(&leader_handle, &duties, &stop));
+        let scope = leader_handle.map(|leader_handle| LeaderTasks::open(&leader_handle, &context, &stop));
         tokio::select! {
             biased;
             () = stop.stop.cancelled() => {}
@@ -125,71 +125,71 @@ struct LeaderTasks {
 }
 
 impl LeaderTasks {
-    fn open<O: LeaderHandle>(leader_handle: &O, duties: &LeaderContext, stop: &Shutdown) -> Self {
+    fn open<O: LeaderHandle>(leader_handle: &O, context: &LeaderContext, stop: &Shutdown) -> Self {
         tracing::debug!(
             node = leader_handle.node().0,
             epoch = leader_handle.state().epoch().0,
             "leader tasks started"
         );
-        duties.metrics.record_leader_change();
+        context.metrics.record_leader_change();
         let end = stop.stop.child_token();
         let tasks = TaskTracker::new();
         let ticker =
-            Ticker::new(leader_handle.clone(), duties.clock, duties.plan, Arc::clone(&duties.metrics));
-        let refresher = NextRunRefresher::new(leader_handle.clone(), duties.clock, duties.plan);
+            Ticker::new(leader_handle.clone(), context.clock, context.plan, Arc::clone(&context.metrics));
+        let refresher = NextRunRefresher::new(leader_handle.clone(), context.clock, context.plan);
         let backfills = BackfillTask::new(
             leader_handle.clone(),
-            duties.clock,
-            duties.plan,
-            duties.records.clone(),
-            Arc::clone(&duties.metrics),
+            context.clock,
+            context.plan,
+            context.records.clone(),
+            Arc::clone(&context.metrics),
         );
-        let keeper = LedgerMaintenance::new(
+        let maintenance = LedgerMaintenance::new(
             leader_handle.clone(),
-            duties.clock,
-            duties.records.reader(),
-            duties.retention,
+            context.clock,
+            context.records.reader(),
+            context.retention,
         );
-        let raiser = FormatUpgrader::new(leader_handle.clone(), duties.clock);
-        let pace = duties.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
-        if let Some(notifier) = &duties.notifier {
+        let upgrader = FormatUpgrader::new(leader_handle.clone(), context.clock);
+        let pace = context.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
+        if let Some(notifier) = &context.notifier {
             let flapping = Flapping::new(pace, &leader_handle.state());
             let task =
-                ProblemTask::new(leader_handle.clone(), duties.clock, Arc::clone(notifier), flapping.clone());
+                ProblemTask::new(leader_handle.clone(), context.clock, Arc::clone(notifier), flapping.clone());
             runtime::spawn_on(&tasks, guarded("the reports of health", task.run(end.clone())));
             let sender = Sender {
                 notifier: Arc::clone(notifier),
-                records: duties.records.clone(),
-                outputs: duties.outputs.clone(),
+                records: context.records.clone(),
+                outputs: context.outputs.clone(),
             };
-            let metrics = Arc::clone(&duties.metrics);
-            let task = NotificationTask::new(leader_handle.clone(), duties.clock, sender, flapping, metrics);
+            let metrics = Arc::clone(&context.metrics);
+            let task = NotificationTask::new(leader_handle.clone(), context.clock, sender, flapping, metrics);
             runtime::spawn_on(&tasks, guarded("the notifications", task.run(end.clone())));
         }
-        if let Some(finder) = &duties.problems {
+        if let Some(finder) = &context.problems {
             let task =
-                ClusterProblemTask::new(leader_handle.clone(), duties.clock, finder.clone(), pace.patience);
+                ClusterProblemTask::new(leader_handle.clone(), context.clock, finder.clone(), pace.patience);
             runtime::spawn_on(&tasks, guarded("the reports of the cluster", task.run(end.clone())));
         }
-        if let Some(cipher) = &duties.secrets {
-            let (cipher, fitness) = (cipher.clone(), duties.fitness.clone());
-            let task = SecretReencryption::new(leader_handle.clone(), duties.clock, cipher, fitness);
+        if let Some(cipher) = &context.secrets {
+            let (cipher, fitness) = (cipher.clone(), context.fitness.clone());
+            let task = SecretReencryption::new(leader_handle.clone(), context.clock, cipher, fitness);
             runtime::spawn_on(&tasks, guarded("the encryption of secrets", task.run(end.clone())));
         }
-        if let Some(finder) = &duties.workers {
-            let task = WorkersTask::new(leader_handle.clone(), duties.clock, finder.clone(), pace.patience);
+        if let Some(finder) = &context.workers {
+            let task = WorkersTask::new(leader_handle.clone(), context.clock, finder.clone(), pace.patience);
             runtime::spawn_on(&tasks, guarded("the view of workers", task.run(end.clone())));
         }
-        let ticker = NeedsDiskSpace { task: ticker, disk: duties.disk.clone() };
-        let backfills = NeedsDiskSpace { task: backfills, disk: duties.disk.clone() };
-        let callers = CallerUpdater::new(leader_handle.clone(), duties.clock, duties.plan);
-        let callers = NeedsDiskSpace { task: callers, disk: duties.disk.clone() };
+        let ticker = NeedsDiskSpace { task: ticker, disk: context.disk.clone() };
+        let backfills = NeedsDiskSpace { task: backfills, disk: context.disk.clone() };
+        let callers = CallerUpdater::new(leader_handle.clone(), context.clock, context.plan);
+        let callers = NeedsDiskSpace { task: callers, disk: context.disk.clone() };
         runtime::spawn_on(&tasks, guarded("the update of callers", callers.run(end.clone())));
         runtime::spawn_on(&tasks, guarded("the ticker", ticker.run(end.clone())));
-        runtime::spawn_on(&tasks, guarded("the ledger maintenance", keeper.run(end.clone())));
+        runtime::spawn_on(&tasks, guarded("the ledger maintenance", maintenance.run(end.clone())));
         runtime::spawn_on(&tasks, guarded("the backfill task", backfills.run(end.clone())));
         runtime::spawn_on(&tasks, guarded("the next-run refresher", refresher.run(end.clone())));
-        runtime::spawn_on(&tasks, guarded("the format upgrader", raiser.run(end.clone())));
+        runtime::spawn_on(&tasks, guarded("the format upgrader", upgrader.run(end.clone())));
         Self { end, tasks }
     }
 

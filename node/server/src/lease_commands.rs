@@ -89,8 +89,8 @@ impl LeaseCommands {
         item: SettleAttempt,
         deadline: Instant,
     ) -> Result<Result<SettleResult, LeaseError>, NotCommitted> {
-        let worked = self.submit(LeaseOps { settles: vec![item], ..LeaseOps::default() }, deadline).await?;
-        single(worked.settled)
+        let result = self.submit(LeaseOps { settles: vec![item], ..LeaseOps::default() }, deadline).await?;
+        single(result.settled)
     }
 
     /// Extends a lease.
@@ -99,8 +99,8 @@ impl LeaseCommands {
         item: ExtendLease,
         deadline: Instant,
     ) -> Result<Result<LeaseExtension, LeaseError>, NotCommitted> {
-        let worked = self.submit(LeaseOps { extends: vec![item], ..LeaseOps::default() }, deadline).await?;
-        single(worked.extended)
+        let result = self.submit(LeaseOps { extends: vec![item], ..LeaseOps::default() }, deadline).await?;
+        single(result.extended)
     }
 
     /// Leases firings of a queue for a worker.
@@ -109,8 +109,8 @@ impl LeaseCommands {
         take: LeaseFromQueue,
         deadline: Instant,
     ) -> Result<Result<Vec<LeasedFiring>, Rejection>, NotCommitted> {
-        let worked = self.submit(LeaseOps { takes: vec![take], ..LeaseOps::default() }, deadline).await?;
-        single(worked.taken)
+        let result = self.submit(LeaseOps { takes: vec![take], ..LeaseOps::default() }, deadline).await?;
+        single(result.taken)
     }
 
     /// Sets and cancels timers.
@@ -119,9 +119,9 @@ impl LeaseCommands {
         change: ChangeTimers,
         deadline: Instant,
     ) -> Result<Result<TimersChanged, Rejection>, NotCommitted> {
-        let worked =
+        let result =
             self.submit(LeaseOps { timers: Since(vec![change]), ..LeaseOps::default() }, deadline).await?;
-        single(worked.timers.0)
+        single(result.timers.0)
     }
 
     /// Begins attempts of this node.
@@ -130,8 +130,8 @@ impl LeaseCommands {
         begin: BeginAttempts,
         deadline: Instant,
     ) -> Result<Vec<Result<Lease, LeaseError>>, NotCommitted> {
-        let worked = self.submit(LeaseOps { begins: vec![begin], ..LeaseOps::default() }, deadline).await?;
-        single(worked.started)
+        let result = self.submit(LeaseOps { begins: vec![begin], ..LeaseOps::default() }, deadline).await?;
+        single(result.started)
     }
 }
 

@@ -121,7 +121,7 @@ impl Metrics {
             http: Family::default(),
         };
         metrics.register();
-        metrics.notifications = notifications::register(&mut metrics.registry);
+        metrics.notifications = register_notifications(&mut metrics.registry);
         metrics.create_series();
         Arc::new(metrics)
     }

@@ -152,7 +152,7 @@ impl Notifier {
     pub(crate) fn configured(&self) -> impl Iterator<Item = Recipients> {
         self.configured.iter().map(|(namespace, settings)| {
             let [slack, pagerduty, webhook] = Channel::ALL
-                .map(|channel| Some(Recipient::of(channel, settings.address(channel)?).to_string()));
+                .map(|channel| Some(Recipient::new(channel, settings.address(channel)?).to_string()));
             let notify = Notify { slack, pagerduty, webhook, ..settings.into() };
             let namespace = namespace.as_deref().map(str::to_owned);
             Recipients { namespace, source: "configuration".into(), notify, updated_by: None }
@@ -171,11 +171,11 @@ impl Notifier {
             recipients.extend(
                 Channel::ALL
                     .into_iter()
-                    .filter_map(|channel| Some(Recipient::of(channel, settings.address(channel)?))),
+                    .filter_map(|channel| Some(Recipient::new(channel, settings.address(channel)?))),
             );
             recipients.extend(settings.secrets.0.iter().map(|(channel, name)| {
                 match self.secrets.value(machine, name) {
-                    Ok(address) => Recipient::of(*channel, address.expose().trim()),
+                    Ok(address) => Recipient::new(*channel, address.expose().trim()),
                     Err(why) => Recipient::Unreadable(*channel, why.into()),
                 }
             }));
@@ -278,7 +278,7 @@ impl fmt::Debug for Notifier {
 }
 
 impl Recipient {
-    fn of(channel: Channel, address: &str) -> Self {
+    fn new(channel: Channel, address: &str) -> Self {
         match channel {
             Channel::Slack => Self::Slack(address.into()),
             Channel::PagerDuty => Self::PagerDuty(address.into()),

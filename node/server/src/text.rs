@@ -17,6 +17,6 @@ pub(crate) fn printable(line: &str) -> String {
 }
 
 /// Returns the first `max` characters of a line, with an ellipsis if there are more.
-pub(crate) fn shortened(line: &str, most: usize) -> String {
-    line.char_indices().nth(most).map_or_else(|| line.to_owned(), |(end, _)| format!("{}…", &line[..end]))
+pub(crate) fn shortened(line: &str, max: usize) -> String {
+    line.char_indices().nth(max).map_or_else(|| line.to_owned(), |(end, _)| format!("{}…", &line[..end]))
 }

@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// Maximum number of workers in the queues of one namespace. If there are more, new ones are not listed.
-const MAX_OF_ONE: usize = 10_000;
+const MAX_PER_NAMESPACE: usize = 10_000;
 /// Maximum number of all workers.
-pub(crate) const MAX_WORKERS: usize = Places::size_for_one(MAX_OF_ONE);
+pub(crate) const MAX_WORKERS: usize = Places::size_for_one(MAX_PER_NAMESPACE);
 /// A worker without a request for this long is forgotten.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 /// Minimum time between two cleanups of a full list. Each one checks all workers.
@@ -54,11 +54,11 @@ impl Workers {
                 self.places.give_back(holder_of(&queue));
             }
         }
-        let has_room = self.places.share_of(holder) > 0;
-        if has_room {
+        let has_slot = self.places.share_of(holder) > 0;
+        if has_slot {
             self.places.take(&holder.into());
         }
-        has_room
+        has_slot
     }
 }
 

@@ -1,20 +1,20 @@
 //! Ignores short jumps ahead of the wall clock. Pure calculation, no IO.
 //!
 //! The log's time never goes back. One entry from a clock that is a year ahead for some seconds would stop every
-//! schedule for a year. So a jump ahead is followed only after it has lasted for [`LASTS`]. Until then, time continues
+//! schedule for a year. So a jump ahead is followed only after it has lasted for [`CONFIRM_AFTER`]. Until then, time continues
 //! from the last trusted reading by the monotonic clock, and schedules run on time. A step back is followed at once.
 
 /// Minimum size of a jump: how much the wall clock gains on the monotonic clock. In microseconds, like all values here.
-const LEAP: i64 = 10_000_000;
+const MIN_JUMP: i64 = 10_000_000;
 /// How long a jump must last before it is followed.
-const LASTS: i64 = 60_000_000;
+const CONFIRM_AFTER: i64 = 60_000_000;
 /// Readings that differ by less than this belong to the same setting of the clock. Normal drift in a minute is smaller.
-const SAME: i64 = 1_000_000;
+const DRIFT_TOLERANCE: i64 = 1_000_000;
 
 /// Filters readings of a wall clock with the help of the monotonic clock.
 #[derive(Debug)]
 pub(super) struct LeapFilter {
-    /// The trusted difference between wall clock and monotonic clock: it lasted for [`LASTS`], or is from the start.
+    /// The trusted difference between wall clock and monotonic clock: it lasted for [`CONFIRM_AFTER`], or is from the start.
     trusted: i64,
     /// The difference that has held since the clock was last set.
     set: i64,
@@ -34,9 +34,9 @@ impl LeapFilter {
     /// Returns the filtered time for a reading.
     pub(super) fn read(&mut self, wall: i64, monotonic: i64) -> i64 {
         self.last = wall.saturating_sub(monotonic);
-        if self.last.abs_diff(self.set) > SAME.unsigned_abs() {
+        if self.last.abs_diff(self.set) > DRIFT_TOLERANCE.unsigned_abs() {
             (self.set, self.set_at) = (self.last, monotonic);
-        } else if monotonic.saturating_sub(self.set_at) >= LASTS {
+        } else if monotonic.saturating_sub(self.set_at) >= CONFIRM_AFTER {
             self.trusted = self.last;
         }
         if self.leap().is_some() { self.trusted.saturating_add(monotonic) } else { wall }
@@ -44,13 +44,13 @@ impl LeapFilter {
 
     /// Returns how far the last reading was ahead, if it is ignored.
     pub(super) fn leap(&self) -> Option<i64> {
-        Some(self.last.saturating_sub(self.trusted)).filter(|ahead| *ahead > LEAP)
+        Some(self.last.saturating_sub(self.trusted)).filter(|ahead| *ahead > MIN_JUMP)
     }
 
     /// Follows the last reading at once if the trusted time is earlier than `known`, a time that has certainly passed.
     /// The jump then corrected a clock that was behind, for example after the boot of a machine without a battery.
     pub(super) fn learn(&mut self, known: i64, monotonic: i64) {
-        if self.leap().is_some() && known.saturating_sub(self.trusted.saturating_add(monotonic)) > LEAP {
+        if self.leap().is_some() && known.saturating_sub(self.trusted.saturating_add(monotonic)) > MIN_JUMP {
             self.trusted = self.last;
         }
     }

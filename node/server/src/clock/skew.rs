@@ -20,7 +20,7 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_raft::PeerClock;
 
 /// Maximum age of a reading: 40 heartbeats of 250 ms, the slowest setting in use.
-const STALE: Duration = Duration::from_secs(10);
+const MAX_READING_AGE: Duration = Duration::from_secs(10);
 
 /// 2020-01-01. If the log's time is earlier, the log has no entry yet or began with a clock that was never set. Any
 /// jump is allowed then.
@@ -82,7 +82,7 @@ impl ClockSkewPolicy {
     }
 
     /// Returns how far the log's time and a clock can be apart in normal operation: the allowed skew plus a failover.
-    pub const fn patience(&self) -> Span {
+    pub const fn tolerance(&self) -> Span {
         Span::from_millis(self.max_ahead.as_millis().saturating_add(FAILOVER.as_millis()))
     }
 
@@ -129,7 +129,7 @@ impl ClockSkewPolicy {
 }
 
 fn reading(clock: &PeerClock, now: Timestamp, moment: Instant) -> Option<PeerOffset> {
-    let fresh = moment.saturating_duration_since(clock.read_at) <= STALE;
+    let fresh = moment.saturating_duration_since(clock.read_at) <= MAX_READING_AGE;
     let half = clock.round_trip.as_millis().div_ceil(2);
     fresh.then(|| PeerOffset {
         offset_millis: bounded(clock.offset_millis(now, moment)),
@@ -147,16 +147,16 @@ mod tests {
     use super::*;
 
     const DAY: i64 = 86_400_000;
-    const GUARD: ClockSkewPolicy =
+    const POLICY: ClockSkewPolicy =
         ClockSkewPolicy { max_ahead: Span::from_secs(1), max_jump: Span::from_secs(7 * 86_400) };
 
     /// Parses offsets in milliseconds: `-5000`, `-1200~300` with an uncertainty, `?` for a voter without a reading.
     fn readings(text: &str) -> Vec<Option<PeerOffset>> {
         let one = |word: &str| {
-            let (offset, doubt) = word.split_once('~').unwrap_or((word, "0"));
+            let (offset, uncertainty) = word.split_once('~').unwrap_or((word, "0"));
             let number = |text: &str| text.parse().expect("a number of milliseconds");
             (word != "?")
-                .then(|| PeerOffset { offset_millis: number(offset), uncertain_millis: number(doubt) })
+                .then(|| PeerOffset { offset_millis: number(offset), uncertain_millis: number(uncertainty) })
         };
         text.split_whitespace().map(one).collect()
     }
@@ -190,7 +190,7 @@ mod tests {
             ("-5000 -6000 -7000~9000 0", false, 5_000, "of 5, the third is uncertain"),
             ("-28800000 -28800000 -28800000 -28800000", true, 28_800_000, "of 5, all others are behind"),
         ] {
-            let skew = GUARD.evaluate(&readings(others));
+            let skew = POLICY.evaluate(&readings(others));
             assert_eq!(
                 (skew.is_too_far_ahead, skew.offset_millis),
                 (is_ahead, offset_millis),
@@ -214,7 +214,7 @@ mod tests {
             ("5000 5000 0 0", false, "of 5, 2 are ahead"),
             ("5000 5000 5000 ?", true, "of 5, 3 are ahead"),
         ] {
-            assert_eq!(GUARD.evaluate(&readings(others)).is_too_far_behind, is_behind, "{others:?}: {why}");
+            assert_eq!(POLICY.evaluate(&readings(others)).is_too_far_behind, is_behind, "{others:?}: {why}");
         }
     }
 
@@ -225,7 +225,7 @@ mod tests {
         let clock = PeerClock { showed: now(0), read_at: start, round_trip: Duration::from_millis(3) };
         let others = [Some(clock), Some(clock)];
         let at =
-            |seconds, showing| GUARD.measure(now(showing), start + Duration::from_secs(seconds), &others);
+            |seconds, showing| POLICY.measure(now(showing), start + Duration::from_secs(seconds), &others);
         assert_eq!(at(9, 9_000), ClockSkew::default());
         assert_eq!(
             at(9, 29_000),
@@ -239,7 +239,7 @@ mod tests {
         let start = Instant::now();
         let now = |millis: i64| Timestamp::from_millis(1_000_000 + millis);
         let clock = PeerClock { showed: now(0), read_at: start, round_trip: Duration::ZERO };
-        let bound = |showing| GUARD.clamp(now(showing), now(-9_000), start, &[Some(clock), Some(clock)]);
+        let bound = |showing| POLICY.clamp(now(showing), now(-9_000), start, &[Some(clock), Some(clock)]);
         assert_eq!(bound(-5_000), now(-5_000));
         assert_eq!(bound(1_000), now(1_000));
         assert_eq!(bound(28_800_000), now(0));
@@ -255,12 +255,12 @@ mod tests {
             (day(8), log, "above the limit"),
             (day(365), log, "a year ahead"),
         ] {
-            assert_eq!(GUARD.clamp(now, log, start, &[]), expected, "{why}");
+            assert_eq!(POLICY.clamp(now, log, start, &[]), expected, "{why}");
         }
-        assert_eq!(GUARD.clamp(log, Timestamp::EPOCH, start, &[]), log, "the first entry of a cluster");
+        assert_eq!(POLICY.clamp(log, Timestamp::EPOCH, start, &[]), log, "the first entry of a cluster");
         // Both rules: the others are right, and nothing was committed for 30 days.
         let clock = PeerClock { showed: day(30), read_at: start, round_trip: Duration::ZERO };
-        assert_eq!(GUARD.clamp(day(365), log, start, &[Some(clock); 2]), log);
-        assert_eq!(GUARD.clamp(day(365), day(29), start, &[Some(clock); 2]), day(30));
+        assert_eq!(POLICY.clamp(day(365), log, start, &[Some(clock); 2]), log);
+        assert_eq!(POLICY.clamp(day(365), day(29), start, &[Some(clock); 2]), day(30));
     }
 }

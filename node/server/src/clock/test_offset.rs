@@ -34,10 +34,10 @@ impl FileOffset {
             file = %file.display(),
             "a file moves the clock of this node because {VARIABLE} is set, which is for tests only"
         );
-        Some(Box::leak(Box::new(Self::by(file))))
+        Some(Box::leak(Box::new(Self::new(file))))
     }
 
-    fn by(file: PathBuf) -> Self {
+    fn new(file: PathBuf) -> Self {
         let (offset_ms, slept_ms) = (AtomicI64::new(0), AtomicI64::new(0));
         Self { file, offset_ms, slept_ms, start: Instant::now(), next_read_ms: AtomicU64::new(0) }
     }
@@ -82,7 +82,7 @@ mod tests {
     fn an_invalid_offset_file_keeps_the_previous_offset() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("offset");
-        let moved = FileOffset::by(file.clone());
+        let moved = FileOffset::new(file.clone());
         let offsets_after = |text: &str| {
             std::fs::write(&file, text).unwrap();
             moved.next_read_ms.store(0, Ordering::Release);

@@ -67,7 +67,7 @@ pub(super) struct ScheduleAffinity {
 
 impl ScheduleAffinity {
     /// Creates the view of one node. Only the leader knows which nodes are unreachable.
-    pub(super) fn of(cluster: &dyn ClusterHandle) -> Self {
+    pub(super) fn new(cluster: &dyn ClusterHandle) -> Self {
         let (status, fitness, leads) = (cluster.status(), cluster.fitness(), cluster.is_leader());
         let voter = |node: &campanile_api::cluster::Node| {
             let is_less_fit = fitness.of(NodeId(node.id)).is_some_and(|it| it.is_less_fit_than(&fitness.own));
@@ -79,15 +79,15 @@ impl ScheduleAffinity {
 
     /// Returns true if this node sends runs of a schedule that have waited this long.
     pub(super) fn should_send(&self, uid: ScheduleUid, waited: Span) -> bool {
-        let Some((preferred, silent)) = self.preferred(uid) else { return false };
+        let Some((preferred, is_unavailable)) = self.preferred(uid) else { return false };
         preferred == self.own
-            || (self.leads && (silent || waited >= LEADER_TAKEOVER))
+            || (self.leads && (is_unavailable || waited >= LEADER_TAKEOVER))
             || waited >= ANY_TAKEOVER
     }
 
     /// Returns true if another node can send.
     pub(super) fn has_others(&self) -> bool {
-        self.voters.iter().any(|(node, silent)| *node != self.own && !silent)
+        self.voters.iter().any(|(node, is_unavailable)| *node != self.own && !is_unavailable)
     }
 
     /// Returns the preferred node by rendezvous hashing (Thaler, Ravishankar 1998): if a node leaves, only its
@@ -101,14 +101,14 @@ impl ScheduleAffinity {
 mod tests {
     use super::*;
 
-    fn shares(own: u64, leads: bool, silent: &[u64]) -> ScheduleAffinity {
-        let voters = [1, 2, 3].map(|node| (NodeId(node), silent.contains(&node)));
+    fn affinity(own: u64, leads: bool, unreachable: &[u64]) -> ScheduleAffinity {
+        let voters = [1, 2, 3].map(|node| (NodeId(node), unreachable.contains(&node)));
         ScheduleAffinity { own: NodeId(own), leads, voters: voters.to_vec() }
     }
 
     #[test]
     fn each_schedule_has_one_node_and_each_node_about_a_third() {
-        let nodes = [1, 2, 3].map(|own| shares(own, own == 1, &[]));
+        let nodes = [1, 2, 3].map(|own| affinity(own, own == 1, &[]));
         let mut counts = [0; 3];
         for uid in 0..3_000 {
             let takers: Vec<usize> =
@@ -122,12 +122,12 @@ mod tests {
     #[test]
     fn the_leader_takes_over_first_and_other_nodes_after_a_delay() {
         let of_three =
-            (0..100).map(ScheduleUid).find(|uid| shares(3, false, &[]).should_send(*uid, Span::ZERO));
+            (0..100).map(ScheduleUid).find(|uid| affinity(3, false, &[]).should_send(*uid, Span::ZERO));
         let uid = of_three.expect("a third of them");
-        assert!(!shares(1, true, &[]).should_send(uid, Span::ZERO));
-        assert!(shares(1, true, &[3]).should_send(uid, Span::ZERO));
-        assert!(!shares(2, false, &[]).should_send(uid, LEADER_TAKEOVER));
-        assert!(shares(1, true, &[]).should_send(uid, LEADER_TAKEOVER));
-        assert!(shares(2, false, &[]).should_send(uid, ANY_TAKEOVER));
+        assert!(!affinity(1, true, &[]).should_send(uid, Span::ZERO));
+        assert!(affinity(1, true, &[3]).should_send(uid, Span::ZERO));
+        assert!(!affinity(2, false, &[]).should_send(uid, LEADER_TAKEOVER));
+        assert!(affinity(1, true, &[]).should_send(uid, LEADER_TAKEOVER));
+        assert!(affinity(2, false, &[]).should_send(uid, ANY_TAKEOVER));
     }
 }

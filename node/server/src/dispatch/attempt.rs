@@ -25,7 +25,7 @@ const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// An attempt with a committed lease.
 pub(super) struct Attempt {
-    pub(super) place: ReadyFiring,
+    pub(super) ready: ReadyFiring,
     pub(super) lease: Lease,
     /// A time before the lease was requested.
     pub(super) requested_at: Instant,
@@ -33,50 +33,50 @@ pub(super) struct Attempt {
 
 impl Attempt {
     /// Sends the request and reports the result.
-    pub(super) async fn run(mut self, tools: DispatchContext) {
-        let Some(SendResult { report, host }) = self.report(&tools).await else {
-            return self.abort(&tools).await;
+    pub(super) async fn run(mut self, context: DispatchContext) {
+        let Some(SendResult { report, host }) = self.report(&context).await else {
+            return self.abort(&context).await;
         };
-        tools.metrics.record_attempt(report.result);
-        self.place.seat.set_result(host);
-        if host == RequestResult::NoResponse && tools.quorum.status().nodes.len() > 1 {
-            tools.limiter.note_unanswered(self.place.firing.id, self.lease.attempt);
+        context.metrics.record_attempt(report.result);
+        self.ready.permit.set_result(host);
+        if host == RequestResult::NoResponse && context.quorum.status().nodes.len() > 1 {
+            context.limiter.note_unanswered(self.ready.firing.id, self.lease.attempt);
         }
         let ends_at = self.ends_at();
-        let ReadyFiring { firing, seat, claim, name } = self.place;
-        drop(seat);
+        let ReadyFiring { firing, permit, guard, name } = self.ready;
+        drop(permit);
         tracing::debug!(
             schedule = %name, firing = %firing.id, attempt = self.lease.attempt.0,
             verdict = ?report.result, status = report.status, "attempt ended"
         );
         let item = SettleAttempt { firing: firing.id, attempt: self.lease.attempt, report };
-        let under_way = tools.metrics.settle_in_flight();
+        let in_flight = context.metrics.settle_in_flight();
         // Retries until the lease ends, also with a new leader. After that, the state machine has ended the attempt.
-        match tools.lease_commands.settle(item, ends_at).await {
+        match context.lease_commands.settle(item, ends_at).await {
             Ok(Ok(_)) => {}
             // The attempt has already ended: by the same report in an earlier try, or with its lease.
             Ok(Err(refused)) => {
                 tracing::debug!(firing = %firing.id, ?refused, "report rejected: the attempt has already ended")
             }
-            Err(undone) => {
-                tracing::warn!(schedule = %name, firing = %firing.id, %undone, "report not committed; the lease will expire");
-                tools.metrics.record_dropped_result();
+            Err(error) => {
+                tracing::warn!(schedule = %name, firing = %firing.id, undone = %error, "report not committed; the lease will expire");
+                context.metrics.record_dropped_result();
             }
         }
-        drop(under_way);
-        lease_recovery::wait_attempt_ended(firing.id, self.lease.attempt, &tools).await;
-        drop(claim);
+        drop(in_flight);
+        lease_recovery::wait_attempt_ended(firing.id, self.lease.attempt, &context).await;
+        drop(guard);
     }
 
     /// Sends the request and returns its result. Returns `None` if the run has already ended and no report is needed.
     /// Closes the connection if the run is cancelled meanwhile.
-    async fn report(&self, tools: &DispatchContext) -> Option<SendResult> {
-        let Some(within) = self.request_timeout() else { return Some(self.too_late(tools)) };
-        let (line, sent_at) = (self.place.claim.stop_signal(), tools.clock.now());
+    async fn report(&self, context: &DispatchContext) -> Option<SendResult> {
+        let Some(within) = self.request_timeout() else { return Some(self.too_late(context)) };
+        let (signal, sent_at) = (self.ready.guard.stop_signal(), context.clock.now());
         tokio::select! {
             biased;
-            report = self.send(tools, within) => Some(report),
-            word = line.received() => match word {
+            report = self.send(context, within) => Some(report),
+            kind = signal.received() => match kind {
                 StopKind::Cancel => Some(SendResult { report: stopped(sent_at), host: RequestResult::NotAttempted }),
                 StopKind::Obsolete => None,
             },
@@ -84,40 +84,40 @@ impl Attempt {
     }
 
     /// Ends without a report, because it would be rejected.
-    async fn abort(self, tools: &DispatchContext) {
-        tools.metrics.record_aborted_attempt();
-        let ReadyFiring { firing, seat, claim, name } = self.place;
-        drop(seat);
+    async fn abort(self, context: &DispatchContext) {
+        context.metrics.record_aborted_attempt();
+        let ReadyFiring { firing, permit, guard, name } = self.ready;
+        drop(permit);
         tracing::debug!(
             schedule = %name, firing = %firing.id, attempt = self.lease.attempt.0, "request cancelled: its run has ended"
         );
-        lease_recovery::wait_attempt_ended(firing.id, self.lease.attempt, tools).await;
-        drop(claim);
+        lease_recovery::wait_attempt_ended(firing.id, self.lease.attempt, context).await;
+        drop(guard);
     }
 
     /// Returns when the lease ends, on the monotonic clock. Not later than for any other node.
     fn ends_at(&self) -> Instant {
-        self.requested_at + self.lasts()
+        self.requested_at + self.lease_duration()
     }
 
-    fn lasts(&self) -> Duration {
+    fn lease_duration(&self) -> Duration {
         Duration::from_millis(self.lease.until.since(self.lease.started_at).as_millis())
     }
 
     /// Returns the timeout for the request: that of the webhook, or less if the lease is shorter. Returns `None` if the
     /// lease is about to end.
     fn request_timeout(&self) -> Option<Duration> {
-        let timeout = Duration::from_millis(self.place.firing.definition.target.host()?.1.as_millis());
-        let reporting = REPORT_RESERVE.min(self.lasts() / 4);
+        let timeout = Duration::from_millis(self.ready.firing.definition.target.host()?.1.as_millis());
+        let reporting = REPORT_RESERVE.min(self.lease_duration() / 4);
         let left = self.ends_at().saturating_duration_since(Instant::now()).checked_sub(reporting)?;
         (left >= MIN_TIMEOUT.min(timeout)).then(|| timeout.min(left))
     }
 
     /// Returns a result for a request that was not sent. It can always be retried, even with `at_most_once`.
-    fn too_late(&self, tools: &DispatchContext) -> SendResult {
+    fn too_late(&self, context: &DispatchContext) -> SendResult {
         let report = AttemptReport {
             result: AttemptResult::NotSent,
-            sent_at: tools.clock.now(),
+            sent_at: context.clock.now(),
             status: None,
             error: "the lease was about to end before the request could be sent".into(),
             output: "".into(),
@@ -125,19 +125,19 @@ impl Attempt {
         SendResult { report, host: RequestResult::NotAttempted }
     }
 
-    async fn send(&self, tools: &DispatchContext, within: Duration) -> SendResult {
-        let firing = &*self.place.firing;
+    async fn send(&self, context: &DispatchContext, within: Duration) -> SendResult {
+        let firing = &*self.ready.firing;
         if self.lease.attempt.0 == 1 {
-            tools.metrics.record_first_send(tools.clock.now().since(firing.id.scheduled_at));
+            context.metrics.record_first_send(context.clock.now().since(firing.id.scheduled_at));
         }
-        let Holder::Node(node) = self.lease.holder else { return self.too_late(tools) };
-        let order = WebhookRequest { firing, name: &self.place.name, lease: &self.lease, node, within };
+        let Holder::Node(node) = self.lease.holder else { return self.too_late(context) };
+        let request = WebhookRequest { firing, name: &self.ready.name, lease: &self.lease, node, within };
         if let Target::Backup(target, _) = &firing.definition.target {
             let report =
-                Box::pin(backup::write(tools.backups.as_ref(), target, order, tools.clock.now())).await;
+                Box::pin(backup::write(context.backups.as_ref(), target, request, context.clock.now())).await;
             return SendResult { report, host: RequestResult::NotAttempted };
         }
-        tools.sender.send(order, tools.quorum.state(), tools.clock).await
+        context.sender.send(request, context.quorum.state(), context.clock).await
     }
 }
 

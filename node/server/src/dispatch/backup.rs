@@ -32,15 +32,15 @@ const TIME: &str = "00000000T000000Z";
 pub(super) async fn write(
     backups: Option<&BackupService>,
     target: &Backup,
-    order: WebhookRequest<'_>,
+    request: WebhookRequest<'_>,
     now: Timestamp,
 ) -> AttemptReport {
     let written =
-        async { store(backups.ok_or_else(|| io::Error::other("it has no disk"))?, target, order, now).await };
-    let (result, error, output) = match timeout(order.within, written).await {
+        async { store(backups.ok_or_else(|| io::Error::other("it has no disk"))?, target, request, now).await };
+    let (result, error, output) = match timeout(request.within, written).await {
         Ok(Ok(output)) => (AttemptResult::Succeeded, String::new(), output),
         Ok(Err(error)) => {
-            let error = format!("node {} cannot write to {}: {error}", order.node, target.to);
+            let error = format!("node {} cannot write to {}: {error}", request.node, target.to);
             (AttemptResult::Retry { not_before: None }, error, String::new())
         }
         Err(_) => {
@@ -54,7 +54,7 @@ pub(super) async fn write(
 async fn store(
     backups: &BackupService,
     target: &Backup,
-    order: WebhookRequest<'_>,
+    request: WebhookRequest<'_>,
     now: Timestamp,
 ) -> io::Result<String> {
     let destination = Destination::parse(&target.to).map_err(io::Error::other)?;
@@ -64,11 +64,11 @@ async fn store(
     };
     // This node has just applied the lease of the attempt, so its state is current.
     let (header, chunks) = backups.begin(None).await.map_err(|problem| io::Error::other(problem.detail))?;
-    let stem = format!("{}-{}.{}-", header.cluster, order.name.namespace(), order.name.name());
+    let stem = format!("{}-{}.{}-", header.cluster, request.name.namespace(), request.name.name());
     let time: String =
         timestamp_text(now).chars().filter(|letter| !"-:".contains(*letter)).take(TIME.len() - 1).collect();
     let name = format!("{stem}{time}Z{EXTENSION}");
-    let partial = Partial(directory.join(format!("{stem}node-{}.partial", order.node)));
+    let partial = Partial(directory.join(format!("{stem}node-{}.partial", request.node)));
     let path = partial.0.clone();
     let mut file = tokio::fs::File::from_std(blocking(move || files::create_private(&path)).await?);
     let (mut chunks, mut bytes) = (pin!(chunks), 0);
@@ -99,7 +99,7 @@ async fn store(
             let [stem, key] =
                 [&stem, &name].map(|name| format!("{prefix}/{name}").trim_start_matches('/').to_owned());
             // Use only half of the timeout, so that the error of the last retry is reported instead of a timeout.
-            bucket.put_file(&key, &partial.0, (Instant::now() + order.within / 2).into_std()).await?;
+            bucket.put_file(&key, &partial.0, (Instant::now() + request.within / 2).into_std()).await?;
             let old = surplus(bucket.list(&stem).await?, &stem, &key, keep);
             for key in &old {
                 bucket.delete(key).await?;
@@ -107,7 +107,7 @@ async fn store(
             old.len()
         }
     };
-    let (node, to) = (order.node, target.to.trim_end_matches('/'));
+    let (node, to) = (request.node, target.to.trim_end_matches('/'));
     Ok(format!(
         "node {node} wrote {to}/{name}: {bytes} bytes, up to log entry {}\ndeleted {deleted} older\n",
         header.index

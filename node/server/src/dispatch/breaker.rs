@@ -160,8 +160,8 @@ impl Breakers {
         let Some(known) = self.hosts.get_mut(host) else { return BreakerDecision::Allow };
         let pause = match &mut known.phase {
             Phase::Closed => return BreakerDecision::Allow,
-            Phase::Returning(pace) => {
-                return pace.pass(now).map_or_else(BreakerDecision::RetryAt, |()| BreakerDecision::Allow);
+            Phase::Returning(ramp) => {
+                return ramp.pass(now).map_or_else(BreakerDecision::RetryAt, |()| BreakerDecision::Allow);
             }
             Phase::Open { until, .. } | Phase::Probing { until, .. } if now < *until => {
                 return BreakerDecision::RetryAt(*until);
@@ -179,13 +179,13 @@ impl Breakers {
         match self.hosts.get(host).map(|known| known.phase) {
             None | Some(Phase::Closed) => usize::MAX,
             Some(Phase::Open { until, .. } | Phase::Probing { until, .. }) => usize::from(now >= until),
-            Some(Phase::Returning(pace)) => pace.capacity(now),
+            Some(Phase::Returning(ramp)) => ramp.capacity(now),
         }
     }
 
     /// Records the result of a request that [`Breakers::may_send`] allowed, with its probe if it was one.
-    pub fn record(&mut self, host: &str, probe: Option<Probe>, how: RequestResult, now: Instant) {
-        match how {
+    pub fn record(&mut self, host: &str, probe: Option<Probe>, result: RequestResult, now: Instant) {
+        match result {
             RequestResult::Responded => self.record_response(host, now),
             RequestResult::NoResponse => self.record_failure(host, probe, now),
             RequestResult::NotAttempted => {
@@ -208,7 +208,7 @@ impl Breakers {
 
     /// Returns every host that is failing or has just recovered, by name.
     pub fn list(&self, now: Instant) -> Vec<BreakerState> {
-        let kept = self.hosts.iter().filter(|(_, known)| !known.is_well(now));
+        let kept = self.hosts.iter().filter(|(_, known)| !known.has_recovered(now));
         let mut list: Vec<BreakerState> = kept.map(|(host, known)| known.show(host, now)).collect();
         list.sort_unstable_by(|one, other| one.host.cmp(&other.host));
         list
@@ -219,7 +219,7 @@ impl Breakers {
         (known.failures, known.failing_since) = (0, None);
         if known.is_down() {
             known.phase = Phase::Returning(RampUp::new(now));
-        } else if known.is_well(now) {
+        } else if known.has_recovered(now) {
             self.forget(host);
         }
     }
@@ -265,11 +265,11 @@ impl Host {
     }
 
     /// Returns true if the host has fully recovered, so that it need not be tracked.
-    fn is_well(&self, now: Instant) -> bool {
+    fn has_recovered(&self, now: Instant) -> bool {
         self.failures == 0
             && match self.phase {
                 Phase::Closed => true,
-                Phase::Returning(pace) => pace.is_over(now),
+                Phase::Returning(ramp) => ramp.is_over(now),
                 Phase::Open { .. } | Phase::Probing { .. } => false,
             }
     }
@@ -279,7 +279,7 @@ impl Host {
             Phase::Closed => (CircuitState::Closed, None),
             Phase::Open { until, .. } if now < until => (CircuitState::Open, Some(until)),
             Phase::Open { .. } | Phase::Probing { .. } => (CircuitState::HalfOpen, None),
-            Phase::Returning(pace) if pace.is_over(now) => (CircuitState::Closed, None),
+            Phase::Returning(ramp) if ramp.is_over(now) => (CircuitState::Closed, None),
             Phase::Returning(_) => (CircuitState::Returning, None),
         };
         let Self { failures, failing_since, .. } = *self;

@@ -40,7 +40,7 @@ pub(super) struct StopSignal {
 
 impl StopSignal {
     /// Creates the signal for an attempt that is about to start.
-    pub(super) fn of(attempt: AttemptNumber) -> Self {
+    pub(super) fn new(attempt: AttemptNumber) -> Self {
         Self { attempt, kind: watch::Sender::new(None) }
     }
 
@@ -66,13 +66,13 @@ impl StopSignal {
 
 /// Watches the attempts of one node.
 pub(super) struct CancellationWatcher {
-    quorum: Arc<dyn ClusterHandle>,
+    cluster: Arc<dyn ClusterHandle>,
     limiter: Arc<DispatchLimiter>,
 }
 
 impl CancellationWatcher {
-    pub(super) fn new(quorum: Arc<dyn ClusterHandle>, limiter: Arc<DispatchLimiter>) -> Self {
-        Self { quorum, limiter }
+    pub(super) fn new(cluster: Arc<dyn ClusterHandle>, limiter: Arc<DispatchLimiter>) -> Self {
+        Self { cluster, limiter }
     }
 
     /// Runs until `stop`.
@@ -88,7 +88,7 @@ impl CancellationWatcher {
         loop {
             // Read the attempts first. A state that is older than an attempt may not contain its run.
             let signals = self.limiter.stop_signals();
-            let view = self.quorum.state();
+            let view = self.cluster.state();
             for (firing, signal) in signals {
                 if let Some(kind) = stop_kind(signal.attempt, view.firing(firing).map(|firing| &**firing)) {
                     signal.send(kind);
@@ -97,7 +97,7 @@ impl CancellationWatcher {
             let applied = view.applied();
             // Drop the state before the wait, because it is freed faster while it is still in the CPU cache.
             drop(view);
-            self.quorum.wait_applied(applied).await;
+            self.cluster.wait_applied(applied).await;
             tokio::time::sleep(MIN_POLL_INTERVAL).await;
         }
     }

@@ -28,7 +28,7 @@ pub fn hosts(limiter: &DispatchLimiter, machine: &Machine, now: Timestamp) -> Ve
     };
     let mut hosts: BTreeMap<String, WebhookHost> = limiter.breakers().into_iter().map(failing).collect();
     for (name, in_flight) in limiter.hosts() {
-        let well = || WebhookHost {
+        let healthy = || WebhookHost {
             host: name.to_string(),
             in_flight: 0,
             waiting: 0,
@@ -37,7 +37,7 @@ pub fn hosts(limiter: &DispatchLimiter, machine: &Machine, now: Timestamp) -> Ve
             failing_since: None,
             open_until: None,
         };
-        hosts.entry(name.to_string()).or_insert_with(well).in_flight = in_flight as u64;
+        hosts.entry(name.to_string()).or_insert_with(healthy).in_flight = in_flight as u64;
     }
     for host in hosts.values_mut() {
         host.waiting = machine.due().sends().waiting_for(&host.host);

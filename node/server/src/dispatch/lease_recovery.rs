@@ -19,37 +19,37 @@ use super::limiter::ReadyFiring;
 use super::{DispatchContext, next_attempt};
 
 /// Maximum time to wait. Longer than a leader tries to commit a command.
-const WITHIN: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Finds out whether this node has the lease, and sends the request if it does. The lease was requested at `asked_at`
+/// Finds out whether this node has the lease, and sends the request if it does. The lease was requested at `requested_at`
 /// or earlier.
-pub(super) async fn recover_lease(place: ReadyFiring, asked_at: Instant, tools: DispatchContext) {
-    let lease = tokio::time::timeout(WITHIN, lease_of(&place, &tools)).await.ok().flatten();
+pub(super) async fn recover_lease(ready: ReadyFiring, requested_at: Instant, context: DispatchContext) {
+    let lease = tokio::time::timeout(TIMEOUT, wait_for_lease(&ready, &context)).await.ok().flatten();
     if let Some(lease) = lease {
-        tracing::debug!(firing = %place.firing.id, attempt = lease.attempt.0, "recovered a lease whose reply was lost");
-        let asked_at = asked_at.min(started_at(&lease, &tools));
-        Attempt { place, lease, requested_at: asked_at }.run(tools).await;
+        tracing::debug!(firing = %ready.firing.id, attempt = lease.attempt.0, "recovered a lease whose reply was lost");
+        let requested_at = requested_at.min(started_at(&lease, &context));
+        Attempt { ready, lease, requested_at }.run(context).await;
     }
 }
 
 /// Waits until the state shows whether this node has the lease. Returns it if so.
-async fn lease_of(place: &ReadyFiring, tools: &DispatchContext) -> Option<Lease> {
-    let (attempt, holder) = (next_attempt(&place.firing), Holder::Node(tools.quorum.node()));
+async fn wait_for_lease(ready: &ReadyFiring, context: &DispatchContext) -> Option<Lease> {
+    let (attempt, holder) = (next_attempt(&ready.firing), Holder::Node(context.quorum.node()));
     loop {
-        let view = tools.quorum.state();
-        let firing = view.firing(place.firing.id)?;
+        let view = context.quorum.state();
+        let firing = view.firing(ready.firing.id)?;
         if firing.attempt >= attempt {
             let lease = firing.lease()?;
             return (lease.attempt == attempt && lease.holder == holder).then(|| lease.clone());
         }
-        tools.quorum.wait_applied(view.applied()).await;
+        context.quorum.wait_applied(view.applied()).await;
     }
 }
 
 /// Returns the start of the lease on the monotonic clock. The lease may come from an earlier request than the last one.
 /// Also uses the log's time, because this node's clock may be behind.
-fn started_at(lease: &Lease, tools: &DispatchContext) -> Instant {
-    let age = tools.clock.now().max(tools.quorum.state().clock()).since(lease.started_at);
+fn started_at(lease: &Lease, context: &DispatchContext) -> Instant {
+    let age = context.clock.now().max(context.quorum.state().clock()).since(lease.started_at);
     let now = Instant::now();
     // After a reboot, the monotonic clock may be younger than this. Then the lease is too.
     now.checked_sub(Duration::from_millis(age.as_millis())).unwrap_or(now)
@@ -57,9 +57,9 @@ fn started_at(lease: &Lease, tools: &DispatchContext) -> Instant {
 
 /// Waits until this node has applied the end of an attempt. Before that, the state could show the attempt as not
 /// started, or its lease as unused.
-pub(super) async fn wait_attempt_ended(firing: FiringId, attempt: AttemptNumber, tools: &DispatchContext) {
+pub(super) async fn wait_attempt_ended(firing: FiringId, attempt: AttemptNumber, context: &DispatchContext) {
     loop {
-        let view = tools.quorum.state();
+        let view = context.quorum.state();
         let runs_or_will = view.firing(firing).is_some_and(|firing| match &firing.phase {
             Phase::Running(lease) => lease.attempt <= attempt,
             Phase::Ready | Phase::Waiting { .. } | Phase::Blocked => firing.attempt < attempt,
@@ -67,6 +67,6 @@ pub(super) async fn wait_attempt_ended(firing: FiringId, attempt: AttemptNumber,
         if !runs_or_will {
             return;
         }
-        tools.quorum.wait_applied(view.applied()).await;
+        context.quorum.wait_applied(view.applied()).await;
     }
 }

@@ -28,10 +28,10 @@ use super::cancellation::StopSignal;
 use super::next_attempt;
 
 /// Maximum number of schedules of a namespace that one check visits: about a millisecond.
-const SCAN: usize = 4_096;
+const MAX_SCANNED: usize = 4_096;
 /// Maximum number of runs without an applied result, as a multiple of the maximum number of requests. Above it, nothing
 /// starts.
-const UNSETTLED: usize = 4;
+const MAX_UNSETTLED_FACTOR: usize = 4;
 
 /// Limits on concurrent requests. A namespace with no request in flight may exceed them by one, so that it never
 /// starves.
@@ -47,12 +47,12 @@ pub struct DispatchLimits {
 #[derive(Debug)]
 pub struct DispatchLimiter {
     limits: DispatchLimits,
-    taken: Arc<SharedState>,
+    shared: Arc<SharedState>,
 }
 
 #[derive(Debug)]
 struct SharedState {
-    book: Mutex<LimiterState>,
+    state: Mutex<LimiterState>,
     /// Notified when a permit or a guard is released.
     freed: Arc<Notify>,
 }
@@ -61,7 +61,7 @@ struct SharedState {
 struct LimiterState {
     places: Places,
     hosts: HashMap<Arc<str>, Host>,
-    claims: BTreeMap<FiringId, Arc<StopSignal>>,
+    guards: BTreeMap<FiringId, Arc<StopSignal>>,
     /// By namespace. A namespace is removed when it has no failing host.
     breakers: BTreeMap<Arc<str>, Breakers>,
     unanswered: Unanswered,
@@ -71,7 +71,7 @@ struct LimiterState {
 #[derive(Debug)]
 struct Host {
     places: Places,
-    of: HashMap<ScheduleUid, usize>,
+    by_schedule: HashMap<ScheduleUid, usize>,
 }
 
 /// The result of a check.
@@ -90,9 +90,9 @@ pub(super) enum Selection {
 struct Candidates<'a> {
     candidates: Vec<Candidate<'a>>,
     /// True if a run had to be left out for lack of a permit.
-    full: bool,
+    is_saturated: bool,
     /// Number of schedules of the current namespace that may still be visited.
-    scan: usize,
+    scan_budget: usize,
 }
 
 struct Candidate<'a> {
@@ -113,14 +113,14 @@ struct Route<'a> {
 pub(super) struct ReadyFiring {
     pub(super) firing: Arc<Firing>,
     pub(super) name: ScheduleName,
-    pub(super) seat: RequestPermit,
-    pub(super) claim: InFlightGuard,
+    pub(super) permit: RequestPermit,
+    pub(super) guard: InFlightGuard,
 }
 
 /// Permit for one running request.
 #[derive(Debug)]
 pub(super) struct RequestPermit {
-    taken: Arc<SharedState>,
+    shared: Arc<SharedState>,
     namespace: Arc<str>,
     host: Arc<str>,
     uid: ScheduleUid,
@@ -131,16 +131,16 @@ pub(super) struct RequestPermit {
 /// Prevents a run from being started twice on this node.
 #[derive(Debug)]
 pub(super) struct InFlightGuard {
-    taken: Arc<SharedState>,
+    shared: Arc<SharedState>,
     firing: FiringId,
-    line: Arc<StopSignal>,
+    signal: Arc<StopSignal>,
 }
 
 impl DispatchLimiter {
     /// Creates a limiter without running requests.
     pub fn new(limits: DispatchLimits) -> Self {
-        let book = LimiterState { places: Places::new(limits.in_flight), ..LimiterState::default() };
-        Self { limits, taken: Arc::new(SharedState { book: Mutex::new(book), freed: Arc::default() }) }
+        let state = LimiterState { places: Places::new(limits.in_flight), ..LimiterState::default() };
+        Self { limits, shared: Arc::new(SharedState { state: Mutex::new(state), freed: Arc::default() }) }
     }
 
     /// Returns up to `max` runs that can start at `now`, with their permits: round robin across namespaces, and oldest
@@ -150,35 +150,35 @@ impl DispatchLimiter {
         &self,
         machine: &Machine,
         now: Timestamp,
-        most: usize,
+        max: usize,
         is_preferred: impl Fn(ScheduleUid, Span) -> bool,
     ) -> Selection {
-        let mut book = self.taken.lock();
-        let free = self.limits.in_flight.saturating_sub(book.places.taken());
+        let mut state = self.shared.lock();
+        let free = self.limits.in_flight.saturating_sub(state.places.taken());
         // Each namespace may start its first request above the limit. Those requests must not count against a further
         // namespace that needs the same exception.
-        let above_limit = book.places.taken().saturating_sub(self.limits.in_flight);
-        if book.claims.len() >= UNSETTLED * self.limits.in_flight + above_limit {
+        let above_limit = state.places.taken().saturating_sub(self.limits.in_flight);
+        if state.guards.len() >= MAX_UNSETTLED_FACTOR * self.limits.in_flight + above_limit {
             let waits = query::next_work(machine).is_some_and(|at| at <= now);
             return if waits { Selection::Saturated } else { Selection::Idle };
         }
         // Take this node's own schedules first. If every node helped the others while all are behind, they would all
         // request leases for the same oldest runs.
-        let mut found = self.collect(&book, machine, now, |uid, _| is_preferred(uid, Span::ZERO));
+        let mut found = self.collect(&state, machine, now, |uid, _| is_preferred(uid, Span::ZERO));
         if found.candidates.is_empty() {
-            let own_is_full = found.full;
-            found = self.collect(&book, machine, now, is_preferred);
-            found.full |= own_is_full;
+            let own_is_saturated = found.is_saturated;
+            found = self.collect(&state, machine, now, is_preferred);
+            found.is_saturated |= own_is_saturated;
         }
         found.candidates.sort_unstable_by_key(|found| (found.at, found.id));
         let wanted = found.candidates.len();
-        let in_turn = book.places.in_turn(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
+        let round_robin = state.places.in_turn(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
         let acquired =
-            in_turn.into_iter().filter_map(|(_, it)| self.acquire(&mut book, machine, it.id, it.route));
-        let places: Vec<ReadyFiring> = acquired.take(most).collect();
-        found.full |= wanted > free.min(most);
-        match (places.is_empty(), found.full) {
-            (false, _) => Selection::Found(places),
+            in_turn.into_iter().filter_map(|(_, it)| self.acquire(&mut state, machine, it.id, it.route));
+        let ready: Vec<ReadyFiring> = acquired.take(max).collect();
+        found.is_saturated |= wanted > free.min(max);
+        match (ready.is_empty(), found.is_saturated) {
+            (false, _) => Selection::Found(ready),
             (true, true) => Selection::Saturated,
             (true, false) => Selection::Idle,
         }
@@ -187,17 +187,17 @@ impl DispatchLimiter {
     /// Collects the runs that can be sent now, namespace by namespace and host by host.
     fn collect<'a>(
         &self,
-        book: &LimiterState,
+        state: &LimiterState,
         machine: &'a Machine,
         now: Timestamp,
         sends: impl Fn(ScheduleUid, Span) -> bool,
     ) -> Candidates<'a> {
         let mut found = Candidates::default();
         for (namespace, hosts) in machine.due().sends().namespaces() {
-            found.scan = if book.places.room_for(namespace) > 0 { SCAN } else { 0 };
+            found.scan_budget = if state.places.room_for(namespace) > 0 { MAX_SCANNED } else { 0 };
             for (host, waiting) in hosts {
-                self.look_at(book, machine, (Route { namespace, host }, waiting), now, &sends, &mut found);
-                if found.scan == 0 && found.full {
+                self.collect_for_host(state, machine, (Route { namespace, host }, waiting), now, &sends, &mut found);
+                if found.scan_budget == 0 && found.is_saturated {
                     break;
                 }
             }
@@ -206,117 +206,117 @@ impl DispatchLimiter {
     }
 
     /// Returns how many more requests a namespace can have to a host, apart from its breaker.
-    fn room_at(&self, book: &LimiterState, route: Route<'_>) -> usize {
-        match book.hosts.get(route.host) {
+    fn available_at(&self, state: &LimiterState, route: Route<'_>) -> usize {
+        match state.hosts.get(route.host) {
             Some(host) => host.places.room_for(route.namespace),
             None => Places::new(self.limits.per_host).room_for(route.namespace),
         }
     }
 
     /// Collects the runs of a namespace for one host, as long as permits are free.
-    fn look_at<'a>(
+    fn collect_for_host<'a>(
         &self,
-        book: &LimiterState,
+        state: &LimiterState,
         machine: &Machine,
         (route, waiting): (Route<'a>, &HostIndex),
         now: Timestamp,
         sends: &impl Fn(ScheduleUid, Span) -> bool,
         found: &mut Candidates<'a>,
     ) {
-        let taken = book.hosts.get(route.host);
-        let allowed = book.breakers.get(route.namespace).map(|own| own.capacity(route.host, Instant::now()));
-        let mut room = self.room_at(book, route).min(allowed.unwrap_or(usize::MAX));
-        let share = self.limits.per_host.div_ceil(2);
+        let usage = state.hosts.get(route.host);
+        let allowed = state.breakers.get(route.namespace).map(|own| own.capacity(route.host, Instant::now()));
+        let mut available = self.available_at(state, route).min(allowed.unwrap_or(usize::MAX));
+        let per_schedule = self.limits.per_host.div_ceil(2);
         for (at, uid) in waiting.schedules().take_while(|(at, _)| *at <= now) {
-            if room == 0 || found.scan == 0 {
-                found.full = true;
+            if available == 0 || found.scan_budget == 0 {
+                found.is_saturated = true;
                 return;
             }
-            found.scan -= 1;
+            found.scan_budget -= 1;
             if !sends(uid, now.since(at)) {
                 continue;
             }
-            let own = taken.and_then(|taken| taken.of.get(&uid)).copied().unwrap_or(0);
-            let most = share.saturating_sub(own).min(room);
-            if most == 0 {
-                found.full = true;
+            let own = usage.and_then(|usage| usage.by_schedule.get(&uid)).copied().unwrap_or(0);
+            let max = per_schedule.saturating_sub(own).min(available);
+            if max == 0 {
+                found.is_saturated = true;
                 continue;
             }
             let ready = waiting.of_schedule(uid).take_while(|(at, _)| *at <= now);
             let ready = ready.filter(|(at, id)| {
-                now.since(*at) >= book.unanswered.wait(*id, || Some(machine.firing(*id)?.attempt))
+                now.since(*at) >= state.unanswered.wait(*id, || Some(machine.firing(*id)?.attempt))
             });
             // Skip runs with a guard. The state machine already knows their result, and the guard is about to be
             // released. Guards are few, so only a short part of a long backlog is read.
-            let claimed = |id: &FiringId| book.claims.contains_key(id);
+            let is_guarded = |id: &FiringId| state.guards.contains_key(id);
             let mut free = ready.filter(|(_, id)| {
-                found.full |= claimed(id);
-                !claimed(id)
+                found.is_saturated |= is_guarded(id);
+                !is_guarded(id)
             });
             let before = found.candidates.len();
-            found.candidates.extend(free.by_ref().take(most).map(|(at, id)| Candidate { at, id, route }));
+            found.candidates.extend(free.by_ref().take(max).map(|(at, id)| Candidate { at, id, route }));
             let more = free.next().is_some();
             drop(free);
-            found.full |= more;
-            room -= found.candidates.len() - before;
+            found.is_saturated |= more;
+            available -= found.candidates.len() - before;
         }
     }
 
     /// Acquires a permit. Returns `None` if none is left, the circuit is open or the schedule was deleted.
     fn acquire(
         &self,
-        book: &mut LimiterState,
+        state: &mut LimiterState,
         machine: &Machine,
         id: FiringId,
         route: Route<'_>,
     ) -> Option<ReadyFiring> {
         let Route { namespace, host } = route;
-        if book.places.room_for(namespace) == 0 || self.room_at(book, route) == 0 {
+        if state.places.room_for(namespace) == 0 || self.available_at(state, route) == 0 {
             return None;
         }
         let firing = machine.firing(id)?;
         // The run of a deleted schedule is about to be cancelled.
         let name = machine.schedule(id.uid)?.name.clone();
         // Check the breaker last, because it may reserve a probe.
-        let probe = match book.breakers.get_mut(namespace).map(|own| own.may_send(host, Instant::now())) {
+        let probe = match state.breakers.get_mut(namespace).map(|own| own.may_send(host, Instant::now())) {
             Some(BreakerDecision::RetryAt(_)) => return None,
-            gate => gate.and_then(BreakerDecision::probe),
+            decision => decision.and_then(BreakerDecision::probe),
         };
-        book.places.take(namespace);
-        let new_host = || Host { places: Places::new(self.limits.per_host), of: HashMap::new() };
-        let taken = book.hosts.entry(host.clone()).or_insert_with(new_host);
-        taken.places.take(namespace);
-        *taken.of.entry(id.uid).or_default() += 1;
-        let line = Arc::new(StopSignal::of(next_attempt(firing)));
-        book.claims.insert(id, Arc::clone(&line));
-        let taken = Arc::clone(&self.taken);
-        let seat = RequestPermit {
-            taken,
+        state.places.take(namespace);
+        let new_host = || Host { places: Places::new(self.limits.per_host), by_schedule: HashMap::new() };
+        let usage = state.hosts.entry(host.clone()).or_insert_with(new_host);
+        usage.places.take(namespace);
+        *usage.by_schedule.entry(id.uid).or_default() += 1;
+        let signal = Arc::new(StopSignal::new(next_attempt(firing)));
+        state.guards.insert(id, Arc::clone(&signal));
+        let shared = Arc::clone(&self.shared);
+        let permit = RequestPermit {
+            shared,
             namespace: namespace.clone(),
             host: host.clone(),
             uid: id.uid,
             probe,
             ended: RequestResult::NotAttempted,
         };
-        let claim = InFlightGuard { taken: Arc::clone(&self.taken), firing: id, line };
-        Some(ReadyFiring { firing: Arc::clone(firing), name, seat, claim })
+        let guard = InFlightGuard { shared: Arc::clone(&self.shared), firing: id, signal };
+        Some(ReadyFiring { firing: Arc::clone(firing), name, permit, guard })
     }
 
     /// Records that a request got no response, so that other nodes get a head start on the next attempt.
     pub(super) fn note_unanswered(&self, firing: FiringId, attempt: AttemptNumber) {
-        self.taken.lock().unanswered.insert(firing, attempt);
+        self.shared.lock().unanswered.insert(firing, attempt);
     }
 
     /// Forgets the unanswered firings for which `keep` returns false.
     pub(super) fn retain_unanswered(&self, keep: impl Fn(FiringId) -> bool) {
-        self.taken.lock().unanswered.retain(keep);
+        self.shared.lock().unanswered.retain(keep);
     }
 
     /// Returns the breakers of the failing hosts, by name. If several namespaces have one for a host, returns the one
     /// with the most failures.
     pub fn breakers(&self) -> Vec<BreakerState> {
         let mut all: Vec<_> =
-            self.taken.lock().breakers.values().flat_map(|own| own.list(Instant::now())).collect();
+            self.shared.lock().breakers.values().flat_map(|own| own.list(Instant::now())).collect();
         all.sort_by(|one, other| one.host.cmp(&other.host).then(other.failures.cmp(&one.failures)));
         all.dedup_by(|later, first| later.host == first.host);
         all
@@ -324,40 +324,40 @@ impl DispatchLimiter {
 
     /// Returns the number of hosts with an open or half-open circuit.
     pub fn open_circuits(&self) -> usize {
-        let book = self.taken.lock();
-        book.breakers.values().flat_map(Breakers::open_hosts).collect::<BTreeSet<_>>().len()
+        let state = self.shared.lock();
+        state.breakers.values().flat_map(Breakers::open_hosts).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns the hosts with running requests and their number, by name.
     pub fn hosts(&self) -> Vec<(Arc<str>, usize)> {
-        let book = self.taken.lock();
+        let state = self.shared.lock();
         let mut hosts: Vec<_> =
-            book.hosts.iter().map(|(host, taken)| (host.clone(), taken.places.taken())).collect();
+            state.hosts.iter().map(|(host, usage)| (host.clone(), usage.places.taken())).collect();
         hosts.sort_unstable();
         hosts
     }
 
     /// Returns a future that resolves when a permit or a guard is released after this call.
     pub(super) fn released(&self) -> OwnedNotified {
-        Arc::clone(&self.taken.freed).notified_owned()
+        Arc::clone(&self.shared.freed).notified_owned()
     }
 
     /// Returns the stop signal of each attempt, ordered by run.
     pub(super) fn stop_signals(&self) -> Vec<(FiringId, Arc<StopSignal>)> {
-        let book = self.taken.lock();
-        book.claims.iter().map(|(firing, line)| (*firing, Arc::clone(line))).collect()
+        let state = self.shared.lock();
+        state.guards.iter().map(|(firing, signal)| (*firing, Arc::clone(signal))).collect()
     }
 
     /// Returns the number of running requests.
     pub fn in_flight(&self) -> usize {
-        self.taken.lock().places.taken()
+        self.shared.lock().places.taken()
     }
 
     /// Waits until no request is running and every report is applied or dropped.
     pub async fn wait_idle(&self) {
         loop {
-            let freed = Arc::clone(&self.taken.freed).notified_owned();
-            if self.taken.lock().claims.is_empty() {
+            let freed = Arc::clone(&self.shared.freed).notified_owned();
+            if self.shared.lock().guards.is_empty() {
                 return;
             }
             freed.await;
@@ -367,54 +367,54 @@ impl DispatchLimiter {
 
 impl RequestPermit {
     /// Sets the result of the request for the circuit breaker.
-    pub(super) fn set_result(&mut self, how: RequestResult) {
-        self.ended = how;
+    pub(super) fn set_result(&mut self, result: RequestResult) {
+        self.ended = result;
     }
 }
 
 impl InFlightGuard {
     /// Returns the signal that stops the attempt.
     pub(super) fn stop_signal(&self) -> Arc<StopSignal> {
-        Arc::clone(&self.line)
+        Arc::clone(&self.signal)
     }
 }
 
 impl SharedState {
     fn lock(&self) -> MutexGuard<'_, LimiterState> {
         // Ignore poisoning. After a panic, at worst one permit is missing.
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for RequestPermit {
     fn drop(&mut self) {
-        let mut book = self.taken.lock();
-        book.places.give_back(&self.namespace);
-        if let Some(taken) = book.hosts.get_mut(&self.host) {
-            taken.places.give_back(&self.namespace);
-            if let Some(own) = taken.of.get_mut(&self.uid) {
+        let mut state = self.shared.lock();
+        state.places.give_back(&self.namespace);
+        if let Some(usage) = state.hosts.get_mut(&self.host) {
+            usage.places.give_back(&self.namespace);
+            if let Some(own) = usage.by_schedule.get_mut(&self.uid) {
                 *own -= 1;
                 if *own == 0 {
-                    taken.of.remove(&self.uid);
+                    usage.by_schedule.remove(&self.uid);
                 }
             }
-            if taken.places.taken() == 0 {
-                book.hosts.remove(&self.host);
+            if usage.places.taken() == 0 {
+                state.hosts.remove(&self.host);
             }
         }
-        let breakers = book.breakers.entry(self.namespace.clone()).or_default();
+        let breakers = state.breakers.entry(self.namespace.clone()).or_default();
         breakers.record(&self.host, self.probe, self.ended, Instant::now());
         if breakers.is_empty() {
-            book.breakers.remove(&self.namespace);
+            state.breakers.remove(&self.namespace);
         }
-        drop(book);
-        self.taken.freed.notify_waiters();
+        drop(state);
+        self.shared.freed.notify_waiters();
     }
 }
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.taken.lock().claims.remove(&self.firing);
-        self.taken.freed.notify_waiters();
+        self.shared.lock().guards.remove(&self.firing);
+        self.shared.freed.notify_waiters();
     }
 }

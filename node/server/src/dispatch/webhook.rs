@@ -33,7 +33,7 @@ use campanile_api::sign::SigningKey;
 /// Sends webhooks. Clones share their connections.
 #[derive(Debug, Clone)]
 pub struct WebhookSender {
-    exit: Arc<dyn WebhookTransport>,
+    transport: Arc<dyn WebhookTransport>,
     outputs: Option<OutputStore>,
     secrets: SecretCipher,
 }
@@ -70,13 +70,13 @@ impl WebhookSender {
 
     /// Returns the transport, for other requests to targets that users choose.
     pub fn transport(&self) -> Arc<dyn WebhookTransport> {
-        Arc::clone(&self.exit)
+        Arc::clone(&self.transport)
     }
 
     /// Creates a sender with this transport, which must check the targets.
     #[must_use]
-    pub fn with_transport(exit: Arc<dyn WebhookTransport>) -> Self {
-        Self { exit, outputs: None, secrets: SecretCipher::default() }
+    pub fn with_transport(transport: Arc<dyn WebhookTransport>) -> Self {
+        Self { transport, outputs: None, secrets: SecretCipher::default() }
     }
 
     /// Stores long responses. Without a store, only their last lines are kept.
@@ -92,12 +92,12 @@ impl WebhookSender {
     }
 
     /// Sends the request and returns its result. Signs it with the secret of the target, which is read from `machine`.
-    pub async fn send(&self, order: WebhookRequest<'_>, machine: Arc<Machine>, clock: Clock) -> SendResult {
+    pub async fn send(&self, request: WebhookRequest<'_>, machine: Arc<Machine>, clock: Clock) -> SendResult {
         let sent_at = clock.now();
-        let built = self.keys(order.firing, &machine, sent_at).and_then(|keys| {
+        let built = self.keys(request.firing, &machine, sent_at).and_then(|keys| {
             let invalid = |why| TransportError::new(RequestFailure::InvalidRequest, why);
-            let mut outgoing = build_request(order, &keys, sent_at).map_err(invalid)?;
-            let refs = order.firing.definition.target.secret_refs();
+            let mut outgoing = build_request(request, &keys, sent_at).map_err(invalid)?;
+            let refs = request.firing.definition.target.secret_refs();
             let secrets = refs.map(|refs| self.secrets.resolve(&machine, refs)).transpose();
             let secrets = secrets
                 .map_err(|why| TransportError::new(RequestFailure::CannotSign, why))?
@@ -111,7 +111,7 @@ impl WebhookSender {
             Ok(built) => built,
             Err(unsent) => return failure(unsent, sent_at),
         };
-        let mut response = match self.exit.send(outgoing).await {
+        let mut response = match self.transport.send(outgoing).await {
             Ok(response) => response,
             Err(lost) => return failure(lost, sent_at),
         };
@@ -120,7 +120,7 @@ impl WebhookSender {
             response_verdict::result_for_response(status, response.retry_after.as_deref(), clock.now());
         // Only the status decides. An incomplete body does not change the result.
         let (body, error) = output::read(&mut response.body, mask).await;
-        let lease = LeaseId { firing: order.firing.id, attempt: order.lease.attempt };
+        let lease = LeaseId { firing: request.firing.id, attempt: request.lease.attempt };
         let output = output::report(self.outputs.as_ref(), lease, &body).await;
         let report = AttemptReport {
             result: verdict,
@@ -163,18 +163,18 @@ impl WebhookSender {
 
 /// Builds the HTTP request for a run.
 fn build_request(
-    order: WebhookRequest<'_>,
+    request: WebhookRequest<'_>,
     keys: &[SigningKey],
     sent_at: Timestamp,
 ) -> Result<OutgoingRequest, String> {
-    let webhook = webhook_of(order.firing).ok_or("the target is a queue")?;
+    let webhook = webhook_of(request.firing).ok_or("the target is a queue")?;
     let url = Url::parse(&webhook.url).map_err(|error| error.to_string())?;
     let method = Method::from_bytes(webhook.method.as_bytes()).map_err(|error| error.to_string())?;
-    let body = body_of(order.firing);
+    let body = body_of(request.firing);
     let text = webhook.content_type.0.as_ref().and_then(|_| serde_json::from_str::<String>(&body).ok());
     let body = text.unwrap_or(body);
-    let headers = headers::of(order, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
-    Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: order.within })
+    let headers = headers::build(request, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
+    Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: request.within })
 }
 
 fn failure(TransportError { failure, why }: TransportError, sent_at: Timestamp) -> SendResult {

@@ -30,14 +30,14 @@ pub(crate) struct Facts {
 impl Fitness {
     /// Returns the verdict about one of the nodes: the most severe cause that applies. It does not depend on the
     /// verdicts about the nodes that have responded.
-    pub(crate) fn judge(&self, node: &NodeFitness, facts: &Facts, policy: ClockSkewPolicy) -> Verdict {
-        let unfit = data(node, facts).or_else(|| clock(facts, policy)).or_else(|| self.keys(node));
+    pub(crate) fn evaluate(&self, node: &NodeFitness, facts: &Facts, policy: ClockSkewPolicy) -> Verdict {
+        let unfit = check_data(node, facts).or_else(|| check_clock(facts, policy)).or_else(|| self.check_keys(node));
         unfit.map_or(Verdict::Fit, Verdict::Unfit)
     }
 
     /// Checks that a node has the keys of the cluster, which are those of the stored secrets. If no node has any of
     /// these, it needs the key with which a majority would encrypt the next secret.
-    fn keys(&self, node: &NodeFitness) -> Option<Unfit> {
+    fn check_keys(&self, node: &NodeFitness) -> Option<Unfit> {
         let usable = self.stored_keys.iter().filter(|(key, _)| self.may_be_held(key));
         let (key, unreadable_secrets) = match usable.clone().next() {
             Some(_) => {
@@ -62,7 +62,7 @@ impl Fitness {
     }
 }
 
-fn data(node: &NodeFitness, facts: &Facts) -> Option<Unfit> {
+fn check_data(node: &NodeFitness, facts: &Facts) -> Option<Unfit> {
     let (cause, state) = match node.is_voter {
         false => (Cause::Learner, "it does not vote yet"),
         true if !facts.is_caught_up || facts.lag > MAX_LAG => {
@@ -79,7 +79,7 @@ fn data(node: &NodeFitness, facts: &Facts) -> Option<Unfit> {
     Some(unfit(cause, format!("{state}{wait}")))
 }
 
-fn clock(&Facts { now, skew, log_time, .. }: &Facts, policy: ClockSkewPolicy) -> Option<Unfit> {
+fn check_clock(&Facts { now, skew, log_time, .. }: &Facts, policy: ClockSkewPolicy) -> Option<Unfit> {
     let differs = |side: &str| {
         let (by, max) = (Span::from_millis(skew.offset_millis.unsigned_abs()), policy.max_ahead);
         let detail = format!(
@@ -93,15 +93,15 @@ fn clock(&Facts { now, skew, log_time, .. }: &Facts, policy: ClockSkewPolicy) ->
     }
     // If the majority's time is so far ahead that the log rejects it, those nodes could run no job. Being behind them
     // is no fault then.
-    let of_majority = Timestamp::from_millis(now.as_millis().saturating_sub(skew.offset_millis));
-    if skew.is_too_far_behind && policy.jump(of_majority, log_time).is_none() {
+    let majority_time = Timestamp::from_millis(now.as_millis().saturating_sub(skew.offset_millis));
+    if skew.is_too_far_behind && policy.jump(majority_time, log_time).is_none() {
         return differs("behind");
     }
     if let Some(jump) = policy.jump(now, log_time) {
         return Some(unfit(Cause::LogTime, clock_jump(&jump)));
     }
     let ahead = log_time.since(now);
-    (ahead > policy.patience()).then(|| {
+    (ahead > policy.tolerance()).then(|| {
         let detail = format!(
             "the log's time is {ahead} ahead of its clock and never goes back, so it runs no jobs before {}; correct the \
              clock, or, if it is right and you cannot wait, start a new cluster from a backup with `campanile restore \

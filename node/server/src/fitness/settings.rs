@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use super::node_names;
 
 /// The setting whose value is the list of the ids of a node's keys. Every release reports these.
-const KEYS: &str = "secrets.key_file";
+const KEY_FILE_SETTING: &str = "secrets.key_file";
 
 /// The settings that must be the same on all nodes, as a hash for each key of the configuration. Nodes exchange only
 /// these hashes, never the values. Different releases compare the keys that both know, so the hash function must never
@@ -50,24 +50,24 @@ impl fmt::Display for Difference {
 }
 
 /// Returns the differences between nodes with these settings and ids of keys. Their order does not matter.
-pub(super) fn differences<'a>(
+pub(super) fn find_differences<'a>(
     nodes: impl Iterator<Item = (NodeId, &'a SharedSettings, &'a [String])>,
 ) -> Vec<Difference> {
-    let mut holders: BTreeMap<&str, BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
+    let mut nodes_by_value: BTreeMap<&str, BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
     for (node, settings, keys) in nodes {
         let values = settings.0.iter().map(|(key, hash)| (key.as_str(), hash.clone()));
-        for (key, value) in values.chain([(KEYS, keys.join(" "))]) {
-            holders.entry(key).or_default().entry(value).or_default().push(node);
+        for (key, value) in values.chain([(KEY_FILE_SETTING, keys.join(" "))]) {
+            nodes_by_value.entry(key).or_default().entry(value).or_default().push(node);
         }
     }
-    let mut settings_of: BTreeMap<Vec<NodeId>, Vec<String>> = BTreeMap::new();
-    for (key, values) in holders.into_iter().filter(|(_, values)| values.len() > 1) {
+    let mut settings_by_nodes: BTreeMap<Vec<NodeId>, Vec<String>> = BTreeMap::new();
+    for (key, values) in nodes_by_value.into_iter().filter(|(_, values)| values.len() > 1) {
         let mut groups: Vec<Vec<NodeId>> = values.into_values().collect();
         groups.sort_by_key(|group| std::cmp::Reverse(group.len()));
         let has_most_frequent = groups[0].len() > groups[1].len();
-        let mut odd = groups[usize::from(has_most_frequent)..].concat();
-        odd.sort_unstable();
-        settings_of.entry(odd).or_default().push(key.to_owned());
+        let mut outliers = groups[usize::from(has_most_frequent)..].concat();
+        outliers.sort_unstable();
+        settings_by_nodes.entry(outliers).or_default().push(key.to_owned());
     }
-    settings_of.into_iter().map(|(nodes, settings)| Difference { nodes, settings }).collect()
+    settings_by_nodes.into_iter().map(|(nodes, settings)| Difference { nodes, settings }).collect()
 }

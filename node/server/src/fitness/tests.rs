@@ -14,7 +14,7 @@ const POLICY: ClockSkewPolicy =
     ClockSkewPolicy { max_ahead: Span::from_secs(1), max_jump: Span::from_secs(7 * DAY as u64) };
 const LOG_TIME: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
-fn sound() -> Facts {
+fn healthy_facts() -> Facts {
     let (now, log_time) = (LOG_TIME, LOG_TIME);
     Facts { is_caught_up: true, lag: 0, snapshot: None, now, skew: ClockSkew::default(), log_time }
 }
@@ -34,15 +34,15 @@ fn views(nodes: &str, stored: &str, facts: impl Fn(usize) -> Facts) -> Vec<Fitne
     let mut nodes: Vec<NodeFitness> = (1..).zip(nodes.split(' ')).map(node).collect();
     let stored_keys: BTreeMap<_, _> =
         stored.chars().map(|key| (key.into(), stored.matches(key).count())).collect();
-    let view = |nodes: &[NodeFitness], place: usize| {
+    let view = |nodes: &[NodeFitness], index: usize| {
         let mut others = nodes.to_vec();
-        Fitness { own: others.remove(place), others, stored_keys: stored_keys.clone() }
+        Fitness { own: others.remove(index), others, stored_keys: stored_keys.clone() }
     };
-    let running: Vec<usize> = (0..nodes.len()).filter(|place| nodes[*place].statement.is_some()).collect();
-    for place in &running {
-        nodes[*place].verdict = view(&nodes, *place).judge(&nodes[*place], &facts(*place), POLICY);
+    let running: Vec<usize> = (0..nodes.len()).filter(|index| nodes[*index].statement.is_some()).collect();
+    for index in &running {
+        nodes[*index].verdict = view(&nodes, *index).evaluate(&nodes[*index], &facts(*index), POLICY);
     }
-    running.into_iter().map(|place| view(&nodes, place)).collect()
+    running.into_iter().map(|index| view(&nodes, index)).collect()
 }
 
 /// Returns a letter for each running node: it is fit (`f`), unfit but works (`w`), or leaves its work to others (`u`).
@@ -58,11 +58,11 @@ fn letters(views: &[Fitness]) -> String {
 /// Returns the views of voters whose clocks are ahead of the log's time by these seconds. `None` is down.
 fn with_clocks(clocks: &[Option<i64>]) -> Vec<Fitness> {
     let nodes: Vec<&str> = clocks.iter().map(|clock| clock.map_or("!", |_| "-")).collect();
-    views(&nodes.join(" "), "", |place| {
-        let own = clocks[place].unwrap() * 1_000;
-        let others = clocks.iter().enumerate().filter(|(other, _)| *other != place);
+    views(&nodes.join(" "), "", |index| {
+        let own = clocks[index].unwrap() * 1_000;
+        let others = clocks.iter().enumerate().filter(|(other, _)| *other != index);
         let skew = POLICY.compare(others.map(|(_, clock)| clock.map(|seconds| seconds * 1_000 - own)));
-        Facts { now: Timestamp::from_millis(LOG_TIME.as_millis() + own), skew, ..sound() }
+        Facts { now: Timestamp::from_millis(LOG_TIME.as_millis() + own), skew, ..healthy_facts() }
     })
 }
 
@@ -70,30 +70,30 @@ fn with_clocks(clocks: &[Option<i64>]) -> Vec<Fitness> {
 fn a_node_is_unfit_until_it_votes_and_has_the_data() {
     let refused = Some(AwaitedSnapshot::Refused("no space".into()));
     for (is_voter, facts, cause, text) in [
-        (false, sound(), Cause::Learner, "does not vote yet"),
-        (true, Facts { is_caught_up: false, lag: 3, ..sound() }, Cause::Behind, "waits for 3 entries"),
-        (true, Facts { lag: 10_001, ..sound() }, Cause::Behind, "has not caught up"),
+        (false, healthy_facts(), Cause::Learner, "does not vote yet"),
+        (true, Facts { is_caught_up: false, lag: 3, ..healthy_facts() }, Cause::Behind, "waits for 3 entries"),
+        (true, Facts { lag: 10_001, ..healthy_facts() }, Cause::Behind, "has not caught up"),
         (
             false,
-            Facts { snapshot: refused, ..sound() },
+            Facts { snapshot: refused, ..healthy_facts() },
             Cause::Learner,
             "refused its last snapshot: no space",
         ),
         (
             true,
-            Facts { is_caught_up: false, log_time: Timestamp::EPOCH, ..sound() },
+            Facts { is_caught_up: false, log_time: Timestamp::EPOCH, ..healthy_facts() },
             Cause::Behind,
             "caught up",
         ),
     ] {
         let mut view =
             Fitness { own: NodeFitness { is_voter, ..NodeFitness::default() }, ..Fitness::default() };
-        view.own.verdict = view.judge(&view.own, &facts, POLICY);
+        view.own.verdict = view.evaluate(&view.own, &facts, POLICY);
         let unfit = view.unfit_for_clients().unwrap();
         assert!(unfit.cause == cause && unfit.detail.contains(text), "{unfit:?}");
         assert!(!view.takes_attempts(), "not even if no other node is fitter");
     }
-    assert_eq!(letters(&views("-", "", |_| Facts { lag: 10_000, ..sound() })), "f");
+    assert_eq!(letters(&views("-", "", |_| Facts { lag: 10_000, ..healthy_facts() })), "f");
 }
 
 #[test]
@@ -138,15 +138,15 @@ fn a_node_needs_the_keys_that_the_cluster_uses() {
         ("z ? ?", "aa", "u", "it has started, and the others may have the key"),
         ("a - -", "", "fff", "the first node has got a key"),
     ] {
-        let views = views(nodes, stored, |_| sound());
+        let views = views(nodes, stored, |_| healthy_facts());
         assert_eq!(letters(&views), expected, "{why}");
         assert!(
             views.iter().all(|view| view.unfit_for_clients().is_none() == view.takes_attempts()),
             "{why}"
         );
     }
-    assert_eq!(views("z z z", "aaz", |_| sound())[0].secrets_without_key(), 2);
-    assert_eq!(views("z z a", "aaz", |_| sound())[0].secrets_without_key(), 0);
+    assert_eq!(views("z z z", "aaz", |_| healthy_facts())[0].secrets_without_key(), 2);
+    assert_eq!(views("z z a", "aaz", |_| healthy_facts())[0].secrets_without_key(), 0);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn all_nodes_stay_fit_and_can_store_secrets_while_a_key_is_replaced() {
         for restarted in 0..=3 {
             let nodes: Vec<&str> = (0..3).map(|node| if node < restarted { after } else { before }).collect();
             for stored in [stored, ""] {
-                let views = views(&nodes.join(" "), stored, |_| sound());
+                let views = views(&nodes.join(" "), stored, |_| healthy_facts());
                 assert_eq!(letters(&views), "fff", "{nodes:?} with {stored:?}");
                 assert!(
                     views.iter().all(|view| view.refuses_to_encrypt(Some(&view.own.keys()[0])).is_none())
@@ -183,7 +183,7 @@ fn a_leader_encrypts_only_with_a_key_that_is_in_use_or_that_a_majority_has() {
         ("z", "a", None),
         ("- - -", "a", None),
     ] {
-        let leader = &views(nodes, stored, |_| sound())[0];
+        let leader = &views(nodes, stored, |_| healthy_facts())[0];
         let found = leader.refuses_to_encrypt(leader.own.keys().first().map(String::as_str));
         assert_eq!(found.is_some(), refusal.is_some(), "{nodes} with {stored:?}: {found:?}");
         assert!(found.unwrap_or_default().contains(refusal.unwrap_or_default()), "{nodes}");
@@ -197,7 +197,7 @@ fn whatever_the_keys_and_clocks_some_node_works_and_keeps_the_leadership() {
     };
     let (keys, clocks) = (["-", "a", "z", "az"], [-600, 0, 600, 8 * DAY]);
     let by_keys = ["", "a", "aaz", "y"].into_iter().flat_map(|stored| {
-        triples(4).map(move |chosen| views(&chosen.map(|n| keys[n]).join(" "), stored, |_| sound()))
+        triples(4).map(move |chosen| views(&chosen.map(|n| keys[n]).join(" "), stored, |_| healthy_facts()))
     });
     for views in by_keys.chain(triples(4).map(|chosen| with_clocks(&chosen.map(|n| Some(clocks[n]))))) {
         assert!(views.iter().any(Fitness::takes_attempts), "{views:?}");
@@ -223,9 +223,9 @@ fn every_node_names_the_same_differences() {
             NodeFitness { id: NodeId(id), statement, ..NodeFitness::default() }
         };
         let nodes: Vec<NodeFitness> = (1..).zip(nodes.split(' ')).map(node).collect();
-        let mut seen = (0..nodes.len()).map(|place| {
+        let mut seen = (0..nodes.len()).map(|index| {
             let mut others = nodes.clone();
-            Fitness { own: others.remove(place), others, ..Fitness::default() }.differences()
+            Fitness { own: others.remove(index), others, ..Fitness::default() }.differences()
         });
         let first = seen.next().unwrap();
         assert!(seen.all(|other| other == first));
@@ -237,6 +237,6 @@ fn every_node_names_the_same_differences() {
     assert_eq!(differences("a:1 b:2 a:1"), "node 2: smtp.host smtp.port");
     assert_eq!(differences("b:1 a:1 a:2"), "node 1: smtp.host; node 3: smtp.port");
     assert_eq!(differences("a:1 - b:1"), "nodes 1, 3: smtp.host");
-    let keys = views("a ab a", "", |_| sound())[0].differences();
+    let keys = views("a ab a", "", |_| healthy_facts())[0].differences();
     assert_eq!(keys, [Difference { nodes: vec![NodeId(2)], settings: vec!["secrets.key_file".into()] }]);
 }

@@ -79,7 +79,7 @@ impl HistoryStore {
         let behind = filter.page_token.as_deref().map(|given| read_cursor(REQUESTS, given)).transpose()?;
         let window = self.request_window(filter)?;
         let mut reader = HistoryReader::new(self, machine);
-        let mut budget = ScanBudget { rows: MAX_SCANNED_ROWS.min(self.most), bytes: PAGE_BYTES };
+        let mut budget = ScanBudget { rows: MAX_SCANNED_ROWS.min(self.scan_limit), bytes: PAGE_BYTES };
         let (mut items, mut last) = (Vec::new(), None);
         for entry in self.entries(REQUESTS, behind, window, Order::Descending) {
             let entry = entry?;
@@ -114,7 +114,7 @@ impl HistoryReader<'_> {
         filter: &AuditFilter,
         budget: &mut ScanBudget,
     ) -> Result<Option<AuditEntry>, Problem> {
-        let Some(row) = self.records.row_of(entry)? else { return Ok(None) };
+        let Some(row) = self.store.row_of(entry)? else { return Ok(None) };
         let Event::UserRequest { by, origin, operation } = row.event else { return Ok(None) };
         let is_wanted = |operation: &str| filter.operation.is_none_or(|wanted| wanted == operation);
         if filter.user.as_ref().is_some_and(|user| **user != *by)
@@ -161,7 +161,7 @@ impl HistoryReader<'_> {
         let (mut changes, mut schedules) = (Vec::new(), BTreeMap::new());
         let mut is_selected = filter.namespaces.is_all() && filter.schedule.is_none();
         while left > 0 {
-            let rows = self.records.rows_after(after, left)?;
+            let rows = self.store.rows_after(after, left)?;
             let last = rows.last().map(|row| row.position).filter(|last| last.index == request.index);
             let Some(last) = last else { return Ok(None) };
             budget.spend(&rows);

@@ -17,28 +17,19 @@ pub(crate) struct ScheduleChange {
     pub(crate) entry: Entry,
 }
 
-/// Whether a scan continues.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ControlFlow {
-    /// Continue with the previous change.
-    On,
-    /// Stop the scan.
-    Enough,
-}
-
 impl HistoryStore {
-    /// Calls `visit` for each change of a schedule, from the entry at `index` backwards, until it returns `Enough`.
+    /// Calls `visit` for each change of a schedule, from the entry at `index` backwards, until it breaks.
     /// Rows are read only if `visit` reads them ([`HistoryStore::row_of`]). Call this on a blocking thread.
     pub(crate) fn scan_changes_desc(
         &self,
         uid: ScheduleUid,
         index: u64,
-        mut visit: impl FnMut(ScheduleChange) -> Result<ControlFlow, Problem>,
+        mut visit: impl FnMut(ScheduleChange) -> Result<ControlFlow<()>, Problem>,
     ) -> Result<(), Problem> {
         for entry in self.entries(changes_of(uid), None, until_index(index), Order::Descending) {
             let entry = entry?;
-            let Some(change) = ChangeKind::of_key(entry.key) else { continue };
-            if visit(ScheduleChange { change, entry })? == ControlFlow::Enough {
+            let Some(change) = ChangeKind::from_key(entry.key) else { continue };
+            if visit(ScheduleChange { change, entry })?.is_break() {
                 break;
             }
         }
@@ -67,9 +58,9 @@ impl HistoryStore {
         self.scan_changes_desc(uid, index, |changed| {
             if matches!(changed.change, ChangeKind::Defined | ChangeKind::Checkpoint) {
                 found = self.row_of(&changed.entry)?.map(|row| (changed, row));
-                return Ok(ControlFlow::Enough);
+                return Ok(ControlFlow::Break(()));
             }
-            Ok(ControlFlow::On)
+            Ok(ControlFlow::Continue(()))
         })?;
         Ok(found)
     }

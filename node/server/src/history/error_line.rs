@@ -22,9 +22,9 @@ static NO_ERRORS: LazyLock<Regex> =
 
 /// Returns the line for a firing with this reason and this last attempt.
 pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<String> {
-    let of_attempt = last.filter(|last| reason.is_none() || reason == last.error.as_deref());
-    let Some(Attempt { status, error, output, .. }) = of_attempt else {
-        return reason.and_then(telling_line);
+    let attempt = last.filter(|last| reason.is_none() || reason == last.error.as_deref());
+    let Some(Attempt { status, error, output, .. }) = attempt else {
+        return reason.and_then(most_relevant_line);
     };
     if let Some(status) = status {
         // The last line of a body is often only a bracket.
@@ -36,7 +36,7 @@ pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<Strin
             _ => format!("HTTP status {status}: {body}"),
         });
     }
-    match (error.as_deref().and_then(telling_line), output.as_deref().and_then(telling_line)) {
+    match (error.as_deref().and_then(most_relevant_line), output.as_deref().and_then(most_relevant_line)) {
         (Some(error), Some(line)) if !line.contains(&error) && !error.contains(&line) => {
             Some(format!("{line} ({error})"))
         }
@@ -51,7 +51,7 @@ fn page_title(body: &str) -> Option<&str> {
 
 /// Returns the last line that looks like an error, or else the last line. A command writes stdout and stderr to one
 /// pipe to keep their order, so only the wording tells them apart.
-fn telling_line(text: &str) -> Option<String> {
+fn most_relevant_line(text: &str) -> Option<String> {
     let lines = || text.rsplit(['\n', '\r']).map(printable).filter(|line| !line.trim().is_empty());
     let is_error = |line: &String| ERROR_WORDS.is_match(line) && !NO_ERRORS.is_match(line);
     lines().find(is_error).or_else(|| lines().next()).map(|line| shortened(line.trim(), MAX_CHARS))

@@ -10,7 +10,7 @@ use super::NamespaceFilter;
 use campanile_api::problem::Problem;
 
 /// The maximum number of cached schedules. A schedule that is removed from the cache is looked up again.
-const REMEMBERED: usize = 100_000;
+const MAX_CACHED: usize = 100_000;
 
 /// Filters ledger rows. Caches which uids belong to the selected schedules, including deleted ones.
 #[derive(Debug, Clone, Default)]
@@ -47,8 +47,8 @@ impl EventFilter {
     }
 
     /// Returns true if events of this type match.
-    pub(super) fn matches_type(&self, word: &str) -> bool {
-        self.types.is_empty() || self.types.contains(&word)
+    pub(super) fn matches_type(&self, event_type: &str) -> bool {
+        self.types.is_empty() || self.types.contains(&event_type)
     }
 
     /// Returns true if an event belongs to a selected schedule. `uid` is its schedule, if it has one. `name_of` returns
@@ -77,7 +77,7 @@ impl EventFilter {
                 None => return Ok(false),
             },
         };
-        if self.known.len() >= REMEMBERED {
+        if self.known.len() >= MAX_CACHED {
             self.known.clear();
         }
         self.known.insert(uid, is_wanted);

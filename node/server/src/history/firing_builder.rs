@@ -26,7 +26,7 @@ use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
 
 /// The user name that is recorded when Campanile itself cancels a firing.
-const RULE: &str = "campanile";
+const SYSTEM_USER: &str = "campanile";
 
 /// What the rows have provided so far.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub(super) struct FiringBuilder {
     timer: Option<Box<str>>,
     period: Option<Period>,
     /// It ended as `unknown` while no attempt was running, because it was in doubt after a restore.
-    is_doubted: bool,
+    was_in_doubt: bool,
     cancel_requested_at: Option<Timestamp>,
     cancelled_by: Option<Box<str>>,
     /// It ended at its deadline while no attempt was running.
@@ -61,7 +61,7 @@ struct DecisionRow {
 
 impl FiringBuilder {
     /// Creates a builder that has applied one row.
-    pub(super) fn of(position: Position, row: &EventRow) -> Self {
+    pub(super) fn from_row(position: Position, row: &EventRow) -> Self {
         let mut builder = Self::default();
         builder.apply_event(position, row);
         builder
@@ -97,7 +97,7 @@ impl FiringBuilder {
                 if let AfterAttempt::End { state, .. } = outcome {
                     self.end = Some(end_state_name(*state));
                     self.overdue = !ran && report.is_none() && *state == FiringResult::TimedOut;
-                    self.is_doubted = !ran && *state == FiringResult::Unknown;
+                    self.was_in_doubt = !ran && *state == FiringResult::Unknown;
                 }
             }
             Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. } => {
@@ -126,9 +126,9 @@ impl FiringBuilder {
     /// that has ended.
     fn end_attempt(&mut self, number: u32, end: impl FnOnce(Attempt, bool) -> Attempt) -> bool {
         let runs = |attempt: &Attempt| attempt.number == number && attempt.settled_at.is_none();
-        let Some(place) = self.attempts.iter().position(runs) else { return false };
-        let running = self.attempts.remove(place);
-        self.attempts.insert(place, end(running, self.cancelled_by.is_some()));
+        let Some(index) = self.attempts.iter().position(runs) else { return false };
+        let running = self.attempts.remove(index);
+        self.attempts.insert(index, end(running, self.cancelled_by.is_some()));
         true
     }
 
@@ -262,15 +262,15 @@ impl FiringBuilder {
         if let Some(live) = live.filter(|_| self.end.is_none())
             && let Some(hold) = pending::lasting_hold(machine, live, now)
         {
-            let text = pending::of_hold(machine, &live.definition, hold);
+            let text = pending::describe_hold(machine, &live.definition, hold);
             // Clients compare these texts, so they must not change: only that of a freeze starts with "it".
             return Some(if matches!(hold, Hold::Freeze(_)) { text } else { text.replacen("it ", "", 1) });
         }
         if self.overdue {
             return Some(self.deadline_reason(machine));
         }
-        let word = match (state, &self.cancelled_by) {
-            ("cancelled", Some(by)) if &**by == RULE => Some("replaced by a newer firing".to_owned()),
+        let text = match (state, &self.cancelled_by) {
+            ("cancelled", Some(by)) if &**by == SYSTEM_USER => Some("replaced by a newer firing".to_owned()),
             ("cancelled", Some(by)) if &**by == BY_CATCH_UP => {
                 Some("no worker took it in time (catch_up)".to_owned())
             }
@@ -284,7 +284,7 @@ impl FiringBuilder {
             ("running", _) if cancel_requested_at.is_some() => {
                 Some("it is being cancelled, so that a newer firing can start".to_owned())
             }
-            ("unknown", _) if self.is_doubted => Some(MAY_HAVE_RUN.to_owned()),
+            ("unknown", _) if self.was_in_doubt => Some(MAY_HAVE_RUN.to_owned()),
             ("queued", _) => live.map(|live| match &live.definition.target {
                 Target::Webhook(webhook) => format!("waits to be sent to {}", webhook.host()),
                 Target::Queue(_) | Target::Command(_) | Target::Ping(..) | Target::Backup(..) => {
@@ -296,7 +296,7 @@ impl FiringBuilder {
             ("timed_out", _) => None,
             _ => self.lost_worker().filter(|_| self.names_workers(machine)),
         };
-        word.or_else(|| self.attempts.iter().rev().find_map(|attempt| attempt.error.clone()))
+        text.or_else(|| self.attempts.iter().rev().find_map(|attempt| attempt.error.clone()))
     }
 }
 
@@ -308,7 +308,7 @@ pub(crate) fn decided(firing: &DecidedFiring, machine: &Machine) -> Firing {
         Some(live) => builder.attempts.extend(live.lease().map(Attempt::started)),
         None => builder.end = Some(end_of(firing.id, machine)),
     }
-    of_state(builder, firing, machine)
+    build_from_state(builder, firing, machine)
 }
 
 /// Returns a firing that a user has cancelled, in the same way. `before` is its state before the cancellation.
@@ -326,10 +326,10 @@ pub(crate) fn cancelled(
         cancelled_by: Some(by.into()),
         ..FiringBuilder::default()
     };
-    of_state(builder, firing, machine)
+    build_from_state(builder, firing, machine)
 }
 
-fn of_state(builder: FiringBuilder, firing: &DecidedFiring, machine: &Machine) -> Firing {
+fn build_from_state(builder: FiringBuilder, firing: &DecidedFiring, machine: &Machine) -> Firing {
     let live = machine.firing(firing.id).map(|live| &**live);
     let mut shown = builder.build_firing(firing.id, decision_of(firing), live, machine, machine.clock());
     shown.schedule = machine.schedule(firing.id.uid).map(|schedule| schedule.name.to_string());

@@ -76,7 +76,7 @@ impl ChangeKind {
         Self::NextChanged,
     ];
 
-    fn of(event: &Event) -> Option<(ScheduleUid, Self)> {
+    fn from_event(event: &Event) -> Option<(ScheduleUid, Self)> {
         Some(match event {
             Event::Defined { uid, .. } => (*uid, Self::Defined),
             Event::ScheduleCheckpoint { uid, .. } => (*uid, Self::Checkpoint),
@@ -92,27 +92,27 @@ impl ChangeKind {
     }
 
     /// Returns the kind of a change from its key.
-    pub(crate) fn of_key(key: Key) -> Option<Self> {
+    pub(crate) fn from_key(key: Key) -> Option<Self> {
         Self::ALL.get((key.run & ((1 << KIND_BITS) - 1)) as usize).copied()
     }
 }
 
 /// Adds the keys of a row that changes a schedule, a calendar or a timer.
-pub(super) fn add(position: Position, event: &Event, keys: &mut Vec<Key>) {
+pub(super) fn add_secondary_keys(position: Position, event: &Event, keys: &mut Vec<Key>) {
     // The log never reaches 2^63 entries.
-    let place = i64::try_from(position.index).unwrap_or(i64::MAX);
+    let log_index = i64::try_from(position.index).unwrap_or(i64::MAX);
     let key = |uid: ScheduleUid, scheduled_at: i64, run: u32| Key { uid: uid.0, scheduled_at, run, position };
-    if let Some((uid, change)) = ChangeKind::of(event) {
-        keys.push(key(changes_of(uid), place, position.n << KIND_BITS | change as u32));
+    if let Some((uid, change)) = ChangeKind::from_event(event) {
+        keys.push(key(changes_of(uid), log_index, position.n << KIND_BITS | change as u32));
     }
     match event {
         Event::Defined { uid, name, .. } | Event::ScheduleCheckpoint { uid, name, .. } => {
-            keys.push(key(named(name), place, position.n));
+            keys.push(key(named(name), log_index, position.n));
             keys.push(key(SCHEDULES, uid.0.cast_signed(), 0));
         }
         Event::CalendarPut { name, .. }
         | Event::CalendarDeleted { name, .. }
-        | Event::CalendarCheckpoint { name, .. } => keys.push(key(calendar_named(name), place, position.n)),
+        | Event::CalendarCheckpoint { name, .. } => keys.push(key(calendar_named(name), log_index, position.n)),
         Event::CheckpointCompleted { from } => {
             keys.push(key(CHECKPOINTS, i64::try_from(from.0).unwrap_or(i64::MAX), 0))
         }
@@ -122,7 +122,7 @@ pub(super) fn add(position: Position, event: &Event, keys: &mut Vec<Key>) {
         Event::TimersChanged { uid, cancelled, .. } => {
             keys.extend(cancelled.iter().map(|timer| key(timers_of(*uid), timer_hash(timer), 0)));
         }
-        Event::UserRequest { by, .. } => keys.push(key(REQUESTS, place, user_hash(by))),
+        Event::UserRequest { by, .. } => keys.push(key(REQUESTS, log_index, user_hash(by))),
         _ => {}
     }
 }
@@ -175,10 +175,10 @@ mod tests {
         let rows = [Event::Finished { uid }, Event::Deleted { uid, by: "a".into() }];
         let mut keys = Vec::new();
         for (n, event) in rows.iter().enumerate() {
-            add(Position::new(9, n as u32), event, &mut keys);
+            add_secondary_keys(Position::new(9, n as u32), event, &mut keys);
         }
         assert!(keys.is_sorted());
-        let changes: Vec<_> = keys.iter().map(|key| ChangeKind::of_key(*key)).collect();
+        let changes: Vec<_> = keys.iter().map(|key| ChangeKind::from_key(*key)).collect();
         assert_eq!(changes, [Some(ChangeKind::Finished), Some(ChangeKind::Deleted)]);
     }
 

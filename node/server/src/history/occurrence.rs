@@ -38,7 +38,7 @@ pub(crate) struct OccurrenceRecord {
     /// The definition at that time.
     pub(crate) definition: Option<ActiveDefinition>,
     /// Its state just before the decision, or at the scheduled time if there is no decision.
-    pub(crate) standing: ScheduleAt,
+    pub(crate) past: ScheduleAt,
     /// When it finished, if it is finished now.
     pub(crate) finished_at: Option<Timestamp>,
     /// All firings with this scheduled time.
@@ -52,7 +52,7 @@ pub(crate) struct OccurrenceRecord {
     /// The watermark: everything up to this time had been decided before.
     pub(crate) mark: Option<Timestamp>,
     /// The outage (a time without a working leader) between the scheduled time and its decision.
-    pub(crate) gap: Option<LeaderGap>,
+    pub(crate) outage: Option<OutageRecord>,
     /// The leader that made the decision, if it became the leader after the scheduled time.
     pub(crate) new_leader: Option<(Timestamp, u64)>,
     /// A firing in the same minute that was started by hand, by a backfill or by another firing.
@@ -99,7 +99,7 @@ pub(crate) struct SkipRecord {
 
 /// An outage: a time without a working leader.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LeaderGap {
+pub(crate) struct OutageRecord {
     pub(crate) position: Position,
     pub(crate) from: Timestamp,
     pub(crate) to: Timestamp,
@@ -128,24 +128,24 @@ impl HistoryStore {
             decided.map_or((then, None), |decided| (decided.index.saturating_sub(1), Some(decided.at.0)));
         let revision =
             firings.first().map(|firing| firing.revision).or(skip.as_ref().map(|skip| skip.revision));
-        let definition = reader.in_force(uid, revision, at, index)?;
+        let definition = reader.definition_in_force(uid, revision, at, index)?;
         let since = definition.as_ref().map(|definition| definition.mark);
         Ok(Some(OccurrenceRecord {
             uid,
             created_later,
             known_since: self.reaches_back_to(machine)?,
-            standing: self.schedule_at(uid, index)?,
+            past: self.schedule_at(uid, index)?,
             finished_at: Some(self.schedule_at(uid, u64::MAX)?)
                 .filter(|now| now.state == ScheduleState::Finished)
                 .and_then(|now| now.since),
             held_by: firings.first().map(|first| reader.blocked_by(uid, first)).transpose()?.flatten(),
             mark: reader.watermark_before(uid, at, index)?.max(since),
-            gap: self.leader_gap_at(at, decided_at.unwrap_or(machine.clock()))?,
+            outage: self.outage_between(at, decided_at.unwrap_or(machine.clock()))?,
             new_leader: decided
                 .map(|decided| self.leader_elected_after(decided.index, at))
                 .transpose()?
                 .flatten(),
-            nearby_firing: reader.neighbour(uid, at)?,
+            nearby_firing: reader.nearby_firing(uid, at)?,
             definition,
             firings,
             skip,

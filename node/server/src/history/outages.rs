@@ -21,15 +21,15 @@ use campanile_api::time::Rfc3339;
 
 /// How long after an outage its effects are searched. The next leader decides missed times immediately, a limited
 /// number per tick, so later rows have other causes.
-const SEARCHED: Span = Span::from_secs(120);
+const EFFECT_WINDOW: Span = Span::from_secs(120);
 
 /// The maximum number of scanned rows: for a single outage, for an outage in a list, and for a page of a list.
-const ROWS_OF_ONE: usize = 200_000;
-const ROWS_IN_A_LIST: usize = 20_000;
-const ROWS_OF_A_PAGE: usize = 100_000;
+const MAX_ROWS: usize = 200_000;
+const MAX_ROWS_IN_LIST: usize = 20_000;
+const MAX_ROWS_PER_PAGE: usize = 100_000;
 /// The maximum number of schedules that are named for a single outage, and for an outage in a list.
-const NAMED: usize = 100;
-const NAMED_IN_A_LIST: usize = 10;
+const MAX_NAMED: usize = 100;
+const MAX_NAMED_IN_LIST: usize = 10;
 
 /// Limits the details of an outage.
 #[derive(Debug, Clone, Copy)]
@@ -65,7 +65,7 @@ impl HistoryStore {
     }
 
     /// Returns the outage whose row is at `position`, if there is one.
-    fn gap_at(&self, position: Position) -> Result<Option<(Timestamp, Timestamp)>, Problem> {
+    fn outage_span_at(&self, position: Position) -> Result<Option<(Timestamp, Timestamp)>, Problem> {
         let before = position.index.checked_sub(1).map(Position::end_of);
         let rows = self.rows_after(before, position.n as usize + 1)?;
         let Some(row) = rows.iter().find(|row| row.position == position) else { return Ok(None) };
@@ -93,16 +93,16 @@ impl HistoryStore {
         let entries = self.entries(OUTAGES, behind, window, Order::Descending).take(limit + 1);
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
         let mut reader = HistoryReader::new(self, machine);
-        let (mut items, mut left) = (Vec::new(), ROWS_OF_A_PAGE);
-        for (place, entry) in entries.iter().enumerate() {
-            if place == limit || left == 0 {
-                let last = place.checked_sub(1).and_then(|before| entries.get(before));
+        let (mut items, mut left) = (Vec::new(), MAX_ROWS_PER_PAGE);
+        for (index, entry) in entries.iter().enumerate() {
+            if index == limit || left == 0 {
+                let last = index.checked_sub(1).and_then(|before| entries.get(before));
                 return Ok(Page { items, next_page_token: last.map(|last| cursor_token(last.key)) });
             }
-            let Some(gap) = self.gap_at(entry.key.position)? else { continue };
-            let rows = left.min(ROWS_IN_A_LIST);
-            let bounds = ScanLimits { namespaces, rows, schedules: NAMED_IN_A_LIST };
-            let (outage, scanned) = reader.outage(entry.key.position, gap, bounds)?;
+            let Some(span) = self.outage_span_at(entry.key.position)? else { continue };
+            let rows = left.min(MAX_ROWS_IN_LIST);
+            let bounds = ScanLimits { namespaces, rows, schedules: MAX_NAMED_IN_LIST };
+            let (outage, scanned) = reader.outage(entry.key.position, span, bounds)?;
             items.push(outage);
             left = left.saturating_sub(scanned);
         }
@@ -117,9 +117,9 @@ impl HistoryStore {
         namespaces: &NamespaceFilter,
         position: Position,
     ) -> Result<Option<Outage>, Problem> {
-        let Some(gap) = self.gap_at(position)? else { return Ok(None) };
-        let bounds = ScanLimits { namespaces, rows: ROWS_OF_ONE, schedules: NAMED };
-        Ok(Some(HistoryReader::new(self, machine).outage(position, gap, bounds)?.0))
+        let Some(span) = self.outage_span_at(position)? else { return Ok(None) };
+        let bounds = ScanLimits { namespaces, rows: MAX_ROWS, schedules: MAX_NAMED };
+        Ok(Some(HistoryReader::new(self, machine).outage(position, span, bounds)?.0))
     }
 }
 
@@ -131,13 +131,13 @@ impl HistoryReader<'_> {
         (from, to): (Timestamp, Timestamp),
         bounds: ScanLimits<'_>,
     ) -> Result<(Outage, usize), Problem> {
-        let mut shares: BTreeMap<ScheduleUid, ScheduleImpact> = BTreeMap::new();
+        let mut impacts: BTreeMap<ScheduleUid, ScheduleImpact> = BTreeMap::new();
         let (mut late, mut skipped) = (Vec::new(), BTreeMap::<String, u64>::new());
         let inside = |scheduled_at: Timestamp| scheduled_at > from && scheduled_at <= to;
-        let (mut scanned, records) = (0, self.records);
-        let more = records.for_each_row(Some(position), bounds.rows.min(records.most), |_, row| {
+        let (mut scanned, store) = (0, self.store);
+        let more = store.for_each_row(Some(position), bounds.rows.min(store.scan_limit), |_, row| {
             scanned += 1;
-            if row.at > to + SEARCHED {
+            if row.at > to + EFFECT_WINDOW {
                 return Ok(ControlFlow::Break(()));
             }
             if let Some(uid) = row.event.uid()
@@ -151,20 +151,20 @@ impl HistoryReader<'_> {
                 {
                     let lateness = row.at.since(firing.scheduled_at);
                     late.push(lateness.as_millis());
-                    let share = shares.entry(firing.uid).or_default();
-                    share.late += 1;
-                    share.max = share.max.max(Some(lateness));
+                    let impact = impacts.entry(firing.uid).or_default();
+                    impact.late += 1;
+                    impact.max = impact.max.max(Some(lateness));
                 }
                 Event::Skipped { uid, reason, to, count, .. } if inside(to) && is_caused_by_delay(reason) => {
                     *skipped.entry(reason.as_str().to_owned()).or_default() += count;
-                    shares.entry(uid).or_default().skipped += count;
+                    impacts.entry(uid).or_default().skipped += count;
                 }
                 _ => {}
             }
             Ok(ControlFlow::Continue(()))
         })?;
         late.sort_unstable();
-        let (schedules, others) = self.affected_schedules(shares, bounds.schedules)?;
+        let (schedules, others) = self.affected_schedules(impacts, bounds.schedules)?;
         let outage = Outage {
             id: position.to_string(),
             from: Rfc3339(from),
@@ -188,20 +188,20 @@ impl HistoryReader<'_> {
     /// Returns the affected schedules, latest first and those with only skips last, and how many are left out.
     fn affected_schedules(
         &mut self,
-        shares: BTreeMap<ScheduleUid, ScheduleImpact>,
-        most: usize,
+        impacts: BTreeMap<ScheduleUid, ScheduleImpact>,
+        max: usize,
     ) -> Result<(Vec<OutageImpact>, u64), Problem> {
-        let mut all: Vec<(ScheduleUid, ScheduleImpact)> = shares.into_iter().collect();
-        all.sort_by_key(|(uid, share)| (std::cmp::Reverse((share.max, share.skipped)), *uid));
-        let others = all.len().saturating_sub(most) as u64;
-        all.truncate(most);
-        let named = all.into_iter().map(|(uid, share)| {
+        let mut all: Vec<(ScheduleUid, ScheduleImpact)> = impacts.into_iter().collect();
+        all.sort_by_key(|(uid, impact)| (std::cmp::Reverse((impact.max, impact.skipped)), *uid));
+        let others = all.len().saturating_sub(max) as u64;
+        all.truncate(max);
+        let named = all.into_iter().map(|(uid, impact)| {
             Ok(OutageImpact {
                 schedule: self.name_of(uid)?.map(|name| name.to_string()),
                 uid: uid.to_string(),
-                late: share.late,
-                max_ms: share.max.map(Span::as_millis),
-                skipped: share.skipped,
+                late: impact.late,
+                max_ms: impact.max.map(Span::as_millis),
+                skipped: impact.skipped,
             })
         });
         Ok((named.collect::<Result<_, Problem>>()?, others))
@@ -210,7 +210,7 @@ impl HistoryReader<'_> {
     /// Returns the leader before the entry at `index`.
     fn leader_before(&mut self, index: u64) -> Result<Option<Leader>, Problem> {
         let Some(last) = index.checked_sub(1) else { return Ok(None) };
-        let found = self.records.leader_entry(last)?;
+        let found = self.store.leader_entry(last)?;
         let Some((entry, (node, term))) = found.zip(self.leader_at(last)?) else { return Ok(None) };
         Ok(Some(Leader { node, term, epoch: entry.key.position.index }))
     }

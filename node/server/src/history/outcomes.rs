@@ -21,15 +21,15 @@ use campanile_api::page::{decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
 
 /// The maximum number of rows that one response scans for all schedules.
-const ROWS: usize = 200_000;
+const MAX_ROWS: usize = 200_000;
 /// The maximum number of rows that one response scans for one schedule. Each is read separately.
-const ROWS_OF_ONE: usize = 20_000;
+const MAX_ROWS_OF_SCHEDULE: usize = 20_000;
 /// How long after the window its rows are searched. Decisions that came later than this are not counted.
 const LATE_DECISION_MARGIN: Span = Span::from_secs(600);
 /// The maximum number of firings whose end is looked up, because it lies after the rows that were read.
-const LOOKED_UP: usize = 2_000;
+const MAX_LOOKUPS: usize = 2_000;
 /// The maximum number of open firings.
-const OPEN: usize = 100_000;
+const MAX_OPEN: usize = 100_000;
 
 /// Selects scheduled times.
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ pub(crate) struct ScanProgress {
 }
 
 impl OutcomeEvent {
-    fn of(row: &CoreRow) -> Option<Self> {
+    fn from_row(row: &CoreRow) -> Option<Self> {
         Some(match &row.event {
             Event::Fired { firing, kind, .. } => {
                 Self::Fired { firing: *firing, kind: *kind, lateness: row.at.since(firing.scheduled_at) }
@@ -126,19 +126,19 @@ impl HistoryStore {
     pub(crate) fn count(
         &self,
         machine: &Machine,
-        span: &OutcomeQuery<'_>,
+        query: &OutcomeQuery<'_>,
         visit: &mut dyn FnMut(OutcomeEvent),
     ) -> Result<ScanProgress, Problem> {
         let mut reader = HistoryReader::new(self, machine);
-        let mut counting = OutcomeScan { span, visit, open: BTreeSet::new(), ended: BTreeSet::new() };
-        let next = match span.uid {
-            Some(uid) => counting.of_one(&mut reader, uid)?,
-            None => counting.of_all(&mut reader)?,
+        let mut scan = OutcomeScan { query, visit, open: BTreeSet::new(), ended: BTreeSet::new() };
+        let next = match query.uid {
+            Some(uid) => scan.scan_schedule(&mut reader, uid)?,
+            None => scan.scan_all(&mut reader)?,
         };
         if next.is_some() {
             return Ok(ScanProgress { complete: false, next });
         }
-        Ok(ScanProgress { complete: counting.ends(&mut reader)?, next: None })
+        Ok(ScanProgress { complete: scan.ends(&mut reader)?, next: None })
     }
 }
 
@@ -155,7 +155,7 @@ impl HistoryStore {
 }
 
 struct OutcomeScan<'a> {
-    span: &'a OutcomeQuery<'a>,
+    query: &'a OutcomeQuery<'a>,
     visit: &'a mut dyn FnMut(OutcomeEvent),
     /// Firings without an end so far.
     open: BTreeSet<FiringId>,
@@ -164,14 +164,14 @@ struct OutcomeScan<'a> {
 }
 
 impl OutcomeScan<'_> {
-    fn of_all(&mut self, reader: &mut HistoryReader<'_>) -> Result<Option<String>, Problem> {
-        let records = reader.records;
-        let after = match self.span.next {
+    fn scan_all(&mut self, reader: &mut HistoryReader<'_>) -> Result<Option<String>, Problem> {
+        let store = reader.store;
+        let after = match self.query.next {
             Some(given) => Some(read_position(given)?),
-            None => records.first_index_at(self.span.from)?.checked_sub(1).map(Position::end_of),
+            None => store.first_index_at(self.query.from)?.checked_sub(1).map(Position::end_of),
         };
-        let last = self.span.to + LATE_DECISION_MARGIN;
-        let next = records.for_each_row(after, ROWS.min(records.most), |_, row| {
+        let last = self.query.to + LATE_DECISION_MARGIN;
+        let next = store.for_each_row(after, MAX_ROWS.min(store.scan_limit), |_, row| {
             if row.at >= last {
                 return Ok(ControlFlow::Break(()));
             }
@@ -190,9 +190,9 @@ impl OutcomeScan<'_> {
         let open = std::mem::take(&mut self.open);
         // Firings that have not ended are counted with the last part.
         let settled = open.into_iter().filter(|firing| reader.machine.firing(*firing).is_none());
-        for firing in settled.take(LOOKED_UP).collect::<Vec<_>>() {
+        for firing in settled.take(MAX_LOOKUPS).collect::<Vec<_>>() {
             if let Some(event) =
-                end_of(reader, firing)?.filter(|row| row.at >= last).as_ref().and_then(OutcomeEvent::of)
+                end_of(reader, firing)?.filter(|row| row.at >= last).as_ref().and_then(OutcomeEvent::from_row)
             {
                 (self.visit)(event);
             }
@@ -200,23 +200,23 @@ impl OutcomeScan<'_> {
         Ok(())
     }
 
-    fn of_one(
+    fn scan_schedule(
         &mut self,
         reader: &mut HistoryReader<'_>,
         uid: ScheduleUid,
     ) -> Result<Option<String>, Problem> {
-        let records = reader.records;
+        let store = reader.store;
         let window =
-            Window { after: Some(self.span.from.as_millis() - 1), before: Some(self.span.to.as_millis()) };
-        let after = self.span.next.map(|given| read_cursor(uid, given)).transpose()?;
+            Window { after: Some(self.query.from.as_millis() - 1), before: Some(self.query.to.as_millis()) };
+        let after = self.query.next.map(|given| read_cursor(uid, given)).transpose()?;
         let mut last = None;
-        for (scanned, entry) in records.entries(uid, after, window, Order::Ascending).enumerate() {
-            if scanned == ROWS_OF_ONE.min(records.most) {
+        for (scanned, entry) in store.entries(uid, after, window, Order::Ascending).enumerate() {
+            if scanned == MAX_ROWS_OF_SCHEDULE.min(store.scan_limit) {
                 return Ok(last.map(cursor_token));
             }
             let entry = entry?;
             last = Some(entry.key);
-            if let Some(row) = records.row_of(&entry)? {
+            if let Some(row) = store.row_of(&entry)? {
                 self.process_row(reader, &row)?;
             }
         }
@@ -224,7 +224,7 @@ impl OutcomeScan<'_> {
     }
 
     fn process_row(&mut self, reader: &mut HistoryReader<'_>, row: &CoreRow) -> Result<(), Problem> {
-        let Some(event) = OutcomeEvent::of(row).filter(|event| self.in_range(event.scheduled_at())) else {
+        let Some(event) = OutcomeEvent::from_row(row).filter(|event| self.in_range(event.scheduled_at())) else {
             return Ok(());
         };
         if !self.is_wanted(reader, event.uid())? {
@@ -243,25 +243,25 @@ impl OutcomeScan<'_> {
     }
 
     fn in_range(&self, scheduled_at: Timestamp) -> bool {
-        scheduled_at >= self.span.from && scheduled_at < self.span.to
+        scheduled_at >= self.query.from && scheduled_at < self.query.to
     }
 
     fn is_wanted(&self, reader: &mut HistoryReader<'_>, uid: ScheduleUid) -> Result<bool, Problem> {
-        if self.span.uid.is_some_and(|only| only != uid) {
+        if self.query.uid.is_some_and(|only| only != uid) {
             return Ok(false);
         }
-        reader.is_in(self.span.namespaces, uid)
+        reader.is_in(self.query.namespaces, uid)
     }
 
     /// Counts firings that have not ended, and ends that lie after the rows that were read. Returns whether that is
     /// all.
     fn ends(&mut self, reader: &mut HistoryReader<'_>) -> Result<bool, Problem> {
         let machine = reader.machine;
-        let mut live: Vec<FiringId> = match self.span.uid {
-            Some(uid) => machine.live_firings_of(uid).take(OPEN).map(|firing| firing.id).collect(),
-            None => machine.live_firings().take(OPEN).map(|firing| firing.id).collect(),
+        let mut live: Vec<FiringId> = match self.query.uid {
+            Some(uid) => machine.live_firings_of(uid).take(MAX_OPEN).map(|firing| firing.id).collect(),
+            None => machine.live_firings().take(MAX_OPEN).map(|firing| firing.id).collect(),
         };
-        let all_live = live.len() < OPEN;
+        let all_live = live.len() < MAX_OPEN;
         live.retain(|id| self.in_range(id.scheduled_at) && !self.ended.contains(id));
         for firing in live {
             self.open.remove(&firing);
@@ -270,9 +270,9 @@ impl OutcomeScan<'_> {
             }
         }
         let left = std::mem::take(&mut self.open);
-        let all_ends = left.len() <= LOOKED_UP;
-        for firing in left.into_iter().take(LOOKED_UP) {
-            if let Some(event) = end_of(reader, firing)?.as_ref().and_then(OutcomeEvent::of) {
+        let all_ends = left.len() <= MAX_LOOKUPS;
+        for firing in left.into_iter().take(MAX_LOOKUPS) {
+            if let Some(event) = end_of(reader, firing)?.as_ref().and_then(OutcomeEvent::from_row) {
                 (self.visit)(event);
             }
         }
@@ -283,9 +283,9 @@ impl OutcomeScan<'_> {
 /// Returns the row that ended a firing, with the result that counts.
 fn end_of(reader: &HistoryReader<'_>, firing: FiringId) -> Result<Option<CoreRow>, Problem> {
     let mut end: Option<CoreRow> = None;
-    for entry in reader.records.firing_entries(firing, firing.run.0)? {
-        let row = reader.records.row_of(&entry)?;
-        match (row.as_ref().and_then(OutcomeEvent::of), end.as_mut().map(|end| &mut end.event)) {
+    for entry in reader.store.firing_entries(firing, firing.run.0)? {
+        let row = reader.store.row_of(&entry)?;
+        match (row.as_ref().and_then(OutcomeEvent::from_row), end.as_mut().map(|end| &mut end.event)) {
             (Some(OutcomeEvent::Ended { .. }), _) => end = row,
             (
                 Some(OutcomeEvent::Corrected { correction, .. }),

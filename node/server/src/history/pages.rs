@@ -6,13 +6,13 @@ use campanile_core::machine::Machine;
 use campanile_storage::ledger::{Position, Row};
 
 use super::event_filter::EventFilter;
-use super::tail::{LedgerCursor, show_wanted};
+use super::tail::{LedgerCursor, show_matching};
 use super::{HistoryStore, MAX_SCANNED_ROWS, PAGE_BYTES, ShownRow, unreadable_ledger};
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
 
 /// The number of rows in one read if a filter is set.
-const READ: usize = 2_000;
+const FILTERED_READ_ROWS: usize = 2_000;
 
 impl HistoryStore {
     /// Returns the rows after a position, or from the oldest one. With a filter, a page scans at most 20,000 rows. So
@@ -27,14 +27,14 @@ impl HistoryStore {
         mut filter: EventFilter,
     ) -> Result<Page<ShownRow>, Problem> {
         if filter.is_unfiltered() {
-            let rows = self.page_of(after, limit)?;
+            let rows = self.read_retained(after, limit)?;
             let end = rows.last().map(|last| last.position);
-            return Ok(self.page(show_wanted(self, machine, &mut filter, &rows)?, end));
+            return Ok(self.page(show_matching(self, machine, &mut filter, &rows)?, end));
         }
-        self.wanted_page(machine, after, limit, &mut filter)
+        self.filtered_page(machine, after, limit, &mut filter)
     }
 
-    fn wanted_page(
+    fn filtered_page(
         &self,
         machine: &Machine,
         after: Option<Position>,
@@ -43,10 +43,10 @@ impl HistoryStore {
     ) -> Result<Page<ShownRow>, Problem> {
         let (mut items, mut end, mut scanned) = (Vec::new(), after, 0);
         while scanned < MAX_SCANNED_ROWS {
-            let rows = self.page_of(end, READ)?;
+            let rows = self.read_retained(end, FILTERED_READ_ROWS)?;
             let Some(last) = rows.last() else { break };
             (end, scanned) = (Some(last.position), scanned + rows.len());
-            items.extend(show_wanted(self, machine, filter, &rows)?);
+            items.extend(show_matching(self, machine, filter, &rows)?);
             if items.len() >= limit {
                 items.truncate(limit);
                 return Ok(Page { next_page_token: items.last().map(|last| last.position.clone()), items });
@@ -62,7 +62,7 @@ impl HistoryStore {
     }
 
     /// Returns the rows after a position. Fails if one of them is missing.
-    fn page_of(&self, after: Option<Position>, limit: usize) -> Result<Vec<Row>, Problem> {
+    fn read_retained(&self, after: Option<Position>, limit: usize) -> Result<Vec<Row>, Problem> {
         let rows = self.ledger.read(after, limit, PAGE_BYTES).map_err(|error| unreadable_ledger(&error))?;
         // Check this after the read. Retention only moves forward, so a row that exists now existed during the read.
         self.require_retained(after.map_or(LedgerCursor::OLDEST, LedgerCursor::after))?;

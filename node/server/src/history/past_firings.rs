@@ -30,7 +30,7 @@ impl HistoryStore {
     ) -> Result<T, Problem> {
         // Rows are appended before their machine is published, so no row up to it is missing.
         let known_since = self.known_since(machine)?;
-        let past = LedgerPast { records: self, machine, known_since, failed: RefCell::new(None) };
+        let past = LedgerPast { store: self, machine, known_since, failed: RefCell::new(None) };
         let planned = plan(&past);
         match past.failed.into_inner() {
             Some(problem) => Err(problem),
@@ -55,7 +55,7 @@ impl HistoryStore {
 
 /// Reads past firings for one plan.
 struct LedgerPast<'a> {
-    records: &'a HistoryStore,
+    store: &'a HistoryStore,
     machine: &'a Machine,
     known_since: Timestamp,
     /// Why a result was incomplete.
@@ -72,7 +72,7 @@ impl FiringHistory for LedgerPast<'_> {
         for (scheduled_at, run) in
             live.filter(|(scheduled_at, _)| *scheduled_at > after && *scheduled_at <= until)
         {
-            note(&mut runs, scheduled_at, run);
+            record_run(&mut runs, scheduled_at, run);
         }
         runs
     }
@@ -84,8 +84,8 @@ impl FiringHistory for LedgerPast<'_> {
         })
     }
 
-    fn placed(&self, firing: FiringId) -> Option<Placed> {
-        self.find_placed(firing).unwrap_or_else(|problem| {
+    fn placed(&self, firing: FiringId) -> Option<TimerRuns> {
+        self.find_timer_runs(firing).unwrap_or_else(|problem| {
             self.failed.borrow_mut().get_or_insert(problem);
             None
         })
@@ -104,13 +104,13 @@ impl FiringHistory for LedgerPast<'_> {
 }
 
 /// The key of a timer, and the highest run number among the firing and its reruns.
-type Placed = (Option<Box<str>>, RerunNumber);
+type TimerRuns = (Option<Box<str>>, RerunNumber);
 
 impl LedgerPast<'_> {
     fn find_worker(&self, firing: FiringId) -> Result<Option<Arc<str>>, Problem> {
-        for entry in self.records.firing_entries(firing, firing.run.0)? {
+        for entry in self.store.firing_entries(firing, firing.run.0)? {
             if let Some(Event::WorkerAssigned { worker, .. }) =
-                self.records.row_of(&entry)?.map(|row| row.event)
+                self.store.row_of(&entry)?.map(|row| row.event)
             {
                 return Ok(Some(worker));
             }
@@ -119,21 +119,21 @@ impl LedgerPast<'_> {
     }
 
     fn find_cause(&self, firing: FiringId) -> Result<Option<FiringId>, Problem> {
-        for entry in self.records.firing_entries(firing, *firing.run.all_runs().start())? {
-            if let Some(Event::Fired { kind, .. }) = self.records.row_of(&entry)?.map(|row| row.event) {
+        for entry in self.store.firing_entries(firing, *firing.run.all_runs().start())? {
+            if let Some(Event::Fired { kind, .. }) = self.store.row_of(&entry)?.map(|row| row.event) {
                 return Ok(kind.cause());
             }
         }
         Ok(None)
     }
 
-    fn find_placed(&self, firing: FiringId) -> Result<Option<Placed>, Problem> {
-        let Some(found) = self.records.firing(self.machine, firing)? else {
+    fn find_timer_runs(&self, firing: FiringId) -> Result<Option<TimerRuns>, Problem> {
+        let Some(found) = self.store.firing(self.machine, firing)? else {
             return Ok(None);
         };
         let mut highest = firing.run;
         for run in firing.run.all_runs().filter(|run| *run > firing.run.0) {
-            if self.records.firing_entries(firing, run)?.is_empty() {
+            if self.store.firing_entries(firing, run)?.is_empty() {
                 break;
             }
             highest = RerunNumber(run);
@@ -149,17 +149,17 @@ impl LedgerPast<'_> {
         runs: &mut BTreeMap<Timestamp, RerunNumber>,
     ) -> Result<(), Problem> {
         let window = Window { after: Some(after.as_millis()), before: Some(until.next_millis().as_millis()) };
-        for entry in self.records.entries(uid, None, window, Order::Ascending) {
+        for entry in self.store.entries(uid, None, window, Order::Ascending) {
             let key = entry?.key;
             if key.run != rows::SKIPS {
-                note(runs, Timestamp::from_millis(key.scheduled_at), RerunNumber(key.run));
+                record_run(runs, Timestamp::from_millis(key.scheduled_at), RerunNumber(key.run));
             }
         }
         Ok(())
     }
 }
 
-fn note(runs: &mut BTreeMap<Timestamp, RerunNumber>, scheduled_at: Timestamp, run: RerunNumber) {
+fn record_run(runs: &mut BTreeMap<Timestamp, RerunNumber>, scheduled_at: Timestamp, run: RerunNumber) {
     if !run.has_place() {
         let highest = runs.entry(scheduled_at).or_insert(run);
         *highest = run.max(*highest);

@@ -18,11 +18,11 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_api::webhook_host::WebhookHost;
 
 /// The maximum number of running firings that are scanned to find out what occupies a worker.
-const LOOKED_AT: usize = 1_000;
+const MAX_SCANNED: usize = 1_000;
 /// A wait in a queue is shown only after this time, because a shorter one is normal.
 const SHOWN_AFTER: Span = Span::from_secs(5);
 /// The maximum number of schedules that are named for a full worker.
-const NAMED_JOBS: usize = 3;
+const MAX_NAMED_JOBS: usize = 3;
 
 /// Describes a firing that a pause holds.
 const ON_HOLD: &str = "is held until its schedule is resumed";
@@ -38,7 +38,7 @@ pub(crate) fn waiting_reason(
 ) -> String {
     let next = firing.attempt.0 + 1;
     if let Some(hold) = lasting_hold(machine, firing, now) {
-        return of_hold(machine, &firing.definition, hold);
+        return describe_hold(machine, &firing.definition, hold);
     }
     match (&firing.phase, &firing.definition.target) {
         (Phase::Running(_), _) => format!("attempt {} is running", firing.attempt),
@@ -68,17 +68,17 @@ pub(crate) fn lasting_hold<'a>(machine: &'a Machine, firing: &'a Firing, now: Ti
 }
 
 /// Describes a hold on the work of a definition.
-pub(crate) fn of_hold(machine: &Machine, definition: &Definition, hold: Hold<'_>) -> String {
+pub(crate) fn describe_hold(machine: &Machine, definition: &Definition, hold: Hold<'_>) -> String {
     match hold {
         Hold::Pause(_) => format!("it {ON_HOLD}"),
-        Hold::QueuePause(queue, _) => of_limit(machine, definition, queue, QueueLimit::Paused),
-        Hold::Freeze(freeze) => format!("it waits for the end of {}", window(freeze)),
+        Hold::QueuePause(queue, _) => describe_limit(machine, definition, queue, QueueLimit::Paused),
+        Hold::Freeze(freeze) => format!("it waits for the end of {}", describe_window(freeze)),
         Hold::Overlap(Some(other)) | Hold::Key(other) => format!("it waits for {other} to settle"),
         Hold::Overlap(None) => "it waits for the firings before it to settle".to_owned(),
         Hold::QueueLimit(limit) => definition
             .target
             .queue()
-            .map(|queue| of_limit(machine, definition, queue, limit))
+            .map(|queue| describe_limit(machine, definition, queue, limit))
             .unwrap_or_default(),
         Hold::NamespaceLimit => "its namespace has reached its limit of firings".to_owned(),
         Hold::Upstream(name) => format!("it waits for {name}"),
@@ -86,7 +86,7 @@ pub(crate) fn of_hold(machine: &Machine, definition: &Definition, hold: Hold<'_>
 }
 
 /// Describes a freeze: `the freeze db-move ("new disks"), from 2026-… until 2026-…`.
-pub(crate) fn window(window: &Maintenance) -> String {
+pub(crate) fn describe_window(window: &Maintenance) -> String {
     let note = if window.note.is_empty() { String::new() } else { format!(" (\"{}\")", window.note) };
     let (from, until) = (timestamp_text(window.from), timestamp_text(window.until));
     format!("the {} {}{note}, from {from} until {until}", window.kind.as_str(), window.name)
@@ -130,7 +130,7 @@ pub(crate) fn schedule_reason(machine: &Machine, schedule: &Schedule, now: Times
 
 /// Describes a pause or a limit that keeps workers from leasing the firings of a definition.
 pub(crate) fn limit_reached(machine: &Machine, definition: &Definition, now: Timestamp) -> Option<String> {
-    Some(of_limit(
+    Some(describe_limit(
         machine,
         definition,
         definition.target.queue()?,
@@ -138,7 +138,7 @@ pub(crate) fn limit_reached(machine: &Machine, definition: &Definition, now: Tim
     ))
 }
 
-fn of_limit(machine: &Machine, definition: &Definition, name: &Arc<str>, limit: QueueLimit) -> String {
+fn describe_limit(machine: &Machine, definition: &Definition, name: &Arc<str>, limit: QueueLimit) -> String {
     match limit {
         QueueLimit::Paused => format!("queue {name:?} is paused"),
         QueueLimit::InFlight(limit) => {
@@ -188,7 +188,7 @@ fn full_workers(machine: &Machine, schedule: &Schedule, firing: Option<&Firing>)
             Some(known) => !known.is_away && known.profile.serves(schedule),
             None => target.workers.as_ref().is_none_or(|selection| selection.labels.is_empty()),
         };
-    let running = machine.due().leases().take(LOOKED_AT).filter_map(|(_, id)| machine.firing(id));
+    let running = machine.due().leases().take(MAX_SCANNED).filter_map(|(_, id)| machine.firing(id));
     let mut jobs: BTreeMap<&Arc<str>, BTreeMap<&str, u32>> = BTreeMap::new();
     // Only a worker that runs the handler is known to have it.
     let is_alike = |other: &QueueTarget| {
@@ -211,8 +211,8 @@ fn full_workers(machine: &Machine, schedule: &Schedule, firing: Option<&Firing>)
     let mut counts: Vec<(&&str, &u32)> = of_worker.iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(**count));
     let names: Vec<String> =
-        counts.iter().take(NAMED_JOBS).map(|(name, count)| format!("{count} of {name}")).collect();
-    let more = if counts.len() > NAMED_JOBS { " and more" } else { "" };
+        counts.iter().take(MAX_NAMED_JOBS).map(|(name, count)| format!("{count} of {name}")).collect();
+    let more = if counts.len() > MAX_NAMED_JOBS { " and more" } else { "" };
     let who = match jobs.len() {
         1 => format!("worker {worker} is full: it"),
         count => format!("{count} workers are full: {worker}"),

@@ -22,14 +22,14 @@ const FIRST_RANGE: u64 = 64;
 /// The maximum number of entries in a range.
 const MAX_RANGE: u64 = 1 << 16;
 /// The maximum number of rows in one read: more than any single entry has.
-const READ: usize = 16_384;
+const READ_ROWS: usize = 16_384;
 
 pub(super) fn page(reader: &mut HistoryReader<'_>, filter: &FiringFilter) -> Result<Page<Firing>, Problem> {
     let mut before = match &filter.page_token {
         Some(given) => Some(read_token(given)?),
-        None => reader.records.ledger.head().position.map(|last| Position::new(last.index, last.n + 1)),
+        None => reader.store.ledger.head().position.map(|last| Position::new(last.index, last.n + 1)),
     };
-    let oldest = reader.records.ledger.base().position.map_or(0, |position| position.index);
+    let oldest = reader.store.ledger.base().position.map_or(0, |position| position.index);
     let (mut items, mut scanned, mut range) = (Vec::new(), 0, FIRST_RANGE);
     while let Some(end) = before {
         let start = end.index.saturating_sub(range - 1);
@@ -52,7 +52,7 @@ pub(super) fn page(reader: &mut HistoryReader<'_>, filter: &FiringFilter) -> Res
             false => Some(Position::new(start, 0)),
             // The log of a restored cluster skips billions of indexes. Continue after the last row before that gap.
             true => {
-                let head = reader.records.ledger.head_before(start);
+                let head = reader.store.ledger.head_before(start);
                 let last = head.map_err(|error| unreadable_ledger(&error))?.position;
                 last.map(|last| Position::new(last.index, last.n + 1))
             }
@@ -65,9 +65,9 @@ pub(super) fn page(reader: &mut HistoryReader<'_>, filter: &FiringFilter) -> Res
 /// Returns the rows from entry `start` up to `end`, exclusive; `None` if one read cannot return them all.
 fn read_chunk(reader: &HistoryReader<'_>, start: u64, end: Position) -> Result<Option<Vec<Row>>, Problem> {
     let after = start.checked_sub(1).map(Position::end_of);
-    let mut rows = reader.records.rows_after(after, READ)?;
-    let complete = rows.len() < READ
-        && rows.last().is_none_or(|last| reader.records.ledger.head().position == Some(last.position))
+    let mut rows = reader.store.rows_after(after, READ_ROWS)?;
+    let complete = rows.len() < READ_ROWS
+        && rows.last().is_none_or(|last| reader.store.ledger.head().position == Some(last.position))
         || rows.last().is_some_and(|last| last.position >= end);
     if !complete && start < end.index {
         return Ok(None);
@@ -98,7 +98,7 @@ fn firing_of_row(
     }
     // The last time of a range of skips may have fired since. That is another decision, with its own row.
     let firing = match read.event {
-        Event::Skipped { .. } => reader.complete_firing(id, FiringBuilder::of(row.position, &read))?,
+        Event::Skipped { .. } => reader.complete_firing(id, FiringBuilder::from_row(row.position, &read))?,
         _ => reader.firing(id)?,
     };
     Ok(firing.filter(|firing| filter.state.is_none_or(|state| firing.state == state)))

@@ -21,9 +21,9 @@ use super::{HistoryStore, rows, same_firing};
 use campanile_api::problem::Problem;
 
 /// The maximum number of rows of one request: those of 60 schedules that run every minute for one day.
-const ROWS: usize = 300_000;
+const MAX_ROWS: usize = 300_000;
 /// The maximum number of results in the cache, which then takes 24 MB.
-const CACHED: usize = 500_000;
+const MAX_CACHED: usize = 500_000;
 /// What a schedule without results counts towards that limit.
 const OVERHEAD: usize = 5;
 /// Above this lateness, the kind of the firing is read. Users and backfills choose past scheduled times, and that is
@@ -106,28 +106,28 @@ impl HistoryStore {
         // Held during the whole request, so that a second one for the same schedules finds their results. A schedule is
         // removed while it is updated, so an error or a panic leaves no partial results.
         let mut cached = self.results.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut rows_left = ROWS.min(self.most);
+        let mut rows_left = MAX_ROWS.min(self.scan_limit);
         let complete: Result<bool, Problem> =
-            schedules.iter().enumerate().try_fold(true, |complete, (place, schedule)| {
+            schedules.iter().enumerate().try_fold(true, |complete, (index, schedule)| {
                 // Each schedule gets an equal share of what the others have left.
-                let mut share = rows_left / (schedules.len() - place);
+                let mut share = rows_left / (schedules.len() - index);
                 rows_left -= share;
                 let known = cached.remove(&schedule.uid).filter(|known| known.continues(schedule, range));
                 let mut results = known.unwrap_or_else(|| CachedResults::empty(machine, schedule, range.end));
-                let most = CACHED / schedules.len();
-                let is_complete = results.update(self, machine, schedule, range, most, &mut share)?;
+                let max = MAX_CACHED / schedules.len();
+                let is_complete = results.update(self, machine, schedule, range, max, &mut share)?;
                 rows_left += share;
                 results
                     .firings
                     .iter()
                     .filter(|past| range.contains(&past.id.scheduled_at))
-                    .for_each(|past| visit(place, past));
+                    .for_each(|past| visit(index, past));
                 cached.insert(schedule.uid, results);
                 Ok(complete && is_complete)
             });
         // A cache that is too large keeps only the schedules of this request.
         let size = |results: &CachedResults| results.firings.len() + OVERHEAD;
-        if cached.values().map(size).sum::<usize>() > CACHED {
+        if cached.values().map(size).sum::<usize>() > MAX_CACHED {
             cached.retain(|uid, _| schedules.iter().any(|schedule| schedule.uid == *uid));
         }
         complete
@@ -227,26 +227,26 @@ impl CachedResults {
     /// Reads what is missing in the range, and keeps about `max` results. Returns whether the range is now complete.
     fn update(
         &mut self,
-        records: &HistoryStore,
+        store: &HistoryStore,
         machine: &Machine,
         schedule: &Schedule,
         range: &Range<Timestamp>,
-        most: usize,
+        max: usize,
         rows_left: &mut usize,
     ) -> Result<bool, Problem> {
         // Retention may have dropped some, and later ones may have changed.
-        let (floor, until) = (records.ledger.floor(), self.until);
+        let (floor, until) = (store.ledger.floor(), self.until);
         self.firings.retain(|past| past.index >= floor && past.id.scheduled_at < until);
         for past in self.firings.iter_mut().filter(|past| past.may_have_changed(schedule)) {
             if machine.firing(past.id).is_none() {
-                let mut entries = records.firing_entries(past.id, past.id.run.0)?;
+                let mut entries = store.firing_entries(past.id, past.id.run.0)?;
                 entries.reverse();
-                *past = records.result_of(&mut entries)?.unwrap_or(*past);
+                *past = store.result_of(&mut entries)?.unwrap_or(*past);
             }
         }
         let mut newer = Vec::new();
         let reached =
-            records.read_results(schedule.uid, &(until..range.end), rows_left, |past| newer.push(past))?;
+            store.read_results(schedule.uid, &(until..range.end), rows_left, |past| newer.push(past))?;
         if reached > until {
             // The results before the gap are read again with the next request.
             self.firings.clear();
@@ -254,16 +254,16 @@ impl CachedResults {
         }
         self.firings.extend(newer.into_iter().rev());
         self.until = decided_until(machine, schedule).min(range.end).max(reached);
-        if self.from > range.start && self.firings.len() < most {
+        if self.from > range.start && self.firings.len() < max {
             let (missing, firings) = (range.start..self.from, &mut self.firings);
             self.from =
-                records.read_results(schedule.uid, &missing, rows_left, |past| firings.push_front(past))?;
+                store.read_results(schedule.uid, &missing, rows_left, |past| firings.push_front(past))?;
         }
-        if self.firings.len() > most {
+        if self.firings.len() > max {
             self.drop_before(range.start);
         }
-        if self.firings.len() > most {
-            let oldest = self.firings[self.firings.len() - most].id.scheduled_at;
+        if self.firings.len() > max {
+            let oldest = self.firings[self.firings.len() - max].id.scheduled_at;
             self.drop_before(oldest);
         }
         Ok(self.from <= range.start)

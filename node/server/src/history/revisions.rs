@@ -23,7 +23,7 @@ impl HistoryStore {
         page_token: Option<&str>,
     ) -> Result<Page<Revision>, Problem> {
         let under = rows::definitions_of(schedule.uid);
-        let after = page_token.map(|given| read_token(under, given)).transpose()?;
+        let after = page_token.map(|given| read_revision_token(under, given)).transpose()?;
         // Read one more than requested, to know whether there is another page.
         let entries = self.entries(under, after, Window::default(), Order::Descending).take(limit + 1);
         let mut entries = entries.collect::<Result<Vec<_>, _>>()?;
@@ -43,15 +43,15 @@ impl HistoryStore {
             }
         }
         if items.is_empty() && page_token.is_none() {
-            items.push(in_force(schedule));
+            items.push(current_revision(schedule));
         }
-        let next = entries.last().filter(|_| more).map(|last| token_of(last.key));
+        let next = entries.last().filter(|_| more).map(|last| revision_token(last.key));
         Ok(Page { items, next_page_token: next })
     }
 }
 
 /// Returns the current definition. If it is not the first one, only its row has the time of the change.
-fn in_force(schedule: &Schedule) -> Revision {
+fn current_revision(schedule: &Schedule) -> Revision {
     Revision {
         revision: schedule.revision.0,
         at: (schedule.revision.0 == 1).then_some(Rfc3339(schedule.created_at)),
@@ -61,11 +61,11 @@ fn in_force(schedule: &Schedule) -> Revision {
     }
 }
 
-fn token_of(key: Key) -> String {
+fn revision_token(key: Key) -> String {
     encode_page_token(&[&key.scheduled_at.to_string(), &key.position.to_string()])
 }
 
-fn read_token(under: ScheduleUid, given: &str) -> Result<Key, Problem> {
+fn read_revision_token(under: ScheduleUid, given: &str) -> Result<Key, Problem> {
     let [revision, position] = decode_page_token::<2>(given)?;
     match (revision.parse(), parse_position(&position)) {
         (Ok(scheduled_at), Some(position)) => {

@@ -32,12 +32,12 @@ pub const HISTORY_KEYS: KeyExtractor = KeyExtractor { version: 2, extract: histo
 
 fn history_keys(position: Position, body: &[u8], keys: &mut Vec<Key>) {
     if let Ok(read) = versioned::decode::<CoreRow>(Kind::Event, body) {
-        keys.extend(key_of(position, &read.event));
-        index_keys::add(position, &read.event, keys);
+        keys.extend(primary_key(position, &read.event));
+        add_secondary_keys(position, &read.event, keys);
     }
 }
 
-fn key_of(position: Position, event: &Event) -> Option<Key> {
+fn primary_key(position: Position, event: &Event) -> Option<Key> {
     let key = |uid: ScheduleUid, scheduled_at: i64, run: RerunNumber| Key {
         uid: uid.0,
         scheduled_at,

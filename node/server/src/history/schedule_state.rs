@@ -43,7 +43,7 @@ pub(crate) struct Defined {
 
 impl ScheduleAt {
     /// Returns its state, or `deleted`.
-    pub(crate) fn word(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         if self.is_deleted { "deleted" } else { state_name(&self.state) }
     }
 
@@ -68,17 +68,17 @@ impl ScheduleAt {
 impl HistoryStore {
     /// Returns a schedule as it was after the entry at `index`. Call this on a blocking thread.
     pub(crate) fn schedule_at(&self, uid: ScheduleUid, index: u64) -> Result<ScheduleAt, Problem> {
-        let mut found = Found::default();
+        let mut found = StateBuilder::default();
         self.scan_changes_desc(uid, index, |changed| {
             let is_older_edit = changed.change == ChangeKind::Defined && found.defined.is_some();
             if changed.change == ChangeKind::NextChanged || is_older_edit {
-                return Ok(ControlFlow::On);
+                return Ok(ControlFlow::Continue(()));
             }
             // A later checkpoint has replaced a row that was dropped.
-            let Some(row) = self.row_of(&changed.entry)? else { return Ok(ControlFlow::On) };
+            let Some(row) = self.row_of(&changed.entry)? else { return Ok(ControlFlow::Continue(())) };
             found.add(row);
             let is_complete = found.is_deleted || (found.defined.is_some() && found.state.is_some());
-            Ok(if is_complete { ControlFlow::Enough } else { ControlFlow::On })
+            Ok(if is_complete { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found.into_state())
     }
@@ -89,7 +89,7 @@ type Origin = (Option<Timestamp>, Option<Box<str>>);
 
 /// What is known so far. The newest row of each kind counts, and comes first.
 #[derive(Debug, Default)]
-struct Found {
+struct StateBuilder {
     defined: Option<Defined>,
     state: Option<(ScheduleState, Origin)>,
     is_deleted: bool,
@@ -98,7 +98,7 @@ struct Found {
     moved_to: Option<Timestamp>,
 }
 
-impl Found {
+impl StateBuilder {
     fn add(&mut self, row: EventRow) {
         let at = Some(row.at);
         match row.event {

@@ -10,7 +10,7 @@ use super::{HistoryStore, read_row};
 use campanile_api::problem::Problem;
 
 /// The maximum number of rows in one read.
-const READ: usize = 8_192;
+const READ_ROWS: usize = 8_192;
 
 impl HistoryStore {
     /// Returns the lowest log index from which on no row is older than `at`, or the index after the last row. Needs
@@ -34,12 +34,12 @@ impl HistoryStore {
     pub(crate) fn for_each_row(
         &self,
         after: Option<Position>,
-        most: usize,
+        max: usize,
         mut visit: impl FnMut(Position, CoreRow) -> Result<ControlFlow<()>, Problem>,
     ) -> Result<Option<Position>, Problem> {
-        let (mut last, mut left) = (after, most);
+        let (mut last, mut left) = (after, max);
         loop {
-            let rows = self.rows_after(last, left.min(READ))?;
+            let rows = self.rows_after(last, left.min(READ_ROWS))?;
             if rows.is_empty() {
                 return Ok(None);
             }

@@ -15,8 +15,8 @@ use campanile_api::problem::{Code, Problem};
 
 /// The maximum number of rows in one page, and the maximum bytes of their bodies. A slow reader keeps this much in
 /// memory.
-const ROWS: usize = 500;
-const BYTES: usize = 128 * 1024;
+const BATCH_ROWS: usize = 500;
+const BATCH_BYTES: usize = 128 * 1024;
 
 /// How far a reader has read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,85 +76,85 @@ impl HistoryStore {
     /// Checks that every row after a cursor still exists.
     ///
     /// Fails with `watch_expired` if one does not.
-    pub(crate) async fn check_retained(&self, bookmark: LedgerCursor) -> Result<(), Problem> {
-        self.run_blocking(move |records| records.require_retained(bookmark)).await
+    pub(crate) async fn check_retained(&self, cursor: LedgerCursor) -> Result<(), Problem> {
+        self.run_blocking(move |store| store.require_retained(cursor)).await
     }
 
-    /// Returns a page after `bookmark`, of entries that `machine` has applied; `None` if retention has dropped rows of
+    /// Returns a page after `cursor`, of entries that `machine` has applied; `None` if retention has dropped rows of
     /// it. Also returns the filter, because it caches names.
     ///
     /// Fails with `internal` if the ledger cannot be read or its chain is broken.
     pub(crate) async fn follow(
         &self,
         machine: Arc<Machine>,
-        bookmark: LedgerCursor,
+        cursor: LedgerCursor,
         mut filter: EventFilter,
     ) -> Result<(EventFilter, Option<FilteredBatch>), Problem> {
-        self.run_blocking(move |records| {
-            let Some(LedgerBatch { rows, bookmark, left }) =
-                records.read_after(bookmark, machine.applied().0)?
+        self.run_blocking(move |store| {
+            let Some(LedgerBatch { rows, bookmark: cursor, left }) =
+                store.read_after(cursor, machine.applied().0)?
             else {
                 return Ok((filter, None));
             };
             let read = rows.len();
-            let rows = show_wanted(records, &machine, &mut filter, &rows)?;
-            Ok((filter, Some(FilteredBatch { rows, read, bookmark, left })))
+            let rows = show_matching(store, &machine, &mut filter, &rows)?;
+            Ok((filter, Some(FilteredBatch { rows, read, bookmark: cursor, left })))
         })
         .await
     }
 
-    /// Returns a page after `bookmark`, of entries up to `through`; `None` if retention has dropped rows of it. Reads
+    /// Returns a page after `cursor`, of entries up to `through`; `None` if retention has dropped rows of it. Reads
     /// files.
     pub(crate) fn read_after(
         &self,
-        bookmark: LedgerCursor,
+        cursor: LedgerCursor,
         through: u64,
     ) -> Result<Option<LedgerBatch>, Problem> {
-        let read = self.ledger.read_with_locations(bookmark.position, ROWS, BYTES);
-        let mut placed = read.map_err(|error| unreadable_ledger(&error))?;
-        let is_whole = match (placed.first(), bookmark.hash) {
+        let read = self.ledger.read_with_locations(cursor.position, BATCH_ROWS, BATCH_BYTES);
+        let mut located = read.map_err(|error| unreadable_ledger(&error))?;
+        let is_whole = match (located.first(), cursor.hash) {
             (Some((first, _)), Some(before)) => {
                 chain_hash(&before, first.position, &first.body) == first.hash
             }
             // Check this after the read. Retention only moves forward, so a row that exists now existed during the
             // read.
-            (_, None) => self.is_retained(bookmark)?,
+            (_, None) => self.is_retained(cursor)?,
             (None, Some(_)) => true,
         };
         if !is_whole {
-            return if self.is_retained(bookmark)? { Err(chain_broken(bookmark)) } else { Ok(None) };
+            return if self.is_retained(cursor)? { Err(chain_broken(cursor)) } else { Ok(None) };
         }
-        placed.truncate(placed.partition_point(|(row, _)| row.position.index <= through));
-        let left = match placed.last() {
-            Some((_, place)) if placed.len() > 1 => rows_remaining(&self.ledger, *place),
+        located.truncate(located.partition_point(|(row, _)| row.position.index <= through));
+        let left = match located.last() {
+            Some((_, location)) if located.len() > 1 => rows_remaining(&self.ledger, *location),
             _ => 0,
         };
-        let bookmark = placed
+        let cursor = located
             .last()
-            .map_or(bookmark, |(row, _)| LedgerCursor { position: Some(row.position), hash: Some(row.hash) });
-        Ok(Some(LedgerBatch { rows: placed.into_iter().map(|(row, _)| row).collect(), bookmark, left }))
+            .map_or(cursor, |(row, _)| LedgerCursor { position: Some(row.position), hash: Some(row.hash) });
+        Ok(Some(LedgerBatch { rows: located.into_iter().map(|(row, _)| row).collect(), bookmark: cursor, left }))
     }
 
     /// Checks that every row after a cursor still exists. Call this on a blocking thread.
-    pub(super) fn require_retained(&self, bookmark: LedgerCursor) -> Result<(), Problem> {
-        let Some(position) = bookmark.position else { return Ok(()) };
-        if self.is_retained(bookmark)? {
+    pub(super) fn require_retained(&self, cursor: LedgerCursor) -> Result<(), Problem> {
+        let Some(position) = cursor.position else { return Ok(()) };
+        if self.is_retained(cursor)? {
             return Ok(());
         }
         let oldest = self.ledger.first().map_err(|error| unreadable_ledger(&error))?;
         Err(expired(position, oldest))
     }
 
-    fn is_retained(&self, bookmark: LedgerCursor) -> Result<bool, Problem> {
+    fn is_retained(&self, cursor: LedgerCursor) -> Result<bool, Problem> {
         // A reader that begins with the oldest row misses none, whichever row that is.
-        let Some(position) = bookmark.position else { return Ok(true) };
+        let Some(position) = cursor.position else { return Ok(true) };
         self.ledger.has_rows_since(Some(position)).map_err(|error| unreadable_ledger(&error))
     }
 }
 
 /// Returns the rows that match the filter, converted for a response.
-pub(super) fn show_wanted(
-    records: &HistoryStore,
+pub(super) fn show_matching(
+    store: &HistoryStore,
     machine: &Machine,
     event_filter: &mut EventFilter,
     read: &[Row],
@@ -162,26 +162,26 @@ pub(super) fn show_wanted(
     if event_filter.is_unfiltered() {
         return read.iter().map(rows::row_view).collect();
     }
-    let mut reader = HistoryReader::new(records, machine);
+    let mut reader = HistoryReader::new(store, machine);
     let mut wanted = Vec::new();
     for row in read {
-        let fact = read_row(row)?;
-        let uid = reader.schedule_of(&fact.event)?;
-        if event_filter.matches(&fact.event, uid, |uid| reader.name_of(uid))? {
-            wanted.push(ShownRow::of(row.position.to_string(), &fact, &row.hash));
+        let decoded = read_row(row)?;
+        let uid = reader.schedule_of(&decoded.event)?;
+        if event_filter.matches(&decoded.event, uid, |uid| reader.name_of(uid))? {
+            wanted.push(ShownRow::of(row.position.to_string(), &decoded, &row.hash));
         }
     }
     Ok(wanted.into_iter().filter(|row| event_filter.matches_type(row.event.event_type())).collect())
 }
 
 /// Estimates the number of rows after a location: exact where a segment begins, by the share of bytes within a segment.
-fn rows_remaining(ledger: &LedgerReader, place: RecordLocation) -> u64 {
+fn rows_remaining(ledger: &LedgerReader, location: RecordLocation) -> u64 {
     let (segments, end) = (ledger.segments(), ledger.head().rows);
-    let Some(at) = segments.iter().position(|segment| segment.id == place.segment) else { return 0 };
+    let Some(at) = segments.iter().position(|segment| segment.id == location.segment) else { return 0 };
     let segment = &segments[at];
     let rows_at_end = segments.get(at + 1).map_or(end, |next| next.before.rows);
     let rows = u128::from(rows_at_end.saturating_sub(segment.before.rows));
-    let before = rows * u128::from(place.offset) / u128::from(segment.bytes.max(1));
+    let before = rows * u128::from(location.offset) / u128::from(segment.bytes.max(1));
     end.saturating_sub(segment.before.rows + u64::try_from(before).unwrap_or(u64::MAX))
 }
 
@@ -199,8 +199,8 @@ fn expired(position: Position, oldest: Option<Position>) -> Problem {
     )
 }
 
-fn chain_broken(bookmark: LedgerCursor) -> Problem {
+fn chain_broken(cursor: LedgerCursor) -> Problem {
     let behind =
-        bookmark.position.map_or_else(|| "its oldest row".to_owned(), |position| position.to_string());
+        cursor.position.map_or_else(|| "its oldest row".to_owned(), |position| position.to_string());
     Problem::new(Code::Internal, format!("the ledger of this node does not continue after {behind}"))
 }

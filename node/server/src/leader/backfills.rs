@@ -28,7 +28,7 @@ use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
-const SLICE: Duration = Duration::from_millis(250);
+const MAX_SLEEP: Duration = Duration::from_millis(250);
 /// Pause after a failed step. It doubles with each failure in a row, up to [`WARN_AFTER_FAILURES`].
 const PAUSE: Duration = Duration::from_millis(20);
 /// After this many failures in a row, a warning is logged and the pause stops growing (at 0.64 s).
@@ -74,7 +74,7 @@ impl<O: LeaderHandle> LeaderTask for BackfillTask<O> {
             return self.sleep(&view).await;
         }
         if !self.leader_handle.clock_is_trusted(wall) {
-            return tokio::time::sleep(SLICE).await;
+            return tokio::time::sleep(MAX_SLEEP).await;
         }
         match self.plan(Arc::clone(&view), now).await {
             Err(why) => self.failed(&why).await,
@@ -153,7 +153,7 @@ impl<O: LeaderHandle> BackfillTask<O> {
 
     /// Sleeps until the next backfill is due. Wakes up early if an entry is applied, since it may have added one.
     async fn sleep(&self, view: &Machine) {
-        let slice = runtime::poll_interval(SLICE);
+        let slice = runtime::poll_interval(MAX_SLEEP);
         let duration =
             query::next_backfill(view).map_or(slice, |at| self.clock.duration_until(at).min(slice));
         tokio::select! {

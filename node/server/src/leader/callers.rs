@@ -23,7 +23,7 @@ use crate::clock::Clock;
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Pause between two log entries, so that ticks are not delayed.
-const PACE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(10);
 /// How long a schedule is left alone after it was rejected, for example because the new queue is at a limit.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
@@ -66,8 +66,8 @@ impl<O: LeaderHandle> CallerUpdater<O> {
         let (options, at) = (self.options, self.clock.now().max(machine.clock()));
         let prepared = run_blocking_if(true, move || plan(options, &machine, at, puts))?;
         match self.leader_handle.propose(self.clock.now(), |at, machine| prepared.at(at, machine)).await {
-            Ok(Some(Reply::Rejected(Rejection::Part(place, why)))) => {
-                Err((place as usize, format!("{why:?}")))
+            Ok(Some(Reply::Rejected(Rejection::Part(index, why)))) => {
+                Err((index as usize, format!("{why:?}")))
             }
             Ok(_) => Ok(()),
             Err(why) => {
@@ -89,7 +89,7 @@ fn plan(
         (Planner::new(options), RequestMeta { origin: None, by: "campanile".into(), key: None });
     let body = planner
         .apply(machine, at, BulkWrite { puts, prunes: Vec::new(), request })
-        .map_err(|(place, why)| (place, why.to_string()))?;
+        .map_err(|(index, why)| (index, why.to_string()))?;
     Ok(planner.prepare(machine, at, body))
 }
 
@@ -102,11 +102,11 @@ impl<O: LeaderHandle> LeaderTask for CallerUpdater<O> {
             drop(machine);
             return sleep(INTERVAL).await;
         }
-        if let Err((place, why)) = self.update(machine, puts.clone()).await {
-            let schedule = puts[place].0.clone();
+        if let Err((index, why)) = self.update(machine, puts.clone()).await {
+            let schedule = puts[index].0.clone();
             tracing::warn!(%schedule, why, "the schedule cannot follow its task");
             self.rejected.insert(schedule, Instant::now());
         }
-        sleep(PACE).await;
+        sleep(PAUSE).await;
     }
 }

@@ -40,21 +40,21 @@ pub(super) struct ClusterProblemTask<O> {
     leader_handle: O,
     clock: Clock,
     finder: ProblemFinder,
-    patience: Span,
-    watch: Watch,
+    grace_period: Span,
+    tracker: ProblemTracker,
 }
 
 impl<O: LeaderHandle> ClusterProblemTask<O> {
     /// Creates the task for one term as leader.
-    pub(super) fn new(leader_handle: O, clock: Clock, finder: ProblemFinder, patience: Span) -> Self {
-        let watch = Watch::continuing(leader_handle.state().problems().of_cluster());
-        Self { leader_handle, clock, finder, patience, watch }
+    pub(super) fn new(leader_handle: O, clock: Clock, finder: ProblemFinder, grace_period: Span) -> Self {
+        let tracker = ProblemTracker::resume(leader_handle.state().problems().of_cluster());
+        Self { leader_handle, clock, finder, grace_period, tracker }
     }
 }
 
 impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
     async fn step(&mut self) {
-        sleep(Duration::from_millis(self.patience.as_millis() / CHECKS)).await;
+        sleep(Duration::from_millis(self.grace_period.as_millis() / CHECKS)).await;
         if self.leader_handle.state().format_level().0 < 6 {
             return;
         }
@@ -63,9 +63,9 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
         // The problem may be this very clock, so use the log's time unless the clock is trusted.
         let at =
             if self.leader_handle.clock_is_trusted(now) { now.max(state.clock()) } else { state.clock() };
-        let mut watch = self.watch.clone();
-        let outage_from = watch.check(&found, at);
-        let cluster = Some(watch.lasting()).filter(|lasting| lasting != state.problems().of_cluster());
+        let mut tracker = self.tracker.clone();
+        let outage_from = tracker.check(&found, at);
+        let cluster = Some(tracker.lasting()).filter(|lasting| lasting != state.problems().of_cluster());
         if cluster.is_some() || outage_from.is_some() {
             let body = Operation::UpdateProblems(UpdateProblems {
                 cluster,
@@ -76,28 +76,28 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
                 return tracing::debug!(%why, "cannot record the problems of the cluster; retrying");
             }
         }
-        self.watch = watch;
+        self.tracker = tracker;
     }
 }
 
 /// The problems that the last checks have found, by key. It counts checks instead of time, so it works with a wrong
 /// clock.
 #[derive(Debug, Clone, Default)]
-struct Watch(BTreeMap<Box<str>, Watched>);
+struct ProblemTracker(BTreeMap<Box<str>, Tracked>);
 
 #[derive(Debug, Clone)]
-struct Watched {
+struct Tracked {
     problem: ClusterProblem,
     /// `hits` counts the checks that have found the problem, and `misses` those since the last hit.
     hits: u64,
     misses: u64,
 }
 
-impl Watch {
-    fn continuing(reported: &[ClusterProblem]) -> Self {
-        let watched =
-            |problem: &ClusterProblem| Watched { problem: problem.clone(), hits: CHECKS, misses: 0 };
-        Self(reported.iter().map(|problem| (problem.key.clone(), watched(problem))).collect())
+impl ProblemTracker {
+    fn resume(reported: &[ClusterProblem]) -> Self {
+        let tracked =
+            |problem: &ClusterProblem| Tracked { problem: problem.clone(), hits: CHECKS, misses: 0 };
+        Self(reported.iter().map(|problem| (problem.key.clone(), tracked(problem))).collect())
     }
 
     /// Counts one check. If an outage has just ended, returns its start.
@@ -105,20 +105,20 @@ impl Watch {
         // A lost node cannot report its other problems, so their absence does not count as a miss.
         let lost = found.iter().filter(|problem| problem.kind == Found::NODE_LOST);
         let unknown: Vec<String> = lost.map(|problem| key("", problem.node)).collect();
-        for (key, watched) in &mut self.0 {
-            watched.misses += u64::from(!unknown.iter().any(|node| key.ends_with(node)));
+        for (key, tracked) in &mut self.0 {
+            tracked.misses += u64::from(!unknown.iter().any(|node| key.ends_with(node)));
         }
         for Found { kind, node, id, detail } in found {
             let key = key(kind, node.map(|node| node.to_string()).or_else(|| id.clone()));
             let problem = ClusterProblem { key: key.into(), since: now, text: detail.as_str().into() };
-            let watched =
-                self.0.entry(problem.key.clone()).or_insert(Watched { problem, hits: 0, misses: 0 });
-            if watched.hits < CHECKS {
-                watched.problem.text = detail.as_str().into();
+            let tracked =
+                self.0.entry(problem.key.clone()).or_insert(Tracked { problem, hits: 0, misses: 0 });
+            if tracked.hits < CHECKS {
+                tracked.problem.text = detail.as_str().into();
             }
-            (watched.hits, watched.misses) = (watched.hits + 1, 0);
+            (tracked.hits, tracked.misses) = (tracked.hits + 1, 0);
         }
-        self.0.retain(|_, watched| watched.misses < CHECKS_TO_END);
+        self.0.retain(|_, tracked| tracked.misses < CHECKS_TO_END);
         // An outage ends at the first miss, when jobs start again. One that only a single check has found is ignored,
         // because that check may have fallen into a leader change.
         self.0.get(Found::JOBS_STOPPED).filter(|stop| stop.misses > 0)?;
@@ -129,8 +129,8 @@ impl Watch {
     fn lasting(&self) -> Vec<ClusterProblem> {
         self.0
             .values()
-            .filter(|watched| watched.hits >= CHECKS)
-            .map(|watched| watched.problem.clone())
+            .filter(|tracked| tracked.hits >= CHECKS)
+            .map(|tracked| tracked.problem.clone())
             .collect()
     }
 }
@@ -146,36 +146,36 @@ mod tests {
     const AT: Timestamp = Timestamp::from_millis(5_000);
 
     /// Returns the keys of the lasting problems after some checks that find these kinds on node 2.
-    fn after(watch: &mut Watch, checks: u64, kinds: &[&str]) -> Vec<String> {
+    fn after(tracker: &mut ProblemTracker, checks: u64, kinds: &[&str]) -> Vec<String> {
         let found: Vec<Found> = kinds.iter().map(|kind| Found::of_node(kind, 2, String::new())).collect();
-        (0..checks).for_each(|_| assert_eq!(watch.check(&found, AT), None));
-        watch.lasting().into_iter().map(|problem| problem.key.into()).collect()
+        (0..checks).for_each(|_| assert_eq!(tracker.check(&found, AT), None));
+        tracker.lasting().into_iter().map(|problem| problem.key.into()).collect()
     }
 
     #[test]
     fn restarts_of_a_node_are_no_problem() {
-        let mut watch = Watch::default();
+        let mut tracker = ProblemTracker::default();
         for _ in 0..3 {
-            assert!(after(&mut watch, CHECKS - 1, &["node_lost"]).is_empty());
-            assert!(after(&mut watch, CHECKS_TO_END, &[]).is_empty());
+            assert!(after(&mut tracker, CHECKS - 1, &["node_lost"]).is_empty());
+            assert!(after(&mut tracker, CHECKS_TO_END, &[]).is_empty());
         }
     }
 
     #[test]
     fn a_problem_outlasts_a_failover_and_the_loss_of_its_node() {
-        let mut watch = Watch::default();
-        assert_eq!(after(&mut watch, CHECKS, &["disk_low"]), ["disk_low/2"]);
-        let mut watch = Watch::continuing(&watch.lasting());
-        assert_eq!(after(&mut watch, 1, &[]), ["disk_low/2"]);
-        assert_eq!(after(&mut watch, CHECKS, &["node_lost"]), ["disk_low/2", "node_lost/2"]);
-        assert!(after(&mut watch, CHECKS_TO_END, &[]).is_empty());
+        let mut tracker = ProblemTracker::default();
+        assert_eq!(after(&mut tracker, CHECKS, &["disk_low"]), ["disk_low/2"]);
+        let mut tracker = ProblemTracker::resume(&tracker.lasting());
+        assert_eq!(after(&mut tracker, 1, &[]), ["disk_low/2"]);
+        assert_eq!(after(&mut tracker, CHECKS, &["node_lost"]), ["disk_low/2", "node_lost/2"]);
+        assert!(after(&mut tracker, CHECKS_TO_END, &[]).is_empty());
     }
 
     #[test]
     fn a_stop_that_is_too_short_for_a_message_is_still_an_outage() {
         let stop = [Found::of_cluster(Found::JOBS_STOPPED, String::new())];
-        let (mut watch, later) = (Watch::default(), AT + Span::from_secs(5));
-        assert_eq!([watch.check(&stop, AT), watch.check(&stop, later)], [None, None]);
-        assert_eq!([watch.check(&[], later), watch.check(&[], later)], [Some(AT), None]);
+        let (mut tracker, later) = (ProblemTracker::default(), AT + Span::from_secs(5));
+        assert_eq!([tracker.check(&stop, AT), tracker.check(&stop, later)], [None, None]);
+        assert_eq!([tracker.check(&[], later), tracker.check(&[], later)], [Some(AT), None]);
     }
 }

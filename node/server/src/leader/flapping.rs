@@ -34,17 +34,17 @@ const LONGEST_PERIOD: u64 = 12;
 /// extended, because each failure of such a rare job deserves an alert.
 const LONGEST_INTERVAL: u64 = 4;
 /// A flapping problem is reported again if it lasts without a break for the period of stability divided by this.
-const LASTING: u64 = 4;
+const LASTING_DIVISOR: u64 = 4;
 
 /// What the leader's tasks know about flapping. Clones share it.
 #[derive(Debug, Clone)]
 pub(super) struct Flapping {
     pace: Pace,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<State>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct State {
     open: BTreeMap<ScheduleUid, OpenProblem>,
     /// The schedules that have recovered lately, each with the time until which a new problem is a relapse.
     recovered: BTreeMap<ScheduleUid, Timestamp>,
@@ -60,8 +60,8 @@ struct OpenProblem {
     confirmed: LogIndex,
     unhealthy_at: Timestamp,
     /// The start of the current streak without a success, and whether it has been alerted.
-    stretch: Option<(Timestamp, bool)>,
-    longest_stretch: Span,
+    streak: Option<(Timestamp, bool)>,
+    longest_streak: Span,
     /// The reasons seen so far among those that are all reported as the event `missing`.
     reasons: BTreeSet<Reason>,
 }
@@ -86,7 +86,7 @@ pub(super) enum Verdict {
 impl Flapping {
     /// Starts a term as leader.
     pub(super) fn new(pace: Pace, state: &Machine) -> Self {
-        let (mut known, now) = (Known::default(), state.clock());
+        let (mut known, now) = (State::default(), state.clock());
         for schedule in state.problems().schedules().filter_map(|uid| state.schedule(uid)) {
             let problem =
                 state.problems().of(schedule.uid).filter(|it| was_kept_open(it, schedule, now, pace));
@@ -105,7 +105,7 @@ impl Flapping {
 
     /// Starts a check: updates which machines are away, and forgets what no longer matters.
     pub(super) fn advance(&self, state: &Machine, now: Timestamp) {
-        let Known { open, recovered, workers } = &mut *self.lock();
+        let State { open, recovered, workers } = &mut *self.lock();
         // Forget a problem that a user has dismissed, so that the next failure is alerted as a new one.
         open.retain(|uid, known| {
             state.problems().of(*uid).is_some_and(|problem| problem.since == known.since)
@@ -127,14 +127,14 @@ impl Flapping {
     }
 
     /// Decides what happens to the open problem of a schedule at one check. `has_ended` says whether its cause is gone.
-    pub(super) fn judge(
+    pub(super) fn evaluate(
         &self,
         (schedule, problem): (&Schedule, &Problem),
         trouble: Option<&Trouble>,
         has_ended: bool,
         now: Timestamp,
     ) -> Verdict {
-        let (Known { open, recovered, .. }, period) = (&mut *self.lock(), self.period(schedule));
+        let (State { open, recovered, .. }, period) = (&mut *self.lock(), self.period(schedule));
         let known = open
             .entry(schedule.uid)
             .or_insert_with(|| OpenProblem::new(problem, recovered.remove(&schedule.uid).is_some(), now));
@@ -145,7 +145,7 @@ impl Flapping {
             let is_worse = !trouble.reason.is_intended() && known.is_worse(trouble, period, now);
             return if known.is_flapping && is_worse { Verdict::ReportAgain } else { Verdict::Keep };
         }
-        known.end_stretch();
+        known.end_streak();
         let can_return = trouble.is_none() && schedule.is_active();
         if known.is_flapping && can_return && now.since(known.unhealthy_at) < period {
             return Verdict::Keep;
@@ -158,7 +158,7 @@ impl Flapping {
     /// longer counts as mere flapping.
     pub(super) fn has_relapsed(&self, uid: ScheduleUid) -> bool {
         let is_first =
-            |known: &OpenProblem| known.longest_stretch == Span::ZERO || known.stretch.is_none_or(|it| !it.1);
+            |known: &OpenProblem| known.longest_streak == Span::ZERO || known.streak.is_none_or(|it| !it.1);
         self.lock().open.get(&uid).is_some_and(|known| known.is_flapping && is_first(known))
     }
 
@@ -169,7 +169,7 @@ impl Flapping {
 
     /// Returns how long a flapping machine can be away before it is alerted anyway.
     pub(super) const fn lasting_absence(&self) -> Span {
-        Span::from_millis(self.pace.stable_after.as_millis() / LASTING)
+        Span::from_millis(self.pace.stable_after.as_millis() / LASTING_DIVISOR)
     }
 
     /// Returns how long a schedule must be healthy to count as stable. It follows from the median of its last intervals.
@@ -183,7 +183,7 @@ impl Flapping {
         Span::from_millis(interval.map_or(unit, |it| (it * STABLE_RUNS).clamp(unit, LONGEST_PERIOD * unit)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -195,8 +195,8 @@ impl OpenProblem {
             is_flapping,
             confirmed: problem.confirmed,
             unhealthy_at: now,
-            stretch: None,
-            longest_stretch: Span::ZERO,
+            streak: None,
+            longest_streak: Span::ZERO,
             reasons: BTreeSet::new(),
         }
     }
@@ -204,20 +204,20 @@ impl OpenProblem {
     /// Returns true, once, if a condition lasts much longer than earlier ones, or is reported as `missing` for a new
     /// reason.
     fn is_worse(&mut self, trouble: &Trouble, period: Span, now: Timestamp) -> bool {
-        let (start, has_message) = self.stretch.get_or_insert((trouble.since, trouble.since <= self.since));
-        let most =
-            (2 * self.longest_stretch.as_millis()).clamp(period.as_millis() / LASTING, period.as_millis());
-        let is_lasting = !*has_message && now.since(*start).as_millis() > most;
+        let (start, is_alerted) = self.streak.get_or_insert((trouble.since, trouble.since <= self.since));
+        let threshold =
+            (2 * self.longest_streak.as_millis()).clamp(period.as_millis() / LASTING_DIVISOR, period.as_millis());
+        let is_lasting = !*is_alerted && now.since(*start).as_millis() > threshold;
         let is_other = trouble.reason.event() == NoticeKind::Missing
             && self.reasons.insert(trouble.reason)
             && self.reasons.len() > 1;
-        *has_message |= is_lasting;
+        *is_alerted |= is_lasting;
         is_lasting || is_other
     }
 
-    fn end_stretch(&mut self) {
-        let length = self.stretch.take().map_or(Span::ZERO, |(start, _)| self.unhealthy_at.since(start));
-        self.longest_stretch = self.longest_stretch.max(length).max(Span::from_millis(1));
+    fn end_streak(&mut self) {
+        let length = self.streak.take().map_or(Span::ZERO, |(start, _)| self.unhealthy_at.since(start));
+        self.longest_streak = self.longest_streak.max(length).max(Span::from_millis(1));
     }
 }
 

@@ -16,7 +16,7 @@ use super::task::LeaderTask;
 use crate::clock::Clock;
 
 /// Time between two checks. It is short because a new cluster starts with the oldest version too.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raises the format version while this node leads.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl<O: LeaderHandle> LeaderTask for FormatUpgrader<O> {
         if self.leader_handle.state().format_level() >= FormatVersion::NEWEST {
             return std::future::pending().await;
         }
-        tokio::time::sleep(runtime::poll_interval(LOOK_EVERY)).await;
+        tokio::time::sleep(runtime::poll_interval(CHECK_INTERVAL)).await;
     }
 }
 

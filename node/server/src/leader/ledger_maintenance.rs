@@ -107,12 +107,12 @@ impl<O: LeaderHandle> LeaderTask for LedgerMaintenance<O> {
             return self.propose(body).await;
         }
         let view = self.leader_handle.state();
-        let keeping = view.keeping().clone();
-        if let Some(under_way) = keeping.restating {
-            return self.propose(checkpoint(Some(under_way.after))).await;
+        let state = view.keeping().clone();
+        if let Some(in_progress) = state.restating {
+            return self.propose(checkpoint(Some(in_progress.after))).await;
         }
-        match self.size(&keeping).await {
-            Ok(size) => match self.decide(&keeping, size, wall.max(view.clock())) {
+        match self.size(&state).await {
+            Ok(size) => match self.decide(&state, size, wall.max(view.clock())) {
                 Some(body) => self.propose(body).await,
                 None => tokio::time::sleep(self.retention.poll_interval).await,
             },
@@ -142,35 +142,35 @@ impl<O: LeaderHandle> LedgerMaintenance<O> {
     }
 
     /// Reads the sizes on a blocking thread.
-    async fn size(&mut self, keeping: &RetentionState) -> Result<Size, StorageError> {
-        let last_checkpoint = keeping.restated.last().map(|place| place.from);
-        let floor = keeping.first_index;
-        let places: Vec<LogIndex> = [Some(floor), last_checkpoint].into_iter().flatten().collect();
-        self.bytes_before.retain(|place, _| places.contains(place));
+    async fn size(&mut self, state: &RetentionState) -> Result<Size, StorageError> {
+        let last_checkpoint = state.restated.last().map(|checkpoint| checkpoint.from);
+        let floor = state.first_index;
+        let indexes: Vec<LogIndex> = [Some(floor), last_checkpoint].into_iter().flatten().collect();
+        self.bytes_before.retain(|index, _| indexes.contains(index));
         let missing: Vec<LogIndex> =
-            places.iter().filter(|place| !self.bytes_before.contains_key(place)).copied().collect();
-        let (ledger, first_too) = (self.ledger.clone(), last_checkpoint.is_none());
-        let read = runtime::blocking(move || measure(&ledger, &missing, first_too)).await;
+            indexes.iter().filter(|index| !self.bytes_before.contains_key(index)).copied().collect();
+        let (ledger, read_oldest) = (self.ledger.clone(), last_checkpoint.is_none());
+        let read = runtime::blocking(move || measure(&ledger, &missing, read_oldest)).await;
         // The panic hook has logged a panic. The next check measures again.
         let (found, oldest_at) = read.unwrap_or_else(|_| Ok((Vec::new(), None)))?;
         self.bytes_before.extend(found);
         let total = self.ledger.head().bytes;
         let behind =
-            |place: &LogIndex| self.bytes_before.get(place).map_or(0, |before| total.saturating_sub(*before));
+            |index: &LogIndex| self.bytes_before.get(index).map_or(0, |before| total.saturating_sub(*before));
         let kept = behind(&floor);
         Ok(Size { kept, since_checkpoint: last_checkpoint.as_ref().map_or(kept, behind), oldest_at })
     }
 
-    fn decide(&self, keeping: &RetentionState, size: Size, now: Timestamp) -> Option<Operation> {
+    fn decide(&self, state: &RetentionState, size: Size, now: Timestamp) -> Option<Operation> {
         let retention = &self.retention;
-        if let Some(before) = truncation_point(keeping, size, now, retention) {
+        if let Some(before) = truncation_point(state, size, now, retention) {
             tracing::info!(%before, kept_bytes = size.kept, "deleting old ledger rows");
             return Some(Operation::TruncateLedger(TruncateLedger { before }));
         }
-        let last_checkpoint_at = keeping.restated.last().map(|place| place.at).or(size.oldest_at)?;
-        let gap = Span::from_millis(retention.age.as_millis() / CHECKPOINTS_PER_RETENTION)
+        let last_checkpoint_at = state.restated.last().map(|checkpoint| checkpoint.at).or(size.oldest_at)?;
+        let interval = Span::from_millis(retention.age.as_millis() / CHECKPOINTS_PER_RETENTION)
             .max(retention.min_checkpoint_interval);
-        let is_old = now.since(last_checkpoint_at) >= gap;
+        let is_old = now.since(last_checkpoint_at) >= interval;
         // Checkpoints need space too. With a million schedules and a small limit they would otherwise never stop.
         let may_repeat =
             now.since(last_checkpoint_at).as_millis() >= retention.min_checkpoint_interval.as_millis() / 60;
@@ -198,25 +198,25 @@ const fn checkpoint(after: Option<Option<ScheduleUid>>) -> Operation {
 /// Returns the first entry to keep if older rows can be deleted. That is the newest checkpoint older than the
 /// retention. If there is none and the ledger is too large, it is the next checkpoint.
 fn truncation_point(
-    keeping: &RetentionState,
+    state: &RetentionState,
     size: Size,
     now: Timestamp,
     retention: &Retention,
 ) -> Option<LogIndex> {
-    let later = || keeping.restated.iter().filter(|place| place.from > keeping.first_index);
-    let is_old = |place: &&Checkpoint| now.since(place.at) >= retention.age;
-    let by_age = later().filter(is_old).map(|place| place.from).next_back();
-    by_age.or_else(|| later().map(|place| place.from).next().filter(|_| size.kept > retention.max_bytes))
+    let later = || state.restated.iter().filter(|checkpoint| checkpoint.from > state.first_index);
+    let is_old = |checkpoint: &&Checkpoint| now.since(checkpoint.at) >= retention.age;
+    let by_age = later().filter(is_old).map(|checkpoint| checkpoint.from).next_back();
+    by_age.or_else(|| later().map(|checkpoint| checkpoint.from).next().filter(|_| size.kept > retention.max_bytes))
 }
 
 /// The number of bytes before each log index, and the time of the oldest row.
-type Ages = (Vec<(LogIndex, u64)>, Option<Timestamp>);
+type Measurement = (Vec<(LogIndex, u64)>, Option<Timestamp>);
 
 /// Reads the bytes before each index from disk, and the time of the oldest row if `read_oldest` is true.
-fn measure(ledger: &LedgerReader, places: &[LogIndex], first_too: bool) -> Result<Ages, StorageError> {
-    let bytes = |place: &LogIndex| Ok((*place, ledger.head_before(place.0)?.bytes));
-    let found = places.iter().map(bytes).collect::<Result<_, StorageError>>()?;
-    let first = if first_too { ledger.read(None, 1, 0)?.pop() } else { None };
+fn measure(ledger: &LedgerReader, indexes: &[LogIndex], read_oldest: bool) -> Result<Measurement, StorageError> {
+    let bytes = |index: &LogIndex| Ok((*index, ledger.head_before(index.0)?.bytes));
+    let found = indexes.iter().map(bytes).collect::<Result<_, StorageError>>()?;
+    let first = if read_oldest { ledger.read(None, 1, 0)?.pop() } else { None };
     let oldest_at = first.and_then(|row| read_row(&row).ok()).map(|row| row.at);
     Ok((found, oldest_at))
 }

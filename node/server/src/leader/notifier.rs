@@ -51,11 +51,11 @@ pub(super) use sender::Sender;
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 32;
 /// Upper limit for the `Retry-After` of a recipient.
-const LONGEST_WAIT: Duration = Duration::from_secs(3600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// Minimum number of retries before a message is given up, however old its notices are.
 const MIN_RETRIES: u32 = 5;
 /// Maximum number of notices that one log entry removes.
-const REMOVED_AT_ONCE: usize = 1_000;
+const MAX_REMOVED_PER_ENTRY: usize = 1_000;
 /// Number of notices that are grouped directly on an async worker. More take milliseconds.
 const INLINE: usize = 200;
 
@@ -171,9 +171,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
 
     /// Groups the notices by route. Those that must wait stay in the state.
     fn group(&mut self, view: &Machine, now: Timestamp) -> Outbox {
-        let (notices, moment) = (view.notices(), Instant::now());
+        let (notices, instant) = (view.notices(), Instant::now());
         self.routes.retain(|_, state| {
-            state.recent.retain(|_, until| moment < *until);
+            state.recent.retain(|_, until| instant < *until);
             state.accepted.retain(|(uid, kind), reported| {
                 notices.get(*uid, *kind).is_some_and(|notice| notice.since == reported.since)
             });
@@ -219,7 +219,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 .0
                 .iter()
                 .any(|name| self.flapping.is_worker_flapping(name) || is_away(view, notice, name));
-        is_overtaken || is_unstable || silence::is_muted(view, notice, now)
+        is_overtaken || is_unstable || audience::is_muted(view, notice, now)
     }
 
     /// Handles the absence of machines whose previous return has not been sent to this route, so that the recipient
@@ -250,13 +250,13 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let settings = self.notifier.settings(view, namespace, notice.notify.as_deref());
         let mut all = BTreeMap::new();
         for settings in settings
-            .filter(|_| !silence::is_obsolete(view, notice) && !is_of_forgotten_workers(view, notice))
+            .filter(|_| !audience::is_obsolete(view, notice) && !is_of_forgotten_workers(view, notice))
             .into_iter()
             .flat_map(|(_, all)| all)
         {
             for recipient in self.notifier.recipients(view, [&settings]) {
                 if let Some(interest) = audience::interest(&settings, &recipient, notice) {
-                    all.entry(recipient).and_modify(|most| *most = interest.max(*most)).or_insert(interest);
+                    all.entry(recipient).and_modify(|highest| *highest = interest.max(*highest)).or_insert(interest);
                 }
             }
         }
@@ -281,7 +281,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let stands_still = now.since(self.clock.now()) >= pace.group_wait;
         let has_waited = |it: &UnsentNotice| stands_still || now.since(it.notice.first_at) >= pace.group_wait;
         let is_due = |state: &RouteState, unsent: &[UnsentNotice]| {
-            let can_send = |it: &UnsentNotice| has_passed(state.repeat_at) || state.is_news(&it.notice);
+            let can_send = |it: &UnsentNotice| has_passed(state.repeat_at) || state.is_new(&it.notice);
             state.is_ready() && unsent.iter().any(|it| has_waited(it) && can_send(it))
         };
         let mut due: Vec<_> =
@@ -290,8 +290,8 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let by_namespace = due.into_iter().map(|(route, unsent)| {
             (Arc::<str>::from(origin(&unsent).namespace.as_deref().unwrap_or(ADMIN)), (route, unsent))
         });
-        let in_turn = self.places.in_turn(by_namespace).into_iter();
-        in_turn.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
+        let round_robin = self.places.in_turn(by_namespace).into_iter();
+        round_robin.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
     }
 
     /// Starts to send a message, if its namespace can get a permit.
@@ -343,7 +343,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                     .and_then(|text| not_before(&text, now))
                     .map_or(0, |at| at.since(now).as_millis());
                 state.retry_at =
-                    Some(Instant::now() + wait.max(Duration::from_millis(asked).min(LONGEST_WAIT)));
+                    Some(Instant::now() + wait.max(Duration::from_millis(asked).min(MAX_RETRY_AFTER)));
                 if is_over { NotificationResult::GivenUp } else { NotificationResult::Failed }
             }
         };
@@ -363,7 +363,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
     /// Removes notices from the state. A notice with new events stays.
     async fn remove(&mut self, mut done: Vec<ReportedNotice>) {
         // The next step removes the others.
-        done.truncate(REMOVED_AT_ONCE);
+        done.truncate(MAX_REMOVED_PER_ENTRY);
         if done.is_empty() {
             return;
         }
@@ -386,7 +386,7 @@ impl RouteState {
     }
 
     /// Returns true if a notice is neither a recovery nor a repetition.
-    fn is_news(&self, notice: &Notice) -> bool {
+    fn is_new(&self, notice: &Notice) -> bool {
         let key = (notice.uid, notice.kind);
         match notice.kind {
             NoticeKind::ClusterProblem(_) | NoticeKind::WorkerAway(_) | NoticeKind::Output(_) => true,

@@ -30,9 +30,9 @@ use crate::notify::{Notifier, audience};
 /// The number of checks per grace period.
 pub(super) const CHECKS: u64 = 12;
 /// Maximum number of problems that one log entry opens. It is low because each has a text.
-const OPENED_AT_ONCE: usize = 200;
+const MAX_OPENED_PER_ENTRY: usize = 200;
 /// Maximum number of problems that one log entry closes or mutes.
-const CLOSED_AT_ONCE: usize = 1_000;
+const MAX_CLOSED_PER_ENTRY: usize = 1_000;
 /// Number of schedules that are read directly on an async worker. More take milliseconds.
 const INLINE: usize = 5_000;
 
@@ -88,7 +88,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
             let problem = state.problems().of(uid);
             let verdict = problem.map(|problem| {
                 let has_ended = health::ends(problem, schedule, trouble.as_ref());
-                self.flapping.judge((schedule, problem), trouble.as_ref(), has_ended, judge.now)
+                self.flapping.evaluate((schedule, problem), trouble.as_ref(), has_ended, judge.now)
             });
             let is_silenced = || state.windows().of(MaintenanceKind::Silence, schedule, judge.now).is_some();
             match trouble {
@@ -176,7 +176,7 @@ fn is_due(judge: Judge<'_>, trouble: &Trouble, has_settled: bool) -> bool {
 /// Splits an update into log entries. Format version 5 can report only the wait for a worker, and version 4 nothing.
 fn commands(state: &Machine, update: UpdateProblems) -> Vec<Operation> {
     let UpdateProblems { opened, closed, muted, .. } = update;
-    let opened = opened.chunks(OPENED_AT_ONCE);
+    let opened = opened.chunks(MAX_OPENED_PER_ENTRY);
     match state.format_level().0 {
         ..5 => Vec::new(),
         5 => {
@@ -192,9 +192,9 @@ fn commands(state: &Machine, update: UpdateProblems) -> Vec<Operation> {
             let none = UpdateProblems::default;
             let opened = opened.map(|part| UpdateProblems { opened: part.to_vec(), ..none() });
             let closed =
-                closed.chunks(CLOSED_AT_ONCE).map(|part| UpdateProblems { closed: part.to_vec(), ..none() });
+                closed.chunks(MAX_CLOSED_PER_ENTRY).map(|part| UpdateProblems { closed: part.to_vec(), ..none() });
             let muted =
-                muted.chunks(CLOSED_AT_ONCE).map(|part| UpdateProblems { muted: part.to_vec(), ..none() });
+                muted.chunks(MAX_CLOSED_PER_ENTRY).map(|part| UpdateProblems { muted: part.to_vec(), ..none() });
             closed.chain(opened).chain(muted).map(Operation::UpdateProblems).collect()
         }
     }

@@ -37,14 +37,14 @@ impl SecretKeys {
         let outdated = machine.secrets_after(None).filter(|(_, secret)| !self.cipher.is_current(secret));
         let mut bytes = 0;
         let fits = |secret: &ReencryptedSecret| {
-            let had_room = bytes < BATCH_BYTES;
+            let had_space = bytes < BATCH_BYTES;
             bytes += secret
                 .previous
                 .iter()
                 .chain([&secret.current])
                 .map(|text| text.expose().len())
                 .sum::<usize>();
-            had_room
+            had_space
         };
         outdated
             .filter_map(|(name, secret)| self.reencrypt(name, secret))

@@ -35,7 +35,7 @@ use crate::metrics::{InFlightGauge, Metrics};
 use campanile_api::time::Rfc3339;
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
-const SLICE: Duration = Duration::from_millis(250);
+const MAX_SLEEP: Duration = Duration::from_millis(250);
 /// Pause after a failed proposal: shorter than an election, but long enough to avoid a busy loop.
 const PAUSE: Duration = Duration::from_millis(20);
 /// If the log's time is older than this, an idle leader commits an empty tick. Otherwise an idle period would look like
@@ -50,7 +50,7 @@ const INLINE: usize = 64;
 const OVERDUE: Span = Span::from_secs(5);
 
 /// Maximum number of ticks in flight.
-const UNDER_WAY: usize = 2;
+const MAX_IN_FLIGHT: usize = 2;
 
 /// The reply to a proposed tick.
 type TickReply = Result<Option<Reply>, ProposeError>;
@@ -59,7 +59,7 @@ type TickReply = Result<Option<Reply>, ProposeError>;
 struct Proposed {
     tick: Tick,
     /// True if the tick also contains lease expiries, deadlines and follow-ups. Only one tick in flight may have them.
-    is_whole: bool,
+    is_full: bool,
     reply: Pin<Box<MaybeDone<BoxFuture<'static, TickReply>>>>,
     _counted: InFlightGauge,
 }
@@ -84,7 +84,7 @@ pub struct Ticker<O> {
     /// True if the last proposal failed. A long outage is logged only once.
     failing: bool,
     /// Ticks in flight, oldest first. Replies arrive in this order.
-    under_way: VecDeque<Proposed>,
+    in_flight: VecDeque<Proposed>,
     /// When it last checked which leases have ended.
     checked_leases_at: Option<Timestamp>,
     backlog: Option<Backlog>,
@@ -102,7 +102,7 @@ impl<O: LeaderHandle> Ticker<O> {
             batch_limit,
             metrics,
             failing: false,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             checked_leases_at: None,
             backlog: None,
         }
@@ -114,8 +114,8 @@ impl<O: LeaderHandle> LeaderTask for Ticker<O> {
         let view = self.leader_handle.state();
         let wall = self.clock.now();
         if !self.leader_handle.clock_is_trusted(wall) {
-            return match self.under_way.is_empty() {
-                true => tokio::time::sleep(SLICE).await,
+            return match self.in_flight.is_empty() {
+                true => tokio::time::sleep(MAX_SLEEP).await,
                 false => self.handle_reply().await,
             };
         }
@@ -127,7 +127,7 @@ impl<O: LeaderHandle> LeaderTask for Ticker<O> {
                 self.metrics.record_plan_time(started.elapsed());
                 self.propose(now, tick);
             }
-            None if !self.under_way.is_empty() => self.wait_reply_or_due(&view, now).await,
+            None if !self.in_flight.is_empty() => self.wait_reply_or_due(&view, now).await,
             None if now.since(view.clock()) >= IDLE || view.requests().has_many_ended(now) => {
                 self.propose(now, Tick::default());
             }
@@ -143,14 +143,14 @@ impl<O: LeaderHandle> Ticker<O> {
     /// Plans before the proposal, so that other proposals are not blocked. If the state has changed by then, `apply`
     /// ignores the stale parts and they are planned again.
     fn plan(&mut self, view: &Machine, now: Timestamp) -> Option<Tick> {
-        if self.under_way.len() == UNDER_WAY {
+        if self.in_flight.len() == MAX_IN_FLIGHT {
             return None;
         }
         let taken: BTreeSet<ScheduleUid> =
-            self.under_way.iter().flat_map(|proposed| proposed.tick.schedules()).collect();
+            self.in_flight.iter().flat_map(|proposed| proposed.tick.schedules()).collect();
         let many =
             view.due().schedules().take_while(|(at, _)| *at <= now).nth(taken.len() + INLINE).is_some();
-        if self.has_whole() {
+        if self.has_full_tick() {
             return run_blocking_if(many, || self.planner.schedules_without(view, now, &taken));
         }
         let stalled_for = Since(self.stall(view, now));
@@ -162,7 +162,7 @@ impl<O: LeaderHandle> Ticker<O> {
     fn follow_backlog(&mut self, view: &Machine, now: Timestamp) {
         match view.due().schedules().next().map(|(at, _)| at).filter(|at| now.since(*at) > OVERDUE) {
             Some(oldest) => _ = self.backlog.get_or_insert(Backlog { oldest, fired: 0, skipped: 0 }),
-            None if self.under_way.is_empty() => {
+            None if self.in_flight.is_empty() => {
                 if let Some(Backlog { oldest, fired, skipped }) = self.backlog.take() {
                     let since = Rfc3339(oldest);
                     tracing::warn!(%since, fired, skipped, "the overdue times are decided; see `campanile outage ls`");
@@ -190,21 +190,21 @@ impl<O: LeaderHandle> Ticker<O> {
         let mut reply = Box::pin(maybe_done(reply.boxed()));
         // The first poll assigns the position in the log.
         reply.as_mut().now_or_never();
-        let (is_whole, _counted) = (!self.has_whole(), self.metrics.tick_in_flight());
-        self.under_way.push_back(Proposed { tick, is_whole, reply, _counted });
+        let (is_full, _counted) = (!self.has_full_tick(), self.metrics.tick_in_flight());
+        self.in_flight.push_back(Proposed { tick, is_full, reply, _counted });
     }
 
-    fn has_whole(&self) -> bool {
-        self.under_way.iter().any(|proposed| proposed.is_whole)
+    fn has_full_tick(&self) -> bool {
+        self.in_flight.iter().any(|proposed| proposed.is_full)
     }
 
     /// Waits for the reply to the oldest tick. If another tick may be in flight, waits only until the next schedule is
     /// due.
     async fn wait_reply_or_due(&mut self, view: &Machine, now: Timestamp) {
-        let has_room = self.under_way.len() < UNDER_WAY;
-        if let Some(oldest) = self.under_way.front_mut().filter(|_| has_room) {
+        let can_propose = self.in_flight.len() < MAX_IN_FLIGHT;
+        if let Some(oldest) = self.in_flight.front_mut().filter(|_| can_propose) {
             let next = view.due().schedules_from(now.next_millis()).next().map(|(at, _)| at);
-            let duration = next.map_or(SLICE, |at| self.clock.duration_until(at).min(SLICE));
+            let duration = next.map_or(MAX_SLEEP, |at| self.clock.duration_until(at).min(MAX_SLEEP));
             if tokio::time::timeout(duration, &mut oldest.reply).await.is_err() {
                 return;
             }
@@ -215,10 +215,10 @@ impl<O: LeaderHandle> Ticker<O> {
 
     /// Waits for the reply to the oldest tick in flight.
     async fn handle_reply(&mut self) {
-        let Some(oldest) = self.under_way.front_mut() else { return };
+        let Some(oldest) = self.in_flight.front_mut() else { return };
         (&mut oldest.reply).await;
         let reply = oldest.reply.as_mut().take_output();
-        let Some((Proposed { tick, .. }, reply)) = self.under_way.pop_front().zip(reply) else { return };
+        let Some((Proposed { tick, .. }, reply)) = self.in_flight.pop_front().zip(reply) else { return };
         match reply {
             Ok(None) => {}
             Ok(Some(Reply::TickResult(ticked))) => self.ticked(&tick, ticked),
@@ -237,10 +237,10 @@ impl<O: LeaderHandle> Ticker<O> {
     }
 
     /// Changes the maximum number of scheduled times in one tick.
-    fn set_batch_limit(&mut self, most: usize) {
-        if most != self.batch_limit {
-            self.batch_limit = most;
-            self.planner = Planner::new(PlannerOptions { instants_per_tick: most, ..self.options });
+    fn set_batch_limit(&mut self, limit: usize) {
+        if limit != self.batch_limit {
+            self.batch_limit = limit;
+            self.planner = Planner::new(PlannerOptions { instants_per_tick: limit, ..self.options });
         }
     }
 
@@ -268,7 +268,7 @@ impl<O: LeaderHandle> Ticker<O> {
     /// an earlier one. Ignores entries that are due but were not planned at `now`: they do not wait for time.
     async fn sleep(&mut self, view: &Machine, now: Timestamp) {
         let next = query::next_due(view).filter(|at| *at > now);
-        let slice = runtime::poll_interval(SLICE);
+        let slice = runtime::poll_interval(MAX_SLEEP);
         let duration = next.map_or(slice, |at| self.clock.duration_until(at).min(slice));
         tokio::select! {
             biased;

@@ -187,7 +187,7 @@ impl Site {
             std::future::ready(Ok((200, None, String::new()))).boxed()
         });
         let notifier = Arc::new(Notifier::new(&config, &[], receive).unwrap());
-        let (flapping, patience) = (Flapping::new(notifier.pace, &log.state()), notifier.pace.patience);
+        let (flapping, grace_period) = (Flapping::new(notifier.pace, &log.state()), notifier.pace.patience);
         let finder = WorkerFinder::new(move |query| std::future::ready(registry.find(&query)).boxed());
         let problems = ProblemTask::new(log.clone(), clock, Arc::clone(&notifier), flapping.clone());
         let sender = Sender { notifier, records: HistoryStore::new(self.ledger.0.reader()), outputs: None };
@@ -196,7 +196,7 @@ impl Site {
             NotificationTask::new(log.clone(), clock, sender, flapping, Metrics::new())
                 .run(self.term.clone()),
         );
-        runtime::spawn(WorkersTask::new(log.clone(), clock, finder, patience).run(self.term.clone()));
+        runtime::spawn(WorkersTask::new(log.clone(), clock, finder, grace_period).run(self.term.clone()));
     }
 
     fn define_jobs(&mut self) {
@@ -231,7 +231,7 @@ impl Site {
 
     fn step(&mut self, second: u64) {
         // The nodes restart one after the other, and each is the leader when it does.
-        if [0, MINUTE, 2 * MINUTE].iter().any(|turn| second == self.restart + turn) {
+        if [0, MINUTE, 2 * MINUTE].iter().any(|offset| second == self.restart + offset) {
             self.elect();
         }
         let now = self.clock.now();

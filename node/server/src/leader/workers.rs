@@ -87,7 +87,7 @@ struct Tables {
 }
 
 impl Tables {
-    fn of(state: &Machine) -> Self {
+    fn needed_by(state: &Machine) -> Self {
         let has_workers =
             !state.queue_names_after(None, 1).is_empty() || !state.roster().workers().is_empty();
         let lists = state.every_worker_groups().cloned().collect();
@@ -102,26 +102,26 @@ pub(super) struct WorkersTask<O> {
     clock: Clock,
     finder: WorkerFinder,
     /// How long a worker can be silent, and a firing can wait, before it is reported.
-    patience: Span,
+    grace_period: Span,
     view: View,
 }
 
 impl<O: LeaderHandle> LeaderTask for WorkersTask<O> {
     async fn step(&mut self) {
-        let tables = Tables::of(&self.leader_handle.state());
+        let tables = Tables::needed_by(&self.leader_handle.state());
         if tables.lists.is_empty() && !tables.has_roster {
             return self.wait_for_change(&tables).await;
         }
         self.finder.update(&mut self.view).await;
-        let mut interval = self.view.patience() / CHECKS;
+        let mut interval = self.view.grace_period() / CHECKS;
         for group in &tables.lists {
-            while self.propose(|state| lists::plan(state, &self.view, group)).await {}
+            while self.propose(|state| plan_list(state, &self.view, group)).await {}
             interval = interval.min(INTERVAL);
         }
         if tables.has_roster {
-            while self.propose(|state| roster::plan_workers(state, &self.view, self.clock.now())).await {}
+            while self.propose(|state| plan_workers(state, &self.view, self.clock.now())).await {}
             self.propose(|state| {
-                let plan = || roster::plan_waits(state, &self.view, self.clock.now(), self.patience);
+                let plan = || plan_waits(state, &self.view, self.clock.now(), self.grace_period);
                 run_blocking_if(state.roster().waits().nth(INLINE).is_some(), plan)
             })
             .await;
@@ -133,9 +133,9 @@ impl<O: LeaderHandle> LeaderTask for WorkersTask<O> {
 
 impl<O: LeaderHandle> WorkersTask<O> {
     /// Creates the task for one term as leader.
-    pub(super) fn new(leader_handle: O, clock: Clock, finder: WorkerFinder, patience: Span) -> Self {
-        let view = View::new(Duration::from_millis(patience.as_millis()));
-        Self { leader_handle, clock, finder, patience, view }
+    pub(super) fn new(leader_handle: O, clock: Clock, finder: WorkerFinder, grace_period: Span) -> Self {
+        let view = View::new(Duration::from_millis(grace_period.as_millis()));
+        Self { leader_handle, clock, finder, grace_period, view }
     }
 
     /// Returns true if the state has changed. The next step repeats a proposal that has failed.
@@ -147,7 +147,7 @@ impl<O: LeaderHandle> WorkersTask<O> {
 
     /// Waits until the state needs other tables. Does not check after every entry, because this is rare.
     async fn wait_for_change(&self, tables: &Tables) {
-        let has_changed = || Tables::of(&self.leader_handle.state()) != *tables;
+        let has_changed = || Tables::needed_by(&self.leader_handle.state()) != *tables;
         loop {
             let applied = self.leader_handle.state().applied();
             if has_changed() {

@@ -12,9 +12,9 @@ use super::PendingCommand;
 use crate::cluster_handle::NotCommitted;
 
 /// Maximum size of a batch in bytes. A log entry may have 100 KiB, and a single report up to 32 KiB.
-const BYTES: usize = 64 * 1024;
+const MAX_BATCH_BYTES: usize = 64 * 1024;
 /// Estimated size of one command without its texts, in bytes.
-const PART: usize = 96;
+const COMMAND_BYTES: usize = 96;
 
 /// Commands that are combined into one log entry. The batch also splits the reply between them.
 #[derive(Debug)]
@@ -26,8 +26,8 @@ pub(super) struct Batch {
 
 impl Batch {
     /// Creates a batch with one command of any size. The caller ensures that it fits a log entry.
-    pub(super) fn of(command: PendingCommand) -> Self {
-        let (bytes, leases) = (bytes_of(&command.work), places_of(&command.work));
+    pub(super) fn new(command: PendingCommand) -> Self {
+        let (bytes, leases) = (estimated_bytes(&command.work), lease_count(&command.work));
         Self { commands: vec![command], bytes, leases }
     }
 
@@ -35,11 +35,11 @@ impl Batch {
     ///
     /// Returns the command if the log entry would get too large.
     pub(super) fn add(&mut self, command: PendingCommand) -> Result<(), Box<PendingCommand>> {
-        let (bytes, places) = (self.bytes + bytes_of(&command.work), self.leases + places_of(&command.work));
-        if bytes > BYTES || places > MAX_LEASES_PER_ENTRY {
+        let (bytes, leases) = (self.bytes + estimated_bytes(&command.work), self.leases + lease_count(&command.work));
+        if bytes > MAX_BATCH_BYTES || leases > MAX_LEASES_PER_ENTRY {
             return Err(Box::new(command));
         }
-        (self.bytes, self.leases) = (bytes, places);
+        (self.bytes, self.leases) = (bytes, leases);
         self.commands.push(command);
         Ok(())
     }
@@ -65,31 +65,31 @@ impl Batch {
     }
 
     /// Removes commands whose deadline has passed, and sends them `error`. Returns `false` if none is left.
-    pub(super) fn expire(&mut self, now: Instant, undone: &NotCommitted) -> bool {
+    pub(super) fn expire(&mut self, now: Instant, error: &NotCommitted) -> bool {
         let (late, left) = self.commands.drain(..).partition(|command| command.deadline <= now);
         self.commands = left;
         for command in Vec::from_iter::<Vec<PendingCommand>>(late) {
             // An error means that the caller no longer waits.
-            let _ = command.reply.send(Err(undone.clone()));
+            let _ = command.reply.send(Err(error.clone()));
         }
         !self.commands.is_empty()
     }
 
     /// Sends each command its part of the reply.
-    pub(super) fn send_replies(self, worked: LeaseOpsResult) {
-        let LeaseOpsResult { settled, extended, taken, started: begun, timers } = worked;
+    pub(super) fn send_replies(self, result: LeaseOpsResult) {
+        let LeaseOpsResult { settled, extended, taken, started: begun, timers } = result;
         let mut timers = timers.0.into_iter();
         let (mut settled, mut extended) = (settled.into_iter(), extended.into_iter());
         let (mut taken, mut begun) = (taken.into_iter(), begun.into_iter());
         for PendingCommand { work, reply, .. } in self.commands {
-            let worked = LeaseOpsResult {
+            let result = LeaseOpsResult {
                 settled: settled.by_ref().take(work.settles.len()).collect(),
                 extended: extended.by_ref().take(work.extends.len()).collect(),
                 taken: taken.by_ref().take(work.takes.len()).collect(),
                 started: begun.by_ref().take(work.begins.len()).collect(),
                 timers: Since(timers.by_ref().take(work.timers.0.len()).collect()),
             };
-            let _ = reply.send(Ok(worked));
+            let _ = reply.send(Ok(result));
         }
     }
 }
@@ -97,12 +97,12 @@ impl Batch {
 /// Splits the reports and the request of a worker into commands that each fit into a log entry.
 pub(crate) fn split_reports(reports: Vec<SettleAttempt>, take: Option<LeaseFromQueue>) -> Vec<LeaseOps> {
     let mut last = LeaseOps { takes: take.into_iter().collect(), ..LeaseOps::default() };
-    let (mut commands, mut bytes) = (Vec::new(), bytes_of(&last));
+    let (mut commands, mut bytes) = (Vec::new(), estimated_bytes(&last));
     for report in reports {
-        bytes += bytes_of_report(&report);
-        if bytes > BYTES && !last.is_empty() {
+        bytes += report_bytes(&report);
+        if bytes > MAX_BATCH_BYTES && !last.is_empty() {
             commands.push(std::mem::take(&mut last));
-            bytes = bytes_of_report(&report);
+            bytes = report_bytes(&report);
         }
         last.settles.push(report);
     }
@@ -110,31 +110,31 @@ pub(crate) fn split_reports(reports: Vec<SettleAttempt>, take: Option<LeaseFromQ
     commands
 }
 
-fn bytes_of_report(item: &SettleAttempt) -> usize {
-    PART + item.report.output.len() + item.report.error.len()
+fn report_bytes(item: &SettleAttempt) -> usize {
+    COMMAND_BYTES + item.report.output.len() + item.report.error.len()
 }
 
-fn bytes_of(work: &LeaseOps) -> usize {
+fn estimated_bytes(work: &LeaseOps) -> usize {
     let timers = |change: &ChangeTimers| {
         let key = change.request.key.as_ref().map_or(0, |key| key.text.len());
         let changes = change.changes.iter().map(TimerChange::encoded_size).sum::<usize>();
-        2 * PART + change.name.as_str().len() + change.request.by.len() + key + changes
+        2 * COMMAND_BYTES + change.name.as_str().len() + change.request.by.len() + key + changes
     };
-    let extend = |item: &ExtendLease| PART + item.checkpoint.0.as_ref().map_or(0, |text| text.len());
-    let begin = |begin: &BeginAttempts| PART + begin.items.len() * 48;
+    let extend = |item: &ExtendLease| COMMAND_BYTES + item.checkpoint.0.as_ref().map_or(0, |text| text.len());
+    let begin = |begin: &BeginAttempts| COMMAND_BYTES + begin.items.len() * 48;
     let take = |take: &LeaseFromQueue| {
         let labels = take.labels.iter().map(|(key, value)| key.len() + value.len() + 4);
         let handlers = take.handlers.0.iter().map(|name| name.len() + 8);
-        2 * PART + take.queue.len() + take.worker.len() + labels.chain(handlers).sum::<usize>()
+        2 * COMMAND_BYTES + take.queue.len() + take.worker.len() + labels.chain(handlers).sum::<usize>()
     };
-    work.settles.iter().map(bytes_of_report).sum::<usize>()
+    work.settles.iter().map(report_bytes).sum::<usize>()
         + work.timers.0.iter().map(timers).sum::<usize>()
         + work.extends.iter().map(extend).sum::<usize>()
         + work.takes.iter().map(take).sum::<usize>()
         + work.begins.iter().map(begin).sum::<usize>()
 }
 
-fn places_of(work: &LeaseOps) -> usize {
+fn lease_count(work: &LeaseOps) -> usize {
     work.takes.iter().map(|take| take.most as usize).sum::<usize>()
         + work.begins.iter().map(|begin| begin.items.len()).sum::<usize>()
 }
@@ -175,7 +175,7 @@ mod tests {
     #[tokio::test]
     async fn each_command_gets_its_own_part_of_the_reply() {
         let ((one, mut first), (two, mut second)) = (command(extends(1), 9), command(extends(2), 9));
-        let mut batch = Batch::of(one);
+        let mut batch = Batch::new(one);
         batch.add(two).unwrap();
         assert_eq!(batch.work().extends.len(), 3);
         let refusals = [LeaseError::NotLive, LeaseError::Held, LeaseError::OtherAttempt].map(Err);
@@ -186,7 +186,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_is_limited_in_bytes_and_in_leases() {
-        let mut batch = Batch::of(command(extends(500), 9).0);
+        let mut batch = Batch::new(command(extends(500), 9).0);
         assert!(batch.add(command(extends(300), 9).0).is_err(), "too many bytes");
         let request = campanile_core::command::RequestMeta { origin: None, by: "a".into(), key: None };
         let (queue, worker, labels) = ("q".into(), "w".into(), WorkerLabels::new());
@@ -211,7 +211,7 @@ mod tests {
     #[tokio::test]
     async fn an_expired_command_fails_and_other_commands_continue() {
         let ((late, mut first), (early, mut second)) = (command(extends(1), 0), command(extends(1), 9));
-        let mut batch = Batch::of(late);
+        let mut batch = Batch::new(late);
         batch.add(early).unwrap();
         assert!(batch.expire(Instant::now(), &NotCommitted::Busy));
         assert_eq!(first.try_recv().unwrap(), Err(NotCommitted::Busy));

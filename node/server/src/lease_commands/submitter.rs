@@ -33,16 +33,16 @@ pub(super) async fn run(
     clock: Now,
     mut commands: mpsc::Receiver<PendingCommand>,
 ) {
-    let (room, carried) = (Arc::new(Semaphore::new(MAX_IN_FLIGHT)), TaskTracker::new());
+    let (permits, tasks) = (Arc::new(Semaphore::new(MAX_IN_FLIGHT)), TaskTracker::new());
     let mut left_over = None;
     // The semaphore is never closed.
-    while let Ok(permit) = room.clone().acquire_owned().await {
+    while let Ok(permit) = permits.clone().acquire_owned().await {
         let first = match left_over.take() {
             Some(command) => Some(command),
             None => receive(&mut commands, &*cluster).await,
         };
         let Some(first) = first else { break };
-        let mut batch = Batch::of(first);
+        let mut batch = Batch::new(first);
         runtime::yield_while_busy().await;
         while let Ok(command) = commands.try_recv() {
             if let Some(command) = refuse_if_too_new(command, &*cluster)
@@ -53,13 +53,13 @@ pub(super) async fn run(
             }
         }
         let (cluster, clock) = (Arc::clone(&cluster), Arc::clone(&clock));
-        runtime::spawn_on(&carried, async move {
+        runtime::spawn_on(&tasks, async move {
             submit_batch(&*cluster, &clock, batch).await;
             drop(permit);
         });
     }
-    carried.close();
-    carried.wait().await;
+    tasks.close();
+    tasks.wait().await;
 }
 
 /// Returns the next command that can be submitted.
@@ -90,7 +90,7 @@ async fn submit_batch(cluster: &dyn ClusterHandle, clock: &Now, mut batch: Batch
     let mut error = NotCommitted::Busy;
     while batch.expire(Instant::now(), &error) {
         match try_once(cluster, clock, &batch).await {
-            Ok(worked) => return batch.send_replies(worked),
+            Ok(result) => return batch.send_replies(result),
             // If one try may have been committed, the outcome stays unknown, whatever the next error is.
             Err(why) if !matches!(error, NotCommitted::Unknown(_)) => error = why,
             Err(_) => {}
@@ -111,7 +111,7 @@ async fn try_once(
         let work = batch.work();
         let proposed = cluster.propose(clock(), Box::new(move |_, _| Some(Operation::LeaseOps(work))));
         let reply = tokio::time::timeout_at(until, proposed).await.map_err(|_| unknown())??;
-        return of_reply(reply);
+        return result_from_reply(reply);
     }
     let within = until.saturating_duration_since(Instant::now());
     let request = lease_frame::encode_request(cluster.state().format_level(), &batch.work(), within);
@@ -130,9 +130,9 @@ async fn next_epoch(cluster: &dyn ClusterHandle, epoch: Epoch) {
     }
 }
 
-fn of_reply(reply: Option<Reply>) -> Result<LeaseOpsResult, NotCommitted> {
+fn result_from_reply(reply: Option<Reply>) -> Result<LeaseOpsResult, NotCommitted> {
     match reply {
-        Some(Reply::LeaseOpsResult(worked)) => Ok(worked),
+        Some(Reply::LeaseOpsResult(result)) => Ok(result),
         Some(Reply::Rejected(Rejection::ClockBehind(_))) => Err(NotCommitted::Busy),
         Some(Reply::Rejected(_)) => Err(NotCommitted::NotSent("another node has become leader".into())),
         other => Err(NotCommitted::Unknown(format!("unexpected reply: {other:?}"))),

@@ -9,7 +9,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 /// Maximum number of unhealthy schedules with their own series. The same limit applies to held ones.
-const LISTED: usize = 2_000;
+const MAX_HEALTH_SERIES: usize = 2_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ByHealth {
@@ -34,7 +34,7 @@ pub fn register_health(judge: Judge<'_>, to: &mut Registry) {
         let trouble = health::of(judge, schedule);
         let (state, reason) = (State::of(trouble.as_ref()), trouble.map(|trouble| trouble.reason));
         match listed.entry(state).or_default() {
-            count if state != State::Healthy && *count < LISTED => {
+            count if state != State::Healthy && *count < MAX_HEALTH_SERIES => {
                 *count += 1;
                 gauges
                     .get_or_create(&label(schedule.name.namespace(), schedule.name.name(), state, reason))

@@ -38,7 +38,7 @@ impl Metrics {
 }
 
 /// Creates and registers the counters.
-pub(super) fn register(to: &mut Registry) -> Family<ByOutcome, Counter> {
+pub(super) fn register_notifications(to: &mut Registry) -> Family<ByOutcome, Counter> {
     let counters: Family<ByOutcome, Counter> = Family::default();
     for result in NotificationResult::ALL {
         drop(counters.get_or_create(&result.label()));

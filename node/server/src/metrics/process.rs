@@ -25,12 +25,12 @@ pub fn register_process(to: &mut Registry) {
     if let Ok(files) = fs::read_dir("/proc/self/fd") {
         to.register("process_open_fds", "Number of open file descriptors", ConstGauge::new(files.count()));
     }
-    if let Some(most) = getrlimit(Resource::Nofile).current {
-        to.register("process_max_fds", "Maximum number of open file descriptors", ConstGauge::new(most));
+    if let Some(max) = getrlimit(Resource::Nofile).current {
+        to.register("process_max_fds", "Maximum number of open file descriptors", ConstGauge::new(max));
     }
-    if let Some((processor, start)) = times() {
+    if let Some((cpu, start)) = times() {
         let help = "Total user and system CPU time spent in seconds";
-        to.register_with_unit("process_cpu", help, Unit::Seconds, ConstCounter::new(processor));
+        to.register_with_unit("process_cpu", help, Unit::Seconds, ConstCounter::new(cpu));
         let help = "Start time of the process since the Unix epoch in seconds";
         to.register_with_unit("process_start_time", help, Unit::Seconds, ConstGauge::new(start));
     }

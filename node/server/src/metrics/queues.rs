@@ -15,7 +15,7 @@ use prometheus_client::registry::{Registry, Unit};
 use super::seconds;
 
 /// Maximum number of queues with their own label. They are the first ones by name.
-const NAMED: usize = 100;
+const MAX_QUEUE_SERIES: usize = 100;
 /// The label under which all other queues are added up.
 const OTHER_QUEUES: &str = "other";
 
@@ -38,7 +38,7 @@ pub fn register_queues(machine: &Machine, now: Timestamp, to: &mut Registry) {
         let oldest = oldest.get_or_create(&label);
         oldest.set(oldest.get().max(seconds(age)));
     };
-    let named = machine.queue_names_after(None, NAMED);
+    let named = machine.queue_names_after(None, MAX_QUEUE_SERIES);
     for name in &named {
         add(name, name);
     }

@@ -15,7 +15,7 @@ use prometheus_client::registry::{Registry, Unit};
 use super::epoch_seconds;
 
 /// Maximum number of schedules with their own series. Each has two, and every node has all of them.
-const LISTED: usize = 2_000;
+const MAX_SCHEDULE_SERIES: usize = 2_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct BySchedule {
@@ -33,7 +33,7 @@ struct ByState {
 pub fn register_schedules(machine: &Machine, to: &mut Registry) {
     let successes = Family::<BySchedule, Gauge<f64, AtomicU64>>::default();
     let failures = Family::<BySchedule, Gauge>::default();
-    for schedule in machine.by_name(Bound::Unbounded).take(LISTED) {
+    for schedule in machine.by_name(Bound::Unbounded).take(MAX_SCHEDULE_SERIES) {
         let (namespace, name) = (schedule.name.namespace(), schedule.name.name());
         let label = BySchedule { namespace: namespace.to_owned(), schedule: name.to_owned() };
         failures.get_or_create(&label).set(schedule.consecutive_failures.into());
@@ -52,7 +52,7 @@ pub fn register_schedules(machine: &Machine, to: &mut Registry) {
         "Failed firings of the schedule since its last success",
         failures,
     );
-    let unlisted = machine.schedule_count().saturating_sub(LISTED) as u64;
+    let unlisted = machine.schedule_count().saturating_sub(MAX_SCHEDULE_SERIES) as u64;
     to.register(
         "schedules_unlisted",
         "Schedules without their own series; the first 2000 by name have one",

@@ -21,12 +21,12 @@ pub(super) fn inherit(own: &[&NotifySettings], outer: Vec<NotifySettings>) -> Ve
         after_failures: Since(own.after_failures.0.or(outer.after_failures.0)),
         ..who.clone()
     };
-    let of_one = |own: &&NotifySettings| match outer.first() {
+    let inherit_one = |own: &&NotifySettings| match outer.first() {
         None => vec![(*own).clone()],
         Some(_) if own.is_silent() => outer.iter().map(|outer| with_events(outer, own, outer)).collect(),
         Some(first) => vec![with_events(own, own, first)],
     };
-    own.iter().filter(|own| !own.is_off()).flat_map(of_one).collect()
+    own.iter().filter(|own| !own.is_off()).flat_map(inherit_one).collect()
 }
 
 /// Returns true if these settings report a number of failures in a row.
@@ -49,8 +49,8 @@ pub(crate) fn interest(
     recipient: &Recipient,
     notice: &Notice,
 ) -> Option<Interest> {
-    let (about, least) = (&notice.about.0, settings.after_failures.0.unwrap_or(1));
-    let has_enough_failures = !(1..least).contains(&notice.in_a_row.0);
+    let (about, threshold) = (&notice.about.0, settings.after_failures.0.unwrap_or(1));
+    let has_enough_failures = !(1..threshold).contains(&notice.in_a_row.0);
     // A PagerDuty incident must be resolved, even if the settings do not select recoveries.
     let has_incidents = matches!(recipient, Recipient::PagerDuty(_));
     let ends = |starts: &[NoticeKind]| {
@@ -63,8 +63,8 @@ pub(crate) fn interest(
         // Only recipients that get recoveries can do without repeated failures. The others need each one, to know that
         // a job still fails.
         NoticeKind::Failed if about.news_from > 0 && settings.selects(NoticeKind::Recovered) => {
-            let is_news = (about.news_from..=notice.in_a_row.0).contains(&least);
-            return (is_news && settings.selects(NoticeKind::Failed)).then_some(Interest::Once);
+            let reaches_threshold = (about.news_from..=notice.in_a_row.0).contains(&threshold);
+            return (reaches_threshold && settings.selects(NoticeKind::Failed)).then_some(Interest::Once);
         }
         NoticeKind::Recovered | NoticeKind::Served(_) if !about.ended.is_empty() => ends(&about.ended),
         NoticeKind::Recovered => has_enough_failures && (has_incidents || settings.selects(notice.kind)),

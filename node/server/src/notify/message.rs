@@ -27,7 +27,7 @@ use crate::health;
 use crate::history::{HistoryStore, pending};
 
 /// Maximum number of events whose runs are read from the ledger.
-const READ: usize = 100;
+const MAX_RUNS_READ: usize = 100;
 
 /// The events of a notice that a recipient has not received yet.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
         .sort_by_cached_key(|(event, _)| (layout::rank(event), Reverse(event.count), event.schedule.clone()));
     let with_run = |(position, (event, id)): (usize, (NotifyEvent, Option<FiringId>))| {
         // If its run cannot be read, the event is sent without it.
-        match id.filter(|_| position < READ).and_then(|id| records.firing(machine, id).ok().flatten()) {
+        match id.filter(|_| position < MAX_RUNS_READ).and_then(|id| records.firing(machine, id).ok().flatten()) {
             Some(firing) => with_firing(event, firing),
             None => event,
         }
@@ -100,22 +100,22 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
                     && machine.problems().of_cluster().iter().any(|problem| *problem.text == *text)
             };
             let texts = texts[newest(texts.len())..].iter().filter(|text| !is_back(text));
-            let of_text = |text: &str| {
+            let text_event = |text: &str| {
                 // The text of a problem does not change once it is reported.
                 let problem = Some(hex(&Sha256::digest(text)[..6]));
                 (NotifyEvent { reason: Some(text.into()), problem, count: 1, ..event.clone() }, None)
             };
-            texts.map(|text| of_text(text)).collect()
+            texts.map(|text| text_event(text)).collect()
         }
         NoticeKind::Output(_) => {
             let (outputs, mut left) = (&outputs[newest(outputs.len())..], unsent.count);
-            let of_run = |(position, id): (usize, &FiringId)| {
+            let run_event = |(position, id): (usize, &FiringId)| {
                 // The first event also counts the older runs that did not fit into the notice.
                 let count = left.saturating_sub((outputs.len() - position - 1) as u64);
                 left -= count;
                 (NotifyEvent { count, output: Some(String::new()), ..event.clone() }, Some(*id))
             };
-            outputs.iter().enumerate().map(of_run).collect()
+            outputs.iter().enumerate().map(run_event).collect()
         }
         _ => vec![(event, notice.firing)],
     }

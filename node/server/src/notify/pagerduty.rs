@@ -96,14 +96,14 @@ fn requests(
     incidents: &mut Incidents,
 ) -> Vec<Request> {
     let cluster = &message.cluster;
-    let of_message = |event: Value| (format!("{} {}", message.id, event["event_action"]), event);
-    let of_event =
+    let with_message_id = |event: Value| (format!("{} {}", message.id, event["event_action"]), event);
+    let event_id =
         |event: &NotifyEvent| format!("{} {}", dedup_key(cluster, event, &event.kind), event.last_at);
     if message.events.is_empty() {
         let dedup_key = format!("{cluster}/{}", message.id);
         let payload = payload(message, &message.subject, "info", &json!({}));
         return [trigger(key, message, &dedup_key, &payload), resolve(key, &dedup_key)]
-            .map(of_message)
+            .map(with_message_id)
             .into();
     }
     let (ended, open): (Vec<&NotifyEvent>, Vec<&NotifyEvent>) = message.events.iter().partition(|event| {
@@ -114,14 +114,14 @@ fn requests(
     let (own, others) = open.split_at(open.len().min(of_cluster + MAX_INCIDENTS));
     let mut requests: Vec<Request> = own
         .iter()
-        .map(|event| (format!("{} {}", event.kind, of_event(event)), incident(key, message, event)))
+        .map(|event| (format!("{} {}", event.kind, event_id(event)), incident(key, message, event)))
         .collect();
     incidents.own.extend(own.iter().map(key_of));
     let shared_key = format!("{cluster}/more");
     if !others.is_empty() {
         let text: String = message.text.chars().take(MAX_DETAILS).collect();
         let payload = payload(message, &message.subject, "error", &json!({ "text": text }));
-        requests.push(of_message(trigger(key, message, &shared_key, &payload)));
+        requests.push(with_message_id(trigger(key, message, &shared_key, &payload)));
         incidents.shared.extend(others.iter().map(key_of));
     }
     let mut last_problems = BTreeMap::new();
@@ -145,14 +145,14 @@ fn requests(
             keys.iter().filter(|key| last_problems.get(*key).is_none_or(|last| *last <= event.last_at.0))
         {
             // Also for a shared problem: an earlier message or leader can have opened its own incident.
-            requests.push((format!("{} {dedup_key}", of_event(event)), resolve(key, dedup_key)));
+            requests.push((format!("{} {dedup_key}", event_id(event)), resolve(key, dedup_key)));
             let was_known = incidents.own.remove(dedup_key) | incidents.shared.remove(dedup_key);
             incidents.has_foreign |= !was_known && event.kind != "caught_up";
         }
     }
     let knows_all = incidents.shared.is_empty() && !incidents.has_foreign;
     if was_shared && knows_all || is_all_clear && others.is_empty() && incidents.has_foreign {
-        requests.push(of_message(resolve(key, &shared_key)));
+        requests.push(with_message_id(resolve(key, &shared_key)));
         (incidents.shared, incidents.has_foreign) = Default::default();
     }
     requests
@@ -228,12 +228,12 @@ mod tests {
     use super::*;
     use crate::notify::message::tests::sample;
 
-    /// Sends a message to a service that accepts `most` events. Returns the action and key of each.
-    fn actions(to: &PagerDuty, message: &NotifyMessage, most: usize) -> Vec<String> {
+    /// Sends a message to a service that accepts `max` events. Returns the action and key of each.
+    fn actions(to: &PagerDuty, message: &NotifyMessage, max: usize) -> Vec<String> {
         let (accepted, text) =
             (RefCell::new(Vec::new()), |value: &Value| value.as_str().unwrap_or_default().to_owned());
         let post = |event: Value| {
-            if accepted.borrow().len() == most {
+            if accepted.borrow().len() == max {
                 return ready(Err("HTTP status 429".to_owned().into()));
             }
             accepted.borrow_mut().push(format!(
@@ -280,7 +280,7 @@ mod tests {
         let service = PagerDuty::default();
         let failed = actions(&service, &many("failed"), 120);
         assert_eq!((failed.len(), failed[10].as_str()), (11, "trigger c/more"));
-        let recovered = [120, 120].map(|most| actions(&service, &many("recovered"), most)).concat();
+        let recovered = [120, 120].map(|max| actions(&service, &many("recovered"), max)).concat();
         let expected = (0..130).map(|n| format!("resolve c/a/{n}")).chain(["resolve c/more".to_owned()]);
         assert_eq!(recovered, expected.collect::<Vec<_>>());
     }

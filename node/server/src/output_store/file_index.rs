@@ -61,13 +61,13 @@ impl FileIndex {
             return Vec::new();
         }
         self.next_check = now + CHECK_INTERVAL;
-        let most = if is_full { limits.max_size / 10 * 9 } else { limits.max_size };
+        let target_size = if is_full { limits.max_size / 10 * 9 } else { limits.max_size };
         let oldest_kept = now - limits.max_age;
         let mut by_age: Vec<_> = self.files.iter().map(|(lease, file)| (file.written_at, *lease)).collect();
         by_age.sort_unstable();
         let mut expired = Vec::new();
         for (written_at, lease) in by_age {
-            if written_at >= oldest_kept && self.bytes <= most {
+            if written_at >= oldest_kept && self.bytes <= target_size {
                 break;
             }
             self.bytes -= self.files.remove(&lease).map_or(0, |file| file.bytes);

@@ -38,7 +38,7 @@ fn the_header_has_its_golden_bytes() {
 async fn an_output_is_read_back_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("outputs");
-    let whole: Vec<u8> = (0..300_000_u32).map(|place| (place % 251) as u8).collect();
+    let whole: Vec<u8> = (0..300_000_u32).map(|index| (index % 251) as u8).collect();
     let (first, _) = store(&folder, 1 << 30);
     assert_eq!(first.read(lease(1), 0).await.unwrap(), None);
     assert_eq!(first.write(lease(1), 5, b"later", false).await.unwrap(), 0, "the start is missing");

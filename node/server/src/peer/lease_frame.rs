@@ -49,9 +49,9 @@ pub(crate) fn encode_response(
     let mut frame = BytesMut::new();
     frame.put_u8(FRAME_TYPE);
     match response {
-        Ok(worked) => {
+        Ok(result) => {
             let body =
-                versioned::encode(Kind::Worked, format_version, worked).expect("a response fits a frame");
+                versioned::encode(Kind::Worked, format_version, result).expect("a response fits a frame");
             frame.put_u8(0);
             frame.put_slice(&body);
         }
@@ -119,9 +119,9 @@ mod tests {
              0000000000000000\
              0000000000000000"
         );
-        let worked = LeaseOpsResult { extended: vec![Err(LeaseError::NotLive)], ..LeaseOpsResult::default() };
-        let response = encode_response(FormatVersion::OLDEST, &Ok(worked.clone()));
-        assert_eq!(decode_response(&response), Ok(worked));
+        let result = LeaseOpsResult { extended: vec![Err(LeaseError::NotLive)], ..LeaseOpsResult::default() };
+        let response = encode_response(FormatVersion::OLDEST, &Ok(result.clone()));
+        assert_eq!(decode_response(&response), Ok(result));
         assert_eq!(&response[..2], [FRAME_TYPE, 0]);
     }
 

@@ -39,7 +39,7 @@ const NEXT_SHOWN: usize = 5;
 impl Reports<'_> {
     /// Returns a schedule as it was at an earlier time, by its name at that time. Slow.
     ///
-    /// Fails with `not_found` if it did not exist, and with `watch_expired` if retention has deleted the needed rows,
+    /// Fails with `not_found` if it did not exist, with `watch_expired` if retention has deleted the needed rows,
     /// and with `bad_request` if the time is in the future.
     pub fn schedule_as_of(
         &self,
@@ -50,12 +50,12 @@ impl Reports<'_> {
         let mut then = PastState::at(self, machine, as_of)?;
         match then.uid_of(name)? {
             Some(uid) => match then.state_of(uid)? {
-                Some((defined, standing)) => then.show(uid, &defined, &standing, NEXT_SHOWN),
-                None => Err(no_such_then(name, then.moment)),
+                Some((defined, past)) => then.show(uid, &defined, &past, NEXT_SHOWN),
+                None => Err(no_such_then(name, then.position)),
             },
             None => {
                 then.require_complete()?;
-                Err(no_such_then(name, then.moment))
+                Err(no_such_then(name, then.position))
             }
         }
     }
@@ -65,7 +65,7 @@ impl Reports<'_> {
 struct PastState<'a> {
     history: &'a HistoryStore,
     machine: &'a Machine,
-    moment: LogPosition,
+    position: LogPosition,
     /// The ledger has the complete state from this entry on.
     known_from: u64,
     texts: ParseCache,
@@ -74,41 +74,41 @@ struct PastState<'a> {
 impl<'a> PastState<'a> {
     fn at(reports: &Reports<'a>, machine: &'a Machine, as_of: AsOf) -> Result<Self, Problem> {
         let history = reports.history;
-        let moment = position::find(history, machine, reports.now(), as_of)?;
-        let known_from = position::complete_since(history)?;
-        Ok(Self { history, machine, moment, known_from, texts: ParseCache::default() })
+        let position = find_position(history, machine, reports.now(), as_of)?;
+        let known_from = complete_since(history)?;
+        Ok(Self { history, machine, position, known_from, texts: ParseCache::default() })
     }
 
     /// Fails if the ledger may lack schedules that existed at that time.
     fn require_complete(&self) -> Result<(), Problem> {
-        if self.moment.index < self.known_from { Err(position::expired(self.known_from)) } else { Ok(()) }
+        if self.position.index < self.known_from { Err(expired(self.known_from)) } else { Ok(()) }
     }
 
     /// Returns the newest schedule that had this name by then. It may already have been deleted.
     fn uid_of(&self, name: &ScheduleName) -> Result<Option<ScheduleUid>, Problem> {
-        let newest = self.history.first_named(name, until_index(self.moment.index), Order::Descending)?;
+        let newest = self.history.first_named(name, until_index(self.position.index), Order::Descending)?;
         Ok(newest.map(|(uid, ..)| uid))
     }
 
     /// Returns a schedule if it existed at that time.
     fn state_of(&self, uid: ScheduleUid) -> Result<Option<(Defined, ScheduleAt)>, Problem> {
-        let mut standing = self.history.schedule_at(uid, self.moment.index)?;
-        let defined = standing.defined.take().filter(|_| !standing.is_deleted);
-        Ok(defined.map(|defined| (defined, standing)))
+        let mut past = self.history.schedule_at(uid, self.position.index)?;
+        let defined = past.defined.take().filter(|_| !past.is_deleted);
+        Ok(defined.map(|defined| (defined, past)))
     }
 
     fn show(
         &mut self,
         uid: ScheduleUid,
         Defined { name, revision, definition }: &Defined,
-        standing: &ScheduleAt,
+        past: &ScheduleAt,
         next_count: usize,
     ) -> Result<ScheduleAsOf, Problem> {
-        let calendars = PastCalendars::new(self.history, self.moment);
+        let calendars = PastCalendars::new(self.history, self.position);
         let series = Occurrences::of(definition, &calendars, &mut self.texts).ok();
         calendars.close()?;
-        let watermark = watermark::find(self.history, uid, standing, series.as_ref(), self.moment)?;
-        let next = match (&series, &standing.state) {
+        let watermark = find_watermark(self.history, uid, past, series.as_ref(), self.position)?;
+        let next = match (&series, &past.state) {
             (Some(series), ScheduleState::Active) => {
                 let all = std::iter::successors(series.next(watermark), |before| series.next(before.at));
                 all.take(next_count).map(|instant| Rfc3339(instant.at)).collect()
@@ -116,9 +116,9 @@ impl<'a> PastState<'a> {
             _ => Vec::new(),
         };
         let status = ScheduleStatusAsOf {
-            state: state_name(&standing.state).into(),
-            note: standing.note().map(str::to_owned),
-            until: standing.until().map(Rfc3339),
+            state: state_name(&past.state).into(),
+            note: past.note().map(str::to_owned),
+            until: past.until().map(Rfc3339),
             next,
             watermark: Rfc3339(watermark),
             text: describe::describe_definition(definition, &mut self.texts),
@@ -126,19 +126,19 @@ impl<'a> PastState<'a> {
         Ok(ScheduleAsOf {
             namespace: name.namespace().to_owned(),
             name: name.name().to_owned(),
-            definition: definition_of(definition, &standing.state),
+            definition: definition_of(definition, &past.state),
             uid: uid.to_string(),
             revision: revision.0,
-            updated_at: standing.changed_at.map(Rfc3339),
-            updated_by: standing.changed_by.as_ref().map(ToString::to_string),
-            as_of: self.moment.into(),
+            updated_at: past.changed_at.map(Rfc3339),
+            updated_by: past.changed_by.as_ref().map(ToString::to_string),
+            as_of: self.position.into(),
             exists_now: self.machine.schedule(uid).is_some(),
             status,
         })
     }
 }
 
-fn no_such_then(name: &ScheduleName, moment: LogPosition) -> Problem {
+fn no_such_then(name: &ScheduleName, position: LogPosition) -> Problem {
     let Problem { detail, .. } = schedule_not_found(name);
-    Problem::not_found(format!("{detail} as of entry {} ({})", moment.index, Rfc3339(moment.at)))
+    Problem::not_found(format!("{detail} as of entry {} ({})", position.index, Rfc3339(position.at)))
 }

@@ -23,7 +23,7 @@ use campanile_core::time::Timestamp;
 use super::Reports;
 use crate::forecast::Forecast;
 use crate::history::occurrence::{ActiveDefinition, OccurrenceRecord, SkipRecord};
-use crate::history::pending::{of_hold, waiting_reason};
+use crate::history::pending::{describe_hold, waiting_reason};
 use crate::history::schedule_state::ScheduleAt;
 use campanile_api::after::PeriodStatus;
 use campanile_api::explain::{
@@ -40,8 +40,8 @@ struct ExplainContext<'a> {
     name: &'a ScheduleName,
     at: Timestamp,
     now: Timestamp,
-    account: &'a OccurrenceRecord,
-    scheduled_at: &'a OccurrenceCheck,
+    record: &'a OccurrenceRecord,
+    check: &'a OccurrenceCheck,
     /// The specs in English.
     english: &'a str,
     /// The current watermark. `None` if the schedule was deleted.
@@ -54,7 +54,7 @@ struct ExplainContext<'a> {
     runs_after_freeze: Option<bool>,
     /// With `after`: the period that contains the time, if another schedule has ended in it.
     period: Option<PeriodStatus>,
-    is_led: bool,
+    has_leader: bool,
     verdict: Verdict,
 }
 
@@ -70,29 +70,29 @@ impl Reports<'_> {
         at: Option<Timestamp>,
         hosts: &[WebhookHost],
         lacks_worker: bool,
-        is_led: bool,
+        has_leader: bool,
     ) -> Result<Explanation, Problem> {
         let now = self.now().max(machine.clock());
         let at = at.unwrap_or(now);
-        let mut account =
+        let mut record =
             self.history.occurrence_record(machine, name, at)?.ok_or_else(|| unknown_schedule(name))?;
-        let scheduled_at = match &account.definition {
+        let check = match &record.definition {
             Some(in_force) => {
-                self.planners.with(|planner| OccurrenceCheck::of(&in_force.definition, machine, at, planner))
+                self.planners.with(|planner| OccurrenceCheck::new(&in_force.definition, machine, at, planner))
             }
             None => OccurrenceCheck::default(),
         };
         // A range of skips is stored by its ends. Times in between that are not scheduled were not skipped.
         let is_inside =
-            |skip: &SkipRecord| scheduled_at.is != Some(false) || at == skip.from || at == skip.to;
-        account.skip = account.skip.take().filter(is_inside);
-        let english = account
+            |skip: &SkipRecord| check.is_scheduled != Some(false) || at == skip.from || at == skip.to;
+        record.skip = record.skip.take().filter(is_inside);
+        let english = record
             .definition
             .as_ref()
             .map_or_else(String::new, |in_force| self.planners.english(&in_force.definition));
-        let schedule = machine.schedule(account.uid);
+        let schedule = machine.schedule(record.uid);
         let watermark_now = schedule.map(|live| live.watermark);
-        let first = account.main_firing().and_then(|first| first.id.parse().ok());
+        let first = record.main_firing().and_then(|first| first.id.parse().ok());
         let live = first.and_then(|id| machine.firing(id));
         let runs_after_freeze =
             schedule.filter(|live| live.definition.upstream().is_empty()).and_then(|live| {
@@ -101,28 +101,28 @@ impl Reports<'_> {
                 let series = self.planners.with(|planner| planner.series(machine, &live.definition)).ok()?;
                 Some(Forecast::new(machine, live, &series, self.planners).outcome(hold, at) != Times::Skipped)
             });
-        let mut case = ExplainContext {
+        let mut context = ExplainContext {
             runs_after_freeze,
             name,
             at,
             now,
-            account: &account,
-            scheduled_at: &scheduled_at,
+            record: &record,
+            check: &check,
             english: &english,
             watermark_now,
             pending: live.map(|live| waiting_reason(machine, live, now, hosts, lacks_worker)),
             hold: schedule.and_then(|live| {
                 let hold = hold::of_schedule(machine, live, at)
                     .or_else(|| hold::of_next(machine, live, now).filter(|_| at <= now))?;
-                Some((hold, hold.kind().times_of(&live.definition), of_hold(machine, &live.definition, hold)))
+                Some((hold, hold.kind().times_of(&live.definition), describe_hold(machine, &live.definition, hold)))
             }),
             period: schedule
                 .and_then(|live| Some(PeriodStatus::of(machine.joins().at(live.uid, at)?, &live.definition))),
-            is_led,
+            has_leader,
             verdict: Verdict::Unknown,
         };
-        case.verdict = verdict::classify(&case);
-        Ok(case.explanation())
+        context.verdict = classify(&context);
+        Ok(context.explanation())
     }
 }
 
@@ -134,46 +134,46 @@ impl ExplainContext<'_> {
         {
             return Some(format!("the freeze {} held it", freeze.name));
         }
-        if let Some(gap) = self.account.gap {
-            let (from, to) = (format::format_time(gap.from), format::format_time(gap.to));
+        if let Some(outage) = self.record.outage {
+            let (from, to) = (format::format_time(outage.from), format::format_time(outage.to));
             return Some(format!("there was no working leader from {from} to {to}"));
         }
-        let (at, node) = self.account.new_leader?;
+        let (at, node) = self.record.new_leader?;
         Some(format!("node {node} became leader only at {}", format::format_time(at)))
     }
 
     fn explanation(&self) -> Explanation {
-        let Self { account, scheduled_at, .. } = self;
-        let hops = latency::of(account, self.why_late());
-        let existed = account.created_later.is_none();
+        let Self { record, check, .. } = self;
+        let steps = latency_steps(record, self.why_late());
+        let existed = record.created_later.is_none();
         Explanation {
             schedule: self.name.to_string(),
-            uid: existed.then(|| account.uid.to_string()),
+            uid: existed.then(|| record.uid.to_string()),
             at: Rfc3339(self.at),
-            local: scheduled_at.local.clone(),
+            local: check.local.clone(),
             verdict: self.verdict.as_str().into(),
-            text: text::render(self, &hops),
-            scheduled_at: scheduled_at.is.filter(|_| existed),
-            note: scheduled_at.note.map(|note| note.as_str().into()),
-            definition: account.definition.as_ref().map(|in_force| shown(in_force, self.english)),
-            state: existed.then(|| state_then(&account.standing)),
-            watermark: account.mark.map(Rfc3339).filter(|_| existed),
+            text: text::render(self, &steps),
+            scheduled_at: check.is_scheduled.filter(|_| existed),
+            note: check.note.map(|note| note.as_str().into()),
+            definition: record.definition.as_ref().map(|in_force| shown(in_force, self.english)),
+            state: existed.then(|| state_then(&record.past)),
+            watermark: record.mark.map(Rfc3339).filter(|_| existed),
             nearest: NearestOccurrences {
-                before: scheduled_at.before.map(|found| Rfc3339(found.at)),
-                after: scheduled_at.after.map(|found| Rfc3339(found.at)),
-                same_minute: scheduled_at.same_minute.map(Rfc3339),
+                before: check.before.map(|found| Rfc3339(found.at)),
+                after: check.after.map(|found| Rfc3339(found.at)),
+                same_minute: check.same_minute.map(Rfc3339),
             },
-            excluded_by: scheduled_at
+            excluded_by: check
                 .excluded
                 .as_ref()
                 .map(|(index, text)| ExcludedBy { pointer: format!("/exclude/{index}"), text: text.clone() }),
-            skipped: account.skip.as_ref().map(|skip| shown_skip(skip, self.at)),
-            firings: account.firings.clone(),
-            latency: hops,
-            outage: account.gap.map(|gap| LeaderGap {
-                id: gap.position.to_string(),
-                from: Rfc3339(gap.from),
-                to: Rfc3339(gap.to),
+            skipped: record.skip.as_ref().map(|skip| shown_skip(skip, self.at)),
+            firings: record.firings.clone(),
+            latency: steps,
+            outage: record.outage.map(|outage| LeaderGap {
+                id: outage.position.to_string(),
+                from: Rfc3339(outage.from),
+                to: Rfc3339(outage.to),
             }),
         }
     }
@@ -202,13 +202,13 @@ fn shown_skip(skip: &SkipRecord, at: Timestamp) -> wire::SkipDetail {
     }
 }
 
-fn state_then(standing: &ScheduleAt) -> StateAtTime {
+fn state_then(past: &ScheduleAt) -> StateAtTime {
     StateAtTime {
-        state: standing.word().into(),
-        since: standing.since.map(Rfc3339),
-        by: standing.by.as_ref().map(ToString::to_string),
-        note: standing.note().map(str::to_owned),
-        until: standing.until().map(Rfc3339),
+        state: past.state_name().into(),
+        since: past.since.map(Rfc3339),
+        by: past.by.as_ref().map(ToString::to_string),
+        note: past.note().map(str::to_owned),
+        until: past.until().map(Rfc3339),
     }
 }
 

@@ -19,12 +19,12 @@ use campanile_api::time::Rfc3339;
 use campanile_api::timeline::Lateness;
 
 /// Maximum number of schedules in each list.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// Statistics of one schedule.
 #[derive(Debug, Default)]
 struct ScheduleStats {
-    tally: OutcomeCounter,
+    counter: OutcomeCounter,
     fired: u64,
     worst: Option<(Span, FiringId)>,
     ended: u64,
@@ -38,7 +38,7 @@ impl ScheduleStats {
             OutcomeEvent::Fired { firing, kind: FiringKind::Scheduled | FiringKind::CatchUp, lateness } => {
                 self.fired += 1;
                 self.worst = self.worst.max(Some((lateness, firing)));
-                self.tally.add(event, machine);
+                self.counter.add(event, machine);
             }
             OutcomeEvent::Ended { firing, state } => {
                 self.ended += 1;
@@ -87,7 +87,7 @@ fn waiting(machine: &Machine, namespaces: &NamespaceFilter, now: Timestamp) -> V
         .filter_map(|schedule| Some((pending::waiting_since(machine, schedule, now)?, schedule)))
         .collect();
     all.sort_by_key(|(since, schedule)| (*since, schedule.uid));
-    let shown = all.into_iter().take(NAMED).map(|(since, schedule)| WaitingSchedule {
+    let shown = all.into_iter().take(MAX_LISTED).map(|(since, schedule)| WaitingSchedule {
         schedule: schedule.name.to_string(),
         uid: schedule.uid.to_string(),
         firings: schedule.unfinished,
@@ -103,22 +103,22 @@ impl Reports<'_> {
     pub fn stats(&self, machine: &Machine, query: &TimeRangeQuery) -> Result<Stats, Problem> {
         let (now, mut delays) = (self.now().max(machine.clock()), StartDelays::default());
         let (from, to) = query.resolve(now)?;
-        let stretch =
+        let outcomes =
             OutcomeQuery { from, to, namespaces: &query.namespaces, uid: None, next: query.next.as_deref() };
-        let (mut totals, mut shares) =
+        let (mut totals, mut by_schedule) =
             (OutcomeCounter::default(), BTreeMap::<ScheduleUid, ScheduleStats>::new());
-        let counted = self.history.count(machine, &stretch, &mut |event| {
+        let counted = self.history.count(machine, &outcomes, &mut |event| {
             totals.add(event, machine);
             delays.add(event, machine, now);
-            shares.entry(event.uid()).or_default().add(event, machine);
+            by_schedule.entry(event.uid()).or_default().add(event, machine);
         })?;
         Ok(Stats {
             after: Rfc3339(from),
             before: Rfc3339(to),
             totals: totals.counts(),
-            schedules: shares.len() as u64,
-            late: self.late(machine, &shares)?,
-            failing: self.failing(machine, &shares)?,
+            schedules: by_schedule.len() as u64,
+            late: self.late(machine, &by_schedule)?,
+            failing: self.failing(machine, &by_schedule)?,
             start_delay: Lateness::of(delays.millis),
             waiting: waiting(machine, &query.namespaces, now),
             complete: counted.complete,
@@ -129,20 +129,20 @@ impl Reports<'_> {
     fn late(
         &self,
         machine: &Machine,
-        shares: &BTreeMap<ScheduleUid, ScheduleStats>,
+        by_schedule: &BTreeMap<ScheduleUid, ScheduleStats>,
     ) -> Result<Vec<LateSchedule>, Problem> {
         let mut all: Vec<(&ScheduleUid, &ScheduleStats)> =
-            shares.iter().filter(|(_, share)| share.worst.is_some()).collect();
-        all.sort_by_key(|(uid, share)| (Reverse(share.worst.map(|(lateness, _)| lateness)), **uid));
-        all.truncate(NAMED);
+            by_schedule.iter().filter(|(_, stats)| stats.worst.is_some()).collect();
+        all.sort_by_key(|(uid, stats)| (Reverse(stats.worst.map(|(lateness, _)| lateness)), **uid));
+        all.truncate(MAX_LISTED);
         let names = self.history.names_of(machine, all.iter().map(|(uid, _)| **uid))?;
-        let items = all.into_iter().zip(names).filter_map(|((uid, share), schedule)| {
+        let items = all.into_iter().zip(names).filter_map(|((uid, stats), schedule)| {
             Some(LateSchedule {
                 schedule: schedule.map(|name| name.to_string()),
                 uid: uid.to_string(),
-                fired: share.fired,
-                lateness: share.tally.lateness()?,
-                worst: share.worst?.1.to_string(),
+                fired: stats.fired,
+                lateness: stats.counter.lateness()?,
+                worst: stats.worst?.1.to_string(),
             })
         });
         Ok(items.collect())
@@ -151,20 +151,20 @@ impl Reports<'_> {
     fn failing(
         &self,
         machine: &Machine,
-        shares: &BTreeMap<ScheduleUid, ScheduleStats>,
+        by_schedule: &BTreeMap<ScheduleUid, ScheduleStats>,
     ) -> Result<Vec<FailingSchedule>, Problem> {
         let mut all: Vec<(&ScheduleUid, &ScheduleStats)> =
-            shares.iter().filter(|(_, share)| share.failed > 0).collect();
-        all.sort_by_key(|(uid, share)| (Reverse(share.failed), **uid));
-        all.truncate(NAMED);
+            by_schedule.iter().filter(|(_, stats)| stats.failed > 0).collect();
+        all.sort_by_key(|(uid, stats)| (Reverse(stats.failed), **uid));
+        all.truncate(MAX_LISTED);
         let names = self.history.names_of(machine, all.iter().map(|(uid, _)| **uid))?;
-        let items = all.into_iter().zip(names).filter_map(|((uid, share), schedule)| {
+        let items = all.into_iter().zip(names).filter_map(|((uid, stats), schedule)| {
             Some(FailingSchedule {
                 schedule: schedule.map(|name| name.to_string()),
                 uid: uid.to_string(),
-                failed: share.failed,
-                of: share.ended,
-                last: share.last_failed?.to_string(),
+                failed: stats.failed,
+                of: stats.ended,
+                last: stats.last_failed?.to_string(),
             })
         });
         Ok(items.collect())

@@ -68,26 +68,26 @@ impl Reports<'_> {
     ) -> Result<Timeline, Problem> {
         let now = self.now().max(machine.clock());
         let (from, to) = query.resolve(now)?;
-        let grid = BucketGrid::of(from, to, buckets);
+        let grid = BucketGrid::new(from, to, buckets);
         let uid = match &query.schedule {
             Some(name) => Some(machine.named(name).ok_or_else(|| schedule_not_found(name))?.uid),
             None => None,
         };
-        let stretch =
+        let outcomes =
             OutcomeQuery { from, to, namespaces: &query.namespaces, uid, next: query.next.as_deref() };
-        let mut tallies: Vec<OutcomeCounter> = (0..grid.count).map(|_| OutcomeCounter::default()).collect();
-        let counted = self.history.count(machine, &stretch, &mut |event| {
-            if let Some(tally) = tallies.get_mut(grid.index_of(event.scheduled_at())) {
-                tally.add(event, machine);
+        let mut counters: Vec<OutcomeCounter> = (0..grid.count).map(|_| OutcomeCounter::default()).collect();
+        let counted = self.history.count(machine, &outcomes, &mut |event| {
+            if let Some(counter) = counters.get_mut(grid.index_of(event.scheduled_at())) {
+                counter.add(event, machine);
             }
         })?;
         // Only the first response has planned runs, so that the responses can be added up.
         let planned = match query.next {
-            Some(_) => upcoming::UpcomingCounts::empty(grid.count),
+            Some(_) => UpcomingCounts::empty(grid.count),
             None => self.planned(machine, &grid, now, uid, &query.namespaces),
         };
-        let buckets = tallies.into_iter().zip(planned.counts).enumerate().map(|(index, (tally, planned))| {
-            Bucket { from: Rfc3339(grid.start(index)), counts: tally.counts(), planned }
+        let buckets = counters.into_iter().zip(planned.counts).enumerate().map(|(index, (counter, planned))| {
+            Bucket { from: Rfc3339(grid.start(index)), counts: counter.counts(), planned }
         });
         Ok(Timeline {
             after: Rfc3339(from),
@@ -112,7 +112,7 @@ pub(super) struct BucketGrid {
 
 impl BucketGrid {
     /// Divides a range into at most `max` buckets.
-    fn of(from: Timestamp, to: Timestamp, max: usize) -> Self {
+    fn new(from: Timestamp, to: Timestamp, max: usize) -> Self {
         let length = to.since(from).as_millis();
         let width = length.div_ceil(max.max(1) as u64).max(1);
         let count = usize::try_from(length.div_ceil(width)).unwrap_or(max);
@@ -143,7 +143,7 @@ mod tests {
     fn buckets_cover_the_whole_range_and_are_never_empty() {
         for (length, max) in [(1, 1), (1, 500), (7, 3), (60_000, 60), (86_400_001, 500), (499, 500)] {
             let from = Timestamp::from_millis(-5);
-            let grid = BucketGrid::of(from, from + Span::from_millis(length), max);
+            let grid = BucketGrid::new(from, from + Span::from_millis(length), max);
             assert!(grid.count <= max && grid.count >= 1, "{length} in {max}: {grid:?}");
             for index in 0..grid.count {
                 let (start, end) = (grid.start(index), grid.end(index));

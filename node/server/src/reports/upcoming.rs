@@ -29,7 +29,7 @@ const MAX_SCHEDULES: u64 = 10_000;
 /// Maximum number of items in a response.
 const MAX_ITEMS: usize = 1_000;
 /// A schedule with more times than this is summarized in one item.
-const LISTED: usize = 24;
+const MAX_LISTED: usize = 24;
 /// The number of successes from which the usual duration is taken.
 const SAMPLES: usize = 3;
 const MILLISECOND: Span = Span::from_millis(1);
@@ -72,14 +72,14 @@ impl Reports<'_> {
             until: range.end,
             run_once: freeze == PlannedFreeze::RunOnce,
         });
-        let (work, mut items) = (report_budget(), Vec::new());
+        let (budget, mut items) = (report_budget(), Vec::new());
         // One search for all schedules, because many run after the same ones.
         let definition_of = |name: &ScheduleName| Some(&*machine.named(name)?.definition);
         let mut texts = ParseCache::default();
-        let mut chains = Chains::new(&definition_of, &**machine, &mut texts, &work);
+        let mut chains = Chains::new(&definition_of, &**machine, &mut texts, &budget);
         for schedule in machine.by_name(Bound::Unbounded).filter(|schedule| selects(schedule)) {
             found.schedules += 1;
-            found.complete &= found.schedules <= MAX_SCHEDULES && !work.is_over();
+            found.complete &= found.schedules <= MAX_SCHEDULES && !budget.is_over();
             let Some(range) = open_part(schedule, &range).filter(|_| found.complete) else { continue };
             let (mut times, count) = if schedule.definition.upstream().is_empty() {
                 let Ok(series) = self.planners.with(|planner| planner.series(machine, &schedule.definition))
@@ -87,21 +87,21 @@ impl Reports<'_> {
                     continue;
                 };
                 let mut forecast = Forecast::new(machine, schedule, &series, self.planners);
-                let (times, count) = own_times(machine, schedule, &range, &series, &mut forecast, &work);
+                let (times, count) = own_times(machine, schedule, &range, &series, &mut forecast, &budget);
                 // A freeze cannot hold a job that runs elsewhere and only pings.
                 if freeze.is_some() && count > 0 && schedule.definition.target.ping().is_none() {
                     found.frozen.extend(
-                        (found.frozen.len() < MAX_ITEMS).then(|| forecast.of_freeze(deferral, count)),
+                        (found.frozen.len() < MAX_ITEMS).then(|| forecast.frozen_times(deferral, count)),
                     );
                 }
                 (times, count)
             } else {
                 let times = period_times(machine, schedule, &range, &mut chains);
-                found.complete &= !work.is_over();
+                found.complete &= !budget.is_over();
                 times
             };
             found.times += count;
-            let is_frequent = times.len() > LISTED;
+            let is_frequent = times.len() > MAX_LISTED;
             if is_frequent {
                 times = vec![(times[0].0, times.iter().find_map(|(_, hold)| hold.clone()))];
             }
@@ -160,16 +160,16 @@ fn own_times(
     range: &Range<Timestamp>,
     series: &Occurrences,
     forecast: &mut Forecast<'_>,
-    work: &SearchBudget,
+    budget: &SearchBudget,
 ) -> Times {
     let (after, until) = (range.start - MILLISECOND, range.end - MILLISECOND);
-    let left = schedule.definition.max_firings.map_or(u64::MAX, |most| most.saturating_sub(schedule.fired));
-    let count = series.count_with(after, until, work).min(left);
-    let next = |after: Timestamp| Some(series.next_of(after, work)?.1.at);
+    let left = schedule.definition.max_firings.map_or(u64::MAX, |max| max.saturating_sub(schedule.fired));
+    let count = series.count_with(after, until, budget).min(left);
+    let next = |after: Timestamp| Some(series.next_of(after, budget)?.1.at);
     let listed =
-        std::iter::successors(next(after), |at| next(*at)).take(count.min(LISTED as u64 + 1) as usize);
+        std::iter::successors(next(after), |at| next(*at)).take(count.min(MAX_LISTED as u64 + 1) as usize);
     let first_held = freeze_starts(state, schedule, range).filter_map(|from| next(from - MILLISECOND));
-    let later = first_held.filter(|at| count > LISTED as u64 && range.contains(at));
+    let later = first_held.filter(|at| count > MAX_LISTED as u64 && range.contains(at));
     (listed.chain(later).map(|at| (at, forecast.hold_at(at))).collect(), count)
 }
 
@@ -190,8 +190,8 @@ fn period_times(
     };
     let first_held =
         freeze_starts(state, schedule, range).filter_map(|from| starts.iter().find(|(at, _)| *at >= from));
-    let later = first_held.filter(|_| starts.len() > LISTED);
-    (starts.iter().take(LISTED + 1).chain(later).map(with_hold).collect(), starts.len() as u64)
+    let later = first_held.filter(|_| starts.len() > MAX_LISTED);
+    (starts.iter().take(MAX_LISTED + 1).chain(later).map(with_hold).collect(), starts.len() as u64)
 }
 
 /// Returns the starts of a schedule's freezes in a range. A freeze can hold a frequent schedule after the times that
@@ -214,8 +214,8 @@ fn held_upstream<'a>(
     chains: &mut Chains<'_, MachineState>,
 ) -> Option<Hold<'a>> {
     let mut names: Vec<&ScheduleName> = schedule.definition.upstream().iter().collect();
-    for place in 0..MAX_DEPTH * MAX_DEPTH {
-        let name = *names.get(place)?;
+    for index in 0..MAX_DEPTH * MAX_DEPTH {
+        let name = *names.get(index)?;
         let upstream = state.named(name)?;
         if hold::of_schedule(state, upstream, chains.time_in(name, period, false)?).is_some() {
             return Some(Hold::Upstream(name));

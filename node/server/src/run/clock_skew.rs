@@ -24,22 +24,22 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub(super) struct ClockSkewMonitor {
     clock: Clock,
-    guard: ClockSkewPolicy,
+    policy: ClockSkewPolicy,
     consensus: Consensus,
 }
 
 /// Returns the function with which consensus limits the timestamp of each entry.
-pub fn stamp_bound(guard: ClockSkewPolicy) -> TimestampLimit {
-    Arc::new(move |now, log, others| guard.clamp(now, log, Instant::now(), others))
+pub fn stamp_bound(policy: ClockSkewPolicy) -> TimestampLimit {
+    Arc::new(move |now, log, others| policy.clamp(now, log, Instant::now(), others))
 }
 
 impl ClockSkewMonitor {
-    pub(super) const fn new(clock: Clock, guard: ClockSkewPolicy, consensus: Consensus) -> Self {
-        Self { clock, guard, consensus }
+    pub(super) const fn new(clock: Clock, policy: ClockSkewPolicy, consensus: Consensus) -> Self {
+        Self { clock, policy, consensus }
     }
 
-    pub(super) const fn guard(&self) -> ClockSkewPolicy {
-        self.guard
+    pub(super) const fn policy(&self) -> ClockSkewPolicy {
+        self.policy
     }
 
     /// Returns the time of this node's clock.
@@ -50,18 +50,18 @@ impl ClockSkewMonitor {
     /// Returns the difference between this clock and those of the other voters.
     pub(super) fn skew(&self) -> ClockSkew {
         let others = self.consensus.voter_clocks();
-        self.guard.measure(self.clock.now(), Instant::now(), &others)
+        self.policy.measure(self.clock.now(), Instant::now(), &others)
     }
 
     /// Returns the jump that this clock would cause in the log's time, if it is too large.
     pub(super) fn jump(&self) -> Option<ClockJump> {
-        self.guard.jump(self.clock.now(), self.consensus.machine().clock())
+        self.policy.jump(self.clock.now(), self.consensus.machine().clock())
     }
 
     /// Returns a text if firings have been due for too long without a committed tick.
     pub(super) fn overdue_ticks(&self) -> Option<String> {
         let view = self.consensus.machine();
-        overdue(query::next_due(&view), view.clock(), self.now(), self.guard.patience())
+        overdue(query::next_due(&view), view.clock(), self.now(), self.policy.tolerance())
     }
 
     /// Checks the clock until `stop`.
@@ -83,8 +83,8 @@ impl ClockSkewMonitor {
 
 /// Returns an error text if something has been `due` for longer than `tolerance` and the time of the `log` has not
 /// reached it. A leader that works off a backlog advances the log's time with each tick.
-fn overdue(due: Option<Timestamp>, log: Timestamp, now: Timestamp, patience: Span) -> Option<String> {
-    let due = due.filter(|due| now.since(*due) > patience && log <= *due)?;
+fn overdue(due: Option<Timestamp>, log: Timestamp, now: Timestamp, tolerance: Span) -> Option<String> {
+    let due = due.filter(|due| now.since(*due) > tolerance && log <= *due)?;
     Some(format!("ticks are not committed: runs have been due since {}", Rfc3339(due)))
 }
 

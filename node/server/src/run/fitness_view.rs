@@ -23,11 +23,11 @@ pub(super) struct FitnessView {
     consensus: Consensus,
     clocks: ClockSkewMonitor,
     own: Arc<Statement>,
-    known: Mutex<Known>,
+    cache: Mutex<Cache>,
 }
 
 #[derive(Default)]
-struct Known {
+struct Cache {
     /// The last statement of each other node, and its time. Without one, the time at which the node was first asked.
     statements: BTreeMap<NodeId, (Instant, Option<Arc<Statement>>)>,
     result: Option<(Instant, Arc<Fitness>)>,
@@ -36,32 +36,32 @@ struct Known {
 impl FitnessView {
     /// `own` has the keys and the settings of this node.
     pub(super) fn new(consensus: Consensus, clocks: ClockSkewMonitor, own: Statement) -> Self {
-        Self { consensus, clocks, own: Arc::new(own), known: Mutex::default() }
+        Self { consensus, clocks, own: Arc::new(own), cache: Mutex::default() }
     }
 
     /// Records the response of a node, or that there was none.
     pub(super) fn record(&self, node: NodeId, statement: Option<Statement>) {
-        let mut known = self.lock();
-        let last = known.statements.entry(node).or_insert((Instant::now(), None));
+        let mut cache = self.lock();
+        let last = cache.statements.entry(node).or_insert((Instant::now(), None));
         if let Some(statement) = statement {
             *last = (Instant::now(), Some(Arc::new(statement)));
         }
-        known.result = None;
+        cache.result = None;
     }
 
     pub(super) fn get(&self) -> Arc<Fitness> {
-        let mut known = self.lock();
-        if let Some((_, fitness)) = known.result.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
+        let mut cache = self.lock();
+        if let Some((_, fitness)) = cache.result.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
             return Arc::clone(fitness);
         }
         let status = self.consensus.status();
-        known.statements.retain(|node, _| status.members.iter().any(|member| member.node == *node));
-        let fitness = Arc::new(self.judge(&status, &known));
-        known.result = Some((Instant::now(), Arc::clone(&fitness)));
+        cache.statements.retain(|node, _| status.members.iter().any(|member| member.node == *node));
+        let fitness = Arc::new(self.evaluate(&status, &cache));
+        cache.result = Some((Instant::now(), Arc::clone(&fitness)));
         fitness
     }
 
-    fn judge(&self, status: &ClusterStatus, known: &Known) -> Fitness {
+    fn evaluate(&self, status: &ClusterStatus, cache: &Cache) -> Fitness {
         let machine = self.consensus.machine();
         let (own, others): (Vec<&Member>, Vec<&Member>) =
             status.members.iter().partition(|member| member.node == status.node);
@@ -72,7 +72,7 @@ impl FitnessView {
                 verdict: Verdict::Fit,
                 statement: Some(Arc::clone(&self.own)),
             },
-            others: others.iter().map(|member| known.stated(member)).collect(),
+            others: others.iter().map(|member| cache.stated(member)).collect(),
             stored_keys: secret_cipher::keys_in_use(&machine),
         };
         let facts = Facts {
@@ -83,19 +83,19 @@ impl FitnessView {
             skew: self.clocks.skew(),
             log_time: machine.clock(),
         };
-        fitness.own.verdict = fitness.judge(&fitness.own, &facts, self.clocks.guard());
-        for (place, member) in others.iter().enumerate() {
-            let node = &fitness.others[place];
+        fitness.own.verdict = fitness.evaluate(&fitness.own, &facts, self.clocks.policy());
+        for (index, member) in others.iter().enumerate() {
+            let node = &fitness.others[index];
             if node.statement.as_ref().is_some_and(|statement| statement.verdict.is_none()) {
-                let seen = self.seen_of(member, &others, &fitness, &facts);
-                fitness.others[place].verdict = fitness.judge(node, &seen, self.clocks.guard());
+                let seen = self.observed_facts(member, &others, &fitness, &facts);
+                fitness.others[index].verdict = fitness.evaluate(node, &seen, self.clocks.policy());
             }
         }
         fitness
     }
 
     /// Returns what this node can observe about one that does not evaluate itself. `own` are the facts of this node.
-    fn seen_of(&self, member: &Member, others: &[&Member], fitness: &Fitness, own: &Facts) -> Facts {
+    fn observed_facts(&self, member: &Member, others: &[&Member], fitness: &Fitness, own: &Facts) -> Facts {
         let offset = member.clock_offset_millis.unwrap_or_default();
         let third =
             others.iter().zip(&fitness.others).filter(|(other, _)| other.voter && other.node != member.node);
@@ -107,18 +107,18 @@ impl FitnessView {
             lag: member.lag.unwrap_or_default(),
             snapshot: None,
             now,
-            skew: self.clocks.guard().compare(offsets.map(|other| Some(other?.saturating_sub(offset)))),
+            skew: self.clocks.policy().compare(offsets.map(|other| Some(other?.saturating_sub(offset)))),
             // A node that is behind has an old log time.
             log_time: if own.is_caught_up { own.log_time } else { now },
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
+impl Cache {
     /// Returns a member as it has described itself.
     fn stated(&self, member: &Member) -> NodeFitness {
         let (verdict, statement) = match self.statements.get(&member.node) {

@@ -32,7 +32,7 @@ pub(super) struct MetricsSource {
     pub(super) consensus: Consensus,
     pub(super) cluster: Arc<RaftCluster>,
     pub(super) service: Arc<Service>,
-    pub(super) tools: DispatchContext,
+    pub(super) dispatch_context: DispatchContext,
     /// The last entry that was committed when this node first had a leader.
     pub(super) caught_up_at: OnceLock<LogIndex>,
 }
@@ -41,14 +41,14 @@ impl MetricsSource {
     /// Returns all metrics as text in `format`.
     pub(super) async fn text(self: Arc<Self>, format: Format) -> Result<String, Problem> {
         let service = Arc::clone(&self.service);
-        service.run_short_read(move |_| Ok(self.tools.metrics.text(&self.read(), format))).await
+        service.run_short_read(move |_| Ok(self.dispatch_context.metrics.text(&self.read(), format))).await
     }
 
     #[rustfmt::skip] // One line for each gauge.
     fn read(&self) -> Registry {
-        let Self { consensus, cluster, tools, .. } = self;
+        let Self { consensus, cluster, dispatch_context, .. } = self;
         let (status, view, cluster_status) = (consensus.status(), consensus.machine(), cluster.status());
-        let (now, ledger) = (tools.clock.now(), consensus.ledger());
+        let (now, ledger) = (dispatch_context.clock.now(), consensus.ledger());
         let is_leader = cluster.is_leader() && cluster_status.leader == Some(cluster_status.node);
         let running_backfills = view.backfills().filter(|backfill| backfill.is_running()).count();
         let mut all = Registry::default();
@@ -67,8 +67,8 @@ impl MetricsSource {
             ("unsent_firings", "Webhook firings that wait to be sent, including retries", view.due().sends().count() as u64),
             ("dead_letters", "Firings that failed permanently and were neither run again nor discarded; at most 10000", view.dead_letters().len() as u64),
             ("running_backfills", "Backfills that are not complete", running_backfills as u64),
-            ("requests_in_flight", "Webhook requests in flight from this node", tools.limiter.in_flight() as u64),
-            ("circuits_open", "Webhook hosts that do not respond to this node and get fewer requests", tools.limiter.open_circuits() as u64),
+            ("requests_in_flight", "Webhook requests in flight from this node", dispatch_context.limiter.in_flight() as u64),
+            ("circuits_open", "Webhook hosts that do not respond to this node and get fewer requests", dispatch_context.limiter.open_circuits() as u64),
             ("clock_ahead", "1 if clock_offset is more than max_clock_ahead; no schedules run while this node leads", cluster_status.clock_skew.is_too_far_ahead.into()),
             ("clock_jumps", "1 if the clock is ahead of the log's time by more than max_clock_jump; no schedules run until it is right or accepted", cluster_status.jump.is_some().into()),
             ("tzdb_versions", "Number of different tz database versions in the cluster; more than 1 needs an upgrade of some nodes", cluster_status.tz_versions().len() as u64),

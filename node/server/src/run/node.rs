@@ -48,12 +48,12 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
     config.dispatch.max_in_flight = files.webhooks(config.dispatch.max_in_flight);
     let certificates = Certificates::load(&config)?;
     let api = ports::bind(&config.api.listen, "api.listen", "--listen").await?;
-    let greeting = api.local_addr().ok().and_then(|address| greeting::of(args, &config, address));
+    let greeting = api.local_addr().ok().and_then(|address| greeting(args, &config, address));
     let peers = match &config.peer.listen {
         Some(listen) => PeerPort::Open(ports::bind(listen, "peer.listen", "--peer-listen").await?),
         None => PeerPort::None,
     };
-    let clock = Clock::of_node();
+    let clock = Clock::for_node();
     let guard = ClockSkewPolicy {
         max_ahead: config.cluster.max_clock_ahead,
         max_jump: config.cluster.max_clock_jump,
@@ -74,11 +74,11 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
         }
         started = Consensus::start(options, peers) => started?,
     };
-    let setting = setting(&config, clock, guard, &consensus, certificates.api)?;
-    let mut node = Node::start(&config, setting, consensus, api);
+    let dependencies = dependencies(&config, clock, guard, &consensus, certificates.api)?;
+    let mut node = Node::start(&config, dependencies, consensus, api);
     systemd::ready();
     if let Some(greeting) = greeting {
-        runtime::spawn(greeting::print(greeting));
+        runtime::spawn(print_greeting(greeting));
     }
     let end = node.wait_for_exit(&mut signals).await;
     systemd::stopping();
@@ -87,7 +87,7 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
 
 /// A running node and its API server.
 struct Node {
-    life: NodeServices,
+    services: NodeServices,
     api: ApiServer,
 }
 
@@ -99,20 +99,20 @@ enum ExitReason {
 
 impl Node {
     /// Starts the services, and serves the API.
-    fn start(config: &Config, setting: NodeDependencies, consensus: Consensus, api: ApiServer) -> Self {
-        let life = NodeServices::start(consensus, setting);
-        api.open(http::router(life.app().clone()));
+    fn start(config: &Config, dependencies: NodeDependencies, consensus: Consensus, api: ApiServer) -> Self {
+        let services = NodeServices::start(consensus, dependencies);
+        api.open(http::router(services.app().clone()));
         tracing::info!(
-            node = life.consensus().node().0,
-            incarnation = life.consensus().incarnation(),
+            node = services.consensus().node().0,
+            incarnation = services.consensus().incarnation(),
             api = config.api.advertise,
             "serving"
         );
-        Self { life, api }
+        Self { services, api }
     }
 
     async fn wait_for_exit(&mut self, signals: &mut Signals) -> ExitReason {
-        let mut fatal = self.life.consensus().fatal();
+        let mut fatal = self.services.consensus().fatal();
         tokio::select! {
             biased;
             signal = signals.received() => ExitReason::Signal(signal),
@@ -125,18 +125,18 @@ impl Node {
 
     /// Stops the node in order. After a fatal error, skips everything that needs a working disk or a majority.
     async fn stop(self, end: ExitReason) -> Result<(), ServeError> {
-        self.life.begin_stopping();
+        self.services.begin_stopping();
         self.api.close();
         match end {
             ExitReason::Fatal(reason) => {
-                let needs_operator = self.life.consensus().needs_operator();
-                self.life.forget();
+                let needs_operator = self.services.consensus().needs_operator();
+                self.services.forget();
                 Err(if needs_operator { ServeError::Usage(reason) } else { ServeError::Fatal(reason) })
             }
             ExitReason::Signal(signal) => {
                 tracing::info!(signal, "stopping");
-                self.life.transfer_leadership().await;
-                let consensus = self.life.stop_tasks().await;
+                self.services.transfer_leadership().await;
+                let consensus = self.services.stop_tasks().await;
                 if timeout(CLOSE_TIMEOUT, self.api.closed()).await.is_err() {
                     tracing::info!("closing connections that are still open");
                 }
@@ -182,7 +182,7 @@ fn options(config: &Config, clock: Clock, guard: ClockSkewPolicy) -> Options {
     }
 }
 
-fn setting(
+fn dependencies(
     config: &Config,
     clock: Clock,
     guard: ClockSkewPolicy,
@@ -248,7 +248,7 @@ fn setting(
             cluster: config.timers.max_size,
             namespace: config.timers.max_namespace_size,
         },
-        disk: DiskGuard::of_directory(&config.data_dir, config.watchdog.min_free_disk),
+        disk: DiskGuard::for_directory(&config.data_dir, config.watchdog.min_free_disk),
         secrets: SecretCipher::new(&config.secrets.keys),
         shared_settings: config.shared_settings(),
     })

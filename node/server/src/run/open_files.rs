@@ -6,7 +6,7 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Maximum number of client connections, however high the limit is. An idle one takes about 10 KiB of memory.
-const MOST_CONNECTIONS: usize = 4_096;
+const MAX_CONNECTIONS: usize = 4_096;
 /// A limit below this causes a warning. Many shells and containers have 1,024.
 const LOW: usize = 4_096;
 
@@ -45,7 +45,7 @@ impl OpenFiles {
 
     /// Returns the maximum number of client connections.
     pub(super) fn connections(self) -> usize {
-        (self.0 / 4).min(MOST_CONNECTIONS)
+        (self.0 / 4).min(MAX_CONNECTIONS)
     }
 
     /// Returns the maximum number of webhook requests in flight, which is `configured` or less.
@@ -66,7 +66,7 @@ mod tests {
         }
         assert_eq!(
             (OpenFiles(1_024).connections(), OpenFiles(65_536).connections()),
-            (256, MOST_CONNECTIONS)
+            (256, MAX_CONNECTIONS)
         );
         assert_eq!(OpenFiles(65_536).webhooks(256), 256);
     }

@@ -219,7 +219,7 @@ impl ClusterHandle for RaftCluster {
             last_log: status.last_log,
             nodes: status.members.iter().map(node).collect(),
             clock_skew: self.clocks.skew(),
-            max_clock_ahead: self.clocks.guard().max_ahead,
+            max_clock_ahead: self.clocks.policy().max_ahead,
             // A node that lags behind has an old log time.
             jump: self.clocks.jump().filter(|_| status.is_current()),
             api_certificate_expires_at: self.api_certificate.as_ref().map(|store| store.expires_at()),

@@ -97,7 +97,7 @@ pub struct NodeServices {
     consensus: Consensus,
     cluster: Arc<RaftCluster>,
     app: App,
-    tools: DispatchContext,
+    dispatch_context: DispatchContext,
     stopping: ShutdownFlag,
     stop: Shutdown,
     leader: JoinHandle<()>,
@@ -109,63 +109,63 @@ pub struct NodeServices {
 
 impl NodeServices {
     /// Starts all services on a running `consensus`, in the current async runtime.
-    pub fn start(consensus: Consensus, setting: NodeDependencies) -> Self {
+    pub fn start(consensus: Consensus, dependencies: NodeDependencies) -> Self {
         let node = consensus.clone();
-        node.enter(|| Self::begin(consensus, setting))
+        node.enter(|| Self::begin(consensus, dependencies))
     }
 
-    fn begin(consensus: Consensus, setting: NodeDependencies) -> Self {
-        let NodeDependencies { clock, guard, plan, records, retention, .. } = setting;
+    fn begin(consensus: Consensus, dependencies: NodeDependencies) -> Self {
+        let NodeDependencies { clock, guard, plan, records, retention, .. } = dependencies;
         let (metrics, stopping, stop) = (Metrics::new(), ShutdownFlag::default(), Shutdown::default());
         let clocks = ClockSkewMonitor::new(clock, guard, consensus.clone());
-        let writes = setting.keeping.as_ref().map(|keeping| keeping.restores.writes().clone());
+        let writes = dependencies.keeping.as_ref().map(|keeping| keeping.restores.writes().clone());
         let own = Statement {
-            secret_keys: setting.secrets.key_ids().map(str::to_owned).collect(),
-            settings: setting.shared_settings,
+            secret_keys: dependencies.secrets.key_ids().map(str::to_owned).collect(),
+            settings: dependencies.shared_settings,
             ..Statement::default()
         };
         let cluster = RaftCluster::new(
-            setting.cluster,
+            dependencies.cluster,
             consensus.clone(),
             clocks.clone(),
             own,
             writes.unwrap_or_default(),
         )
-        .with_api_certificate(setting.api_certificate)
-        .with_preferred_leader(setting.is_preferred_leader == Some(true));
+        .with_api_certificate(dependencies.api_certificate)
+        .with_preferred_leader(dependencies.is_preferred_leader == Some(true));
         let cluster = Arc::new(cluster);
         let options =
-            ServiceOptions { plan, timer_limits: setting.timer_limits, ..ServiceOptions::default() };
+            ServiceOptions { plan, timer_limits: dependencies.timer_limits, ..ServiceOptions::default() };
         let parts = ServiceParts {
             metrics: Some(Arc::clone(&metrics)),
-            egress: Some(setting.egress),
-            outputs: setting.outputs.clone(),
-            notifier: setting.notifier.clone(),
-            disk: setting.disk.clone(),
-            secret_cipher: setting.secrets.clone(),
+            egress: Some(dependencies.egress),
+            outputs: dependencies.outputs.clone(),
+            notifier: dependencies.notifier.clone(),
+            disk: dependencies.disk.clone(),
+            secret_cipher: dependencies.secrets.clone(),
         };
         let now = Arc::new(move || clock.now());
         let service = Arc::new(Service::new(cluster.clone(), records.clone(), now, options, parts));
-        let sender = setting.sender.with_outputs(setting.outputs).with_secret_cipher(setting.secrets.clone());
-        let tools = tools(sender, setting.limits, clock, &metrics, &service);
-        let tools = DispatchContext {
-            backups: setting.keeping.as_ref().map(|keeping| keeping.backups.clone()),
-            ..tools
+        let sender = dependencies.sender.with_outputs(dependencies.outputs).with_secret_cipher(dependencies.secrets.clone());
+        let dispatch_context = new_dispatch_context(sender, dependencies.limits, clock, &metrics, &service);
+        let dispatch_context = DispatchContext {
+            backups: dependencies.keeping.as_ref().map(|keeping| keeping.backups.clone()),
+            ..dispatch_context
         };
         let gauges = Arc::new(MetricsSource {
             consensus: consensus.clone(),
             cluster: Arc::clone(&cluster),
             service: Arc::clone(&service),
-            tools: tools.clone(),
+            dispatch_context: dispatch_context.clone(),
             caught_up_at: OnceLock::new(),
         });
         let app = Arc::new(AppState {
             service: Arc::clone(&service),
-            authenticator: setting.gate,
-            sign_in: setting.sign_in,
+            authenticator: dependencies.gate,
+            sign_in: dependencies.sign_in,
             metrics: Arc::new(move |format| Arc::clone(&gauges).text(format).boxed()),
             hosts: {
-                let (limiter, consensus) = (Arc::clone(&tools.limiter), consensus.clone());
+                let (limiter, consensus) = (Arc::clone(&dispatch_context.limiter), consensus.clone());
                 Arc::new(move || dispatch::hosts::hosts(&limiter, &consensus.machine(), clock.now()))
             },
             not_ready: {
@@ -178,7 +178,7 @@ impl NodeServices {
                     metrics.record_http_request(request.method, request.route, request.status)
                 })
             }),
-            backup: setting.keeping,
+            backup: dependencies.keeping,
         });
         consensus.set_forward_handler(http::forwarded_request_handler(&app));
         let service = Arc::clone(&app.service);
@@ -197,13 +197,13 @@ impl NodeServices {
                 (Arc::clone(&stored), OutputQuery { firing, attempt: None, from: 0, wait: Duration::ZERO });
             async move { stored.read(query).await.ok().map(|found| found.output.text()) }.boxed()
         })));
-        let secrets = Some(setting.secrets).filter(|cipher| cipher.key_id().is_some());
+        let secrets = Some(dependencies.secrets).filter(|cipher| cipher.key_id().is_some());
         let fitness = FitnessSource::new({
             let cluster = Arc::clone(&cluster);
             move || cluster.fitness()
         });
-        let (notifier, workers, disk) = (setting.notifier, Some(workers), setting.disk);
-        let duties = LeaderContext {
+        let (notifier, workers, disk) = (dependencies.notifier, Some(workers), dependencies.disk);
+        let leader_context = LeaderContext {
             clock,
             plan,
             records,
@@ -217,9 +217,9 @@ impl NodeServices {
             secrets,
             fitness,
         };
-        let leader = leader::run_while_leader(consensus.proposer(), duties, stop.clone());
+        let leader = leader::run_while_leader(consensus.proposer(), leader_context, stop.clone());
         let leader = runtime::spawn(essential("the leader task", &stop.stop, leader));
-        let dispatch = dispatch::run(tools.clone(), stop.drain.clone(), stop.stop.clone());
+        let dispatch = dispatch::run(dispatch_context.clone(), stop.drain.clone(), stop.stop.clone());
         let dispatch = runtime::spawn(essential("the dispatcher", &stop.stop, dispatch));
         let watch = clocks.watch(stop.stop.clone());
         let watch = runtime::spawn(essential("the clock monitor", &stop.stop, watch));
@@ -227,14 +227,14 @@ impl NodeServices {
         let disk = runtime::spawn(essential("the disk monitor", &stop.stop, disk));
         let fitness = Arc::clone(&app.service).watch_fitness(stop.stop.clone());
         let fitness = runtime::spawn(essential("the fitness monitor", &stop.stop, fitness));
-        if setting.is_preferred_leader == Some(false) {
+        if dependencies.is_preferred_leader == Some(false) {
             let transfers = stop
                 .stop
                 .clone()
                 .run_until_cancelled_owned(Arc::clone(&app.service).serve_preferred_leader());
             runtime::spawn(essential("the transfer to the preferred leader", &stop.stop, transfers));
         }
-        Self { consensus, cluster, app, tools, stopping, stop, leader, dispatch, watch, disk, fitness }
+        Self { consensus, cluster, app, dispatch_context, stopping, stop, leader, dispatch, watch, disk, fitness }
     }
 
     /// Returns the state of the HTTP API.
@@ -268,9 +268,9 @@ impl NodeServices {
     /// Waits for requests in flight, then transfers the leadership. The cluster then needs no election timeout.
     pub(super) async fn transfer_leadership(&self) {
         self.stop.drain.cancel();
-        if timeout(DRAIN_TIMEOUT, self.tools.limiter.wait_idle()).await.is_err() {
+        if timeout(DRAIN_TIMEOUT, self.dispatch_context.limiter.wait_idle()).await.is_err() {
             tracing::warn!(
-                requests = self.tools.limiter.in_flight(),
+                requests = self.dispatch_context.limiter.in_flight(),
                 "requests are still in flight; they are retried when their leases expire"
             );
         }
@@ -305,7 +305,7 @@ impl NodeServices {
     }
 }
 
-fn tools(
+fn new_dispatch_context(
     sender: webhook::WebhookSender,
     limits: DispatchLimits,
     clock: Clock,

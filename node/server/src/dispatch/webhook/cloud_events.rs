@@ -5,9 +5,9 @@
 
 use std::fmt::Write as _;
 
-const SPEC_VERSION: &str = "1.0";
+const CLOUD_EVENTS_VERSION: &str = "1.0";
 /// The CloudEvents type. Receivers filter by it, so it must never change.
-const TYPE: &str = "dev.campanile.firing";
+const CLOUD_EVENTS_TYPE: &str = "dev.campanile.firing";
 
 /// Returns the CloudEvents headers for a run: version 1.0, HTTP binding in binary mode.
 ///
@@ -16,20 +16,20 @@ const TYPE: &str = "dev.campanile.firing";
 ///
 /// `firing` is the id of the run. It is the same in every attempt, so receivers can detect duplicates by source and id.
 /// `schedule` is `namespace/name`. `scheduled_at` is the scheduled time in RFC 3339.
-pub fn headers(firing: &str, schedule: &str, scheduled_at: &str) -> [(&'static str, String); 5] {
+fn cloud_event_headers(firing: &str, schedule: &str, scheduled_at: &str) -> [(&'static str, String); 5] {
     [
-        ("ce-specversion", SPEC_VERSION.to_owned()),
-        ("ce-id", value(firing)),
-        ("ce-source", value(&format!("/schedules/{schedule}"))),
-        ("ce-type", TYPE.to_owned()),
-        ("ce-time", value(scheduled_at)),
+        ("ce-specversion", CLOUD_EVENTS_VERSION.to_owned()),
+        ("ce-id", percent_encode(firing)),
+        ("ce-source", percent_encode(&format!("/schedules/{schedule}"))),
+        ("ce-type", CLOUD_EVENTS_TYPE.to_owned()),
+        ("ce-time", percent_encode(scheduled_at)),
     ]
 }
 
 /// Encodes a value for the HTTP binding (1.0.2 §3.1.3.2). Printable ASCII stays, except for double quotes and percent
 /// signs. Every other byte of the UTF-8 text becomes `%XY`. Names of schedules have none of these today. The encoding
 /// prevents header injection if that changes.
-fn value(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
         if byte.is_ascii_graphic() && !matches!(byte, b'"' | b'%') {
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_firing_has_cloud_event_headers() {
-        let actual = headers("frg_0123", "billing/invoice-run", "2026-12-01T01:30:00Z");
+        let actual = cloud_event_headers("frg_0123", "billing/invoice-run", "2026-12-01T01:30:00Z");
         let expected = [
             ("ce-specversion", "1.0"),
             ("ce-id", "frg_0123"),
@@ -73,7 +73,7 @@ mod tests {
             ("\r\nx-evil: 1", "%0D%0Ax-evil:%201"),
             ("\u{7f}\u{0}", "%7F%00"),
         ] {
-            assert_eq!(value(text), encoded, "{text:?}");
+            assert_eq!(percent_encode(text), encoded, "{text:?}");
         }
     }
 
@@ -96,7 +96,7 @@ mod tests {
     proptest! {
         #[test]
         fn every_text_can_be_encoded_as_a_header_and_decoded(text in any::<String>()) {
-            let header = value(&text);
+            let header = percent_encode(&text);
             prop_assert!(hyper::header::HeaderValue::from_str(&header).is_ok());
             prop_assert!(header.bytes().all(|byte| byte.is_ascii_graphic()), "{}", header);
             prop_assert_eq!(decoded(&header), text);

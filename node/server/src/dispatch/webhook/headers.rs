@@ -16,27 +16,27 @@ const SPARE_HEADERS: usize = 5;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+');
 
 /// Returns the headers of the user and those of Campanile. The latter take precedence.
-pub(super) fn of(
-    order: WebhookRequest<'_>,
+pub(super) fn build(
+    request: WebhookRequest<'_>,
     webhook: &Webhook,
     keys: &[SigningKey],
     unix_secs: i64,
     body: &str,
 ) -> Result<HeaderMap, String> {
-    let firing = order.firing;
+    let firing = request.firing;
     let id = firing.id.to_string();
     let scheduled_at = timestamp_text(firing.id.scheduled_at);
-    let ours = ours(order, &id, &scheduled_at, unix_secs);
-    let mut headers = HeaderMap::with_capacity(ours.len() + webhook.headers.len() + SPARE_HEADERS);
+    let standard = standard_headers(request, &id, &scheduled_at, unix_secs);
+    let mut headers = HeaderMap::with_capacity(standard.len() + webhook.headers.len() + SPARE_HEADERS);
     if let Some(content_type) = &webhook.content_type.0 {
-        headers.insert(CONTENT_TYPE, value_of(content_type)?);
+        headers.insert(CONTENT_TYPE, header_value(content_type)?);
     } else if !body.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
     for (name, value) in &webhook.headers {
         let name =
             HeaderName::from_bytes(name.as_bytes()).map_err(|error| format!("header {name:?}: {error}"))?;
-        headers.insert(name, value_of(value)?);
+        headers.insert(name, header_value(value)?);
     }
     let signature = sign::signatures(keys, &id, unix_secs, body.as_bytes());
     let signature = (!signature.is_empty()).then_some(("webhook-signature", signature));
@@ -50,8 +50,8 @@ pub(super) fn of(
         [("campanile-period-from", period.from), ("campanile-period-until", period.until)]
             .map(|(name, at)| (name, timestamp_text(at)))
     });
-    let event = webhook.cloud_events.then(|| cloud_events::headers(&id, order.name.as_str(), &scheduled_at));
-    for (name, value) in ours
+    let event = webhook.cloud_events.then(|| cloud_event_headers(&id, request.name.as_str(), &scheduled_at));
+    for (name, value) in standard
         .into_iter()
         .chain(signature)
         .chain(cause)
@@ -59,7 +59,7 @@ pub(super) fn of(
         .chain(period)
         .chain(event.into_iter().flatten())
     {
-        headers.insert(HeaderName::from_static(name), value_of(&value)?);
+        headers.insert(HeaderName::from_static(name), header_value(&value)?);
     }
     Ok(headers)
 }
@@ -75,29 +75,29 @@ pub(super) fn add_secrets(headers: &mut HeaderMap, secrets: &[(&str, SecretText)
     Ok(())
 }
 
-fn ours(
-    order: WebhookRequest<'_>,
+fn standard_headers(
+    request: WebhookRequest<'_>,
     id: &str,
     scheduled_at: &str,
     unix_secs: i64,
 ) -> [(&'static str, String); 12] {
-    let firing = order.firing;
+    let firing = request.firing;
     [
         ("idempotency-key", id.to_owned()),
         ("campanile-firing", id.to_owned()),
-        ("campanile-schedule", order.name.to_string()),
+        ("campanile-schedule", request.name.to_string()),
         ("campanile-scheduled-at", scheduled_at.to_owned()),
-        ("campanile-attempt", order.lease.attempt.to_string()),
+        ("campanile-attempt", request.lease.attempt.to_string()),
         ("campanile-kind", firing.kind.as_str().to_owned()),
         ("campanile-run", firing.id.run.shown().to_string()),
-        ("campanile-fencing-token", order.lease.fencing_token.to_string()),
-        ("campanile-node", order.node.to_string()),
-        ("traceparent", traceparent(firing, order.lease.attempt)),
+        ("campanile-fencing-token", request.lease.fencing_token.to_string()),
+        ("campanile-node", request.node.to_string()),
+        ("traceparent", traceparent(firing, request.lease.attempt)),
         ("webhook-id", id.to_owned()),
         ("webhook-timestamp", unix_secs.to_string()),
     ]
 }
 
-fn value_of(text: &str) -> Result<HeaderValue, String> {
+fn header_value(text: &str) -> Result<HeaderValue, String> {
     HeaderValue::from_str(text).map_err(|error| format!("header value {text:?}: {error}"))
 }

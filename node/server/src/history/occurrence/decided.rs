@@ -16,11 +16,11 @@ use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 
 /// The maximum number of runs that are reported for one scheduled time.
-const RUNS: u32 = 10;
+const MAX_RUNS: u32 = 10;
 /// The maximum number of keys that one search scans.
-const PASSED: usize = 4_096;
+const MAX_SCANNED_KEYS: usize = 4_096;
 /// The maximum number of rows that one search reads.
-const READ: usize = 64;
+const MAX_READ_ROWS: usize = 64;
 /// Shorter delays need no explanation.
 pub(crate) const NOTABLE_DELAY: Span = Span::from_millis(100);
 /// One minute in milliseconds. Firings in the same minute count as nearby.
@@ -30,9 +30,9 @@ impl HistoryReader<'_> {
     /// Returns all firings with this scheduled time, in the order of their runs.
     pub(super) fn firings_at(&mut self, uid: ScheduleUid, at: Timestamp) -> Result<Vec<Firing>, Problem> {
         let mut firings = Vec::new();
-        for run in 0..RUNS {
+        for run in 0..MAX_RUNS {
             let id = FiringId { uid, scheduled_at: at, run: RerunNumber(run) };
-            let entries = self.records.firing_entries(id, run)?;
+            let entries = self.store.firing_entries(id, run)?;
             if entries.is_empty() && self.machine.firing(id).is_none() {
                 break;
             }
@@ -51,20 +51,20 @@ impl HistoryReader<'_> {
         let from = Window { after: Some(at.as_millis() - 1), before: None };
         let whole = self.scan(uid, from, Order::Ascending, |reader, entry| {
             if entry.key.run != rows::SKIPS {
-                return Ok(ControlFlow::On);
+                return Ok(ControlFlow::Continue(()));
             }
             read += 1;
-            let event = reader.records.row_of(entry)?.map(|row| row.event);
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
             let covers = matches!(event, Some(Event::Skipped { from, to, .. }) if from <= at && at <= to);
             found = covers.then_some(*entry);
-            Ok(if covers || read == READ { ControlFlow::Enough } else { ControlFlow::On })
+            Ok(if covers || read == MAX_READ_ROWS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         let skip = found.map(|entry| self.skip_of(&entry)).transpose()?.flatten();
-        Ok((skip, whole && read < READ))
+        Ok((skip, whole && read < MAX_READ_ROWS))
     }
 
     fn skip_of(&mut self, entry: &Entry) -> Result<Option<SkipRecord>, Problem> {
-        let Some(row) = self.records.row_of(entry)? else { return Ok(None) };
+        let Some(row) = self.store.row_of(entry)? else { return Ok(None) };
         let Event::Skipped { uid, revision, reason, from, to, count, freeze } = row.event else {
             return Ok(None);
         };
@@ -90,7 +90,7 @@ impl HistoryReader<'_> {
             SkipReason::Overlap | SkipReason::Backlog => {
                 skip.firing = self.running_at(uid, row.at.next_millis(), position)?
             }
-            SkipReason::Coalesced => skip.firing = self.fired_behind(uid, to, position)?,
+            SkipReason::Coalesced => skip.firing = self.fired_next(uid, to, position)?,
             SkipReason::Superseded => skip.skipped_ahead = self.skipped_ahead(uid, position)?,
             _ => {}
         }
@@ -112,13 +112,13 @@ impl HistoryReader<'_> {
             let firing = Some((key.scheduled_at, key.run));
             // The rows of a firing come newest first, so the first one before `position` shows its state there.
             if key.run == rows::SKIPS || key.position >= position || group == firing {
-                return Ok(ControlFlow::On);
+                return Ok(ControlFlow::Continue(()));
             }
             group = firing;
             read += 1;
-            let event = reader.records.row_of(entry)?.map(|row| row.event);
-            found = event.filter(is_under_way).map(|_| rows::firing_of(key));
-            Ok(if found.is_some() || read == READ { ControlFlow::Enough } else { ControlFlow::On })
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
+            found = event.filter(is_in_progress).map(|_| rows::firing_of(key));
+            Ok(if found.is_some() || read == MAX_READ_ROWS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found)
     }
@@ -142,7 +142,7 @@ impl HistoryReader<'_> {
     }
 
     /// Returns the next firing that the same entry decided.
-    fn fired_behind(
+    fn fired_next(
         &self,
         uid: ScheduleUid,
         to: Timestamp,
@@ -154,7 +154,7 @@ impl HistoryReader<'_> {
             if entry.key.run != rows::SKIPS && entry.key.position.index == position.index {
                 found = Some(rows::firing_of(entry.key));
             }
-            Ok(if found.is_some() { ControlFlow::Enough } else { ControlFlow::On })
+            Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found)
     }
@@ -166,17 +166,17 @@ impl HistoryReader<'_> {
         position: Position,
     ) -> Result<Option<(String, Timestamp)>, Problem> {
         let mut found = None;
-        self.records.scan_changes_desc(uid, position.index, |changed| {
+        self.store.scan_changes_desc(uid, position.index, |changed| {
             if changed.entry.key.position.index < position.index {
-                return Ok(ControlFlow::Enough);
+                return Ok(ControlFlow::Break(()));
             }
             if changed.change == ChangeKind::WatermarkSet
                 && let Some(Event::WatermarkSet { to, by, .. }) =
-                    self.records.row_of(&changed.entry)?.map(|row| row.event)
+                    self.store.row_of(&changed.entry)?.map(|row| row.event)
             {
                 found = Some((by.to_string(), to));
             }
-            Ok(ControlFlow::On)
+            Ok(ControlFlow::Continue(()))
         })?;
         Ok(found)
     }
@@ -194,10 +194,10 @@ impl HistoryReader<'_> {
             let key = entry.key;
             // Only the first run comes from the schedule itself.
             if key.position.index > index || (key.run != rows::SKIPS && key.run != 0) {
-                return Ok(ControlFlow::On);
+                return Ok(ControlFlow::Continue(()));
             }
             read += 1;
-            let event = reader.records.row_of(entry)?.map(|row| row.event);
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
             let is_plan = matches!(
                 event,
                 Some(
@@ -206,29 +206,29 @@ impl HistoryReader<'_> {
                 )
             );
             found = is_plan.then(|| Timestamp::from_millis(key.scheduled_at));
-            Ok(if is_plan || read == READ { ControlFlow::Enough } else { ControlFlow::On })
+            Ok(if is_plan || read == MAX_READ_ROWS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found)
     }
 
     /// Returns another firing in the same minute that does not come from the schedule itself: one by hand, by a
     /// backfill, or by another firing.
-    pub(super) fn neighbour(&self, uid: ScheduleUid, at: Timestamp) -> Result<Option<FiringId>, Problem> {
+    pub(super) fn nearby_firing(&self, uid: ScheduleUid, at: Timestamp) -> Result<Option<FiringId>, Problem> {
         let start = at.as_millis().div_euclid(MINUTE) * MINUTE;
         let window = Window { after: Some(start - 1), before: Some(start + MINUTE) };
         let (mut found, mut read) = (None, 0);
         self.scan(uid, window, Order::Ascending, |reader, entry| {
             if entry.key.run == rows::SKIPS || entry.key.scheduled_at == at.as_millis() {
-                return Ok(ControlFlow::On);
+                return Ok(ControlFlow::Continue(()));
             }
             read += 1;
-            let event = reader.records.row_of(entry)?.map(|row| row.event);
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
             let is_other = matches!(&event, Some(Event::Fired { kind, .. })
                 if !matches!(kind, FiringKind::Scheduled | FiringKind::CatchUp | FiringKind::Notification(_)));
             if is_other {
                 found = Some(rows::firing_of(entry.key));
             }
-            Ok(if is_other || read == READ { ControlFlow::Enough } else { ControlFlow::On })
+            Ok(if is_other || read == MAX_READ_ROWS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found)
     }
@@ -239,13 +239,13 @@ impl HistoryReader<'_> {
         uid: ScheduleUid,
         window: Window,
         order: Order,
-        mut visit: impl FnMut(&'b Self, &Entry) -> Result<ControlFlow, Problem>,
+        mut visit: impl FnMut(&'b Self, &Entry) -> Result<ControlFlow<()>, Problem>,
     ) -> Result<bool, Problem> {
-        for (passed, entry) in self.records.entries(uid, None, window, order).enumerate() {
-            if passed == PASSED {
+        for (scanned, entry) in self.store.entries(uid, None, window, order).enumerate() {
+            if scanned == MAX_SCANNED_KEYS {
                 return Ok(false);
             }
-            if visit(self, &entry?)? == ControlFlow::Enough {
+            if visit(self, &entry?)?.is_break() {
                 break;
             }
         }
@@ -254,7 +254,7 @@ impl HistoryReader<'_> {
 }
 
 /// Returns true if a firing whose newest row is `event` has not ended.
-fn is_under_way(event: &Event) -> bool {
+fn is_in_progress(event: &Event) -> bool {
     match event {
         Event::Fired { kind, .. } => !matches!(kind, FiringKind::Notification(_)),
         Event::WorkerAssigned { .. }

@@ -7,7 +7,7 @@ use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use campanile_storage::history::{Order, Window};
 
-use super::{ActiveDefinition, LeaderGap};
+use super::{ActiveDefinition, OutageRecord};
 use crate::history::changes::{ControlFlow, until_index};
 use crate::history::index_keys::{ChangeKind, named};
 use crate::history::{HistoryReader, HistoryStore, rows};
@@ -15,7 +15,7 @@ use campanile_api::problem::Problem;
 
 /// The incarnation of a name: one of the schedules that have had it. If it was created after the scheduled time, also
 /// when and by whom.
-type CreatedAfter = (ScheduleUid, Option<(Timestamp, String)>);
+type Incarnation = (ScheduleUid, Option<(Timestamp, String)>);
 
 impl HistoryReader<'_> {
     /// Returns the newest incarnation of the name at a time, or else the next one.
@@ -23,16 +23,16 @@ impl HistoryReader<'_> {
         &self,
         name: &ScheduleName,
         at: Timestamp,
-    ) -> Result<Option<CreatedAfter>, Problem> {
+    ) -> Result<Option<Incarnation>, Problem> {
         if let Some(live) = self.machine.named(name).filter(|live| live.created_at <= at) {
             return Ok(Some((live.uid, None)));
         }
-        let then = self.records.last_index_before(named(name), at)?;
-        if let Some((uid, _, _)) = self.records.first_named(name, until_index(then), Order::Descending)? {
+        let then = self.store.last_index_before(named(name), at)?;
+        if let Some((uid, _, _)) = self.store.first_named(name, until_index(then), Order::Descending)? {
             return Ok(Some((uid, None)));
         }
         let later = Window { after: i64::try_from(then).ok(), before: None };
-        let Some((uid, row, mark)) = self.records.first_named(name, later, Order::Ascending)? else {
+        let Some((uid, row, mark)) = self.store.first_named(name, later, Order::Ascending)? else {
             return Ok(None);
         };
         let by = match row.event {
@@ -46,31 +46,31 @@ impl HistoryReader<'_> {
 
     /// Returns the definition that decided the time, by its revision. Without a decision, returns the newest definition
     /// at `index` whose watermark was before `at`, or else the newest of all.
-    pub(super) fn in_force(
+    pub(super) fn definition_in_force(
         &self,
         uid: ScheduleUid,
         revision: Option<u32>,
         at: Timestamp,
         index: u64,
     ) -> Result<Option<ActiveDefinition>, Problem> {
-        if let Some(found) = revision.map(|revision| self.of_revision(uid, revision)).transpose()?.flatten() {
+        if let Some(found) = revision.map(|revision| self.definition_by_revision(uid, revision)).transpose()?.flatten() {
             return Ok(Some(found));
         }
         let (mut found, mut newest) = (None, None);
-        self.records.scan_changes_desc(uid, index, |changed| {
+        self.store.scan_changes_desc(uid, index, |changed| {
             if !matches!(changed.change, ChangeKind::Defined | ChangeKind::Checkpoint) {
-                return Ok(ControlFlow::On);
+                return Ok(ControlFlow::Continue(()));
             }
-            let Some(in_force) = self.records.row_of(&changed.entry)?.and_then(in_force) else {
-                return Ok(ControlFlow::Enough);
+            let Some(in_force) = self.store.row_of(&changed.entry)?.and_then(definition_in) else {
+                return Ok(ControlFlow::Break(()));
             };
             let is_it = revision.map_or(in_force.mark < at, |revision| in_force.revision == revision);
             newest.get_or_insert_with(|| in_force.clone());
             found = is_it.then_some(in_force);
-            Ok(if is_it { ControlFlow::Enough } else { ControlFlow::On })
+            Ok(if is_it { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         // For a schedule that was created later, use its first definition.
-        let later = || self.of_revision(uid, 1);
+        let later = || self.definition_by_revision(uid, 1);
         let found = match found.or(newest) {
             Some(found) => Some(found),
             None => later()?,
@@ -88,13 +88,13 @@ impl HistoryReader<'_> {
         }))
     }
 
-    fn of_revision(&self, uid: ScheduleUid, revision: u32) -> Result<Option<ActiveDefinition>, Problem> {
+    fn definition_by_revision(&self, uid: ScheduleUid, revision: u32) -> Result<Option<ActiveDefinition>, Problem> {
         let (under, revision) = (rows::definitions_of(uid), i64::from(revision));
         let window = Window { after: Some(revision - 1), before: Some(revision + 1) };
-        let Some(entry) = self.records.first_entry(under, window, Order::Descending)? else {
+        let Some(entry) = self.store.first_entry(under, window, Order::Descending)? else {
             return Ok(None);
         };
-        Ok(self.records.row_of(&entry)?.and_then(in_force))
+        Ok(self.store.row_of(&entry)?.and_then(definition_in))
     }
 }
 
@@ -147,13 +147,13 @@ impl HistoryStore {
     }
 
     /// Returns the outage that contains the scheduled time `at`, for a decision at `decided`.
-    pub(super) fn leader_gap_at(
+    pub(super) fn outage_between(
         &self,
         at: Timestamp,
         decided: Timestamp,
-    ) -> Result<Option<LeaderGap>, Problem> {
+    ) -> Result<Option<OutageRecord>, Problem> {
         let found = self.outage_after(at)?.filter(|(_, from, to)| *from <= decided && *to <= decided);
-        Ok(found.map(|(position, from, to)| LeaderGap { position, from, to }))
+        Ok(found.map(|(position, from, to)| OutageRecord { position, from, to }))
     }
 
     /// Returns when the leader of the entry at `index` became the leader, and its node, if that was after `at`.
@@ -171,7 +171,7 @@ impl HistoryStore {
     }
 }
 
-fn in_force(row: CoreRow) -> Option<ActiveDefinition> {
+fn definition_in(row: CoreRow) -> Option<ActiveDefinition> {
     let (revision, definition, mark, by, since) = match row.event {
         Event::Defined { revision, definition, mark, by, .. } => {
             (revision, definition, mark, by, Some(row.at))

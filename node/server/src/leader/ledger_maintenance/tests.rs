@@ -196,10 +196,10 @@ async fn a_large_ledger_gets_a_checkpoint_and_its_oldest_rows_are_deleted() {
 #[test]
 fn the_ledger_is_truncated_by_age_and_by_size() {
     let at = |hours: u64| Timestamp::EPOCH + Span::from_secs(hours * 3_600);
-    let place = |from, hours| Checkpoint { from: LogIndex(from), at: at(hours) };
+    let checkpoint = |from, hours| Checkpoint { from: LogIndex(from), at: at(hours) };
     let keeping = RetentionState {
         first_index: LogIndex(10),
-        restated: vec![place(10, 1), place(20, 2), place(30, 3), place(40, 4)],
+        restated: vec![checkpoint(10, 1), checkpoint(20, 2), checkpoint(30, 3), checkpoint(40, 4)],
         ..RetentionState::default()
     };
     let retention = Retention { age: Span::from_secs(24 * 3_600), max_bytes: 1_000, ..Retention::default() };

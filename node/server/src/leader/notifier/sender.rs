@@ -57,9 +57,9 @@ impl Sender {
         }
         // If the node with the output hangs, send the message with only the last lines.
         let _ = timeout(SEND_TIMEOUT, self.complete_outputs(&mut events)).await;
-        let (cluster, notices, most) =
+        let (cluster, notices, max_events) =
             (self.notifier.cluster.clone(), unsent.to_vec(), recipient.max_events());
-        let composed = runtime::blocking(move || message::compose(&cluster, &notices, events, most));
+        let composed = runtime::blocking(move || message::compose(&cluster, &notices, events, max_events));
         let composed = composed.await.map_err(|error| error.to_string())?;
         let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &composed, is_all_clear)).await;
         sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))

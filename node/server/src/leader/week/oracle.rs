@@ -12,7 +12,7 @@ use super::{DAY, START};
 /// How soon an incident must be alerted.
 const WITHIN: Span = Span::from_secs(30);
 /// How long due work can wait before its schedule is unhealthy.
-const PATIENCE: Span = Span::from_secs(60);
+const GRACE_PERIOD: Span = Span::from_secs(60);
 
 pub(super) fn check(ledger: &[EventRow], messages: &[(Timestamp, NotifyMessage)]) {
     let about = |selects: &dyn Fn(&NotifyEvent) -> bool| -> Vec<Timestamp> {
@@ -67,7 +67,7 @@ fn incidents(ledger: &[EventRow]) -> [(&'static str, Timestamp); 3] {
                 _ = fired.insert(*firing, *at)
             }
             Event::AttemptStarted { firing, .. } => {
-                let since = fired.remove(firing).filter(|since| at.since(*since) > PATIENCE);
+                let since = fired.remove(firing).filter(|since| at.since(*since) > GRACE_PERIOD);
                 long_wait = long_wait.into_iter().chain(since).min();
             }
             Event::AttemptEnded {
@@ -81,5 +81,5 @@ fn incidents(ledger: &[EventRow]) -> [(&'static str, Timestamp); 3] {
             _ => {}
         }
     }
-    [("db/payroll", failure.unwrap()), ("web/sync", lost_times[2]), ("batch/", long_wait.unwrap() + PATIENCE)]
+    [("db/payroll", failure.unwrap()), ("web/sync", lost_times[2]), ("batch/", long_wait.unwrap() + GRACE_PERIOD)]
 }

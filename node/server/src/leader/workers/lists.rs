@@ -14,10 +14,10 @@ use campanile_core::state::WorkerGroup;
 use super::view::View;
 
 /// Maximum size of the names in one log entry, in bytes. An entry can have 100 KiB.
-const MAX_BYTES: usize = 80_000;
+const MAX_LIST_BYTES: usize = 80_000;
 
 /// Returns the next change of the list of a group. `None` if it is up to date.
-pub(super) fn plan(state: &Machine, view: &View, group: &WorkerGroup) -> Option<Operation> {
+pub(super) fn plan_list(state: &Machine, view: &View, group: &WorkerGroup) -> Option<Operation> {
     if !state.every_worker_groups().any(|known| known == group) {
         return None;
     }
@@ -25,7 +25,7 @@ pub(super) fn plan(state: &Machine, view: &View, group: &WorkerGroup) -> Option<
     let names = listed.map_or(&[][..], |names| names);
     let before: BTreeSet<&Arc<str>> = names.iter().collect();
     let mut seen = view.live(&group.0, names);
-    seen.retain(|_, said| said.is_none_or(|said| group.1.matches(&said.labels)));
+    seen.retain(|_, announced| announced.is_none_or(|announced| group.1.matches(&announced.labels)));
     // Permanent workers stay in the list while they are away, so that each scheduled time records that.
     let permanent =
         state.roster().workers_in(&group.0).filter(|(_, worker)| group.1.matches(&worker.profile.labels));
@@ -34,14 +34,14 @@ pub(super) fn plan(state: &Machine, view: &View, group: &WorkerGroup) -> Option<
     let mut bytes = 0;
     let mut fits = |size: usize| {
         bytes += size + 8;
-        bytes <= MAX_BYTES
+        bytes <= MAX_LIST_BYTES
     };
     let removed: Vec<Arc<str>> =
         before.difference(&live).copied().take_while(|name| fits(name.len())).cloned().collect();
     let (mut added, mut namespaces) = (Vec::new(), Vec::new());
     for name in live {
         let known = state.live_namespaces(group, name).cloned().unwrap_or_default();
-        let served = seen.get(name).copied().flatten().map(|said| &said.namespaces);
+        let served = seen.get(name).copied().flatten().map(|announced| &announced.namespaces);
         let changed = served.filter(|served| **served != known && state.format_level().0 >= 6);
         let is_new = !before.contains(name);
         let size_of =
@@ -51,9 +51,9 @@ pub(super) fn plan(state: &Machine, view: &View, group: &WorkerGroup) -> Option<
             namespaces.extend(changed.map(|served| (name.clone(), served.clone())));
         }
     }
-    let is_news = listed.is_none() || !added.is_empty() || !removed.is_empty() || !namespaces.is_empty();
+    let has_changed = listed.is_none() || !added.is_empty() || !removed.is_empty() || !namespaces.is_empty();
     let ((queue, selection), namespaces) = (group.clone(), Since(namespaces));
-    is_news.then_some(Operation::UpdateWorkers(UpdateWorkers {
+    has_changed.then_some(Operation::UpdateWorkers(UpdateWorkers {
         queue,
         selection,
         added,

@@ -17,9 +17,9 @@ use super::view::View;
 /// A worker that is away for this long is forgotten.
 const FORGET_AFTER: Span = Span::from_secs(7 * 86_400);
 /// Maximum number of workers in one log entry. Each has up to 16 labels, and a notice for each of its schedules.
-const WORKERS_AT_ONCE: usize = 10;
+const MAX_WORKERS_PER_ENTRY: usize = 10;
 /// Maximum number of schedules in one log entry.
-const SCHEDULES_AT_ONCE: usize = 2_000;
+const MAX_SCHEDULES_PER_ENTRY: usize = 2_000;
 
 /// The workers of each queue that can take a firing.
 type Ready<'a> = BTreeMap<&'a Arc<str>, Vec<WorkerProfile>>;
@@ -28,15 +28,15 @@ type Ready<'a> = BTreeMap<&'a Arc<str>, Vec<WorkerProfile>>;
 pub(super) fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Option<Operation> {
     let known = state.roster().workers();
     let mut update = UpdateRoster::default();
-    for (key, said) in view.present() {
-        let is_news = || match known.get(key) {
-            Some(known) => known.is_away || known.profile != said.profile(),
+    for (key, announced) in view.present() {
+        let has_changed = || match known.get(key) {
+            Some(known) => known.is_away || known.profile != announced.profile(),
             None => state.roster().admits(&key.0, state.room(state.capacities().permanent_workers)),
         };
-        if !said.is_permanent {
+        if !announced.is_permanent {
             update.forgotten.extend(known.contains_key(key).then(|| key.clone()));
-        } else if is_news() {
-            update.present.push((key.clone(), said.profile()));
+        } else if has_changed() {
+            update.present.push((key.clone(), announced.profile()));
         }
     }
     for (key, worker) in known.iter().filter(|(key, _)| view.is_silent(key)) {
@@ -46,29 +46,29 @@ pub(super) fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Opti
             update.forgotten.push(key.clone());
         }
     }
-    update.present.truncate(WORKERS_AT_ONCE);
-    update.away.truncate(WORKERS_AT_ONCE);
-    update.forgotten.truncate(WORKERS_AT_ONCE);
-    operation(update)
+    update.present.truncate(MAX_WORKERS_PER_ENTRY);
+    update.away.truncate(MAX_WORKERS_PER_ENTRY);
+    update.forgotten.truncate(MAX_WORKERS_PER_ENTRY);
+    roster_operation(update)
 }
 
 /// Returns the change for the schedules that no longer wait for a worker.
-pub(super) fn plan_waits(state: &Machine, view: &View, now: Timestamp, patience: Span) -> Option<Operation> {
+pub(super) fn plan_waits(state: &Machine, view: &View, now: Timestamp, grace_period: Span) -> Option<Operation> {
     let (roster, now) = (state.roster(), now.max(state.clock()));
     let mut ready = Ready::new();
-    for ((queue, _), said) in view.present().filter(|(_, said)| !said.is_busy) {
-        ready.entry(queue).or_default().push(said.profile());
+    for ((queue, _), announced) in view.present().filter(|(_, announced)| !announced.is_busy) {
+        ready.entry(queue).or_default().push(announced.profile());
     }
     let has_ended = |schedule: &&Arc<Schedule>| match query::waiting_since(state, schedule, now) {
         Some(_) if only_missed(state, schedule, &ready, now) => true,
-        since => roster.is_reported(schedule.uid) && since.is_none_or(|since| now.since(since) < patience),
+        since => roster.is_reported(schedule.uid) && since.is_none_or(|since| now.since(since) < grace_period),
     };
     let ended = roster.waits().filter_map(|uid| state.schedule(uid)).filter(has_ended);
-    let served = ended.map(|schedule| schedule.uid).take(SCHEDULES_AT_ONCE).collect();
-    operation(UpdateRoster { served, ..UpdateRoster::default() })
+    let served = ended.map(|schedule| schedule.uid).take(MAX_SCHEDULES_PER_ENTRY).collect();
+    roster_operation(UpdateRoster { served, ..UpdateRoster::default() })
 }
 
-fn operation(update: UpdateRoster) -> Option<Operation> {
+fn roster_operation(update: UpdateRoster) -> Option<Operation> {
     (update != UpdateRoster::default()).then_some(Operation::UpdateRoster(update))
 }
 

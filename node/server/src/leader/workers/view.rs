@@ -20,7 +20,7 @@ pub(in crate::leader) const LIVE_FOR: Duration = Duration::from_secs(120);
 pub(super) struct View {
     workers: BTreeMap<WorkerKey, Sighting>,
     /// A worker is present if it has asked for work within this time.
-    patience: Duration,
+    grace_period: Duration,
     /// A new leader does not know when the workers in the state were last seen, and assumes this time.
     started_at: Instant,
     updated_at: Instant,
@@ -36,18 +36,18 @@ struct Sighting {
 }
 
 impl View {
-    pub(super) fn new(patience: Duration) -> Self {
+    pub(super) fn new(grace_period: Duration) -> Self {
         let now = Instant::now();
-        Self { workers: BTreeMap::new(), patience, started_at: now, updated_at: now }
+        Self { workers: BTreeMap::new(), grace_period, started_at: now, updated_at: now }
     }
 
-    pub(super) fn patience(&self) -> Duration {
-        self.patience
+    pub(super) fn grace_period(&self) -> Duration {
+        self.grace_period
     }
 
     /// Starts an update, and forgets the workers that no longer matter.
     pub(super) fn advance(&mut self) {
-        let (now, longest) = (Instant::now(), self.patience.max(LIVE_FOR));
+        let (now, longest) = (Instant::now(), self.grace_period.max(LIVE_FOR));
         self.workers.retain(|_, worker| now.duration_since(worker.seen_at) <= longest);
         self.updated_at = now;
     }
@@ -66,14 +66,14 @@ impl View {
     /// Returns the workers that ask for work.
     pub(super) fn present(&self) -> impl Iterator<Item = (&WorkerKey, &Announcement)> {
         let is_present =
-            |worker: &Sighting| !worker.said.has_left && self.age(worker.asked_at) < self.patience;
+            |worker: &Sighting| !worker.said.has_left && self.age(worker.asked_at) < self.grace_period;
         self.workers.iter().filter(move |(_, worker)| is_present(worker)).map(|(key, it)| (key, &it.said))
     }
 
     /// Returns true if a worker has certainly not asked for work for too long.
     pub(super) fn is_silent(&self, key: &WorkerKey) -> bool {
         let asked_at = self.workers.get(key).map_or(self.started_at, |worker| worker.asked_at);
-        self.age(asked_at.max(self.started_at)) >= self.patience
+        self.age(asked_at.max(self.started_at)) >= self.grace_period
     }
 
     /// Returns the live workers of a queue by name, with their announcements. A new leader adds those of `listed` that
@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
     /// Updates the view after some seconds. A worker is a name, and the seconds since it has asked and was seen.
     async fn update(view: &mut View, seconds: u64, workers: &[(&str, u64, u64)]) {
@@ -135,7 +135,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_new_leader_gives_known_workers_time_unless_they_have_signed_off() {
-        let mut view = View::new(PATIENCE);
+        let mut view = View::new(GRACE_PERIOD);
         update(&mut view, 59, &[("left", 0, 0)]).await;
         assert_eq!((live(&view, &["left", "unseen"]), is_silent(&view, "unseen")), ("unseen".into(), false));
         update(&mut view, 1, &[]).await;
@@ -146,7 +146,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_counts_after_its_node_has_failed() {
-        let mut view = View::new(PATIENCE);
+        let mut view = View::new(GRACE_PERIOD);
         update(&mut view, 300, &[("w", 0, 0)]).await;
         update(&mut view, 59, &[("w", 200, 200)]).await;
         assert_eq!((is_silent(&view, "w"), view.present().count()), (false, 1));
@@ -158,7 +158,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_keep_a_worker_live_but_not_present() {
-        let mut view = View::new(PATIENCE);
+        let mut view = View::new(GRACE_PERIOD);
         update(&mut view, 300, &[("w", 200, 1)]).await;
         assert_eq!((live(&view, &[]), is_silent(&view, "w"), view.present().count()), ("w".into(), true, 0));
     }

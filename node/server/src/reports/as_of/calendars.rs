@@ -20,7 +20,7 @@ use campanile_api::problem::Problem;
 /// The calendars at an earlier time, with the previous versions that were kept then.
 pub(super) struct PastCalendars<'a> {
     history: &'a HistoryStore,
-    moment: LogPosition,
+    position: LogPosition,
     /// The first error of a lookup.
     failed: RefCell<Option<Problem>>,
 }
@@ -29,8 +29,8 @@ pub(super) struct PastCalendars<'a> {
 type Versions = (Arc<Calendar>, Vec<(Arc<Calendar>, Timestamp)>);
 
 impl<'a> PastCalendars<'a> {
-    pub(super) fn new(history: &'a HistoryStore, moment: LogPosition) -> Self {
-        Self { history, moment, failed: RefCell::default() }
+    pub(super) fn new(history: &'a HistoryStore, position: LogPosition) -> Self {
+        Self { history, position, failed: RefCell::default() }
     }
 
     /// Returns the first error, if a lookup has failed.
@@ -47,7 +47,7 @@ impl<'a> PastCalendars<'a> {
 
     fn read(&self, name: &str) -> Result<Option<Versions>, Problem> {
         let mut known = CalendarHistory::default();
-        let window = until_index(self.moment.index);
+        let window = until_index(self.position.index);
         for row in self.history.rows(calendar_named(name), window, Order::Descending) {
             let row = row?;
             if known.apply_event(name, row.at, row.event) {
@@ -68,7 +68,7 @@ impl CalendarLookup for PastCalendars<'_> {
     }
 
     fn version(&self) -> LogIndex {
-        LogIndex(self.moment.index)
+        LogIndex(self.position.index)
     }
 }
 

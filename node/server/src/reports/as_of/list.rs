@@ -15,7 +15,7 @@ use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
 
 /// Maximum number of schedules that are checked for one page, including those that did not exist at that time.
-const LOOKED_AT: usize = 2_000;
+const MAX_SCANNED_SCHEDULES: usize = 2_000;
 
 impl Reports<'_> {
     /// Returns a page of the schedules that existed at an earlier time. Slow.
@@ -44,18 +44,18 @@ impl PastState<'_> {
         after: Option<ScheduleUid>,
     ) -> Result<Page<ScheduleAsOf>, Problem> {
         let (mut items, mut last) = (Vec::new(), after);
-        for _ in 0..LOOKED_AT {
+        for _ in 0..MAX_SCANNED_SCHEDULES {
             let Some(uid) = self.next_uid(last)? else { return Ok(Page { items, next_page_token: None }) };
             if items.len() == filter.limit {
                 return Ok(Page { items, next_page_token: last.map(token_of) });
             }
             last = Some(uid);
-            if uid.index() > LogIndex(self.moment.index) {
+            if uid.index() > LogIndex(self.position.index) {
                 continue;
             }
-            let Some((defined, standing)) = self.state_of(uid)? else { continue };
-            if filter.selects(&defined.name, &defined.definition, &standing.state) {
-                items.push(self.show(uid, &defined, &standing, 1)?);
+            let Some((defined, past)) = self.state_of(uid)? else { continue };
+            if filter.selects(&defined.name, &defined.definition, &past.state) {
+                items.push(self.show(uid, &defined, &past, 1)?);
             }
         }
         Ok(Page { items, next_page_token: last.map(token_of) })

@@ -49,13 +49,13 @@ pub(super) struct LogPosition {
 }
 
 impl From<LogPosition> for Shown {
-    fn from(moment: LogPosition) -> Self {
-        Self { index: moment.index, at: Rfc3339(moment.at) }
+    fn from(position: LogPosition) -> Self {
+        Self { index: position.index, at: Rfc3339(position.at) }
     }
 }
 
 /// Finds the log position for a request.
-pub(super) fn find(
+pub(super) fn find_position(
     history: &HistoryStore,
     machine: &Machine,
     now: Timestamp,

@@ -14,30 +14,30 @@ use campanile_api::problem::{Code, Problem};
 
 /// Maximum number of index keys that are checked. Keys after the watermark can be manual runs, or times that were
 /// decided later.
-const LOOKED_AT: usize = 100_000;
+const MAX_SCANNED_KEYS: usize = 100_000;
 
 /// Returns the time up to which everything was decided: the newest decided time, or a later watermark that was set.
-pub(super) fn find(
+pub(super) fn find_watermark(
     history: &HistoryStore,
     uid: ScheduleUid,
-    standing: &ScheduleAt,
+    past: &ScheduleAt,
     series: Option<&Occurrences>,
-    moment: LogPosition,
+    position: LogPosition,
 ) -> Result<Timestamp, Problem> {
     // Nothing is decided before its time, except when a user moves the watermark forward. `past` includes that case.
-    let before = Some(moment.at.next_millis().as_millis());
-    let window = Window { after: Some(standing.watermark_at_least.as_millis()), before };
+    let before = Some(position.at.next_millis().as_millis());
+    let window = Window { after: Some(past.watermark_at_least.as_millis()), before };
     for (scanned, entry) in history.entries(uid, None, window, Order::Descending).enumerate() {
-        if scanned == LOOKED_AT {
+        if scanned == MAX_SCANNED_KEYS {
             let why = "the watermark was not found, because there are too many manual runs after it; use another \"as_of\"";
             return Err(Problem::new(Code::NotReady, why));
         }
         let entry = entry?;
-        if is_decided(history, entry, series, moment)? {
+        if is_decided(history, entry, series, position)? {
             return Ok(Timestamp::from_millis(entry.key.scheduled_at));
         }
     }
-    Ok(standing.watermark_at_least)
+    Ok(past.watermark_at_least)
 }
 
 /// Returns true if the row is the decision of a scheduled time and existed at that moment.
@@ -45,9 +45,9 @@ fn is_decided(
     history: &HistoryStore,
     entry: Entry,
     series: Option<&Occurrences>,
-    moment: LogPosition,
+    position: LogPosition,
 ) -> Result<bool, Problem> {
-    if entry.key.position.index > moment.index {
+    if entry.key.position.index > position.index {
         return Ok(false);
     }
     match entry.key.run {

@@ -4,7 +4,7 @@ use campanile_core::cron::timestamp_text;
 use campanile_core::time::{Span, Timestamp};
 
 /// The principal of changes that Campanile makes itself.
-const RULE: &str = "campanile";
+const SYSTEM_USER: &str = "campanile";
 
 /// Formats a time so that it can be used in another request.
 pub(super) fn format_time(at: Timestamp) -> String {
@@ -19,7 +19,7 @@ pub(super) fn format_duration(span: Span) -> String {
 /// Returns ` by ann`, or an empty text if the principal is not known.
 pub(super) fn by_user(who: Option<&str>) -> String {
     match who {
-        Some(RULE) => " automatically".to_owned(),
+        Some(SYSTEM_USER) => " automatically".to_owned(),
         Some(who) if !who.is_empty() => format!(" by {who}"),
         _ => String::new(),
     }

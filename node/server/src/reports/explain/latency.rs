@@ -12,32 +12,32 @@ use campanile_api::time::Rfc3339;
 
 /// Splits the time from the scheduled time to the end of the first run into steps, and explains the long ones. Returns
 /// nothing if there was no run. `cause` is the known reason for a late decision.
-pub(super) fn of(account: &OccurrenceRecord, cause: Option<String>) -> Vec<LatencyStep> {
-    let Some(firing) = account.firings.first() else { return Vec::new() };
-    let mut way = StepBuilder { last: firing.scheduled_at.0, hops: Vec::new() };
-    way.add_step("decided", None, firing.decided.at.0, |_| why_decided_late(account, firing, cause));
+pub(super) fn latency_steps(record: &OccurrenceRecord, cause: Option<String>) -> Vec<LatencyStep> {
+    let Some(firing) = record.firings.first() else { return Vec::new() };
+    let mut builder = StepBuilder { last: firing.scheduled_at.0, steps: Vec::new() };
+    builder.add_step("decided", None, firing.decided.at.0, |_| why_decided_late(record, firing, cause));
     for (index, attempt) in firing.attempts.iter().enumerate() {
         let before = index.checked_sub(1).and_then(|before| firing.attempts.get(before));
         let number = Some(attempt.number);
-        way.add_step("attempt_started", number, attempt.started_at.0, |_| match before {
-            None => late_start_reason(account, attempt),
+        builder.add_step("attempt_started", number, attempt.started_at.0, |_| match before {
+            None => late_start_reason(record, attempt),
             Some(before) => {
                 Some(format!("the wait before attempt {} after {}", attempt.number, ended(before)))
             }
         });
         if let Some(sent_at) = attempt.sent_at {
-            way.add_step("sent", number, sent_at.0, |_| Some("the node was slow to send it".into()));
+            builder.add_step("sent", number, sent_at.0, |_| Some("the node was slow to send it".into()));
         }
         if let Some(settled_at) = attempt.settled_at {
-            way.add_step("attempt_ended", number, settled_at.0, |_| Some(why_settled_late(attempt)));
+            builder.add_step("attempt_ended", number, settled_at.0, |_| Some(why_settled_late(attempt)));
         }
     }
-    way.hops
+    builder.steps
 }
 
 struct StepBuilder {
     last: Timestamp,
-    hops: Vec<LatencyStep>,
+    steps: Vec<LatencyStep>,
 }
 
 impl StepBuilder {
@@ -50,7 +50,7 @@ impl StepBuilder {
         because: impl FnOnce(Span) -> Option<String>,
     ) {
         let took = at.since(self.last);
-        self.hops.push(LatencyStep {
+        self.steps.push(LatencyStep {
             to: to.into(),
             attempt,
             at: Rfc3339(at),
@@ -61,7 +61,7 @@ impl StepBuilder {
     }
 }
 
-fn why_decided_late(account: &OccurrenceRecord, firing: &Firing, cause: Option<String>) -> Option<String> {
+fn why_decided_late(record: &OccurrenceRecord, firing: &Firing, cause: Option<String>) -> Option<String> {
     match &*firing.kind {
         "scheduled" | "catch_up" => {}
         "backfill" => return Some("a backfill started it then".into()),
@@ -71,7 +71,7 @@ fn why_decided_late(account: &OccurrenceRecord, firing: &Firing, cause: Option<S
     if cause.is_some() {
         return cause;
     }
-    if matches!(account.standing.state, ScheduleState::Paused { .. }) {
+    if matches!(record.past.state, ScheduleState::Paused { .. }) {
         return Some("the schedule was paused, and was resumed with catch-up".into());
     }
     let or_frozen =
@@ -79,12 +79,12 @@ fn why_decided_late(account: &OccurrenceRecord, firing: &Firing, cause: Option<S
     Some(format!("the leader was late{or_frozen}"))
 }
 
-fn late_start_reason(account: &OccurrenceRecord, attempt: &Attempt) -> Option<String> {
-    let definition = &account.definition.as_ref()?.definition;
+fn late_start_reason(record: &OccurrenceRecord, attempt: &Attempt) -> Option<String> {
+    let definition = &record.definition.as_ref()?.definition;
     if definition.target.ping().is_some() {
         return Some("it waited for a ping of the job".into());
     }
-    if let Some((other, at)) = account.held_by
+    if let Some((other, at)) = record.held_by
         && matches!(definition.policy.overlap, Overlap::QueueOne | Overlap::QueueAll | Overlap::Replace)
     {
         let rule = definition.policy.overlap.as_str();

@@ -17,7 +17,7 @@ const MINUTE: i64 = 60_000;
 #[derive(Debug, Default)]
 pub(super) struct OccurrenceCheck {
     /// Whether it is a scheduled time. `None` if this node cannot evaluate the definition.
-    pub(super) is: Option<bool>,
+    pub(super) is_scheduled: Option<bool>,
     /// The effect of daylight saving, if it is a scheduled time.
     pub(super) note: Option<DstEffect>,
     /// The last scheduled time before it.
@@ -69,7 +69,7 @@ pub(super) enum Dst {
 
 impl OccurrenceCheck {
     /// Checks a time against a definition, with the current calendars.
-    pub(super) fn of(
+    pub(super) fn new(
         definition: &Definition,
         state: &MachineState,
         at: Timestamp,
@@ -82,8 +82,8 @@ impl OccurrenceCheck {
             Err(bad) => return Self { error: Some(bad.to_string()), local, zone, ..Self::default() },
         };
         let own = series.next(at - Span::from_millis(1)).filter(|found| found.at == at);
-        let mut scheduled_at = Self {
-            is: Some(own.is_some()),
+        let mut check = Self {
+            is_scheduled: Some(own.is_some()),
             note: own.map(|found| found.note),
             before: series.prev(at),
             after: series.next(at),
@@ -94,10 +94,10 @@ impl OccurrenceCheck {
             ..Self::default()
         };
         if own.is_none() {
-            scheduled_at.same_minute = same_minute(&series, at);
-            scheduled_at.why_not(definition, state, at, planner.parse_cache());
+            check.same_minute = same_minute(&series, at);
+            check.why_not(definition, state, at, planner.parse_cache());
         }
-        scheduled_at
+        check
     }
 
     fn why_not(

@@ -14,44 +14,44 @@ use crate::history::pending;
 use campanile_api::explain::LatencyStep;
 
 /// Writes the whole explanation.
-pub(super) fn render(case: &ExplainContext<'_>, hops: &[LatencyStep]) -> String {
+pub(super) fn render(context: &ExplainContext<'_>, steps: &[LatencyStep]) -> String {
     let mut sentences = Vec::new();
-    match case.verdict {
-        Verdict::Fired => fired::render(case, hops, &mut sentences),
-        Verdict::Skipped => skipped::render(case, &mut sentences),
+    match context.verdict {
+        Verdict::Fired => render_fired(context, steps, &mut sentences),
+        Verdict::Skipped => render_skipped(context, &mut sentences),
         Verdict::NotScheduled | Verdict::Excluded | Verdict::OutsideWindow => {
-            specs::render(case, &mut sentences)
+            render_not_scheduled(context, &mut sentences)
         }
-        Verdict::NotCreated => sentences.push(not_created(case)),
+        Verdict::NotCreated => sentences.push(not_created(context)),
         Verdict::Deleted => {
-            sentences.push(format!("{}: it was deleted{}.", did_not_run(case), state_at(case)));
+            sentences.push(format!("{}: it was deleted{}.", did_not_run(context), state_at(context)));
         }
-        Verdict::Paused => paused(case, &mut sentences),
-        Verdict::Errored => errored(case, &mut sentences),
-        Verdict::Finished => finished(case, &mut sentences),
-        Verdict::Planned => planned(case, &mut sentences),
-        Verdict::Undecided => pending(case, &mut sentences),
+        Verdict::Paused => paused(context, &mut sentences),
+        Verdict::Errored => errored(context, &mut sentences),
+        Verdict::Finished => finished(context, &mut sentences),
+        Verdict::Planned => planned(context, &mut sentences),
+        Verdict::Undecided => undecided(context, &mut sentences),
         Verdict::Expired => sentences.push(format!(
             "It is no longer known whether {} ran at {}: the ledger only reaches back to {}.",
-            case.name,
-            format_time(case.at),
-            format_time(case.account.known_since)
+            context.name,
+            format_time(context.at),
+            format_time(context.record.known_since)
         )),
-        Verdict::MissingRecord => unaccounted(case, &mut sentences),
-        Verdict::Unknown => sentences.push(unknown(case)),
+        Verdict::MissingRecord => unaccounted(context, &mut sentences),
+        Verdict::Unknown => sentences.push(unknown(context)),
     }
-    sentences.extend(specs::moves(case));
-    sentences.extend(period(case));
-    if let Some((Hold::NamespaceLimit, ..)) = case.hold {
+    sentences.extend(moves(context));
+    sentences.extend(period(context));
+    if let Some((Hold::NamespaceLimit, ..)) = context.hold {
         sentences.push("Its namespace has reached its limit of firings now.".into());
     }
     sentences.join(" ")
 }
 
 /// Describes the period of a schedule that runs after others.
-fn period(case: &ExplainContext<'_>) -> Option<String> {
-    case.definition()?.upstream().first()?;
-    let Some(period) = &case.period else {
+fn period(context: &ExplainContext<'_>) -> Option<String> {
+    context.definition()?.upstream().first()?;
+    let Some(period) = &context.period else {
         return Some(
             "No schedule that it runs after has a recorded result for the period of that time.".into(),
         );
@@ -76,12 +76,12 @@ fn period(case: &ExplainContext<'_>) -> Option<String> {
 impl ExplainContext<'_> {
     /// The definition at that time.
     fn definition(&self) -> Option<&Definition> {
-        self.account.definition.as_ref().map(|in_force| &*in_force.definition)
+        self.record.definition.as_ref().map(|in_force| &*in_force.definition)
     }
 
     /// Describes the definition at that time, as a sentence.
     fn in_force(&self) -> Option<String> {
-        let in_force = self.account.definition.as_ref()?;
+        let in_force = self.record.definition.as_ref()?;
         let since = in_force.since.map_or_else(
             || "as far back as the ledger reaches".to_owned(),
             |at| format!("since {}", format_time(at)),
@@ -97,105 +97,105 @@ impl ExplainContext<'_> {
 }
 
 /// Returns `a/b did not run at 2026-…`.
-fn did_not_run(case: &ExplainContext<'_>) -> String {
-    let did = if case.at > case.now { "will not run" } else { "did not run" };
-    format!("{} {did} at {}", case.name, format_time(case.at))
+fn did_not_run(context: &ExplainContext<'_>) -> String {
+    let did = if context.at > context.now { "will not run" } else { "did not run" };
+    format!("{} {did} at {}", context.name, format_time(context.at))
 }
 
 /// Returns ` by ann at 2026-…` for the last change of the state.
-fn state_at(case: &ExplainContext<'_>) -> String {
-    let standing = &case.account.standing;
-    format!("{}{}", by_user(standing.by.as_deref()), since(standing.since))
+fn state_at(context: &ExplainContext<'_>) -> String {
+    let past = &context.record.past;
+    format!("{}{}", by_user(past.by.as_deref()), since(past.since))
 }
 
-fn not_created(case: &ExplainContext<'_>) -> String {
-    let created = case.account.created_later.clone().or_else(|| {
-        let in_force = case.account.definition.as_ref()?;
+fn not_created(context: &ExplainContext<'_>) -> String {
+    let created = context.record.created_later.clone().or_else(|| {
+        let in_force = context.record.definition.as_ref()?;
         Some((in_force.since.unwrap_or(in_force.mark), in_force.by.clone()))
     });
     let Some((at, who)) = created else {
-        return format!("{}: it did not exist yet.", did_not_run(case));
+        return format!("{}: it did not exist yet.", did_not_run(context));
     };
     format!(
         "{}: it did not exist yet. It was created{} at {}, and only runs after that.",
-        did_not_run(case),
+        did_not_run(context),
         by_user(Some(&who)),
         format_time(at)
     )
 }
 
-fn paused(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    let standing = &case.account.standing;
-    let is = if case.at > case.now { "has been" } else { "was" };
-    sentences.push(format!("{}: it {is} paused{}{}.", did_not_run(case), state_at(case), note(case)));
-    if let Some(until) = standing.until() {
+fn paused(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+    let past = &context.record.past;
+    let is = if context.at > context.now { "has been" } else { "was" };
+    sentences.push(format!("{}: it {is} paused{}{}.", did_not_run(context), state_at(context), note(context)));
+    if let Some(until) = past.until() {
         sentences.push(format!("The pause is set to end at {}.", format_time(until)));
     }
     sentences.push("Its specs include that time, but a paused schedule does not run.".into());
-    sentences.extend(case.in_force());
+    sentences.extend(context.in_force());
 }
 
 /// Returns `, with the note "…"`, or an empty text if there is no note.
-fn note(case: &ExplainContext<'_>) -> String {
-    case.account.standing.note().map_or_else(String::new, |note| format!(", with the note \"{note}\""))
+fn note(context: &ExplainContext<'_>) -> String {
+    context.record.past.note().map_or_else(String::new, |note| format!(", with the note \"{note}\""))
 }
 
-fn errored(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    let why = case.account.standing.note().or(case.scheduled_at.error.as_deref());
+fn errored(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+    let why = context.record.past.note().or(context.check.error.as_deref());
     sentences.push(format!(
         "{}: it changed to the state errored{}, because it could not be evaluated: {}.",
-        did_not_run(case),
-        since(case.account.standing.since),
+        did_not_run(context),
+        since(context.record.past.since),
         why.unwrap_or("the reason is no longer known")
     ));
     sentences.push("Edit or resume the schedule to run it again.".into());
 }
 
-fn finished(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    let at = case.account.finished_at.or(case.account.standing.since);
-    let max = case.definition().and_then(|definition| definition.max_firings);
+fn finished(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+    let at = context.record.finished_at.or(context.record.past.since);
+    let max = context.definition().and_then(|definition| definition.max_firings);
     let why = match max {
         Some(1) => "it had run once (max_firings 1)".to_owned(),
         Some(max) => format!("it had run {max} times (max_firings)"),
         None => "it had no more scheduled times".to_owned(),
     };
-    sentences.push(format!("{}: it was finished{}, because {why}.", did_not_run(case), since(at)));
-    sentences.extend(case.in_force());
+    sentences.push(format!("{}: it was finished{}, because {why}.", did_not_run(context), since(at)));
+    sentences.extend(context.in_force());
 }
 
-fn planned(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    sentences.push(match &case.hold {
+fn planned(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+    sentences.push(match &context.hold {
         Some((Hold::Freeze(freeze), Times::Skipped, _)) => {
-            format!("{}: it is inside {}.", did_not_run(case), pending::window(freeze))
+            format!("{}: it is inside {}.", did_not_run(context), pending::describe_window(freeze))
         }
-        Some((_, Times::CatchUp, why)) => format!("{}: {why}. {}", did_not_run(case), after_hold(case)),
-        Some((.., why)) => format!("{}: {why}.", did_not_run(case)),
-        None => format!("{} will run at {}, if nothing changes.", case.name, format_time(case.at)),
+        Some((_, Times::CatchUp, why)) => format!("{}: {why}. {}", did_not_run(context), after_hold(context)),
+        Some((.., why)) => format!("{}: {why}.", did_not_run(context)),
+        None => format!("{} will run at {}, if nothing changes.", context.name, format_time(context.at)),
     });
-    if let Some(until) = case.account.standing.until() {
+    if let Some(until) = context.record.past.until() {
         sentences.push(format!("It is paused now, and the pause ends at {}.", format_time(until)));
     }
-    sentences.extend(specs::dst_of(case));
-    sentences.extend(case.in_force());
+    sentences.extend(dst_effect(context));
+    sentences.extend(context.in_force());
 }
 
-const fn after_hold(case: &ExplainContext<'_>) -> &'static str {
-    match case.runs_after_freeze {
+const fn after_hold(context: &ExplainContext<'_>) -> &'static str {
+    match context.runs_after_freeze {
         Some(true) => "Then it runs late.",
         Some(false) => "Then it is skipped, by its catch_up rule.",
         None => "Then catch_up decides.",
     }
 }
 
-fn pending(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    sentences.push(format!("{} was due at {}, but is not decided yet.", case.name, format_time(case.at)));
-    sentences.push(match case.watermark_now {
-        _ if !case.is_led => {
+fn undecided(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+    sentences.push(format!("{} was due at {}, but is not decided yet.", context.name, format_time(context.at)));
+    sentences.push(match context.watermark_now {
+        _ if !context.has_leader => {
             "There is no leader now. The next leader will decide it late, with the same scheduled time."
                 .to_owned()
         }
-        _ if let Some((Hold::Freeze(freeze), Times::CatchUp, _)) = &case.hold => {
-            format!("It waits for the end of {}. {}", pending::window(freeze), after_hold(case))
+        _ if let Some((Hold::Freeze(freeze), Times::CatchUp, _)) = &context.hold => {
+            format!("It waits for the end of {}. {}", pending::describe_window(freeze), after_hold(context))
         }
         Some(mark) => {
             format!(
@@ -205,45 +205,45 @@ fn pending(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
         }
         None => "The leader has not reached it yet.".to_owned(),
     });
-    sentences.extend(case.in_force());
+    sentences.extend(context.in_force());
 }
 
-fn unknown(case: &ExplainContext<'_>) -> String {
-    let (name, at) = (case.name, format_time(case.at));
-    if !case.account.search_complete {
+fn unknown(context: &ExplainContext<'_>) -> String {
+    let (name, at) = (context.name, format_time(context.at));
+    if !context.record.search_complete {
         return format!(
             "It is not known whether {name} ran at {at}: it has too many newer runs to search all of them. List \
              its firings around that time instead."
         );
     }
-    let why = case.scheduled_at.error.as_deref().unwrap_or("its definition is no longer known");
+    let why = context.check.error.as_deref().unwrap_or("its definition is no longer known");
     format!("It is not known whether {name} was due at {at}: {why}. Nothing was decided for that time.")
 }
 
-fn unaccounted(case: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+fn unaccounted(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
     sentences.push(format!(
         "The ledger has no record for {} at {}, although its specs include that time.",
-        case.name,
-        format_time(case.at)
+        context.name,
+        format_time(context.at)
     ));
     sentences.push(
         "That is correct if a calendar or the time zone data have changed since. Otherwise a record is missing: run \
          `campanile verify`."
             .into(),
     );
-    sentences.extend(case.in_force());
+    sentences.extend(context.in_force());
 }
 
 /// Returns the local time and the time zone, for sentences about daylight saving.
-fn zone_clock(case: &ExplainContext<'_>) -> String {
-    let zone = &case.scheduled_at.zone;
-    case.scheduled_at.local.as_ref().map_or_else(|| zone.clone(), |local| format!("{local} in {zone}"))
+fn zone_clock(context: &ExplainContext<'_>) -> String {
+    let zone = &context.check.zone;
+    context.check.local.as_ref().map_or_else(|| zone.clone(), |local| format!("{local} in {zone}"))
 }
 
 /// Describes how daylight saving removed a time from the schedule.
-fn dst(case: &ExplainContext<'_>) -> Option<String> {
-    let zone = &case.scheduled_at.zone;
-    Some(match case.scheduled_at.dst? {
+fn dst_removal(context: &ExplainContext<'_>) -> Option<String> {
+    let zone = &context.check.zone;
+    Some(match context.check.dst? {
         Dst::MovedTo(at) => format!(
             "The clocks of {zone} went forward around then, and the scheduled wall time did not exist: it was \
              due at {}, the first time after the gap.",

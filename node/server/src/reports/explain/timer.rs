@@ -17,9 +17,9 @@ use campanile_api::time::Rfc3339;
 use campanile_api::timer::{FoundTimers, Timer, TimerExplanation};
 
 /// Maximum number of schedules whose history is searched for a key.
-const SEARCHED: usize = 5_000;
+const MAX_SEARCHED: usize = 5_000;
 /// Maximum number of timers that a search returns.
-const FOUND: usize = 100;
+const MAX_FOUND: usize = 100;
 
 impl Reports<'_> {
     /// Explains what happened last to the timer with a key.
@@ -77,14 +77,14 @@ impl Reports<'_> {
                 !schedule.definition.specs.is_empty(),
             )
         });
-        let mut found = FoundTimers { items: Vec::new(), complete: all.len() <= SEARCHED };
-        for schedule in all.into_iter().take(SEARCHED) {
+        let mut found = FoundTimers { items: Vec::new(), complete: all.len() <= MAX_SEARCHED };
+        for schedule in all.into_iter().take(MAX_SEARCHED) {
             let waits = machine.timers_of(schedule.uid).is_some_and(|set| set.get(key).is_some());
             if waits || self.history.may_know_timer(schedule.uid, key)? {
                 let explanation = self.explain_timer(machine, &schedule.name, key)?;
                 found.items.extend(Some(explanation).filter(|it| it.verdict != "unknown"));
             }
-            if found.items.len() == FOUND {
+            if found.items.len() == MAX_FOUND {
                 return Ok(FoundTimers { complete: false, ..found });
             }
         }
@@ -97,7 +97,7 @@ fn waits(machine: &Machine, at: Timestamp, schedule: &Schedule, now: Timestamp) 
     let why = if schedule.is_paused() {
         " It cannot fire before the schedule is resumed.".to_owned()
     } else if let Some(hold) = hold::planned(machine, schedule).find(keeps) {
-        let why = pending::of_hold(machine, &schedule.definition, hold);
+        let why = pending::describe_hold(machine, &schedule.definition, hold);
         format!(" It cannot fire then, and can still be moved or cancelled: {why}.")
     } else if at <= now && schedule.unfinished >= MAX_UNFINISHED {
         format!(

@@ -64,60 +64,60 @@ impl Verdict {
 }
 
 /// Classifies a time. Checks the ledger rows first, then the retention, the specs, and the state of the schedule.
-pub(super) fn classify(case: &ExplainContext<'_>) -> Verdict {
-    let (account, at) = (case.account, case.at);
-    if !account.firings.is_empty() {
+pub(super) fn classify(context: &ExplainContext<'_>) -> Verdict {
+    let (record, at) = (context.record, context.at);
+    if !record.firings.is_empty() {
         return Verdict::Fired;
     }
-    if account.skip.is_some() {
+    if record.skip.is_some() {
         return Verdict::Skipped;
     }
-    if account.created_later.is_some() {
+    if record.created_later.is_some() {
         return Verdict::NotCreated;
     }
-    if account.standing.is_deleted {
+    if record.past.is_deleted {
         return Verdict::Deleted;
     }
-    if at < account.known_since && at <= case.now {
+    if at < record.known_since && at <= context.now {
         return Verdict::Expired;
     }
-    match case.scheduled_at.is {
-        Some(true) => of_time(case),
-        Some(false) if case.scheduled_at.excluded.is_some() => Verdict::Excluded,
-        Some(false) if case.scheduled_at.outside.is_some() => Verdict::OutsideWindow,
+    match context.check.is_scheduled {
+        Some(true) => classify_scheduled_time(context),
+        Some(false) if context.check.excluded.is_some() => Verdict::Excluded,
+        Some(false) if context.check.outside.is_some() => Verdict::OutsideWindow,
         Some(false) => Verdict::NotScheduled,
-        None if matches!(account.standing.state, ScheduleState::Errored { .. }) => Verdict::Errored,
+        None if matches!(record.past.state, ScheduleState::Errored { .. }) => Verdict::Errored,
         None => Verdict::Unknown,
     }
 }
 
-fn of_time(case: &ExplainContext<'_>) -> Verdict {
-    let (account, at) = (case.account, case.at);
-    let ends = account.standing.until().is_some_and(|until| until <= at);
-    match &account.standing.state {
+fn classify_scheduled_time(context: &ExplainContext<'_>) -> Verdict {
+    let (record, at) = (context.record, context.at);
+    let ends = record.past.until().is_some_and(|until| until <= at);
+    match &record.past.state {
         ScheduleState::Paused { .. } if !ends => return Verdict::Paused,
         ScheduleState::Errored { .. } => return Verdict::Errored,
         ScheduleState::Finished => return Verdict::Finished,
-        _ if used_up(case) => return Verdict::Finished,
+        _ if reached_max_firings(context) => return Verdict::Finished,
         _ => {}
     }
     let begins_later =
         |definition: &super::ActiveDefinition| definition.mark >= at && definition.revision == 1;
-    if account.definition.as_ref().is_some_and(begins_later) {
+    if record.definition.as_ref().is_some_and(begins_later) {
         return Verdict::NotCreated;
     }
-    match case.watermark_now {
-        _ if at > case.now => Verdict::Planned,
+    match context.watermark_now {
+        _ if at > context.now => Verdict::Planned,
         Some(mark) if mark < at => Verdict::Undecided,
-        _ if !account.search_complete => Verdict::Unknown,
+        _ if !record.search_complete => Verdict::Unknown,
         _ => Verdict::MissingRecord,
     }
 }
 
 /// Returns true if the schedule reached `max_firings` at or before this time. Later times were then not decided.
-fn used_up(case: &ExplainContext<'_>) -> bool {
-    let account = case.account;
-    let is_bounded = account.definition.as_ref().is_some_and(|it| it.definition.max_firings.is_some());
-    let finished = account.finished_at.unwrap_or(Timestamp::NEVER);
-    is_bounded && finished <= case.now && finished >= case.at
+fn reached_max_firings(context: &ExplainContext<'_>) -> bool {
+    let record = context.record;
+    let is_bounded = record.definition.as_ref().is_some_and(|it| it.definition.max_firings.is_some());
+    let finished = record.finished_at.unwrap_or(Timestamp::NEVER);
+    is_bounded && finished <= context.now && finished >= context.at
 }

@@ -21,7 +21,7 @@ use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
 
 /// Maximum number of changes of a schedule that are searched for pauses.
-const CHANGES: usize = 200;
+const MAX_CHANGES: usize = 200;
 const ZERO: Span = Span::from_millis(0);
 
 /// The firings of one bucket with the same state.
@@ -49,19 +49,19 @@ impl Reports<'_> {
     ) -> Result<Lanes, Problem> {
         let now = self.now().max(machine.clock());
         let (from, to) = query.resolve(now)?;
-        let grid = BucketGrid::of(from, to, buckets);
+        let grid = BucketGrid::new(from, to, buckets);
         let schedules: Vec<&Schedule> =
             names.iter().filter_map(|name| machine.named(name)).map(|schedule| &**schedule).collect();
         let mut marks: Vec<Vec<Mark>> = schedules.iter().map(|_| Vec::new()).collect();
         let complete = self.history.results(machine, &schedules, &(from..to), |index, past| {
             add(&mut marks[index], grid.index_of(past.id.scheduled_at), past, machine);
         })?;
-        let work = report_budget();
+        let budget = report_budget();
         let mut lanes = Vec::with_capacity(schedules.len());
         for (schedule, marks) in schedules.into_iter().zip(marks) {
             let mut planned = UpcomingCounts::empty(grid.count);
-            if to > now && !work.is_over() {
-                self.add_planned(machine, &grid, now, schedule, &work, &mut planned);
+            if to > now && !budget.is_over() {
+                self.add_planned(machine, &grid, now, schedule, &budget, &mut planned);
             }
             lanes.push(Lane {
                 schedule: schedule.name.to_string(),
@@ -97,11 +97,11 @@ impl Reports<'_> {
             let is_pause = match changed.change {
                 ChangeKind::Paused => true,
                 ChangeKind::Resumed | ChangeKind::Errored | ChangeKind::Finished => false,
-                _ if scanned < CHANGES => return Ok(ControlFlow::On),
-                _ => return Ok(ControlFlow::Enough),
+                _ if scanned < MAX_CHANGES => return Ok(ControlFlow::Continue(())),
+                _ => return Ok(ControlFlow::Break(())),
             };
             let Some(EventRow { at, .. }) = history.row_of(&changed.entry)? else {
-                return Ok(ControlFlow::Enough);
+                return Ok(ControlFlow::Break(()));
             };
             if !is_pause {
                 end = Some(at);
@@ -111,7 +111,7 @@ impl Reports<'_> {
                 // It was paused again, with another note or end.
                 later.0 = at;
             }
-            Ok(if at > from && scanned < CHANGES { ControlFlow::On } else { ControlFlow::Enough })
+            Ok(if at > from && scanned < MAX_CHANGES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
         if let Some(end) = end.filter(|_| schedule.is_paused() && pauses.is_empty()) {
             // Retention has dropped the start.

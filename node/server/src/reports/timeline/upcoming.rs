@@ -13,9 +13,9 @@ use crate::planners::report_budget;
 use crate::reports::Reports;
 
 /// Maximum number of schedules whose future times are counted. Those that are due first are included.
-const SCHEDULES: usize = 10_000;
+const MAX_SCHEDULES: usize = 10_000;
 /// Up to this number, the scheduled times of a schedule are listed one by one. Above it, each bucket is counted.
-const WALKED: u64 = 500;
+const MAX_ENUMERATED: u64 = 500;
 
 /// The number of future scheduled times, by the current definitions and calendars and this node's time zone data.
 #[derive(Debug)]
@@ -38,14 +38,14 @@ impl UpcomingCounts {
         series: &Occurrences,
         after: Timestamp,
         left: u64,
-        work: &SearchBudget,
+        budget: &SearchBudget,
     ) {
         let until = grid.to - Span::from_millis(1);
-        let all = series.count_with(after, until, work).min(left);
-        if all <= WALKED {
+        let all = series.count_with(after, until, budget).min(left);
+        if all <= MAX_ENUMERATED {
             let mut last = after;
             for _ in 0..all {
-                let Some((_, next)) = series.next_of(last, work) else { break };
+                let Some((_, next)) = series.next_of(last, budget) else { break };
                 last = next.at;
                 if let Some(count) = self.counts.get_mut(grid.index_of(last)) {
                     *count += 1;
@@ -58,7 +58,7 @@ impl UpcomingCounts {
             let end = grid.end(index) - Span::from_millis(1);
             let start = (grid.start(index) - Span::from_millis(1)).max(after);
             if end > start && left > 0 {
-                let some = series.count_with(start, end, work).min(left);
+                let some = series.count_with(start, end, budget).min(left);
                 self.counts[index] += some;
                 left -= some;
             }
@@ -80,19 +80,19 @@ impl Reports<'_> {
         if grid.to <= now {
             return planned;
         }
-        let work = report_budget();
+        let budget = report_budget();
         let due = machine.due().schedules().take_while(|(at, _)| *at < grid.to).map(|(_, uid)| uid);
         let chosen: Box<dyn Iterator<Item = ScheduleUid>> = match uid {
             Some(uid) => Box::new(std::iter::once(uid)),
             None => Box::new(due),
         };
         for (scanned, schedule) in chosen.filter_map(|uid| machine.schedule(uid)).enumerate() {
-            if scanned == SCHEDULES || work.is_over() {
+            if scanned == MAX_SCHEDULES || budget.is_over() {
                 planned.complete = false;
                 break;
             }
             if namespaces.includes(&schedule.name) {
-                self.add_planned(machine, grid, now, schedule, &work, &mut planned);
+                self.add_planned(machine, grid, now, schedule, &budget, &mut planned);
             }
         }
         planned
@@ -105,7 +105,7 @@ impl Reports<'_> {
         grid: &BucketGrid,
         now: Timestamp,
         schedule: &Schedule,
-        work: &SearchBudget,
+        budget: &SearchBudget,
         planned: &mut UpcomingCounts,
     ) {
         if !schedule.is_active() {
@@ -114,7 +114,7 @@ impl Reports<'_> {
         // A definition that this node cannot evaluate has no scheduled times to show.
         if let Ok(series) = self.planners.with(|planner| planner.series(machine, &schedule.definition)) {
             let after = schedule.watermark.max(now).max(grid.from - Span::from_millis(1));
-            planned.add(grid, &series, after, left(schedule), work);
+            planned.add(grid, &series, after, left(schedule), budget);
         }
     }
 }

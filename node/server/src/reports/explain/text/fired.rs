@@ -7,45 +7,45 @@ use crate::reports::explain::format::{format_duration, format_time, plural};
 use campanile_api::explain::LatencyStep;
 use campanile_api::firing::{Attempt, Firing, LeaseHolder};
 
-pub(super) fn render(case: &ExplainContext<'_>, hops: &[LatencyStep], sentences: &mut Vec<String>) {
-    let Some(first) = case.account.main_firing() else { return };
-    sentences.push(result(case, first));
+pub(super) fn render_fired(context: &ExplainContext<'_>, steps: &[LatencyStep], sentences: &mut Vec<String>) {
+    let Some(first) = context.record.main_firing() else { return };
+    sentences.push(result(context, first));
     sentences.push(origin(first));
-    sentences.extend(on_workers(&case.account.firings));
-    sentences.extend(after_skip(case));
-    sentences.extend(specs::dst_of(case));
-    sentences.extend(hops.iter().filter_map(slow));
-    sentences.extend(again(&case.account.firings));
-    sentences.extend(case.in_force());
+    sentences.extend(on_workers(&context.record.firings));
+    sentences.extend(after_skip(context));
+    sentences.extend(dst_effect(context));
+    sentences.extend(steps.iter().filter_map(slow));
+    sentences.extend(reruns(&context.record.firings));
+    sentences.extend(context.in_force());
 }
 
 /// Describes the result or the progress. A run counts as started when its first attempt has started.
-fn result(case: &ExplainContext<'_>, firing: &Firing) -> String {
-    let name = case.name;
+fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
+    let name = context.name;
     let is_own_instant = matches!(&*firing.kind, "scheduled" | "catch_up" | "backfill" | "rerun");
-    let at = format!("{} {}", if is_own_instant { "for" } else { "at" }, format_time(case.at));
+    let at = format!("{} {}", if is_own_instant { "for" } else { "at" }, format_time(context.at));
     let attempts = firing.attempts.len() as u64;
     let Some(last) = firing.attempts.last() else {
-        let due = format!("{name} was due at {}", format_time(case.at));
+        let due = format!("{name} was due at {}", format_time(context.at));
         return match &*firing.state {
-            "queued" | "waiting" | "running" => format!("{due} and has not started: {}.", pending(case)),
-            _ => format!("{due} and never started: {}.", why(firing)),
+            "queued" | "waiting" | "running" => format!("{due} and has not started: {}.", waits_for(context)),
+            _ => format!("{due} and never started: {}.", end_reason(firing)),
         };
     };
     match &*firing.state {
         "succeeded" if attempts == 1 => format!("{name} ran {at} and succeeded{}.", status(last)),
         "succeeded" => format!("{name} ran {at} and succeeded at attempt {attempts}{}.", status(last)),
         "failed" => {
-            format!("{name} ran {at} and failed after {}: {}.", plural(attempts, "attempt"), why(firing))
+            format!("{name} ran {at} and failed after {}: {}.", plural(attempts, "attempt"), end_reason(firing))
         }
         "timed_out" => {
-            format!("{name} ran {at} and timed out after {}: {}.", plural(attempts, "attempt"), why(firing))
+            format!("{name} ran {at} and timed out after {}: {}.", plural(attempts, "attempt"), end_reason(firing))
         }
-        "cancelled" => format!("{name} ran {at} and was cancelled: {}.", why(firing)),
+        "cancelled" => format!("{name} ran {at} and was cancelled: {}.", end_reason(firing)),
         "unknown" if matches!(last.holder, LeaseHolder::Worker(_)) => {
             format!(
                 "{name} ran {at}, and its result is unknown: {}. With at_most_once it is not started again.",
-                why(firing)
+                end_reason(firing)
             )
         }
         "unknown" => format!(
@@ -58,19 +58,19 @@ fn result(case: &ExplainContext<'_>, firing: &Firing) -> String {
         _ => format!(
             "{name} has not succeeded {at} yet: attempt {} ended with {}, and {}.",
             last.number,
-            why(firing),
-            pending(case)
+            end_reason(firing),
+            waits_for(context)
         ),
     }
 }
 
 /// Returns what the run waits for.
-fn pending<'a>(case: &'a ExplainContext<'_>) -> &'a str {
-    case.pending.as_deref().unwrap_or("the reason is not known on this node yet")
+fn waits_for<'a>(context: &'a ExplainContext<'_>) -> &'a str {
+    context.pending.as_deref().unwrap_or("the reason is not known on this node yet")
 }
 
 /// Returns why the run ended, or why its last attempt did.
-fn why(firing: &Firing) -> String {
+fn end_reason(firing: &Firing) -> String {
     let of_attempt =
         |attempt: &Attempt| match (attempt.outcome.as_deref().unwrap_or_default(), attempt.status) {
             (_, Some(status)) => format!("status {status}"),
@@ -106,8 +106,8 @@ fn origin(firing: &Firing) -> String {
 }
 
 /// Adds that the time was skipped at first.
-fn after_skip(case: &ExplainContext<'_>) -> Option<String> {
-    let skip = case.account.skip.as_ref()?;
+fn after_skip(context: &ExplainContext<'_>) -> Option<String> {
+    let skip = context.record.skip.as_ref()?;
     Some(format!(
         "Before that it had been skipped ({}) at {}.",
         skip.reason.as_str(),
@@ -128,10 +128,10 @@ fn holder(attempt: &Attempt) -> String {
 }
 
 /// Describes a step that took long.
-fn slow(hop: &LatencyStep) -> Option<String> {
-    let because = hop.cause.as_ref()?;
-    let took = format_duration(Span::from_millis(hop.ms));
-    let step = match (&*hop.to, hop.attempt) {
+fn slow(step: &LatencyStep) -> Option<String> {
+    let because = step.cause.as_ref()?;
+    let took = format_duration(Span::from_millis(step.ms));
+    let until = match (&*step.to, step.attempt) {
         ("decided", _) => "until it was decided".to_owned(),
         ("attempt_started", Some(1)) => "until its first attempt started".to_owned(),
         ("attempt_started", Some(number)) => format!("until attempt {number} started"),
@@ -139,7 +139,7 @@ fn slow(hop: &LatencyStep) -> Option<String> {
         (_, Some(number)) => format!("until attempt {number} was settled"),
         (_, None) => return None,
     };
-    Some(format!("{took} passed {step}: {because}."))
+    Some(format!("{took} passed {until}: {because}."))
 }
 
 /// Lists the firings of the first workers, if each worker has its own.
@@ -152,7 +152,7 @@ fn on_workers(firings: &[Firing]) -> Option<String> {
 }
 
 /// Describes further runs for the same scheduled time. The firings of other workers do not count.
-fn again(firings: &[Firing]) -> Option<String> {
+fn reruns(firings: &[Firing]) -> Option<String> {
     let first = firings.first()?;
     let is_later = |firing: &&Firing| firing.decided.index != first.decided.index;
     let last = firings.iter().rfind(is_later)?;
