@@ -1,8 +1,8 @@
 //! The wall clock of a node. Only this module reads it; all other code receives the time as a parameter.
 //!
-//! A node's clock ignores short jumps ahead ([`Clock::without_leaps`]). [`skew`] checks whether it differs too much from
-//! the peers. Tests can move the clock of a running node with a file ([`Clock::for_node`]), and simulations provide
-//! their own ([`Clock::from_source`]).
+//! A node's clock ignores short jumps ahead ([`Clock::without_leaps`]). [`skew`] checks whether it differs too much
+//! from the peers. Tests can move the clock of a running node with a file ([`Clock::for_node`]), and simulations
+//! provide their own ([`Clock::from_source`]).
 
 mod leap;
 pub mod skew;

@@ -100,8 +100,13 @@ pub struct DispatchContext {
 pub async fn run(context: DispatchContext, drain: CancellationToken, stop: CancellationToken) {
     let watcher = CancellationWatcher::new(Arc::clone(&context.quorum), Arc::clone(&context.limiter));
     let affinity = ScheduleAffinity::new(&*context.quorum);
-    let dispatcher =
-        Dispatcher { context, affinity, refreshed_at: Instant::now(), clock_ahead_by: Span::ZERO, failing: false };
+    let dispatcher = Dispatcher {
+        context,
+        affinity,
+        refreshed_at: Instant::now(),
+        clock_ahead_by: Span::ZERO,
+        failing: false,
+    };
     tokio::join!(dispatcher.run(drain, stop.clone()), watcher.run(stop));
 }
 

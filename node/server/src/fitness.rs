@@ -14,8 +14,6 @@
 //! **fitter**. So a fault that affects all nodes stops no work that they can still do, and the leadership cannot move
 //! in a cycle.
 
-mod judge;
-mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -23,11 +21,21 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use campanile_api::ledger::hex;
+use campanile_api::time::Rfc3339;
 use campanile_core::id::NodeId;
+use campanile_core::time::{Span, Timestamp};
+use campanile_raft::AwaitedSnapshot;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
 
-pub(crate) use judge::{Facts, clock_jump};
-pub use settings::{Difference, SharedSettings};
+use crate::clock::skew::{ClockJump, ClockSkew, ClockSkewPolicy};
+
+/// The number of committed entries that a node may lack.
+const MAX_LAG: u64 = 10_000;
+/// The setting whose value is the list of the ids of a node's keys. Every release reports these.
+const KEY_FILE_SETTING: &str = "secrets.key_file";
 
 /// What makes a node unfit, in order of increasing severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -113,6 +121,38 @@ pub struct Fitness {
 /// Returns the current [`Fitness`]. The default is that of a single node that is fit.
 #[derive(Clone)]
 pub struct FitnessSource(Arc<dyn Fn() -> Arc<Fitness> + Send + Sync>);
+
+/// What is known about a node, apart from its role and its keys.
+#[derive(Debug, Clone)]
+pub(crate) struct Facts {
+    /// False if it lacks what the leader had committed some seconds ago.
+    pub(crate) is_caught_up: bool,
+    /// The number of committed entries that it lacks.
+    pub(crate) lag: u64,
+    /// The snapshot that it waits for.
+    pub(crate) snapshot: Option<AwaitedSnapshot>,
+    /// The time of its clock.
+    pub(crate) now: Timestamp,
+    /// How far its clock is from the clocks of a quorum.
+    pub(crate) skew: ClockSkew,
+    /// The log's time.
+    pub(crate) log_time: Timestamp,
+}
+
+/// The settings that must be the same on all nodes, as a hash for each key of the configuration. Nodes exchange only
+/// these hashes, never the values. Different releases compare the keys that both know, so the hash function must never
+/// change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedSettings(BTreeMap<String, String>);
+
+/// Nodes whose settings differ from those of the others.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Difference {
+    /// The nodes that do not have the most frequent value. All nodes, if there is no such value.
+    pub nodes: Vec<NodeId>,
+    /// The keys of the configuration.
+    pub settings: Vec<String>,
+}
 
 impl Cause {
     /// Returns its name in the API.
@@ -258,6 +298,40 @@ impl Fitness {
     fn may_be_held(&self, key: &str) -> bool {
         self.has_unknown_voter() || self.nodes().any(|node| node.has_key(key))
     }
+
+    /// Returns the verdict about one of the nodes: the most severe cause that applies. It does not depend on the
+    /// verdicts about the nodes that have responded.
+    pub(crate) fn evaluate(&self, node: &NodeFitness, facts: &Facts, policy: ClockSkewPolicy) -> Verdict {
+        let unfit =
+            check_data(node, facts).or_else(|| check_clock(facts, policy)).or_else(|| self.check_keys(node));
+        unfit.map_or(Verdict::Fit, Verdict::Unfit)
+    }
+
+    /// Checks that a node has the keys of the cluster, which are those of the stored secrets. If no node has any of
+    /// these, it needs the key with which a majority would encrypt the next secret.
+    fn check_keys(&self, node: &NodeFitness) -> Option<Unfit> {
+        let usable = self.stored_keys.iter().filter(|(key, _)| self.may_be_held(key));
+        let (key, unreadable_secrets) = match usable.clone().next() {
+            Some(_) => {
+                let missing = usable.filter(|(key, _)| !node.has_key(key));
+                (missing.clone().next()?.0, missing.map(|(_, count)| count).sum())
+            }
+            None => (self.key_of_majority().filter(|key| !node.has_key(key))?, 0),
+        };
+        let detail = format!(
+            "it lacks the key {key} for secrets: use the same secrets.key_file on all nodes, with every key that is in \
+             use, and restart the node"
+        );
+        Some(Unfit { cause: Cause::SecretsKey, unreadable_secrets, detail })
+    }
+
+    fn key_of_majority(&self) -> Option<&String> {
+        let first_keys = self.nodes().filter(|node| node.is_voter).map(|node| node.keys().first());
+        let has_majority = |key: &&String| {
+            2 * first_keys.clone().filter(|other| *other == Some(*key)).count() > first_keys.clone().count()
+        };
+        first_keys.clone().flatten().find(has_majority)
+    }
 }
 
 impl FitnessSource {
@@ -282,8 +356,115 @@ impl fmt::Debug for FitnessSource {
     }
 }
 
+impl SharedSettings {
+    /// Hashes settings. Four bytes are enough to find a mistake, and too few to identify a value.
+    pub fn of<'a>(values: impl IntoIterator<Item = (&'a str, Value)>) -> Self {
+        let hash = |key: &str, value: &Value| hex(&Sha256::digest(format!("{key}={value}"))[..4]);
+        Self(values.into_iter().map(|(key, value)| (key.to_owned(), hash(key, &value))).collect())
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            out,
+            "the configuration of {} differs in {}, so results depend on which node acts: use the same values on all \
+             nodes, and restart those that you change",
+            node_names(&self.nodes),
+            self.settings.join(", ")
+        )
+    }
+}
+
 /// Returns "node 3", or "nodes 1, 2".
 fn node_names(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     format!("{} {}", if nodes.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+}
+
+fn check_data(node: &NodeFitness, facts: &Facts) -> Option<Unfit> {
+    let (cause, state) = match node.is_voter {
+        false => (Cause::Learner, "it does not vote yet"),
+        true if !facts.is_caught_up || facts.lag > MAX_LAG => {
+            (Cause::Behind, "it has not caught up with a leader")
+        }
+        true => return None,
+    };
+    let wait = match (&facts.snapshot, facts.lag) {
+        (Some(AwaitedSnapshot::Arriving), _) => ", and is receiving a snapshot".to_owned(),
+        (Some(AwaitedSnapshot::Refused(why)), _) => format!(", and has refused its last snapshot: {why}"),
+        (None, 0) => String::new(),
+        (None, lag) => format!(", and waits for {lag} entries of the log or a snapshot"),
+    };
+    Some(unfit(cause, format!("{state}{wait}")))
+}
+
+fn check_clock(&Facts { now, skew, log_time, .. }: &Facts, policy: ClockSkewPolicy) -> Option<Unfit> {
+    let differs = |side: &str| {
+        let (by, max) = (Span::from_millis(skew.offset_millis.unsigned_abs()), policy.max_ahead);
+        let detail = format!(
+            "its clock is {side} a majority of clocks by {by}, more than cluster.max_clock_ahead ({max}); check NTP on \
+             its machine"
+        );
+        Some(unfit(Cause::Clock, detail))
+    };
+    if skew.is_too_far_ahead {
+        return differs("ahead of");
+    }
+    // If the majority's time is so far ahead that the log rejects it, those nodes could run no job. Being behind them
+    // is no fault then.
+    let majority_time = Timestamp::from_millis(now.as_millis().saturating_sub(skew.offset_millis));
+    if skew.is_too_far_behind && policy.jump(majority_time, log_time).is_none() {
+        return differs("behind");
+    }
+    if let Some(jump) = policy.jump(now, log_time) {
+        return Some(unfit(Cause::LogTime, clock_jump(&jump)));
+    }
+    let ahead = log_time.since(now);
+    (ahead > policy.tolerance()).then(|| {
+        let detail = format!(
+            "the log's time is {ahead} ahead of its clock and never goes back, so it runs no jobs before {}; correct the \
+             clock, or, if it is right and you cannot wait, start a new cluster from a backup with `campanile restore \
+             --definitions-only`",
+            Rfc3339(log_time)
+        );
+        unfit(Cause::LogTime, detail)
+    })
+}
+
+/// Describes a clock that would move the log's time too far ahead.
+pub(crate) fn clock_jump(&ClockJump { now, log, max }: &ClockJump) -> String {
+    format!(
+        "its clock shows {}, but the log's time is {}, more than cluster.max_clock_jump ({max}) earlier, so it runs no \
+         jobs; correct the clock, or, if it is right, run `campanile cluster accept-clock`",
+        Rfc3339(now),
+        Rfc3339(log)
+    )
+}
+
+const fn unfit(cause: Cause, detail: String) -> Unfit {
+    Unfit { cause, unreadable_secrets: 0, detail }
+}
+
+/// Returns the differences between nodes with these settings and ids of keys. Their order does not matter.
+fn find_differences<'a>(
+    nodes: impl Iterator<Item = (NodeId, &'a SharedSettings, &'a [String])>,
+) -> Vec<Difference> {
+    let mut nodes_by_value: BTreeMap<&str, BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
+    for (node, settings, keys) in nodes {
+        let values = settings.0.iter().map(|(key, hash)| (key.as_str(), hash.clone()));
+        for (key, value) in values.chain([(KEY_FILE_SETTING, keys.join(" "))]) {
+            nodes_by_value.entry(key).or_default().entry(value).or_default().push(node);
+        }
+    }
+    let mut settings_by_nodes: BTreeMap<Vec<NodeId>, Vec<String>> = BTreeMap::new();
+    for (key, values) in nodes_by_value.into_iter().filter(|(_, values)| values.len() > 1) {
+        let mut groups: Vec<Vec<NodeId>> = values.into_values().collect();
+        groups.sort_by_key(|group| std::cmp::Reverse(group.len()));
+        let has_most_frequent = groups[0].len() > groups[1].len();
+        let mut outliers = groups[usize::from(has_most_frequent)..].concat();
+        outliers.sort_unstable();
+        settings_by_nodes.entry(outliers).or_default().push(key.to_owned());
+    }
+    settings_by_nodes.into_iter().map(|(nodes, settings)| Difference { nodes, settings }).collect()
 }

@@ -14,10 +14,15 @@ use crate::history::pending;
 pub(crate) const LOST_FOLLOW_UP: &str = "a follow-up did not run, because its schedule did not exist";
 
 /// Returns why a schedule is not healthy, in one line.
-pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, trouble: &Trouble) -> String {
-    let (now, policy) = (judge.now, &schedule.definition.policy);
-    let firing = trouble.firing.and_then(|id| machine.firing(id));
-    let cause = trouble.cause.as_ref().map_or("another job", |name| name.as_str());
+pub(crate) fn detail(
+    machine: &Machine,
+    context: Judge<'_>,
+    schedule: &Schedule,
+    condition: &Trouble,
+) -> String {
+    let (now, policy) = (context.now, &schedule.definition.policy);
+    let firing = condition.firing.and_then(|id| machine.firing(id));
+    let cause = condition.cause.as_ref().map_or("another job", |name| name.as_str());
     let lost = machine
         .problems()
         .arrears_of(schedule.uid)
@@ -31,7 +36,7 @@ pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, t
     let span = |span: Option<Span>| span.unwrap_or_default();
     let failing = machine.roster().failures_of(schedule.uid).take(MAX_NAMED_WORKERS);
     let failing: Vec<&str> = failing.map(|(name, _)| &**name).collect();
-    match trouble.reason {
+    match condition.reason {
         Reason::Paused => with_note("paused", note),
         Reason::Frozen => {
             let freeze = machine.windows().of(MaintenanceKind::Freeze, schedule, now);
@@ -65,7 +70,7 @@ pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, t
         Reason::Replaced => format!("a newer run has cancelled it {}, and none has ended", times(lost)),
         Reason::Waiting | Reason::WorkerAway => {
             let away = || Some(format!("worker {} is away", machine.roster().away_for(schedule).next()?));
-            let waits = firing.is_some() || trouble.reason == Reason::Waiting;
+            let waits = firing.is_some() || condition.reason == Reason::Waiting;
             waits
                 .then(|| pending::schedule_reason(machine, schedule, now))
                 .flatten()
@@ -82,14 +87,14 @@ pub(crate) fn detail(machine: &Machine, judge: Judge<'_>, schedule: &Schedule, t
         Reason::TooLate => format!("its time was too old to run{skipped}"),
         Reason::Dropped => "a freeze has skipped its time, and no other follows soon".into(),
         Reason::Undecided => {
-            format!("it has been due for {}, and the cluster has not started it", age(trouble.since, now))
+            format!("it has been due for {}, and the cluster has not started it", age(condition.since, now))
         }
         Reason::TimersOverdue => {
-            format!("a timer has been due for {}, and has not fired", age(trouble.since, now))
+            format!("a timer has been due for {}, and has not fired", age(condition.since, now))
         }
-        Reason::Upstream => format!("it waits for {cause}, {}", upstream(machine, judge, trouble)),
+        Reason::Upstream => format!("it waits for {cause}, {}", upstream(machine, context, condition)),
         Reason::UpstreamMissing => format!("it waits for {cause}, which does not exist"),
-        Reason::FollowUpMissing if trouble.cause.is_none() => LOST_FOLLOW_UP.into(),
+        Reason::FollowUpMissing if condition.cause.is_none() => LOST_FOLLOW_UP.into(),
         Reason::FollowUpMissing => format!("its follow-up {cause} does not exist"),
     }
 }
@@ -102,11 +107,11 @@ fn stuck(firing: Option<&Firing>, now: Timestamp) -> String {
     }
 }
 
-fn upstream(machine: &Machine, judge: Judge<'_>, trouble: &Trouble) -> &'static str {
-    let upstream = trouble.cause.as_ref().and_then(|name| machine.named(name));
+fn upstream(machine: &Machine, context: Judge<'_>, condition: &Trouble) -> &'static str {
+    let upstream = condition.cause.as_ref().and_then(|name| machine.named(name));
     match upstream
-        .and_then(|upstream| campanile_core::health::of(judge, upstream))
-        .map(|trouble| trouble.reason)
+        .and_then(|upstream| campanile_core::health::of(context, upstream))
+        .map(|condition| condition.reason)
     {
         Some(Reason::Paused | Reason::PausedByRule) => "which is paused",
         Some(Reason::Frozen) => "which is frozen",

@@ -3,10 +3,8 @@
 //!
 //! This module only reads. Functions that are not `async` read files, so they belong on a blocking thread.
 
-mod attempt;
 mod audit;
 pub(crate) mod changes;
-mod cursor;
 mod error_line;
 pub mod event_filter;
 mod firing_builder;
@@ -15,47 +13,43 @@ mod namespace_filter;
 pub(crate) mod occurrence;
 mod outages;
 pub(crate) mod outcomes;
-mod pages;
 mod past_firings;
 pub(crate) mod pending;
 mod recent;
 pub(crate) mod results;
-mod revisions;
-mod rows;
-pub(crate) mod schedule_state;
-mod seek;
 pub(crate) mod tail;
 pub(crate) mod timers;
 
-use campanile_raft::runtime;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use campanile_api::firing::Firing;
+use campanile_api::ledger::LedgerRow as ShownRow;
+use campanile_api::page::{Page, decode_page_token, encode_page_token};
+use campanile_api::problem::{Code, Problem};
+use campanile_core::attempt::{AttemptReport, Lease};
 use campanile_core::definition::ScheduleName;
-use campanile_core::event::{Event, EventRow as CoreRow};
+use campanile_core::event::{AfterAttempt, Event, EventRow as CoreRow};
 use campanile_core::firing::FiringId;
-use campanile_core::id::{RerunNumber, ScheduleUid};
+use campanile_core::format::Since;
+use campanile_core::id::{AttemptNumber, RerunNumber, ScheduleUid};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
-use campanile_storage::StorageError;
+use campanile_raft::{runtime, versioned};
 use campanile_storage::history::{Entry, History, Key, Order, Scan, Window};
 use campanile_storage::ledger::{LedgerReader, Position, Row};
+use campanile_storage::{Kind, StorageError};
 use tokio::sync::Semaphore;
 
 use crate::clock::Now;
-use campanile_api::firing::Firing;
-use campanile_api::ledger::LedgerRow as ShownRow;
-use campanile_api::page::Page;
-use campanile_api::problem::{Code, Problem};
-
-pub(crate) use attempt::AttemptHistory;
-pub use audit::AuditFilter;
-use cursor::{cursor_token, read_cursor};
 use firing_builder::FiringBuilder;
+
+pub use audit::AuditFilter;
 pub(crate) use firing_builder::{cancelled, decided, phase_of};
+pub use index_keys::HISTORY_KEYS;
+pub(crate) use index_keys::SKIPS;
 pub use namespace_filter::NamespaceFilter;
-pub(crate) use rows::SKIPS;
-pub use rows::{HISTORY_KEYS, parse_position, read_row};
 
 /// The maximum number of rows that one page of firings scans.
 const MAX_SCANNED_ROWS: usize = 20_000;
@@ -65,6 +59,8 @@ const ROWS_PER_FIRING: usize = 3;
 const MAX_STREAM_READS: usize = 4;
 /// The maximum bytes of rows in one page of the ledger.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
+/// The maximum number of rows in one read.
+const READ_ROWS: usize = 8_192;
 
 /// The ledger of this node and its index.
 #[derive(Clone)]
@@ -100,6 +96,15 @@ pub struct FiringFilter {
     pub limit: usize,
     /// Continues after the item that this token names.
     pub page_token: Option<String>,
+}
+
+/// The records of an attempt. Empty if it never existed or if retention has dropped them.
+#[derive(Debug, Clone, Default)]
+pub struct AttemptHistory {
+    /// The lease as it was granted.
+    pub started: Option<Lease>,
+    /// The report, and what the firing did next. There is no report if the lease expired or the firing was cancelled.
+    pub settled: Option<(Option<AttemptReport>, AfterAttempt)>,
 }
 
 impl HistoryStore {
@@ -204,6 +209,86 @@ impl HistoryStore {
         let found = self.history.firing(id.uid.0, id.scheduled_at.as_millis(), run);
         found.map_err(|error| unreadable_ledger(&error))
     }
+
+    pub fn reader(&self) -> LedgerReader {
+        self.ledger.clone()
+    }
+
+    /// Returns the records of an attempt.
+    pub fn attempt(&self, id: FiringId, number: AttemptNumber) -> Result<AttemptHistory, Problem> {
+        let (mut history, mut end) = (AttemptHistory::default(), None);
+        for entry in self.firing_entries(id, id.run.0)? {
+            let Some(row) = self.row_of(&entry)? else { continue };
+            if let Event::AttemptEnded { outcome: outcome @ AfterAttempt::End { .. }, .. } = row.event {
+                end = Some(outcome);
+            }
+            match row.event {
+                Event::AttemptStarted { lease, .. } if lease.attempt == number => {
+                    history.started = Some(lease)
+                }
+                // If a firing ends while it waits, that row repeats the number of an attempt that has already ended.
+                // It has a report only if that came late.
+                Event::AttemptEnded { attempt, report, outcome, .. }
+                    if attempt == number && (history.settled.is_none() || report.is_some()) =>
+                {
+                    history.settled = Some((report, outcome));
+                }
+                Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. }
+                    if attempt == number =>
+                {
+                    if let Some(AfterAttempt::End { lateness, .. }) = end {
+                        history.settled =
+                            Some((Some(report), AfterAttempt::End { state: correction.to, lateness }));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(history)
+    }
+
+    /// Returns the lowest log index from which on no row is older than `at`, or the index after the last row. The times
+    /// of rows never decrease, so this is a binary search with about twenty reads of one row each.
+    pub(crate) fn first_index_at(&self, at: Timestamp) -> Result<u64, Problem> {
+        let mut low = self.ledger.base().position.map_or(0, |last| last.index + 1);
+        let mut high = self.ledger.head().position.map_or(low, |last| last.index + 1);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            let found = self.rows_after(middle.checked_sub(1).map(Position::end_of), 1)?;
+            match found.first() {
+                Some(row) if read_row(row)?.at < at => low = row.position.index + 1,
+                _ => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    /// Calls `visit` for the rows after `after`, at most `max` of them, until it breaks. If rows remain because of that
+    /// limit, returns the last row that was read, so that the next scan can continue there.
+    pub(crate) fn for_each_row(
+        &self,
+        after: Option<Position>,
+        max: usize,
+        mut visit: impl FnMut(Position, CoreRow) -> Result<ControlFlow<()>, Problem>,
+    ) -> Result<Option<Position>, Problem> {
+        let (mut last, mut left) = (after, max);
+        loop {
+            let rows = self.rows_after(last, left.min(READ_ROWS))?;
+            if rows.is_empty() {
+                return Ok(None);
+            }
+            for row in &rows {
+                if visit(row.position, read_row(row)?)?.is_break() {
+                    return Ok(None);
+                }
+            }
+            last = rows.last().map(|row| row.position);
+            left -= rows.len();
+            if left == 0 {
+                return Ok(last.filter(|last| self.ledger.head().position > Some(*last)));
+            }
+        }
+    }
 }
 
 /// Builds one response. Caches the names and leaders that it has looked up.
@@ -290,7 +375,7 @@ impl<'a> HistoryReader<'a> {
         let Some(last) = entries.last().map(|entry| entry.key) else { return Ok(None) };
         // The rows were read newest first, but a firing is built in log order.
         entries.reverse();
-        let firing = self.build(rows::firing_of(last), &entries)?;
+        let firing = self.build(index_keys::firing_of(last), &entries)?;
         items.extend(firing.filter(|firing| filter.state.is_none_or(|state| firing.state == state)));
         Ok(Some(cursor_token(last)))
     }
@@ -314,8 +399,8 @@ impl<'a> HistoryReader<'a> {
         Ok(namespaces.is_all() || self.name_of(uid)?.is_some_and(|name| namespaces.includes(&name)))
     }
 
-    /// Returns the schedule of an event. The row of an ended backfill has only the id of the backfill. That is the index
-    /// of the entry that created it, and its first row names the schedule.
+    /// Returns the schedule of an event. The row of an ended backfill has only the id of the backfill. That is the
+    /// index of the entry that created it, and its first row names the schedule.
     fn schedule_of(&self, event: &Event) -> Result<Option<ScheduleUid>, Problem> {
         let Event::BackfillEnded { id, .. } = event else { return Ok(event.uid()) };
         if let Some(backfill) = self.machine.backfill(*id) {
@@ -354,4 +439,64 @@ fn same_firing(a: &Entry, b: &Entry) -> bool {
 
 fn unreadable_ledger(error: &StorageError) -> Problem {
     Problem::new(Code::Internal, format!("the ledger of this node cannot be read: {error}"))
+}
+
+/// Decodes the event in a row.
+///
+/// Fails with `internal` if a newer version wrote it, or if it is damaged.
+pub fn read_row(row: &Row) -> Result<CoreRow, Problem> {
+    read_body(row.position, &row.body)
+}
+
+/// Decodes the event in the body of the row at a position.
+fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Problem> {
+    // Every report decodes rows, so this single check cancels any of them when its client disconnects.
+    crate::cancellation::check()?;
+    versioned::decode(Kind::Event, body).map_err(|error| {
+        Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
+    })
+}
+
+/// Converts a row for a response.
+fn row_view(row: &Row) -> Result<ShownRow, Problem> {
+    Ok(ShownRow::of(row.position.to_string(), &read_row(row)?, &row.hash))
+}
+
+/// Parses a position, `index.n`. An `index` alone is the position after all rows of that entry.
+pub fn parse_position(text: &str) -> Option<Position> {
+    match text.split_once('.') {
+        Some((index, n)) => Some(Position::new(index.parse().ok()?, n.parse().ok()?)),
+        None => Some(Position::end_of(text.parse().ok()?)),
+    }
+}
+
+/// Encodes the key of the last row of a page.
+fn cursor_token(key: Key) -> String {
+    encode_page_token(&[&key.scheduled_at.to_string(), &key.run.to_string(), &key.position.to_string()])
+}
+
+/// Decodes a token of a list under `uid`.
+///
+/// Fails with `bad_request` for any other text.
+fn read_cursor(uid: ScheduleUid, given: &str) -> Result<Key, Problem> {
+    let [scheduled_at, run, position] = decode_page_token::<3>(given)?;
+    match (scheduled_at.parse(), run.parse(), parse_position(&position)) {
+        (Ok(scheduled_at), Ok(run), Some(position)) => Ok(Key { uid: uid.0, scheduled_at, run, position }),
+        _ => Err(Problem::bad_request("page_token does not belong to this list; start without it")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn positions_are_read_back_from_their_text() {
+        assert_eq!(parse_position("7.3"), Some(Position::new(7, 3)));
+        assert_eq!(parse_position("7"), Some(Position::end_of(7)));
+        for bad in ["", ".", "7.", "-1.0", "a.b", "1.2.3"] {
+            assert_eq!(parse_position(bad), None, "{bad}");
+        }
+    }
 }

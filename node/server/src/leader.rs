@@ -1,7 +1,7 @@
 //! Runs the background tasks of the leader. They start when this node becomes leader and end when it steps down.
 //!
 //! ```text
-//!   leadership (from consensus) ── Some(handle) ──────────> start ticker, refresher, backfills, workers, ledger, format upgrade
+//!   leadership (from consensus) ── Some(handle) ──────────> start the ticker and the other tasks
 //!                               ── None, new term, stop ──> cancel and join them
 //! ```
 //! Consensus provides a handle only after a `LeaderEpoch` entry is committed, never because of a metric. The tasks keep
@@ -19,45 +19,48 @@ mod notifier;
 mod problems;
 mod refresh;
 mod secrets;
-mod task;
 mod ticker;
 #[cfg(test)]
 mod week;
 mod workers;
 
-use campanile_raft::runtime::{self, guarded, run_blocking_if};
+use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use campanile_core::plan;
-use campanile_raft::runtime::watch;
+use campanile_raft::runtime::{self, guarded, run_blocking_if, watch};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
-use crate::disk_guard::DiskGuard;
+use crate::disk_guard::{DiskGuard, DiskLevel};
 use crate::fitness::FitnessSource;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 use crate::notify::{Notifier, Pace};
 use crate::secret_cipher::SecretCipher;
-pub use backfills::BackfillTask;
 use callers::CallerUpdater;
 use cluster_problems::ClusterProblemTask;
-pub use cluster_problems::ProblemFinder;
 use flapping::Flapping;
 use format_upgrade::FormatUpgrader;
 use handle::LeaderHandle;
-pub use ledger_maintenance::{LedgerMaintenance, Retention};
-pub use notifier::OutputReader;
 use notifier::{NotificationTask, Sender};
 use problems::ProblemTask;
 use refresh::NextRunRefresher;
 use secrets::SecretReencryption;
-pub use task::LeaderTask;
-use task::NeedsDiskSpace;
+use workers::WorkersTask;
+
+pub use backfills::BackfillTask;
+pub use cluster_problems::ProblemFinder;
+pub use ledger_maintenance::{LedgerMaintenance, Retention};
+pub use notifier::OutputReader;
 pub use ticker::Ticker;
 pub use workers::WorkerFinder;
-use workers::WorkersTask;
+
+/// Time between two checks while the disk has too little space.
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// Everything that the leader's tasks need.
 #[derive(Debug, Clone)]
@@ -75,7 +78,8 @@ pub struct LeaderContext {
     pub notifier: Option<Arc<Notifier>>,
     /// Reads long outputs for alerts. With `None`, alerts have only the last lines.
     pub outputs: Option<OutputReader>,
-    /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay undecided.
+    /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay
+    /// undecided.
     pub workers: Option<WorkerFinder>,
     /// Finds the problems of the cluster itself. With `None`, none is reported.
     pub problems: Option<ProblemFinder>,
@@ -154,8 +158,12 @@ impl LeaderTasks {
         let pace = context.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
         if let Some(notifier) = &context.notifier {
             let flapping = Flapping::new(pace, &leader_handle.state());
-            let task =
-                ProblemTask::new(leader_handle.clone(), context.clock, Arc::clone(notifier), flapping.clone());
+            let task = ProblemTask::new(
+                leader_handle.clone(),
+                context.clock,
+                Arc::clone(notifier),
+                flapping.clone(),
+            );
             runtime::spawn_on(&tasks, guarded("the reports of health", task.run(end.clone())));
             let sender = Sender {
                 notifier: Arc::clone(notifier),
@@ -198,5 +206,41 @@ impl LeaderTasks {
         self.tasks.close();
         self.tasks.wait().await;
         tracing::debug!("leader tasks ended");
+    }
+}
+
+/// A task that runs while this node leads.
+pub trait LeaderTask: Sized + Send {
+    /// Checks for work once and does it. The future may be dropped at any await. Whether a proposal was committed is
+    /// then visible in the state machine.
+    fn step(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Repeats `step` until `stop`.
+    fn run(mut self, stop: CancellationToken) -> impl Future<Output = ()> + Send {
+        async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => return,
+                    () = self.step() => {}
+                }
+            }
+        }
+    }
+}
+
+/// Pauses a task that creates firings while the disk has too little space for them.
+#[derive(Debug)]
+struct NeedsDiskSpace<T> {
+    task: T,
+    disk: DiskGuard,
+}
+
+impl<T: LeaderTask> LeaderTask for NeedsDiskSpace<T> {
+    async fn step(&mut self) {
+        match self.disk.level() {
+            DiskLevel::Critical => sleep(PAUSE).await,
+            DiskLevel::Enough | DiskLevel::Low => self.task.step().await,
+        }
     }
 }

@@ -3,16 +3,11 @@
 //! Each [`Metrics`] has its own registry, so that several nodes in one process do not mix. The leader counts decisions,
 //! and each node counts the attempts that it sends. No code depends on these values.
 
-mod format;
-mod health;
-mod notifications;
 mod process;
-mod queues;
-mod requests;
-mod schedules;
-mod tables;
+mod state;
 mod visibility;
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,21 +18,18 @@ use campanile_core::firing::FiringKind;
 use campanile_core::format::Since;
 use campanile_core::reply::TickResult;
 use campanile_core::time::{Span, Timestamp};
-use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::encoding::{EncodeLabelSet, prometheus_text, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
-pub use format::Format;
-pub use health::register_health;
-pub use notifications::NotificationResult;
 pub use process::register_process;
-pub use queues::register_queues;
-pub use requests::register_requests;
-pub use schedules::{register_ended_firings, register_schedules};
-pub use tables::register_tables;
+pub use state::{
+    register_ended_firings, register_health, register_queues, register_requests, register_schedules,
+    register_tables,
+};
 pub use visibility::visible_to;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -87,8 +79,8 @@ pub struct Metrics {
     http: Family<ByRoute, Counter>,
 }
 
-impl std::fmt::Debug for Metrics {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Debug for Metrics {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Metrics")
     }
 }
@@ -126,7 +118,8 @@ impl Metrics {
         Arc::new(metrics)
     }
 
-    /// Creates all series with known labels at 0. A series that appears with its first event hides this event from `rate()`.
+    /// Creates all series with known labels at 0. A series that appears with its first event hides this event from
+    /// `rate()`.
     fn create_series(&self) {
         for kind in ["scheduled", "catch_up", "manual", "backfill", "rerun", "follow_up", "notification"] {
             drop(self.fired.get_or_create(&ByKind { kind }));
@@ -338,6 +331,11 @@ impl Metrics {
         gauge.inc();
         InFlightGauge(gauge)
     }
+
+    /// Counts a message to one recipient.
+    pub fn record_notification(&self, result: NotificationResult) {
+        self.notifications.get_or_create(&result.label()).inc();
+    }
 }
 
 /// Returns an empty registry with the prefix `campanile`.
@@ -365,5 +363,168 @@ pub(crate) fn epoch_seconds(at: Timestamp) -> f64 {
     at.as_millis() as f64 / 1_000.0
 }
 
+/// The result of sending an alert to one recipient.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NotificationResult {
+    /// The recipient accepted it.
+    Sent,
+    /// It is sent again later.
+    Failed,
+    /// It is not sent again.
+    GivenUp,
+}
+
+impl NotificationResult {
+    const ALL: [Self; 3] = [Self::Sent, Self::Failed, Self::GivenUp];
+
+    const fn label(self) -> ByOutcome {
+        let outcome = match self {
+            Self::Sent => "sent",
+            Self::Failed => "failed",
+            Self::GivenUp => "given_up",
+        };
+        ByOutcome { outcome }
+    }
+}
+
+/// Creates and registers the counters.
+fn register_notifications(to: &mut Registry) -> Family<ByOutcome, Counter> {
+    let counters: Family<ByOutcome, Counter> = Family::default();
+    for result in NotificationResult::ALL {
+        drop(counters.get_or_create(&result.label()));
+    }
+    to.register(
+        "notifications",
+        "Messages to people that this node sent as leader, by outcome",
+        counters.clone(),
+    );
+    counters
+}
+
+/// The format of a metrics response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// The text format 0.0.4, which every scraper supports.
+    Classic,
+    /// OpenMetrics 1.0.
+    OpenMetrics,
+}
+
+impl Format {
+    /// Returns the value of `Content-Type`.
+    pub const fn content_type(self) -> &'static str {
+        match self {
+            Self::Classic => prometheus_text::CONTENT_TYPE,
+            Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+        }
+    }
+
+    fn write(self, page: &mut String, registries: [&Registry; 2]) -> fmt::Result {
+        for registry in registries {
+            match self {
+                Self::Classic => prometheus_text::encode(page, registry)?,
+                Self::OpenMetrics => text::encode_registry(page, registry)?,
+            }
+        }
+        if self == Self::OpenMetrics { text::encode_eof(page) } else { Ok(()) }
+    }
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+
+    use campanile_core::command::OnTime;
+    use campanile_core::id::{Revision, ScheduleUid};
+
+    use super::*;
+
+    #[test]
+    fn a_late_tick_is_counted_and_measured_in_fine_buckets() {
+        let metrics = Metrics::new();
+        let scheduled_at = Timestamp::from_millis(10_000);
+        let item =
+            OnTime { uid: ScheduleUid(1), revision: Revision(1), scheduled_at, next_at: Timestamp::NEVER };
+        let tick = Tick { on_time: vec![item; 5], ..Tick::default() };
+        let ticked = TickResult {
+            fired: 1,
+            skipped: 4,
+            backlog: 2,
+            no_worker: 1,
+            stale: 0,
+            timers: Default::default(),
+            ..TickResult::default()
+        };
+        metrics.record_tick(&tick, ticked, Timestamp::from_millis(10_040));
+        metrics.record_http_request("GET", "/v1/schedules", 200);
+        let page = metrics.text(&registry(), Format::OpenMetrics);
+        for line in [
+            "campanile_firings_total{kind=\"scheduled\"} 1",
+            "campanile_skipped_total{reason=\"overlap\"} 1",
+            "campanile_skipped_total{reason=\"backlog\"} 2",
+            "campanile_skipped_total{reason=\"no_worker\"} 1",
+            "campanile_lateness_commit_seconds_count 5",
+            "campanile_lateness_commit_seconds_sum 0.2",
+            "campanile_http_requests_total{method=\"GET\",route=\"/v1/schedules\",status=\"200\"} 1",
+            "# EOF",
+        ] {
+            assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
+        }
+        let buckets =
+            page.lines().filter(|line| line.starts_with("campanile_lateness_commit_seconds_bucket")).count();
+        assert!(buckets >= 40, "{buckets} buckets");
+    }
+
+    #[test]
+    fn requested_firings_are_counted_by_kind() {
+        let metrics = Metrics::new();
+        metrics.record_firings(FiringKind::Manual, 1);
+        metrics.record_firings(FiringKind::Rerun, 2);
+        metrics.record_firings(FiringKind::Backfill(campanile_core::id::BackfillId(7)), 100);
+        let page = metrics.text(&registry(), Format::Classic);
+        for line in [
+            "campanile_firings_total{kind=\"manual\"} 1",
+            "campanile_firings_total{kind=\"rerun\"} 2",
+            "campanile_firings_total{kind=\"backfill\"} 100",
+        ] {
+            assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
+        }
+    }
+
+    #[test]
+    fn a_proposal_is_in_flight_until_its_guard_is_dropped() {
+        let metrics = Metrics::new();
+        let line = |metrics: &Metrics, count| {
+            let page = metrics.text(&registry(), Format::Classic);
+            page.contains(&format!("campanile_proposals_in_flight{{duty=\"begin\"}} {count}"))
+        };
+        let guard = metrics.begin_in_flight(5);
+        assert!(line(&metrics, 1));
+        drop(guard);
+        assert!(line(&metrics, 0));
+    }
+
+    #[test]
+    fn each_format_has_its_own_counter_names() {
+        let metrics = Metrics::new();
+        let head = |format| {
+            let page = metrics.text(&registry(), format);
+            let of_counter = page.lines().filter(|line| line.contains("campanile_leader_changes"));
+            of_counter.map(str::to_owned).collect::<Vec<_>>()
+        };
+        let help = "How often this node became leader";
+        let classic = "campanile_leader_changes_total";
+        assert_eq!(
+            head(Format::Classic),
+            [
+                format!("# HELP {classic} {help}."),
+                format!("# TYPE {classic} counter"),
+                format!("{classic} 0")
+            ]
+        );
+        let open = "campanile_leader_changes";
+        assert_eq!(
+            head(Format::OpenMetrics),
+            [format!("# HELP {open} {help}."), format!("# TYPE {open} counter"), format!("{open}_total 0")]
+        );
+    }
+}

@@ -10,13 +10,11 @@
 
 pub(crate) mod audience;
 mod email;
-mod error;
 mod layout;
 pub(crate) mod message;
 mod pace;
 mod pagerduty;
 pub(crate) mod refusals;
-pub(crate) mod silence;
 mod slack;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,10 +36,10 @@ use url::{Host, Position, Url};
 use crate::config::Config;
 use crate::secret_cipher::SecretCipher;
 use email::Mailer;
-pub(crate) use error::SendError;
-pub use pace::Pace;
 use pagerduty::PagerDuty;
 use refusals::Refusals;
+
+pub use pace::Pace;
 
 /// Maximum time for a test message. A write of the API takes at most 10 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(7);
@@ -84,6 +82,16 @@ pub(crate) enum Recipient {
     Webhook(Box<str>),
     /// The address is in a secret that this node cannot read. The text says why.
     Unreadable(Channel, Box<str>),
+}
+
+/// Why a recipient has not accepted a message, and whether to send it again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SendError {
+    pub(crate) why: String,
+    /// True if the recipient will never accept this message.
+    pub(crate) is_permanent: bool,
+    /// The header `Retry-After` of the response.
+    pub(crate) retry_after: Option<String>,
 }
 
 impl Notifier {
@@ -266,11 +274,6 @@ impl Notifier {
     }
 }
 
-/// Returns the path and the query of a URL, if they can be a key.
-fn secret_path(url: &Url) -> Option<&str> {
-    Some(&url[Position::BeforePath..]).filter(|path| path.len() >= SECRET_PATH)
-}
-
 impl fmt::Debug for Notifier {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Notifier").field("pace", &self.pace).finish_non_exhaustive()
@@ -321,6 +324,18 @@ impl fmt::Display for Recipient {
             }
         }
     }
+}
+
+impl From<String> for SendError {
+    /// Returns a temporary error.
+    fn from(why: String) -> Self {
+        Self { why, is_permanent: false, retry_after: None }
+    }
+}
+
+/// Returns the path and the query of a URL, if they can be a key.
+fn secret_path(url: &Url) -> Option<&str> {
+    Some(&url[Position::BeforePath..]).filter(|path| path.len() >= SECRET_PATH)
 }
 
 /// Returns true if other machines can open the URL of this node.

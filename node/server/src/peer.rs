@@ -1,5 +1,5 @@
-//! What the nodes send to each other besides consensus. Six protocols share one channel, and the first byte of a request
-//! selects one: see [`FrameType`].
+//! What the nodes send to each other besides consensus. Six protocols share one channel, and the first byte of a
+//! request selects one: see [`FrameType`].
 //!
 //! Nodes of different releases run side by side. So the bytes and the JSON names of a frame never change.
 

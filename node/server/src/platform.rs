@@ -12,8 +12,8 @@ mod system {
     /// The clock that starts with the machine, and continues while it sleeps.
     pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
 
-    /// Disables transparent huge pages. With them, an idle node takes 137 MB instead of 83, and one with 100,000 schedules
-    /// 340 MB instead of 250.
+    /// Disables transparent huge pages. With them, an idle node takes 137 MB instead of 83, and one with 100,000
+    /// schedules 340 MB instead of 250.
     pub(crate) fn disable_huge_pages() {
         if let Err(refused) = rustix::thread::disable_transparent_huge_pages(true) {
             tracing::debug!(%refused, "cannot disable huge pages");

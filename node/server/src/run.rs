@@ -9,18 +9,14 @@
 //! Exit code 2 means that the configuration or the machine needs a fix, which one line describes. Exit code 1 means
 //! that a running node had to stop.
 
-mod certificates;
 mod clock_skew;
-mod error;
 mod fitness_view;
-mod greeting;
 mod metrics_snapshot;
 mod node;
 mod oidc;
 mod open_files;
 mod ports;
 mod raft_cluster;
-mod readiness;
 pub mod services;
 mod systemd;
 mod test_segment_size;
@@ -29,9 +25,11 @@ mod tzdata;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use campanile_raft::StartError;
+use campanile_storage::StorageError;
+
 use crate::config::{self, LoadedConfig, ServeArgs};
 use crate::telemetry;
-use error::ServeError;
 
 /// How long remaining tasks may take to end once the node has stopped.
 const QUIET_WITHIN: Duration = Duration::from_millis(500);
@@ -79,4 +77,60 @@ fn runtime() -> Result<tokio::runtime::Runtime, ServeError> {
         .map_err(|error| {
             ServeError::Usage(format!("cannot start threads ({error}): raise the process limit of this user"))
         })
+}
+
+/// The reason why a node does not run, which also determines the exit code. Each text says what to do.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum ServeError {
+    /// The configuration or the machine needs a fix first. Exit code 2.
+    #[error("{0}")]
+    Usage(String),
+    /// The node was running or starting, and had to stop. Exit code 1.
+    #[error("this node stopped: {0}")]
+    Fatal(String),
+}
+
+impl ServeError {
+    fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Usage(_) => ExitCode::from(2),
+            Self::Fatal(_) => ExitCode::from(1),
+        }
+    }
+}
+
+impl From<StartError> for ServeError {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Storage(failure) => failure.into(),
+            StartError::Configuration(_)
+            | StartError::OtherCluster { .. }
+            | StartError::Prerelease(_)
+            | StartError::Restore(_)
+            | StartError::Removed
+            | StartError::Format(_) => Self::Usage(error_chain(&error)),
+            StartError::Consensus(_) => Self::Fatal(error_chain(&error)),
+        }
+    }
+}
+
+impl From<StorageError> for ServeError {
+    fn from(error: StorageError) -> Self {
+        Self::Usage(error_chain(&error))
+    }
+}
+
+/// Returns the error and its causes in one line.
+fn error_chain(error: &dyn std::error::Error) -> String {
+    let mut line = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        let text = error.to_string();
+        // A transparent error has the same text as its cause.
+        if !line.ends_with(&text) {
+            line = format!("{line} ({text})");
+        }
+        cause = error.source();
+    }
+    line.replace('\n', "; ")
 }

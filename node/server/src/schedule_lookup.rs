@@ -1,5 +1,5 @@
-//! Selects schedules for a request, in the current state or an earlier one: the filter of a list, and the problem for an
-//! unknown name.
+//! Selects schedules for a request, in the current state or an earlier one: the filter of a list, and the problem for
+//! an unknown name.
 
 use campanile_core::definition::{Definition, ScheduleName, Target};
 use campanile_core::schedule::ScheduleState;

@@ -3,8 +3,9 @@
 //! ```text
 //! enc1:<id of the key: 8 hex digits>:<base64 of nonce (12 bytes), ciphertext and tag (16 bytes)>
 //! ```
-//! The cipher is AES-256-GCM, with the name of the secret as additional data. The nonce is a MAC of name and text. The same
-//! text therefore always has the same stored form, so that writing it again changes nothing. Other texts have other nonces.
+//! The cipher is AES-256-GCM, with the name of the secret as additional data. The nonce is a MAC of name and text. The
+//! same text therefore always has the same stored form, so that writing it again changes nothing. Other texts have
+//! other nonces.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -31,32 +31,32 @@ pub(crate) struct WorkerRegistry(Mutex<Workers>);
 struct Workers {
     entries: BTreeMap<WorkerKey, Entry>,
     /// Each entry holds one slot, which is charged to the namespace of its queue.
-    places: Places,
+    slots: Places,
     cleaned_at: Option<Instant>,
 }
 
 impl Default for Workers {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), places: Places::new(MAX_WORKERS), cleaned_at: None }
+        Self { entries: BTreeMap::new(), slots: Places::new(MAX_WORKERS), cleaned_at: None }
     }
 }
 
 impl Workers {
     /// Acquires a slot for a new worker of a queue. If none is free, first forgets the idle workers.
     fn admit(&mut self, queue: &str) -> bool {
-        let holder = holder_of(queue);
-        if self.places.share_of(holder) == 0
+        let namespace = holder_of(queue);
+        if self.slots.share_of(namespace) == 0
             && self.cleaned_at.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL)
         {
             self.cleaned_at = Some(Instant::now());
             for ((queue, _), _) in self.entries.extract_if(.., |_, entry| entry.seen_at.elapsed() > MAX_IDLE)
             {
-                self.places.give_back(holder_of(&queue));
+                self.slots.give_back(holder_of(&queue));
             }
         }
-        let has_slot = self.places.share_of(holder) > 0;
+        let has_slot = self.slots.share_of(namespace) > 0;
         if has_slot {
-            self.places.take(&holder.into());
+            self.slots.take(&namespace.into());
         }
         has_slot
     }

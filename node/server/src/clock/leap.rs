@@ -1,8 +1,9 @@
 //! Ignores short jumps ahead of the wall clock. Pure calculation, no IO.
 //!
 //! The log's time never goes back. One entry from a clock that is a year ahead for some seconds would stop every
-//! schedule for a year. So a jump ahead is followed only after it has lasted for [`CONFIRM_AFTER`]. Until then, time continues
-//! from the last trusted reading by the monotonic clock, and schedules run on time. A step back is followed at once.
+//! schedule for a year. So a jump ahead is followed only after it has lasted for [`CONFIRM_AFTER`]. Until then, time
+//! continues from the last trusted reading by the monotonic clock, and schedules run on time. A step back is followed
+//! at once.
 
 /// Minimum size of a jump: how much the wall clock gains on the monotonic clock. In microseconds, like all values here.
 const MIN_JUMP: i64 = 10_000_000;
@@ -14,7 +15,8 @@ const DRIFT_TOLERANCE: i64 = 1_000_000;
 /// Filters readings of a wall clock with the help of the monotonic clock.
 #[derive(Debug)]
 pub(super) struct LeapFilter {
-    /// The trusted difference between wall clock and monotonic clock: it lasted for [`CONFIRM_AFTER`], or is from the start.
+    /// The trusted difference between wall clock and monotonic clock: it lasted for [`CONFIRM_AFTER`], or is from the
+    /// start.
     trusted: i64,
     /// The difference that has held since the clock was last set.
     set: i64,

@@ -35,8 +35,9 @@ pub(super) async fn write(
     request: WebhookRequest<'_>,
     now: Timestamp,
 ) -> AttemptReport {
-    let written =
-        async { store(backups.ok_or_else(|| io::Error::other("it has no disk"))?, target, request, now).await };
+    let written = async {
+        store(backups.ok_or_else(|| io::Error::other("it has no disk"))?, target, request, now).await
+    };
     let (result, error, output) = match timeout(request.within, written).await {
         Ok(Ok(output)) => (AttemptResult::Succeeded, String::new(), output),
         Ok(Err(error)) => {

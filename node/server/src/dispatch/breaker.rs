@@ -2,26 +2,23 @@
 //! up the permits.
 //!
 //! ```text
-//!            THRESHOLD requests in a row without an answer        the pause is over
+//!            THRESHOLD requests in a row without a response       the pause is over
 //!   closed ────────────────────────────────────────────> open ─────────────────────> half_open
-//!     ▲                                                   ▲  the probe has no answer:    │
+//!     ▲                                                   ▲  the probe has no response:  │
 //!     │ ten seconds                                       └── the pause is doubled ──────┤
-//!   returning <── any answer to any request, with any status ────────────────────────────┘
+//!   returning <── any response to any request, with any status ──────────────────────────┘
 //! ```
-//! A host that responds again gets its backlog at a growing rate ([`RampUp`]), from each node separately.
+//! A host that responds again gets its backlog at a growing rate (`RampUp`), from each node separately.
 //!
 //! The state is local to this node, not replicated, and lost at a restart. An error costs only a delay. The result of a
 //! run does not depend on it: see [`super::response_verdict`].
 //!
 //! Callers pass `now` from the monotonic clock, so that changes of the wall clock have no effect.
 
-mod pace;
-
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
-use tokio::time::Instant;
 
-use pace::RampUp;
+use tokio::time::Instant;
 
 /// Number of failed requests in a row that opens the circuit. It is above what a restart of a host causes, while a host
 /// that is down reaches it with a single backlog.
@@ -36,6 +33,11 @@ pub const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 pub const PROBE_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum number of hosts. Only failing hosts are stored, so the limit is reached only if 10,000 are down.
 pub const MAX_HOSTS: usize = 10_000;
+/// Length of a counting step. Spreads the requests over each second.
+const STEP: Duration = Duration::from_millis(100);
+const STEPS_PER_SECOND: u32 = 10;
+/// The ramp-up ends after 10 seconds, because by then it allows more than a node can send.
+const STEPS: u32 = 10 * STEPS_PER_SECOND;
 
 /// Whether a request to a host may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -310,6 +312,54 @@ impl Phase {
             }
             Self::Closed | Self::Open { .. } | Self::Probing { .. } | Self::Returning(_) => self,
         }
+    }
+}
+
+/// The slow start of a host that responds again: 10 requests in the first second, and twice as many in each further
+/// one.
+#[derive(Debug, Clone, Copy)]
+struct RampUp {
+    since: Instant,
+    /// The step of the last request.
+    step: u32,
+    /// Number of requests in that step.
+    passed: u32,
+}
+
+impl RampUp {
+    const fn new(now: Instant) -> Self {
+        Self { since: now, step: 0, passed: 0 }
+    }
+
+    /// Returns true if requests are no longer limited.
+    fn is_over(&self, now: Instant) -> bool {
+        self.step_at(now) >= STEPS
+    }
+
+    /// Returns how many more requests may be sent now.
+    fn capacity(&self, now: Instant) -> usize {
+        let step = self.step_at(now);
+        if step >= STEPS {
+            return usize::MAX;
+        }
+        let passed = if step == self.step { self.passed } else { 0 };
+        (1 << (step / STEPS_PER_SECOND)) - passed as usize
+    }
+
+    /// Counts a request, or returns when the next one may be sent.
+    fn pass(&mut self, now: Instant) -> Result<(), Instant> {
+        let step = self.step_at(now);
+        if self.capacity(now) == 0 {
+            return Err(self.since + STEP * (step + 1));
+        }
+        let passed = if step == self.step { self.passed } else { 0 };
+        (self.step, self.passed) = (step, passed.saturating_add(1));
+        Ok(())
+    }
+
+    fn step_at(&self, now: Instant) -> u32 {
+        let steps = now.saturating_duration_since(self.since).as_millis() / STEP.as_millis();
+        u32::try_from(steps).unwrap_or(u32::MAX)
     }
 }
 

@@ -21,8 +21,8 @@ use super::{DispatchContext, next_attempt};
 /// Maximum time to wait. Longer than a leader tries to commit a command.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Finds out whether this node has the lease, and sends the request if it does. The lease was requested at `requested_at`
-/// or earlier.
+/// Finds out whether this node has the lease, and sends the request if it does. The lease was requested at
+/// `requested_at` or earlier.
 pub(super) async fn recover_lease(ready: ReadyFiring, requested_at: Instant, context: DispatchContext) {
     let lease = tokio::time::timeout(TIMEOUT, wait_for_lease(&ready, &context)).await.ok().flatten();
     if let Some(lease) = lease {

@@ -59,7 +59,7 @@ struct SharedState {
 
 #[derive(Debug, Default)]
 struct LimiterState {
-    places: Places,
+    permits: Places,
     hosts: HashMap<Arc<str>, Host>,
     guards: BTreeMap<FiringId, Arc<StopSignal>>,
     /// By namespace. A namespace is removed when it has no failing host.
@@ -70,7 +70,7 @@ struct LimiterState {
 /// The running requests to one host.
 #[derive(Debug)]
 struct Host {
-    places: Places,
+    permits: Places,
     by_schedule: HashMap<ScheduleUid, usize>,
 }
 
@@ -139,7 +139,7 @@ pub(super) struct InFlightGuard {
 impl DispatchLimiter {
     /// Creates a limiter without running requests.
     pub fn new(limits: DispatchLimits) -> Self {
-        let state = LimiterState { places: Places::new(limits.in_flight), ..LimiterState::default() };
+        let state = LimiterState { permits: Places::new(limits.in_flight), ..LimiterState::default() };
         Self { limits, shared: Arc::new(SharedState { state: Mutex::new(state), freed: Arc::default() }) }
     }
 
@@ -154,10 +154,10 @@ impl DispatchLimiter {
         is_preferred: impl Fn(ScheduleUid, Span) -> bool,
     ) -> Selection {
         let mut state = self.shared.lock();
-        let free = self.limits.in_flight.saturating_sub(state.places.taken());
+        let free = self.limits.in_flight.saturating_sub(state.permits.taken());
         // Each namespace may start its first request above the limit. Those requests must not count against a further
         // namespace that needs the same exception.
-        let above_limit = state.places.taken().saturating_sub(self.limits.in_flight);
+        let above_limit = state.permits.taken().saturating_sub(self.limits.in_flight);
         if state.guards.len() >= MAX_UNSETTLED_FACTOR * self.limits.in_flight + above_limit {
             let waits = query::next_work(machine).is_some_and(|at| at <= now);
             return if waits { Selection::Saturated } else { Selection::Idle };
@@ -172,9 +172,10 @@ impl DispatchLimiter {
         }
         found.candidates.sort_unstable_by_key(|found| (found.at, found.id));
         let wanted = found.candidates.len();
-        let round_robin = state.places.in_turn(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
+        let round_robin =
+            state.permits.in_turn(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
         let acquired =
-            in_turn.into_iter().filter_map(|(_, it)| self.acquire(&mut state, machine, it.id, it.route));
+            round_robin.into_iter().filter_map(|(_, it)| self.acquire(&mut state, machine, it.id, it.route));
         let ready: Vec<ReadyFiring> = acquired.take(max).collect();
         found.is_saturated |= wanted > free.min(max);
         match (ready.is_empty(), found.is_saturated) {
@@ -194,9 +195,16 @@ impl DispatchLimiter {
     ) -> Candidates<'a> {
         let mut found = Candidates::default();
         for (namespace, hosts) in machine.due().sends().namespaces() {
-            found.scan_budget = if state.places.room_for(namespace) > 0 { MAX_SCANNED } else { 0 };
+            found.scan_budget = if state.permits.room_for(namespace) > 0 { MAX_SCANNED } else { 0 };
             for (host, waiting) in hosts {
-                self.collect_for_host(state, machine, (Route { namespace, host }, waiting), now, &sends, &mut found);
+                self.collect_for_host(
+                    state,
+                    machine,
+                    (Route { namespace, host }, waiting),
+                    now,
+                    &sends,
+                    &mut found,
+                );
                 if found.scan_budget == 0 && found.is_saturated {
                     break;
                 }
@@ -208,7 +216,7 @@ impl DispatchLimiter {
     /// Returns how many more requests a namespace can have to a host, apart from its breaker.
     fn available_at(&self, state: &LimiterState, route: Route<'_>) -> usize {
         match state.hosts.get(route.host) {
-            Some(host) => host.places.room_for(route.namespace),
+            Some(host) => host.permits.room_for(route.namespace),
             None => Places::new(self.limits.per_host).room_for(route.namespace),
         }
     }
@@ -271,7 +279,7 @@ impl DispatchLimiter {
         route: Route<'_>,
     ) -> Option<ReadyFiring> {
         let Route { namespace, host } = route;
-        if state.places.room_for(namespace) == 0 || self.available_at(state, route) == 0 {
+        if state.permits.room_for(namespace) == 0 || self.available_at(state, route) == 0 {
             return None;
         }
         let firing = machine.firing(id)?;
@@ -282,10 +290,10 @@ impl DispatchLimiter {
             Some(BreakerDecision::RetryAt(_)) => return None,
             decision => decision.and_then(BreakerDecision::probe),
         };
-        state.places.take(namespace);
-        let new_host = || Host { places: Places::new(self.limits.per_host), by_schedule: HashMap::new() };
+        state.permits.take(namespace);
+        let new_host = || Host { permits: Places::new(self.limits.per_host), by_schedule: HashMap::new() };
         let usage = state.hosts.entry(host.clone()).or_insert_with(new_host);
-        usage.places.take(namespace);
+        usage.permits.take(namespace);
         *usage.by_schedule.entry(id.uid).or_default() += 1;
         let signal = Arc::new(StopSignal::new(next_attempt(firing)));
         state.guards.insert(id, Arc::clone(&signal));
@@ -332,7 +340,7 @@ impl DispatchLimiter {
     pub fn hosts(&self) -> Vec<(Arc<str>, usize)> {
         let state = self.shared.lock();
         let mut hosts: Vec<_> =
-            state.hosts.iter().map(|(host, usage)| (host.clone(), usage.places.taken())).collect();
+            state.hosts.iter().map(|(host, usage)| (host.clone(), usage.permits.taken())).collect();
         hosts.sort_unstable();
         hosts
     }
@@ -350,7 +358,7 @@ impl DispatchLimiter {
 
     /// Returns the number of running requests.
     pub fn in_flight(&self) -> usize {
-        self.shared.lock().places.taken()
+        self.shared.lock().permits.taken()
     }
 
     /// Waits until no request is running and every report is applied or dropped.
@@ -389,16 +397,16 @@ impl SharedState {
 impl Drop for RequestPermit {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
-        state.places.give_back(&self.namespace);
+        state.permits.give_back(&self.namespace);
         if let Some(usage) = state.hosts.get_mut(&self.host) {
-            usage.places.give_back(&self.namespace);
+            usage.permits.give_back(&self.namespace);
             if let Some(own) = usage.by_schedule.get_mut(&self.uid) {
                 *own -= 1;
                 if *own == 0 {
                     usage.by_schedule.remove(&self.uid);
                 }
             }
-            if usage.places.taken() == 0 {
+            if usage.permits.taken() == 0 {
                 state.hosts.remove(&self.host);
             }
         }

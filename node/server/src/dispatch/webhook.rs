@@ -1,13 +1,15 @@
 //! Sends a run as an HTTP request: builds the request and reads the response. Does not retry, because the state machine
 //! decides about retries. [`WebhookTransport`] is the network.
 
-pub mod cloud_events;
 mod headers;
 mod output;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::lease_id::LeaseId;
+use campanile_api::mask::Mask;
+use campanile_api::sign::SigningKey;
 use campanile_core::attempt::{AttemptReport, Lease};
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::Firing;
@@ -18,17 +20,14 @@ use hyper::Method;
 use url::Url;
 
 use super::breaker::RequestResult;
-use super::response_verdict::{self, RequestFailure};
+use super::response_verdict::RequestFailure;
 use super::transport::{ClientBuildError, HttpTransport, OutgoingRequest, TransportError, WebhookTransport};
-use super::webhook_of;
+use super::{response_verdict, webhook_of};
 use crate::clock::Clock;
 use crate::egress::EgressPolicy;
 use crate::firing_request::body_of;
 use crate::output_store::OutputStore;
 use crate::secret_cipher::SecretCipher;
-use campanile_api::lease_id::LeaseId;
-use campanile_api::mask::Mask;
-use campanile_api::sign::SigningKey;
 
 /// Sends webhooks. Clones share their connections.
 #[derive(Debug, Clone)]

@@ -71,7 +71,12 @@ fn a_node_is_unfit_until_it_votes_and_has_the_data() {
     let refused = Some(AwaitedSnapshot::Refused("no space".into()));
     for (is_voter, facts, cause, text) in [
         (false, healthy_facts(), Cause::Learner, "does not vote yet"),
-        (true, Facts { is_caught_up: false, lag: 3, ..healthy_facts() }, Cause::Behind, "waits for 3 entries"),
+        (
+            true,
+            Facts { is_caught_up: false, lag: 3, ..healthy_facts() },
+            Cause::Behind,
+            "waits for 3 entries",
+        ),
         (true, Facts { lag: 10_001, ..healthy_facts() }, Cause::Behind, "has not caught up"),
         (
             false,

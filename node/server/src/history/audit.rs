@@ -1,7 +1,7 @@
 //! The audit log: requests of users, newest first, each with the rows that it caused.
 //!
-//! A `UserRequest` row is the last one of its log entry, and the rows before it say what changed. The index contains these
-//! rows under their own uid, so a page reads only what it shows.
+//! A `UserRequest` row is the last one of its log entry, and the rows before it say what changed. The index contains
+//! these rows under their own uid, so a page reads only what it shows.
 
 use std::collections::BTreeMap;
 

@@ -9,11 +9,15 @@
 //! from the others.
 
 use campanile_core::definition::ScheduleName;
-use campanile_core::event::Event;
+use campanile_core::event::{Event, EventRow as CoreRow, Subject};
+use campanile_core::firing::FiringId;
 use campanile_core::format::Since;
 use campanile_core::hash::mix;
-use campanile_core::id::ScheduleUid;
-use campanile_storage::history::Key;
+use campanile_core::id::{RerunNumber, ScheduleUid};
+use campanile_core::time::Timestamp;
+use campanile_raft::versioned;
+use campanile_storage::Kind;
+use campanile_storage::history::{Key, KeyExtractor};
 use campanile_storage::ledger::Position;
 
 /// Changes of a schedule, under its uid with this bit set.
@@ -22,23 +26,96 @@ const CHANGES: u64 = 1 << 62;
 const NAMES: u64 = 1 << 61;
 /// Rows with a calendar, under a hash of its name with this bit set.
 const CALENDARS: u64 = 1 << 60;
-/// Firings and cancellations of timers, under the uid of their schedule with this bit set. The scheduled time is a hash of
-/// the key.
+/// Firings and cancellations of timers, under the uid of their schedule with this bit set. The scheduled time is a hash
+/// of the key.
 const TIMERS: u64 = 1 << 56;
 /// The bits of a hash.
 const HASH: u64 = CALENDARS - 1;
 /// All schedules, under this uid, with their own uid as the scheduled time.
 pub(crate) const SCHEDULES: ScheduleUid = ScheduleUid(1 << 59);
-
 /// All checkpoints, under this uid, with their first entry as the scheduled time.
 pub(crate) const CHECKPOINTS: ScheduleUid = ScheduleUid(SCHEDULES.0 + 1);
-
 /// All requests of users, under this uid, sorted by log index. The run number is a hash of the user ([`user_hash`]).
 pub(crate) const REQUESTS: ScheduleUid = ScheduleUid(SCHEDULES.0 + 2);
-
 /// The number of low bits of `run` that hold the kind of a change. The others hold the number of its row, so that keys
 /// sort in log order.
 const KIND_BITS: u32 = 4;
+/// The index space for leaders, by the index of their epoch entry. No schedule has this uid. So the leader at an index
+/// is one lookup.
+pub(super) const LEADERS: ScheduleUid = ScheduleUid(1 << 57);
+/// The index space for outages, by the time when they ended. No schedule has this uid.
+pub(super) const OUTAGES: ScheduleUid = ScheduleUid(1 << 58);
+/// Definitions are indexed by revision, under the uid of their schedule with this bit set. So the newest one is one
+/// lookup that passes no firings.
+const DEFINITIONS: u64 = 1 << 63;
+/// Ranges of skips are indexed under this run number. No firing has it: no scheduled time is run again billions of
+/// times, and the numbers of timers end below it. So every other run number is a firing, and past firings are known
+/// from the keys alone.
+pub(crate) const SKIPS: u32 = u32::MAX;
+
+/// Returns the index keys of a row: a firing by its scheduled time, a range of skips by its last time, and changes of a
+/// schedule also by log index. A change of these keys needs a new version.
+pub const HISTORY_KEYS: KeyExtractor = KeyExtractor { version: 2, extract: history_keys };
+
+fn history_keys(position: Position, body: &[u8], keys: &mut Vec<Key>) {
+    if let Ok(read) = versioned::decode::<CoreRow>(Kind::Event, body) {
+        keys.extend(primary_key(position, &read.event));
+        add_secondary_keys(position, &read.event, keys);
+    }
+}
+
+fn primary_key(position: Position, event: &Event) -> Option<Key> {
+    let key = |uid: ScheduleUid, scheduled_at: i64, run: RerunNumber| Key {
+        uid: uid.0,
+        scheduled_at,
+        run: run.0,
+        position,
+    };
+    match event {
+        Event::Skipped { uid, to, .. } => Some(key(*uid, to.as_millis(), RerunNumber(SKIPS))),
+        Event::LeaderEpoch { epoch, .. } => Some(key(LEADERS, i64::try_from(epoch.0).ok()?, RerunNumber(0))),
+        Event::Defined { uid, revision, .. } => {
+            Some(key(definitions_of(*uid), i64::from(revision.0), RerunNumber(0)))
+        }
+        Event::Outage { to, .. } => Some(key(OUTAGES, to.as_millis(), RerunNumber(0))),
+        _ => match event.subject() {
+            Subject::Firing(id) => Some(key(id.uid, id.scheduled_at.as_millis(), id.run)),
+            Subject::Schedule(_) | Subject::Cluster => None,
+        },
+    }
+}
+
+/// Adds the keys of a row that changes a schedule, a calendar or a timer.
+fn add_secondary_keys(position: Position, event: &Event, keys: &mut Vec<Key>) {
+    // The log never reaches 2^63 entries.
+    let log_index = i64::try_from(position.index).unwrap_or(i64::MAX);
+    let key = |uid: ScheduleUid, scheduled_at: i64, run: u32| Key { uid: uid.0, scheduled_at, run, position };
+    if let Some((uid, change)) = ChangeKind::from_event(event) {
+        keys.push(key(changes_of(uid), log_index, position.n << KIND_BITS | change as u32));
+    }
+    match event {
+        Event::Defined { uid, name, .. } | Event::ScheduleCheckpoint { uid, name, .. } => {
+            keys.push(key(named(name), log_index, position.n));
+            keys.push(key(SCHEDULES, uid.0.cast_signed(), 0));
+        }
+        Event::CalendarPut { name, .. }
+        | Event::CalendarDeleted { name, .. }
+        | Event::CalendarCheckpoint { name, .. } => {
+            keys.push(key(calendar_named(name), log_index, position.n))
+        }
+        Event::CheckpointCompleted { from } => {
+            keys.push(key(CHECKPOINTS, i64::try_from(from.0).unwrap_or(i64::MAX), 0))
+        }
+        Event::Fired { firing, timer: Since(Some(timer)), .. } => {
+            keys.push(key(timers_of(firing.uid), timer_hash(timer), 0));
+        }
+        Event::TimersChanged { uid, cancelled, .. } => {
+            keys.extend(cancelled.iter().map(|timer| key(timers_of(*uid), timer_hash(timer), 0)));
+        }
+        Event::UserRequest { by, .. } => keys.push(key(REQUESTS, log_index, user_hash(by))),
+        _ => {}
+    }
+}
 
 /// How a row changed a schedule. The key contains this, so that a search does not read the rows of other changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,36 +174,6 @@ impl ChangeKind {
     }
 }
 
-/// Adds the keys of a row that changes a schedule, a calendar or a timer.
-pub(super) fn add_secondary_keys(position: Position, event: &Event, keys: &mut Vec<Key>) {
-    // The log never reaches 2^63 entries.
-    let log_index = i64::try_from(position.index).unwrap_or(i64::MAX);
-    let key = |uid: ScheduleUid, scheduled_at: i64, run: u32| Key { uid: uid.0, scheduled_at, run, position };
-    if let Some((uid, change)) = ChangeKind::from_event(event) {
-        keys.push(key(changes_of(uid), log_index, position.n << KIND_BITS | change as u32));
-    }
-    match event {
-        Event::Defined { uid, name, .. } | Event::ScheduleCheckpoint { uid, name, .. } => {
-            keys.push(key(named(name), log_index, position.n));
-            keys.push(key(SCHEDULES, uid.0.cast_signed(), 0));
-        }
-        Event::CalendarPut { name, .. }
-        | Event::CalendarDeleted { name, .. }
-        | Event::CalendarCheckpoint { name, .. } => keys.push(key(calendar_named(name), log_index, position.n)),
-        Event::CheckpointCompleted { from } => {
-            keys.push(key(CHECKPOINTS, i64::try_from(from.0).unwrap_or(i64::MAX), 0))
-        }
-        Event::Fired { firing, timer: Since(Some(timer)), .. } => {
-            keys.push(key(timers_of(firing.uid), timer_hash(timer), 0));
-        }
-        Event::TimersChanged { uid, cancelled, .. } => {
-            keys.extend(cancelled.iter().map(|timer| key(timers_of(*uid), timer_hash(timer), 0)));
-        }
-        Event::UserRequest { by, .. } => keys.push(key(REQUESTS, log_index, user_hash(by))),
-        _ => {}
-    }
-}
-
 /// Returns the index space for the changes of a schedule, sorted by log index and then by row.
 pub(crate) fn changes_of(uid: ScheduleUid) -> ScheduleUid {
     ScheduleUid(uid.0 | CHANGES)
@@ -165,8 +212,25 @@ fn hash(text: &str) -> u64 {
     text.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte))) & HASH
 }
 
+/// Returns the uid under which the definitions of a schedule are indexed.
+pub(super) fn definitions_of(uid: ScheduleUid) -> ScheduleUid {
+    ScheduleUid(uid.0 | DEFINITIONS)
+}
+
+/// Returns the firing that a key belongs to. For a range of skips, returns the firing that its last time would have
+/// had.
+pub(super) fn firing_of(key: Key) -> FiringId {
+    let run = if key.run == SKIPS { 0 } else { key.run };
+    FiringId {
+        uid: ScheduleUid(key.uid),
+        scheduled_at: Timestamp::from_millis(key.scheduled_at),
+        run: RerunNumber(run),
+    }
+}
+
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

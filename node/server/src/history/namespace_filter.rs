@@ -46,7 +46,8 @@ impl NamespaceFilter {
         if self.is_all() { None } else { self.owner(machine, name).filter(|owner| !self.has(owner)) }
     }
 
-    /// Returns the longest prefix of a name that is a namespace: a selected one, or one with a schedule, a token or limits.
+    /// Returns the longest prefix of a name that is a namespace: a selected one, or one with a schedule, a token or
+    /// limits.
     fn owner<'a>(&self, machine: &Machine, name: &'a str) -> Option<&'a str> {
         let is_named =
             |token: &Token, prefix: &str| token.access.namespaces.iter().any(|own| **own == *prefix);

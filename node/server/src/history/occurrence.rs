@@ -4,27 +4,36 @@
 //! Each query is an index lookup or a binary search, so its cost does not grow with the ledger. This module only
 //! collects facts; `reports::explain` interprets them.
 
-mod decided;
-mod named;
-
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use campanile_core::definition::{Definition, ScheduleName};
-use campanile_core::event::SkipReason;
-use campanile_core::firing::FiringId;
-use campanile_core::id::ScheduleUid;
-use campanile_core::machine::Machine;
-use campanile_core::schedule::ScheduleState;
-use campanile_core::time::Timestamp;
-use campanile_storage::ledger::Position;
-
-pub(crate) use decided::NOTABLE_DELAY;
-
-use super::index_keys::changes_of;
-use super::schedule_state::ScheduleAt;
-use super::{HistoryReader, HistoryStore};
 use campanile_api::firing::{DecisionInfo, Firing};
 use campanile_api::problem::Problem;
+use campanile_api::time::Rfc3339;
+use campanile_core::definition::{Definition, ScheduleName};
+use campanile_core::event::{AfterAttempt, Event, EventRow as CoreRow, SkipReason};
+use campanile_core::firing::{FiringId, FiringKind};
+use campanile_core::id::{RerunNumber, ScheduleUid};
+use campanile_core::machine::Machine;
+use campanile_core::schedule::ScheduleState;
+use campanile_core::time::{Span, Timestamp};
+use campanile_storage::history::{Entry, Order, Window};
+use campanile_storage::ledger::Position;
+
+use super::changes::{ScheduleAt, until_index};
+use super::index_keys::{ChangeKind, changes_of, named};
+use super::{HistoryReader, HistoryStore, index_keys};
+
+/// The maximum number of runs that are reported for one scheduled time.
+const MAX_RUNS: u32 = 10;
+/// The maximum number of keys that one search scans.
+const MAX_SCANNED_KEYS: usize = 4_096;
+/// The maximum number of rows that one search reads.
+const MAX_READ_ROWS: usize = 64;
+/// Shorter delays need no explanation.
+pub(crate) const NOTABLE_DELAY: Span = Span::from_millis(100);
+/// One minute in milliseconds. Firings in the same minute count as nearby.
+const MINUTE: i64 = 60_000;
 
 /// What is known about one schedule at one scheduled time.
 #[derive(Debug)]
@@ -57,16 +66,6 @@ pub(crate) struct OccurrenceRecord {
     pub(crate) new_leader: Option<(Timestamp, u64)>,
     /// A firing in the same minute that was started by hand, by a backfill or by another firing.
     pub(crate) nearby_firing: Option<FiringId>,
-}
-
-impl OccurrenceRecord {
-    /// Returns the first firing. With `deliver: every_worker`, it is the first one that has not succeeded, if any.
-    pub(crate) fn main_firing(&self) -> Option<&Firing> {
-        let first = self.firings.first()?;
-        let mut of_workers =
-            self.firings.iter().filter(|firing| firing.worker.is_some() && firing.decided == first.decided);
-        of_workers.find(|firing| firing.state != "succeeded").or(Some(first))
-    }
 }
 
 /// The definition at a scheduled time.
@@ -103,6 +102,20 @@ pub(crate) struct OutageRecord {
     pub(crate) position: Position,
     pub(crate) from: Timestamp,
     pub(crate) to: Timestamp,
+}
+
+/// The incarnation of a name: one of the schedules that have had it. If it was created after the scheduled time, also
+/// when and by whom.
+type Incarnation = (ScheduleUid, Option<(Timestamp, String)>);
+
+impl OccurrenceRecord {
+    /// Returns the first firing. With `deliver: every_worker`, it is the first one that has not succeeded, if any.
+    pub(crate) fn main_firing(&self) -> Option<&Firing> {
+        let first = self.firings.first()?;
+        let mut of_workers =
+            self.firings.iter().filter(|firing| firing.worker.is_some() && firing.decided == first.decided);
+        of_workers.find(|firing| firing.state != "succeeded").or(Some(first))
+    }
 }
 
 impl HistoryStore {
@@ -151,5 +164,414 @@ impl HistoryStore {
             skip,
             search_complete: searched,
         }))
+    }
+
+    /// Returns the first row in the window that has the name: its schedule, the row, and the watermark in it.
+    pub(crate) fn first_named(
+        &self,
+        name: &ScheduleName,
+        window: Window,
+        order: Order,
+    ) -> Result<Option<(ScheduleUid, CoreRow, Timestamp)>, Problem> {
+        for row in self.rows(named(name), window, order) {
+            let row = row?;
+            match &row.event {
+                Event::Defined { uid, name: of, mark, .. }
+                | Event::ScheduleCheckpoint { uid, name: of, watermark: mark, .. }
+                    if of == name =>
+                {
+                    let (uid, mark) = (*uid, *mark);
+                    return Ok(Some((uid, row, mark)));
+                }
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the first row of an index space that is newer than `at`, and returns the last entry before it. Returns the
+    /// last entry of all if no row is newer. The space must be sorted by log index. Searches the keys, because random
+    /// reads of the ledger are slow.
+    fn last_index_before(&self, space: ScheduleUid, at: Timestamp) -> Result<u64, Problem> {
+        let head = self.ledger.head().position.map_or(0, |last| last.index);
+        let (mut low, mut high, mut middle) = (0, head + 1, head);
+        while low < high {
+            let entry = self.first_entry(space, until_index(middle), Order::Descending)?;
+            let row = entry.as_ref().map(|entry| self.row_of(entry)).transpose()?.flatten();
+            match (entry, row) {
+                (Some(entry), Some(row)) if row.at > at => high = entry.key.position.index,
+                _ => low = middle + 1,
+            }
+            middle = low + (high.max(low) - low) / 2;
+        }
+        Ok(low.saturating_sub(1))
+    }
+
+    /// Returns the time before which rows may be missing. Reads no file if nothing was ever dropped.
+    fn reaches_back_to(&self, machine: &Machine) -> Result<Timestamp, Problem> {
+        let is_whole = machine.keeping().first_index.0 == 0 && self.ledger.base().position.is_none();
+        if is_whole { Ok(Timestamp::from_millis(i64::MIN)) } else { self.known_since(machine) }
+    }
+
+    /// Returns the outage that contains the scheduled time `at`, for a decision at `decided`.
+    fn outage_between(&self, at: Timestamp, decided: Timestamp) -> Result<Option<OutageRecord>, Problem> {
+        let found = self.outage_after(at)?.filter(|(_, from, to)| *from <= decided && *to <= decided);
+        Ok(found.map(|(position, from, to)| OutageRecord { position, from, to }))
+    }
+
+    /// Returns when the leader of the entry at `index` became the leader, and its node, if that was after `at`.
+    fn leader_elected_after(&self, index: u64, at: Timestamp) -> Result<Option<(Timestamp, u64)>, Problem> {
+        let Some(entry) = self.leader_entry(index)? else { return Ok(None) };
+        let Some(row) = self.row_of(&entry)? else { return Ok(None) };
+        Ok(match row.event {
+            Event::LeaderEpoch { node, .. } if row.at > at => Some((row.at, node.0)),
+            _ => None,
+        })
+    }
+}
+
+impl HistoryReader<'_> {
+    /// Returns the newest incarnation of the name at a time, or else the next one.
+    pub(super) fn incarnation(
+        &self,
+        name: &ScheduleName,
+        at: Timestamp,
+    ) -> Result<Option<Incarnation>, Problem> {
+        if let Some(live) = self.machine.named(name).filter(|live| live.created_at <= at) {
+            return Ok(Some((live.uid, None)));
+        }
+        let then = self.store.last_index_before(named(name), at)?;
+        if let Some((uid, _, _)) = self.store.first_named(name, until_index(then), Order::Descending)? {
+            return Ok(Some((uid, None)));
+        }
+        let later = Window { after: i64::try_from(then).ok(), before: None };
+        let Some((uid, row, mark)) = self.store.first_named(name, later, Order::Ascending)? else {
+            return Ok(None);
+        };
+        let by = match row.event {
+            Event::Defined { by, .. } => by.to_string(),
+            // This row is from a checkpoint: the schedule is older than the rows that remain.
+            _ => return Ok(Some((uid, None))),
+        };
+        // A schedule that was created for past times begins before its creation.
+        Ok(Some((uid, (mark >= at).then_some((row.at, by)))))
+    }
+
+    /// Returns the definition that decided the time, by its revision. Without a decision, returns the newest definition
+    /// at `index` whose watermark was before `at`, or else the newest of all.
+    fn definition_in_force(
+        &self,
+        uid: ScheduleUid,
+        revision: Option<u32>,
+        at: Timestamp,
+        index: u64,
+    ) -> Result<Option<ActiveDefinition>, Problem> {
+        if let Some(found) =
+            revision.map(|revision| self.definition_by_revision(uid, revision)).transpose()?.flatten()
+        {
+            return Ok(Some(found));
+        }
+        let (mut found, mut newest) = (None, None);
+        self.store.scan_changes_desc(uid, index, |changed| {
+            if !matches!(changed.change, ChangeKind::Defined | ChangeKind::Checkpoint) {
+                return Ok(ControlFlow::Continue(()));
+            }
+            let Some(in_force) = self.store.row_of(&changed.entry)?.and_then(definition_in) else {
+                return Ok(ControlFlow::Break(()));
+            };
+            let is_it = revision.map_or(in_force.mark < at, |revision| in_force.revision == revision);
+            newest.get_or_insert_with(|| in_force.clone());
+            found = is_it.then_some(in_force);
+            Ok(if is_it { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        // For a schedule that was created later, use its first definition.
+        let later = || self.definition_by_revision(uid, 1);
+        let found = match found.or(newest) {
+            Some(found) => Some(found),
+            None => later()?,
+        };
+        // The machine may still have what the ledger has dropped.
+        Ok(found.or_else(|| {
+            let live = self.machine.schedule(uid)?;
+            Some(ActiveDefinition {
+                revision: live.revision.0,
+                definition: live.definition.clone(),
+                by: live.updated_by.to_string(),
+                since: None,
+                mark: live.created_at,
+            })
+        }))
+    }
+
+    fn definition_by_revision(
+        &self,
+        uid: ScheduleUid,
+        revision: u32,
+    ) -> Result<Option<ActiveDefinition>, Problem> {
+        let (under, revision) = (index_keys::definitions_of(uid), i64::from(revision));
+        let window = Window { after: Some(revision - 1), before: Some(revision + 1) };
+        let Some(entry) = self.store.first_entry(under, window, Order::Descending)? else {
+            return Ok(None);
+        };
+        Ok(self.store.row_of(&entry)?.and_then(definition_in))
+    }
+
+    /// Returns all firings with this scheduled time, in the order of their runs.
+    fn firings_at(&mut self, uid: ScheduleUid, at: Timestamp) -> Result<Vec<Firing>, Problem> {
+        let mut firings = Vec::new();
+        for run in 0..MAX_RUNS {
+            let id = FiringId { uid, scheduled_at: at, run: RerunNumber(run) };
+            let entries = self.store.firing_entries(id, run)?;
+            if entries.is_empty() && self.machine.firing(id).is_none() {
+                break;
+            }
+            firings.extend(self.build(id, &entries)?);
+        }
+        Ok(firings)
+    }
+
+    /// Returns the range of skips that contains a scheduled time, and whether all that may contain it were checked.
+    fn find_skip(&mut self, uid: ScheduleUid, at: Timestamp) -> Result<(Option<SkipRecord>, bool), Problem> {
+        let (mut read, mut found) = (0, None);
+        let from = Window { after: Some(at.as_millis() - 1), before: None };
+        let whole = self.scan(uid, from, Order::Ascending, |reader, entry| {
+            if entry.key.run != index_keys::SKIPS {
+                return Ok(ControlFlow::Continue(()));
+            }
+            read += 1;
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
+            let covers = matches!(event, Some(Event::Skipped { from, to, .. }) if from <= at && at <= to);
+            found = covers.then_some(*entry);
+            Ok(if covers || read == MAX_READ_ROWS {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
+        let skip = found.map(|entry| self.skip_of(&entry)).transpose()?.flatten();
+        Ok((skip, whole && read < MAX_READ_ROWS))
+    }
+
+    fn skip_of(&mut self, entry: &Entry) -> Result<Option<SkipRecord>, Problem> {
+        let Some(row) = self.store.row_of(entry)? else { return Ok(None) };
+        let Event::Skipped { uid, revision, reason, from, to, count, freeze } = row.event else {
+            return Ok(None);
+        };
+        let position = entry.key.position;
+        let leader = self.leader_at(position.index)?;
+        let mut skip = SkipRecord {
+            reason,
+            revision: revision.0,
+            from,
+            to,
+            count,
+            decided: DecisionInfo {
+                at: Rfc3339(row.at),
+                index: position.index,
+                term: leader.map(|(_, term)| term),
+                node: leader.map(|(node, _)| node),
+            },
+            firing: None,
+            skipped_ahead: None,
+            freeze: freeze.0,
+        };
+        match reason {
+            SkipReason::Overlap | SkipReason::Backlog => {
+                skip.firing = self.running_at(uid, row.at.next_millis(), position)?
+            }
+            SkipReason::Coalesced => skip.firing = self.fired_next(uid, to, position)?,
+            SkipReason::Superseded => skip.skipped_ahead = self.skipped_ahead(uid, position)?,
+            _ => {}
+        }
+        Ok(Some(skip))
+    }
+
+    /// Returns a firing of the schedule with a scheduled time before `before` that was in progress at `position`: it
+    /// was decided before that row and had not ended.
+    fn running_at(
+        &self,
+        uid: ScheduleUid,
+        before: Timestamp,
+        position: Position,
+    ) -> Result<Option<FiringId>, Problem> {
+        let (mut found, mut read, mut group) = (None, 0, None);
+        let window = Window { after: None, before: Some(before.as_millis()) };
+        self.scan(uid, window, Order::Descending, |reader, entry| {
+            let key = entry.key;
+            let firing = Some((key.scheduled_at, key.run));
+            // The rows of a firing come newest first, so the first one before `position` shows its state there.
+            if key.run == index_keys::SKIPS || key.position >= position || group == firing {
+                return Ok(ControlFlow::Continue(()));
+            }
+            group = firing;
+            read += 1;
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
+            found = event.filter(is_in_progress).map(|_| index_keys::firing_of(key));
+            Ok(if found.is_some() || read == MAX_READ_ROWS {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok(found)
+    }
+
+    /// Returns the firing that blocked this one, and when that firing ended.
+    fn blocked_by(
+        &mut self,
+        uid: ScheduleUid,
+        firing: &Firing,
+    ) -> Result<Option<(FiringId, Timestamp)>, Problem> {
+        let Some(started) = firing.attempts.first().map(|attempt| attempt.started_at.0) else {
+            return Ok(None);
+        };
+        if started.since(firing.decided.at.0) < NOTABLE_DELAY {
+            return Ok(None);
+        }
+        let decided = Position::new(firing.decided.index, 0);
+        let Some(other) = self.running_at(uid, firing.scheduled_at.0, decided)? else { return Ok(None) };
+        let ended = self.firing(other)?.and_then(|other| other.attempts.last()?.settled_at);
+        Ok(ended.map(|at| (other, at.0)).filter(|(_, at)| *at <= started))
+    }
+
+    /// Returns the next firing that the same entry decided.
+    fn fired_next(
+        &self,
+        uid: ScheduleUid,
+        to: Timestamp,
+        position: Position,
+    ) -> Result<Option<FiringId>, Problem> {
+        let mut found = None;
+        let window = Window { after: Some(to.as_millis()), before: None };
+        self.scan(uid, window, Order::Ascending, |_, entry| {
+            if entry.key.run != index_keys::SKIPS && entry.key.position.index == position.index {
+                found = Some(index_keys::firing_of(entry.key));
+            }
+            Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(found)
+    }
+
+    /// Returns the user who moved the watermark in the entry at `position`, and its new value.
+    fn skipped_ahead(
+        &self,
+        uid: ScheduleUid,
+        position: Position,
+    ) -> Result<Option<(String, Timestamp)>, Problem> {
+        let mut found = None;
+        self.store.scan_changes_desc(uid, position.index, |changed| {
+            if changed.entry.key.position.index < position.index {
+                return Ok(ControlFlow::Break(()));
+            }
+            if changed.change == ChangeKind::WatermarkSet
+                && let Some(Event::WatermarkSet { to, by, .. }) =
+                    self.store.row_of(&changed.entry)?.map(|row| row.event)
+            {
+                found = Some((by.to_string(), to));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(found)
+    }
+
+    /// Returns the last scheduled time before `at` that was decided up to the entry at `index`.
+    fn watermark_before(
+        &self,
+        uid: ScheduleUid,
+        at: Timestamp,
+        index: u64,
+    ) -> Result<Option<Timestamp>, Problem> {
+        let (mut found, mut read) = (None, 0);
+        let window = Window { after: None, before: Some(at.as_millis()) };
+        self.scan(uid, window, Order::Descending, |reader, entry| {
+            let key = entry.key;
+            // Only the first run comes from the schedule itself.
+            if key.position.index > index || (key.run != index_keys::SKIPS && key.run != 0) {
+                return Ok(ControlFlow::Continue(()));
+            }
+            read += 1;
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
+            let is_plan = matches!(
+                event,
+                Some(
+                    Event::Fired { kind: FiringKind::Scheduled | FiringKind::CatchUp, .. }
+                        | Event::Skipped { .. }
+                )
+            );
+            found = is_plan.then(|| Timestamp::from_millis(key.scheduled_at));
+            Ok(if is_plan || read == MAX_READ_ROWS {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok(found)
+    }
+
+    /// Returns another firing in the same minute that does not come from the schedule itself: one by hand, by a
+    /// backfill, or by another firing.
+    fn nearby_firing(&self, uid: ScheduleUid, at: Timestamp) -> Result<Option<FiringId>, Problem> {
+        let start = at.as_millis().div_euclid(MINUTE) * MINUTE;
+        let window = Window { after: Some(start - 1), before: Some(start + MINUTE) };
+        let (mut found, mut read) = (None, 0);
+        self.scan(uid, window, Order::Ascending, |reader, entry| {
+            if entry.key.run == index_keys::SKIPS || entry.key.scheduled_at == at.as_millis() {
+                return Ok(ControlFlow::Continue(()));
+            }
+            read += 1;
+            let event = reader.store.row_of(entry)?.map(|row| row.event);
+            let is_other = matches!(&event, Some(Event::Fired { kind, .. })
+                if !matches!(kind, FiringKind::Scheduled | FiringKind::CatchUp | FiringKind::Notification(_)));
+            if is_other {
+                found = Some(index_keys::firing_of(entry.key));
+            }
+            Ok(if is_other || read == MAX_READ_ROWS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(found)
+    }
+
+    /// Scans the keys of a schedule in a window, at most [`MAX_SCANNED_KEYS`]. Returns `false` if there are more.
+    fn scan<'b>(
+        &'b self,
+        uid: ScheduleUid,
+        window: Window,
+        order: Order,
+        mut visit: impl FnMut(&'b Self, &Entry) -> Result<ControlFlow<()>, Problem>,
+    ) -> Result<bool, Problem> {
+        for (scanned, entry) in self.store.entries(uid, None, window, order).enumerate() {
+            if scanned == MAX_SCANNED_KEYS {
+                return Ok(false);
+            }
+            if visit(self, &entry?)?.is_break() {
+                break;
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn definition_in(row: CoreRow) -> Option<ActiveDefinition> {
+    let (revision, definition, mark, by, since) = match row.event {
+        Event::Defined { revision, definition, mark, by, .. } => {
+            (revision, definition, mark, by, Some(row.at))
+        }
+        Event::ScheduleCheckpoint { revision, definition, watermark: mark, by, .. } => {
+            (revision, definition, mark, by, None)
+        }
+        _ => return None,
+    };
+    Some(ActiveDefinition { revision: revision.0, definition, by: by.to_string(), since, mark })
+}
+
+/// Returns true if a firing whose newest row is `event` has not ended.
+fn is_in_progress(event: &Event) -> bool {
+    match event {
+        Event::Fired { kind, .. } => !matches!(kind, FiringKind::Notification(_)),
+        Event::WorkerAssigned { .. }
+        | Event::PeriodAssigned { .. }
+        | Event::AttemptStarted { .. }
+        | Event::CancelRequested { .. } => true,
+        Event::AttemptEnded { outcome, .. } => matches!(outcome, AfterAttempt::Retry { .. }),
+        _ => false,
     }
 }

@@ -10,7 +10,7 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_storage::history::{Entry, Order, Window};
 use campanile_storage::ledger::Position;
 
-use super::rows::OUTAGES;
+use super::index_keys::OUTAGES;
 use super::{HistoryReader, HistoryStore, NamespaceFilter, cursor_token, read_cursor, read_row};
 use campanile_core::machine::Machine;
 
@@ -74,9 +74,7 @@ impl HistoryStore {
             _ => None,
         })
     }
-}
 
-impl HistoryStore {
     /// Returns a page of outages, newest first, with their effects in these namespaces. Call this on a blocking thread.
     ///
     /// Fails with `bad_request` for a token of another list.
@@ -120,6 +118,11 @@ impl HistoryStore {
         let Some(span) = self.outage_span_at(position)? else { return Ok(None) };
         let bounds = ScanLimits { namespaces, rows: MAX_ROWS, schedules: MAX_NAMED };
         Ok(Some(HistoryReader::new(self, machine).outage(position, span, bounds)?.0))
+    }
+
+    /// Returns the epoch entry of the leader at `index`.
+    pub(super) fn leader_entry(&self, index: u64) -> Result<Option<Entry>, Problem> {
+        self.first_entry(super::index_keys::LEADERS, super::changes::until_index(index), Order::Descending)
     }
 }
 
@@ -213,13 +216,6 @@ impl HistoryReader<'_> {
         let found = self.store.leader_entry(last)?;
         let Some((entry, (node, term))) = found.zip(self.leader_at(last)?) else { return Ok(None) };
         Ok(Some(Leader { node, term, epoch: entry.key.position.index }))
-    }
-}
-
-impl HistoryStore {
-    /// Returns the epoch entry of the leader at `index`.
-    pub(super) fn leader_entry(&self, index: u64) -> Result<Option<Entry>, Problem> {
-        self.first_entry(super::rows::LEADERS, super::changes::until_index(index), Order::Descending)
     }
 }
 

@@ -140,9 +140,7 @@ impl HistoryStore {
         }
         Ok(ScanProgress { complete: scan.ends(&mut reader)?, next: None })
     }
-}
 
-impl HistoryStore {
     /// Returns the names of schedules, including deleted ones. Call this on a blocking thread.
     pub(crate) fn names_of(
         &self,
@@ -224,7 +222,8 @@ impl OutcomeScan<'_> {
     }
 
     fn process_row(&mut self, reader: &mut HistoryReader<'_>, row: &CoreRow) -> Result<(), Problem> {
-        let Some(event) = OutcomeEvent::from_row(row).filter(|event| self.in_range(event.scheduled_at())) else {
+        let Some(event) = OutcomeEvent::from_row(row).filter(|event| self.in_range(event.scheduled_at()))
+        else {
             return Ok(());
         };
         if !self.is_wanted(reader, event.uid())? {

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use campanile_api::problem::Problem;
 use campanile_core::event::Event;
 use campanile_core::firing::FiringId;
 use campanile_core::id::{RerunNumber, ScheduleUid};
@@ -16,8 +17,7 @@ use campanile_core::plan::FiringHistory;
 use campanile_core::time::Timestamp;
 use campanile_storage::history::{Order, Window};
 
-use super::{HistoryStore, read_row, rows, unreadable_ledger};
-use campanile_api::problem::Problem;
+use super::{HistoryStore, index_keys, read_row, unreadable_ledger};
 
 impl HistoryStore {
     /// Calls `plan` with all firings up to the last entry that `machine` has applied.
@@ -151,7 +151,7 @@ impl LedgerPast<'_> {
         let window = Window { after: Some(after.as_millis()), before: Some(until.next_millis().as_millis()) };
         for entry in self.store.entries(uid, None, window, Order::Ascending) {
             let key = entry?.key;
-            if key.run != rows::SKIPS {
+            if key.run != index_keys::SKIPS {
                 record_run(runs, Timestamp::from_millis(key.scheduled_at), RerunNumber(key.run));
             }
         }

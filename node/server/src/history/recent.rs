@@ -5,17 +5,16 @@
 //! firings are found in it, and shrinks if it has more rows than one read returns. The total number of scanned rows is
 //! limited.
 
+use campanile_api::firing::Firing;
+use campanile_api::page::{Page, decode_page_token, encode_page_token};
+use campanile_api::problem::Problem;
 use campanile_core::event::Event;
 use campanile_core::firing::FiringId;
 use campanile_core::id::RerunNumber;
 use campanile_storage::ledger::{Position, Row};
 
 use super::firing_builder::FiringBuilder;
-use super::rows::{parse_position, read_row};
-use super::{FiringFilter, HistoryReader, MAX_SCANNED_ROWS, unreadable_ledger};
-use campanile_api::firing::Firing;
-use campanile_api::page::{Page, decode_page_token, encode_page_token};
-use campanile_api::problem::Problem;
+use super::{FiringFilter, HistoryReader, MAX_SCANNED_ROWS, parse_position, read_row, unreadable_ledger};
 
 /// The number of entries in the first range.
 const FIRST_RANGE: u64 = 64;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
+use campanile_api::problem::Problem;
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::id::ScheduleUid;
@@ -17,8 +18,7 @@ use campanile_core::schedule::Schedule;
 use campanile_core::time::{Span, Timestamp};
 use campanile_storage::history::{Entry, Order, Window};
 
-use super::{HistoryStore, rows, same_firing};
-use campanile_api::problem::Problem;
+use super::{HistoryStore, index_keys, same_firing};
 
 /// The maximum number of rows of one request: those of 60 schedules that run every minute for one day.
 const MAX_ROWS: usize = 300_000;
@@ -167,7 +167,7 @@ impl HistoryStore {
     fn result_of(&self, group: &mut Vec<Entry>) -> Result<Option<PastFiring>, Problem> {
         let entries = std::mem::take(group);
         let Some(decision) = entries.last() else { return Ok(None) };
-        let (id, index) = (rows::firing_of(decision.key), decision.key.position.index);
+        let (id, index) = (index_keys::firing_of(decision.key), decision.key.position.index);
         let mut corrected = None;
         for entry in &entries {
             let Some(row) = self.row_of(entry)? else { continue };

@@ -1,22 +1,28 @@
-//! Reads the ledger after a position, one page at a time, for readers that follow it. No row is skipped unnoticed.
+//! Reads the ledger after a position, one page at a time, for clients that stream or poll it. No row is skipped
+//! unnoticed.
 //!
-//! Each page must continue the hash chain of the previous one. So if retention drops rows in between, or a snapshot
-//! replaces them, the read ends instead of leaving a gap. This module does not wait for new rows.
+//! In a stream, each page must continue the hash chain of the previous one. So if retention drops rows in between, or a
+//! snapshot replaces them, the read ends instead of leaving a gap. This module does not wait for new rows.
 
 use std::sync::Arc;
 
+use campanile_api::page::Page;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::machine::Machine;
 use campanile_storage::ledger::{Hash, LedgerReader, Position, RecordLocation, Row, Scan, chain_hash};
 
+use super::event_filter::EventFilter;
 use super::{
-    HistoryReader, HistoryStore, ShownRow, event_filter::EventFilter, read_row, rows, unreadable_ledger,
+    HistoryReader, HistoryStore, MAX_SCANNED_ROWS, PAGE_BYTES, ShownRow, read_row, row_view,
+    unreadable_ledger,
 };
-use campanile_api::problem::{Code, Problem};
 
 /// The maximum number of rows in one page, and the maximum bytes of their bodies. A slow reader keeps this much in
 /// memory.
 const BATCH_ROWS: usize = 500;
 const BATCH_BYTES: usize = 128 * 1024;
+/// The number of rows in one read if a filter is set.
+const FILTERED_READ_ROWS: usize = 2_000;
 
 /// How far a reader has read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -25,16 +31,6 @@ pub(crate) struct LedgerCursor {
     pub(crate) position: Option<Position>,
     /// The running hash there, if it is known.
     hash: Option<Hash>,
-}
-
-impl LedgerCursor {
-    /// The cursor before the oldest row that is kept.
-    pub(crate) const OLDEST: Self = Self { position: None, hash: None };
-
-    /// Returns the cursor after a position that a client has sent.
-    pub(crate) fn after(position: Position) -> Self {
-        Self { position: Some(position), hash: None }
-    }
 }
 
 /// The rows after a cursor.
@@ -59,6 +55,16 @@ pub(crate) struct FilteredBatch {
     pub(crate) bookmark: LedgerCursor,
     /// The approximate number of rows after them.
     pub(crate) left: u64,
+}
+
+impl LedgerCursor {
+    /// The cursor before the oldest row that is kept.
+    pub(crate) const OLDEST: Self = Self { position: None, hash: None };
+
+    /// Returns the cursor after a position that a client has sent.
+    pub(crate) fn after(position: Position) -> Self {
+        Self { position: Some(position), hash: None }
+    }
 }
 
 impl HistoryStore {
@@ -132,7 +138,11 @@ impl HistoryStore {
         let cursor = located
             .last()
             .map_or(cursor, |(row, _)| LedgerCursor { position: Some(row.position), hash: Some(row.hash) });
-        Ok(Some(LedgerBatch { rows: located.into_iter().map(|(row, _)| row).collect(), bookmark: cursor, left }))
+        Ok(Some(LedgerBatch {
+            rows: located.into_iter().map(|(row, _)| row).collect(),
+            bookmark: cursor,
+            left,
+        }))
     }
 
     /// Checks that every row after a cursor still exists. Call this on a blocking thread.
@@ -150,6 +160,60 @@ impl HistoryStore {
         let Some(position) = cursor.position else { return Ok(true) };
         self.ledger.has_rows_since(Some(position)).map_err(|error| unreadable_ledger(&error))
     }
+
+    /// Returns the rows after a position, or from the oldest one. With a filter, a page scans at most 20,000 rows. So
+    /// it may be short or empty, and still have a next page.
+    ///
+    /// Fails with `watch_expired` if retention has dropped rows after the position.
+    pub fn ledger_page(
+        &self,
+        machine: &Machine,
+        after: Option<Position>,
+        limit: usize,
+        mut filter: EventFilter,
+    ) -> Result<Page<ShownRow>, Problem> {
+        if filter.is_unfiltered() {
+            let rows = self.read_retained(after, limit)?;
+            let end = rows.last().map(|last| last.position);
+            return Ok(self.page(show_matching(self, machine, &mut filter, &rows)?, end));
+        }
+        self.filtered_page(machine, after, limit, &mut filter)
+    }
+
+    fn filtered_page(
+        &self,
+        machine: &Machine,
+        after: Option<Position>,
+        limit: usize,
+        filter: &mut EventFilter,
+    ) -> Result<Page<ShownRow>, Problem> {
+        let (mut items, mut end, mut scanned) = (Vec::new(), after, 0);
+        while scanned < MAX_SCANNED_ROWS {
+            let rows = self.read_retained(end, FILTERED_READ_ROWS)?;
+            let Some(last) = rows.last() else { break };
+            (end, scanned) = (Some(last.position), scanned + rows.len());
+            items.extend(show_matching(self, machine, filter, &rows)?);
+            if items.len() >= limit {
+                items.truncate(limit);
+                return Ok(Page { next_page_token: items.last().map(|last| last.position.clone()), items });
+            }
+        }
+        Ok(self.page(items, end))
+    }
+
+    /// Returns a page that ends with the row at `end`.
+    fn page(&self, items: Vec<ShownRow>, end: Option<Position>) -> Page<ShownRow> {
+        let more = end.filter(|end| self.ledger.head().position > Some(*end));
+        Page { items, next_page_token: more.map(|end| end.to_string()) }
+    }
+
+    /// Returns the rows after a position. Fails if one of them is missing.
+    fn read_retained(&self, after: Option<Position>, limit: usize) -> Result<Vec<Row>, Problem> {
+        let rows = self.ledger.read(after, limit, PAGE_BYTES).map_err(|error| unreadable_ledger(&error))?;
+        // Check this after the read. Retention only moves forward, so a row that exists now existed during the read.
+        self.require_retained(after.map_or(LedgerCursor::OLDEST, LedgerCursor::after))?;
+        Ok(rows)
+    }
 }
 
 /// Returns the rows that match the filter, converted for a response.
@@ -160,7 +224,7 @@ pub(super) fn show_matching(
     read: &[Row],
 ) -> Result<Vec<ShownRow>, Problem> {
     if event_filter.is_unfiltered() {
-        return read.iter().map(rows::row_view).collect();
+        return read.iter().map(row_view).collect();
     }
     let mut reader = HistoryReader::new(store, machine);
     let mut wanted = Vec::new();
@@ -200,7 +264,6 @@ fn expired(position: Position, oldest: Option<Position>) -> Problem {
 }
 
 fn chain_broken(cursor: LedgerCursor) -> Problem {
-    let behind =
-        cursor.position.map_or_else(|| "its oldest row".to_owned(), |position| position.to_string());
+    let behind = cursor.position.map_or_else(|| "its oldest row".to_owned(), |position| position.to_string());
     Problem::new(Code::Internal, format!("the ledger of this node does not continue after {behind}"))
 }

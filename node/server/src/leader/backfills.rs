@@ -8,7 +8,6 @@
 //! are harmless. The progress is in the state machine, so a new leader continues there. A step must never be committed
 //! without the complete history.
 
-use campanile_raft::runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,10 +18,11 @@ use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::query;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
+use campanile_raft::runtime;
 use futures_util::future::join_all;
 
+use super::LeaderTask;
 use super::handle::LeaderHandle;
-use super::task::LeaderTask;
 use crate::clock::Clock;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;

@@ -16,8 +16,8 @@ use campanile_raft::COMMAND_LIMIT;
 use campanile_raft::runtime::run_blocking_if;
 use tokio::time::{Instant, sleep};
 
+use super::LeaderTask;
 use super::handle::LeaderHandle;
-use super::task::LeaderTask;
 use crate::clock::Clock;
 
 /// Time between two checks.

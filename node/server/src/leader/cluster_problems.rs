@@ -15,9 +15,9 @@ use campanile_core::time::{Span, Timestamp};
 use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
+use super::LeaderTask;
 use super::handle::LeaderHandle;
 use super::problems::CHECKS;
-use super::task::LeaderTask;
 use crate::clock::Clock;
 
 /// A problem has ended when this many checks in a row have not found it. One is not enough, because a node that has
@@ -141,6 +141,7 @@ fn key(kind: &str, subject: Option<impl fmt::Display>) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     const AT: Timestamp = Timestamp::from_millis(5_000);

@@ -1,7 +1,7 @@
 //! Detects schedules and machines whose problem comes and goes.
 //!
-//! The first end of a problem is reported at once. If the problem returns soon, it is flapping: that is reported too, and it
-//! then stays open until it has been gone for the whole period of stability.
+//! The first end of a problem is reported at once. If the problem returns soon, it is flapping: that is reported too,
+//! and it then stays open until it has been gone for the whole period of stability.
 //!
 //! ```text
 //!   runs       ✓ ✗ ✓ ✓ ✗ ✓ ✓ ✓ ✗ ✓ ✗ ✓ ✓ ✓ ✓ ✓ ✓ ✓ ✓
@@ -130,7 +130,7 @@ impl Flapping {
     pub(super) fn evaluate(
         &self,
         (schedule, problem): (&Schedule, &Problem),
-        trouble: Option<&Trouble>,
+        condition: Option<&Trouble>,
         has_ended: bool,
         now: Timestamp,
     ) -> Verdict {
@@ -141,12 +141,12 @@ impl Flapping {
         if !has_ended || std::mem::replace(&mut known.confirmed, problem.confirmed) != problem.confirmed {
             (known.unhealthy_at, known.confirmed) = (now, problem.confirmed);
         }
-        if let Some(trouble) = trouble.filter(|_| !has_ended) {
-            let is_worse = !trouble.reason.is_intended() && known.is_worse(trouble, period, now);
+        if let Some(condition) = condition.filter(|_| !has_ended) {
+            let is_worse = !condition.reason.is_intended() && known.is_worse(condition, period, now);
             return if known.is_flapping && is_worse { Verdict::ReportAgain } else { Verdict::Keep };
         }
         known.end_streak();
-        let can_return = trouble.is_none() && schedule.is_active();
+        let can_return = condition.is_none() && schedule.is_active();
         if known.is_flapping && can_return && now.since(known.unhealthy_at) < period {
             return Verdict::Keep;
         }
@@ -172,7 +172,8 @@ impl Flapping {
         Span::from_millis(self.pace.stable_after.as_millis() / LASTING_DIVISOR)
     }
 
-    /// Returns how long a schedule must be healthy to count as stable. It follows from the median of its last intervals.
+    /// Returns how long a schedule must be healthy to count as stable. It follows from the median of its last
+    /// intervals.
     fn period(&self, schedule: &Schedule) -> Span {
         let times: BTreeSet<Timestamp> = schedule.newest_outcomes().map(|past| past.scheduled_at).collect();
         let mut intervals: Vec<u64> =
@@ -203,13 +204,13 @@ impl OpenProblem {
 
     /// Returns true, once, if a condition lasts much longer than earlier ones, or is reported as `missing` for a new
     /// reason.
-    fn is_worse(&mut self, trouble: &Trouble, period: Span, now: Timestamp) -> bool {
-        let (start, is_alerted) = self.streak.get_or_insert((trouble.since, trouble.since <= self.since));
-        let threshold =
-            (2 * self.longest_streak.as_millis()).clamp(period.as_millis() / LASTING_DIVISOR, period.as_millis());
+    fn is_worse(&mut self, condition: &Trouble, period: Span, now: Timestamp) -> bool {
+        let (start, is_alerted) = self.streak.get_or_insert((condition.since, condition.since <= self.since));
+        let threshold = (2 * self.longest_streak.as_millis())
+            .clamp(period.as_millis() / LASTING_DIVISOR, period.as_millis());
         let is_lasting = !*is_alerted && now.since(*start).as_millis() > threshold;
-        let is_other = trouble.reason.event() == NoticeKind::Missing
-            && self.reasons.insert(trouble.reason)
+        let is_other = condition.reason.event() == NoticeKind::Missing
+            && self.reasons.insert(condition.reason)
             && self.reasons.len() > 1;
         *is_alerted |= is_lasting;
         is_lasting || is_other

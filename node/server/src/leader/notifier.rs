@@ -13,14 +13,16 @@
 //! Messages are sent concurrently, with permits that the namespaces share fairly ([`Places`]). So a slow recipient
 //! delays no other.
 
-mod sender;
-
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::notify::NotifyEvent;
+use campanile_api::output::is_cut;
 use campanile_core::command::{Operation, RemoveNotices};
 use campanile_core::definition::NoticeKind;
+use campanile_core::firing::FiringId;
 use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
@@ -32,21 +34,19 @@ use campanile_raft::runtime;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::flapping::Flapping;
 use super::handle::LeaderHandle;
-use super::run_blocking_if;
-use super::task::LeaderTask;
+use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;
 use crate::dispatch::response_verdict::not_before;
+use crate::history::HistoryStore;
 use crate::metrics::{Metrics, NotificationResult};
 use crate::notify::audience::{self, Interest};
-use crate::notify::message::{UnsentNotice, is_end};
+use crate::notify::message::{self, UnsentNotice, is_end};
 use crate::notify::refusals::Origin;
-use crate::notify::{Notifier, Recipient, SendError, silence};
-pub use sender::OutputReader;
-pub(super) use sender::Sender;
+use crate::notify::{Notifier, Recipient, SendError};
 
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 32;
@@ -58,6 +58,10 @@ const MIN_RETRIES: u32 = 5;
 const MAX_REMOVED_PER_ENTRY: usize = 1_000;
 /// Number of notices that are grouped directly on an async worker. More take milliseconds.
 const INLINE: usize = 200;
+/// Maximum time for one message.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// When the outputs in a message have this many bytes, further ones have only their last lines.
+const OUTPUT_BYTES: usize = 256 * 1024;
 
 /// Sends messages while this node leads.
 pub(super) struct NotificationTask<O> {
@@ -68,7 +72,7 @@ pub(super) struct NotificationTask<O> {
     flapping: Flapping,
     metrics: Arc<Metrics>,
     routes: BTreeMap<Route, RouteState>,
-    places: Places,
+    permits: Places,
     sending: FuturesUnordered<BoxFuture<'static, (Message, Result<(), SendError>)>>,
     /// Number of events that the state had to drop when it was last checked.
     dropped: u64,
@@ -126,9 +130,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let (state, notifier) = (leader_handle.state(), Arc::clone(&sender.notifier));
         notifier.resume_refusals(&state);
         let dropped = state.notices().dropped();
-        let (routes, places, sending) =
+        let (routes, permits, sending) =
             (BTreeMap::new(), Places::new(MAX_CONCURRENT), FuturesUnordered::new());
-        Self { leader_handle, clock, notifier, sender, flapping, metrics, routes, places, sending, dropped }
+        Self { leader_handle, clock, notifier, sender, flapping, metrics, routes, permits, sending, dropped }
     }
 }
 
@@ -256,7 +260,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
         {
             for recipient in self.notifier.recipients(view, [&settings]) {
                 if let Some(interest) = audience::interest(&settings, &recipient, notice) {
-                    all.entry(recipient).and_modify(|highest| *highest = interest.max(*highest)).or_insert(interest);
+                    all.entry(recipient)
+                        .and_modify(|highest| *highest = interest.max(*highest))
+                        .or_insert(interest);
                 }
             }
         }
@@ -290,16 +296,16 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let by_namespace = due.into_iter().map(|(route, unsent)| {
             (Arc::<str>::from(origin(&unsent).namespace.as_deref().unwrap_or(ADMIN)), (route, unsent))
         });
-        let round_robin = self.places.in_turn(by_namespace).into_iter();
+        let round_robin = self.permits.in_turn(by_namespace).into_iter();
         round_robin.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
     }
 
     /// Starts to send a message, if its namespace can get a permit.
     fn send(&mut self, view: &Arc<Machine>, message: Message) {
-        if self.places.room_for(&message.namespace) == 0 {
+        if self.permits.room_for(&message.namespace) == 0 {
             return;
         }
-        self.places.take(&message.namespace);
+        self.permits.take(&message.namespace);
         self.routes.entry(message.route.clone()).or_default().is_sending = true;
         let recipient = &message.route.recipient;
         let is_all_clear = matches!(recipient, Recipient::PagerDuty(_)) && self.is_all_clear(view, recipient);
@@ -314,7 +320,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
     /// Records the result of a message. After a failure, the next attempt waits longer.
     fn record(&mut self, message: &Message, result: Result<(), SendError>, now: Timestamp) {
         let (Message { namespace, route, unsent }, pace) = (message, self.notifier.pace);
-        self.places.give_back(namespace);
+        self.permits.give_back(namespace);
         let (state, recipient) = (self.routes.entry(route.clone()).or_default(), &route.recipient);
         state.is_sending = false;
         let outcome = match result {
@@ -428,4 +434,63 @@ fn origin(unsent: &[UnsentNotice]) -> Origin {
 
 fn oldest(unsent: &[UnsentNotice]) -> Option<Timestamp> {
     unsent.iter().map(|unsent| unsent.notice.first_at).min()
+}
+
+/// Reads the output of a firing from the node that stores it.
+#[derive(Clone)]
+pub struct OutputReader(
+    pub(crate) Arc<dyn Fn(FiringId) -> BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>,
+);
+
+impl fmt::Debug for OutputReader {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("OutputReader")
+    }
+}
+
+/// Composes one message and sends it. It has the channels, and the sources of the details in messages.
+#[derive(Clone)]
+pub(super) struct Sender {
+    pub(super) notifier: Arc<Notifier>,
+    pub(super) records: HistoryStore,
+    pub(super) outputs: Option<OutputReader>,
+}
+
+impl Sender {
+    async fn send(
+        &self,
+        view: Arc<Machine>,
+        recipient: &Recipient,
+        unsent: &[UnsentNotice],
+        is_all_clear: bool,
+    ) -> Result<(), SendError> {
+        let (records, notices) = (self.records.clone(), unsent.to_vec());
+        let events = runtime::blocking(move || message::events(&notices, &records, &view));
+        let mut events = events.await.map_err(|error| error.to_string())?;
+        if events.is_empty() {
+            return Ok(());
+        }
+        // If the node with the output hangs, send the message with only the last lines.
+        let _ = timeout(SEND_TIMEOUT, self.complete_outputs(&mut events)).await;
+        let (cluster, notices, max_events) =
+            (self.notifier.cluster.clone(), unsent.to_vec(), recipient.max_events());
+        let composed = runtime::blocking(move || message::compose(&cluster, &notices, events, max_events));
+        let composed = composed.await.map_err(|error| error.to_string())?;
+        let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &composed, is_all_clear)).await;
+        sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
+    }
+
+    /// Replaces the last lines, which are all that the ledger has, with the complete outputs.
+    async fn complete_outputs(&self, events: &mut [NotifyEvent]) {
+        let (Some(OutputReader(read)), mut bytes) = (&self.outputs, 0) else { return };
+        for event in events.iter_mut().filter(|event| event.output.as_deref().is_some_and(is_cut)) {
+            let id = event.firing.as_ref().and_then(|firing| firing.id.parse().ok());
+            if let Some(id) = id.filter(|_| bytes < OUTPUT_BYTES)
+                && let Some(whole) = read(id).await
+            {
+                bytes += whole.len();
+                event.output = Some(String::from_utf8_lossy(&whole).into_owned());
+            }
+        }
+    }
 }

@@ -19,9 +19,9 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::run_blocking_if;
 use tokio::time::sleep;
 
+use super::LeaderTask;
 use super::flapping::{Flapping, Verdict};
 use super::handle::LeaderHandle;
-use super::task::LeaderTask;
 use super::workers::LIVE_FOR;
 use crate::clock::Clock;
 use crate::health::detail;
@@ -78,20 +78,21 @@ impl<O: LeaderHandle> ProblemTask<O> {
     }
 
     fn plan(&mut self, state: &Machine, now: Timestamp) -> UpdateProblems {
-        let judge = Judge { state, now: now.max(state.clock()), patience: self.notifier.pace.patience };
+        let context = Judge { state, now: now.max(state.clock()), patience: self.notifier.pace.patience };
         // A new leader waits for one grace period, because workers and catch-up need time after an outage.
-        let has_settled = judge.now.since(state.current_leader().since) >= judge.patience;
+        let has_settled = context.now.since(state.current_leader().since) >= context.patience;
         let (mut update, earlier) = (UpdateProblems::default(), std::mem::take(&mut self.suspects));
-        self.flapping.advance(state, judge.now);
+        self.flapping.advance(state, context.now);
         for schedule in state.schedules_after(None) {
-            let (uid, trouble) = (schedule.uid, health::of(judge, schedule));
+            let (uid, condition) = (schedule.uid, health::of(context, schedule));
             let problem = state.problems().of(uid);
             let verdict = problem.map(|problem| {
-                let has_ended = health::ends(problem, schedule, trouble.as_ref());
-                self.flapping.evaluate((schedule, problem), trouble.as_ref(), has_ended, judge.now)
+                let has_ended = health::ends(problem, schedule, condition.as_ref());
+                self.flapping.evaluate((schedule, problem), condition.as_ref(), has_ended, context.now)
             });
-            let is_silenced = || state.windows().of(MaintenanceKind::Silence, schedule, judge.now).is_some();
-            match trouble {
+            let is_silenced =
+                || state.windows().of(MaintenanceKind::Silence, schedule, context.now).is_some();
+            match condition {
                 _ if verdict == Some(Verdict::Close) => {
                     update.closed.extend(problem.map(|it| (uid, it.confirmed)))
                 }
@@ -99,16 +100,16 @@ impl<O: LeaderHandle> ProblemTask<O> {
                 Some(_) if is_silenced() => {
                     update.muted.extend(problem.filter(|it| !it.is_muted).map(|_| uid))
                 }
-                Some(trouble) if trouble.reason.is_intended() => {}
+                Some(condition) if condition.reason.is_intended() => {}
                 // Muting a problem makes a later check report it again.
-                Some(trouble) if self.is_reported(state, schedule, &trouble) => {
+                Some(condition) if self.is_reported(state, schedule, &condition) => {
                     update.muted.extend((verdict == Some(Verdict::ReportAgain)).then_some(uid));
                 }
-                Some(trouble) => {
+                Some(condition) => {
                     self.suspects.insert(uid);
-                    if earlier.contains(&uid) && is_due(judge, &trouble, has_settled) {
+                    if earlier.contains(&uid) && is_due(context, &condition, has_settled) {
                         let (Trouble { reason, since, firing, .. }, text) =
-                            (&trouble, detail(state, judge, schedule, &trouble));
+                            (&condition, detail(state, context, schedule, &condition));
                         update.opened.push(OpenProblem {
                             uid,
                             reason: *reason,
@@ -123,7 +124,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
         update
     }
 
-    fn is_reported(&self, state: &Machine, schedule: &Schedule, trouble: &Trouble) -> bool {
+    fn is_reported(&self, state: &Machine, schedule: &Schedule, condition: &Trouble) -> bool {
         // The absence of a machine was reported only to the schedules that needed it at that time.
         let knows_of_absence =
             || state.roster().away_since(schedule).is_some_and(|since| since >= schedule.updated_at);
@@ -139,11 +140,11 @@ impl<O: LeaderHandle> ProblemTask<O> {
                     .all(|it| audience::reports_failures(it, problem.in_a_row))
         };
         match state.problems().of(schedule.uid) {
-            _ if trouble.reason == Reason::WorkerAway && knows_of_absence() => true,
+            _ if condition.reason == Reason::WorkerAway && knows_of_absence() => true,
             Some(problem) if problem.is_muted => false,
             Some(problem) => {
-                problem.events.contains(&trouble.reason.event())
-                    || matches!(trouble.reason, Reason::Upstream | Reason::Retrying)
+                problem.events.contains(&condition.reason.event())
+                    || matches!(condition.reason, Reason::Upstream | Reason::Retrying)
                         && knows_of_failure(problem)
             }
             None => state.roster().is_reported(schedule.uid),
@@ -153,9 +154,9 @@ impl<O: LeaderHandle> ProblemTask<O> {
 
 /// Returns true if a condition has lasted long enough for an alert. Some reasons need no grace period; they are still
 /// unreported only if they arose in a silence or while a table was full.
-fn is_due(judge: Judge<'_>, trouble: &Trouble, has_settled: bool) -> bool {
+fn is_due(context: Judge<'_>, condition: &Trouble, has_settled: bool) -> bool {
     let is_certain = matches!(
-        trouble.reason,
+        condition.reason,
         Reason::Failed
             | Reason::PausedByRule
             | Reason::Slow
@@ -165,12 +166,12 @@ fn is_due(judge: Judge<'_>, trouble: &Trouble, has_settled: bool) -> bool {
     );
     // Allow extra time for an ephemeral worker, because its firings end by themselves once it is known to have left.
     let is_for_ephemeral_worker =
-        trouble.firing.and_then(|id| judge.state.firing(id)).is_some_and(|firing| {
+        condition.firing.and_then(|id| context.state.firing(id)).is_some_and(|firing| {
             let key = firing.definition.target.queue().cloned().zip(firing.worker.as_deref().cloned());
-            key.is_some_and(|key| !judge.state.roster().workers().contains_key(&key))
+            key.is_some_and(|key| !context.state.roster().workers().contains_key(&key))
         });
     let extra = if is_for_ephemeral_worker { Span::from_secs(LIVE_FOR.as_secs()) } else { Span::ZERO };
-    is_certain || has_settled && judge.now.since(trouble.since + extra) >= judge.patience
+    is_certain || has_settled && context.now.since(condition.since + extra) >= context.patience
 }
 
 /// Splits an update into log entries. Format version 5 can report only the wait for a worker, and version 4 nothing.
@@ -191,10 +192,12 @@ fn commands(state: &Machine, update: UpdateProblems) -> Vec<Operation> {
         6.. => {
             let none = UpdateProblems::default;
             let opened = opened.map(|part| UpdateProblems { opened: part.to_vec(), ..none() });
-            let closed =
-                closed.chunks(MAX_CLOSED_PER_ENTRY).map(|part| UpdateProblems { closed: part.to_vec(), ..none() });
-            let muted =
-                muted.chunks(MAX_CLOSED_PER_ENTRY).map(|part| UpdateProblems { muted: part.to_vec(), ..none() });
+            let closed = closed
+                .chunks(MAX_CLOSED_PER_ENTRY)
+                .map(|part| UpdateProblems { closed: part.to_vec(), ..none() });
+            let muted = muted
+                .chunks(MAX_CLOSED_PER_ENTRY)
+                .map(|part| UpdateProblems { muted: part.to_vec(), ..none() });
             closed.chain(opened).chain(muted).map(Operation::UpdateProblems).collect()
         }
     }

@@ -11,8 +11,7 @@ use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::reply::Reply;
 
 use super::handle::LeaderHandle;
-use super::run_blocking_if;
-use super::task::LeaderTask;
+use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;
 
 /// Pause after a failed proposal, and between two checks for work.

@@ -1,4 +1,5 @@
-//! Encrypts stored secrets again after a change of `secrets.key_file`: those in plain text, and those with an older key.
+//! Encrypts stored secrets again after a change of `secrets.key_file`: those in plain text, and those with an older
+//! key.
 //!
 //! The leader waits until all nodes have the new key. Until then, a node without it could not sign its webhooks.
 
@@ -12,8 +13,8 @@ use campanile_core::secret::{Secret, SecretText};
 use campanile_raft::runtime;
 use tokio::time::sleep;
 
+use super::LeaderTask;
 use super::handle::LeaderHandle;
-use super::task::LeaderTask;
 use crate::clock::Clock;
 use crate::fitness::FitnessSource;
 use crate::secret_cipher::SecretCipher;
@@ -108,6 +109,7 @@ impl<O: LeaderHandle> LeaderTask for SecretReencryption<O> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
     use campanile_core::command::{Command, Precondition, PutSecret, RequestMeta};
     use campanile_core::id::{Epoch, LogIndex};
     use campanile_core::time::{Span, Timestamp};

@@ -12,8 +12,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
+use campanile_api::time::Rfc3339;
 use campanile_core::command::{Operation, Tick};
 use campanile_core::event::MIN_OUTAGE;
 use campanile_core::format::Since;
@@ -26,13 +26,12 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_raft::{ProposeError, runtime};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
+use tokio::time::Instant;
 
 use super::handle::LeaderHandle;
-use super::run_blocking_if;
-use super::task::LeaderTask;
+use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;
 use crate::metrics::{InFlightGauge, Metrics};
-use campanile_api::time::Rfc3339;
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
 const MAX_SLEEP: Duration = Duration::from_millis(250);

@@ -3,19 +3,18 @@
 //! At most [`MAX_IN_FLIGHT`] batches are in flight. Meanwhile, new commands are collected for the next batch. So a busy
 //! node writes few large log entries, and on an idle node no command waits.
 
-use campanile_raft::{runtime, versioned};
 use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{LeaseOps, Operation};
 use campanile_core::id::Epoch;
 use campanile_core::reply::{LeaseOpsResult, Rejection, Reply};
+use campanile_raft::{runtime, versioned};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-use super::PendingCommand;
-use super::batch::Batch;
+use super::{Batch, PendingCommand};
 use crate::clock::Now;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
 use crate::peer::lease_frame;

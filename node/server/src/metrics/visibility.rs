@@ -2,8 +2,8 @@
 
 use campanile_core::token::Access;
 
-/// Labels whose values are the same on every cluster, or belong to a node. A series with another label is removed, unless
-/// it has a namespace of the user. So a new label is hidden until it is added here.
+/// Labels whose values are the same on every cluster, or belong to a node. A series with another label is removed,
+/// unless it has a namespace of the user. So a new label is hidden until it is added here.
 const COMMON_LABELS: [&str; 14] = [
     "certificate",
     "duty",
@@ -21,8 +21,8 @@ const COMMON_LABELS: [&str; 14] = [
     "version",
 ];
 
-/// Removes the series of namespaces that the user cannot see, and those with names that other namespaces may have chosen,
-/// such as queues and hosts. Keeps the help texts.
+/// Removes the series of namespaces that the user cannot see, and those with names that other namespaces may have
+/// chosen, such as queues and hosts. Keeps the help texts.
 pub fn visible_to(text: String, access: &Access) -> String {
     if access.covers_all() {
         return text;
@@ -39,8 +39,8 @@ fn is_visible(sample: &str, access: &Access) -> bool {
     }
 }
 
-/// Returns the names and the escaped values of the labels after the opening brace. Returns `None` if the text has no end
-/// of the labels.
+/// Returns the names and the escaped values of the labels after the opening brace. Returns `None` if the text has no
+/// end of the labels.
 fn read_labels(mut rest: &str) -> Option<Vec<(&str, &str)>> {
     let mut labels = Vec::new();
     while !rest.starts_with('}') {

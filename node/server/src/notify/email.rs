@@ -11,7 +11,7 @@ use lettre::transport::smtp::{Error, SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_POR
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use rustls::pki_types::CertificateDer;
 
-use super::error::SendError;
+use super::SendError;
 use crate::config::{Smtp, SmtpTls};
 
 /// Maximum time for one command of the mail server.

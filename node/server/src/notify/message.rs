@@ -45,7 +45,10 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
         .sort_by_cached_key(|(event, _)| (layout::rank(event), Reverse(event.count), event.schedule.clone()));
     let with_run = |(position, (event, id)): (usize, (NotifyEvent, Option<FiringId>))| {
         // If its run cannot be read, the event is sent without it.
-        match id.filter(|_| position < MAX_RUNS_READ).and_then(|id| records.firing(machine, id).ok().flatten()) {
+        match id
+            .filter(|_| position < MAX_RUNS_READ)
+            .and_then(|id| records.firing(machine, id).ok().flatten())
+        {
             Some(firing) => with_firing(event, firing),
             None => event,
         }
@@ -88,7 +91,8 @@ pub(super) fn test_message(cluster: &ClusterInfo, subject: &str, at: Timestamp) 
     message
 }
 
-/// Returns the events of a notice, each with its run. Each problem of the cluster and each output is an event of its own.
+/// Returns the events of a notice, each with its run. Each problem of the cluster and each output is an event of its
+/// own.
 fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Option<FiringId>)> {
     let (notice, event) = (&unsent.notice, event(unsent, machine));
     let newest = |all: usize| all.saturating_sub(usize::try_from(unsent.count).unwrap_or(all));

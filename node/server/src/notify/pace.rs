@@ -26,8 +26,8 @@ pub struct Pace {
     /// The grace period before a schedule counts as unhealthy, and before a permanent worker without a request counts
     /// as away.
     pub patience: Span,
-    /// A problem that returns within this time after its end is flapping, and then ends only when it has been gone for as
-    /// long. Schedules with an interval of minutes or hours get up to twelve times as much.
+    /// A problem that returns within this time after its end is flapping, and then ends only when it has been gone for
+    /// as long. Schedules with an interval of minutes or hours get up to twelve times as much.
     pub stable_after: Span,
 }
 

@@ -10,7 +10,7 @@ use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::error::SendError;
+use super::SendError;
 use super::layout::{headline, last_lines, scheduled_at, section};
 
 /// Maximum number of incidents that one message opens. Further schedules share one incident, but problems of the
@@ -220,6 +220,7 @@ fn resolve(key: &str, dedup_key: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
+
     use std::cell::RefCell;
     use std::future::ready;
 

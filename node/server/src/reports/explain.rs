@@ -8,32 +8,39 @@
 //! Specs are evaluated with this node's time zone data and the current calendars. If something is not known, the
 //! explanation says so.
 
-mod format;
-mod latency;
-mod occurrence;
 mod text;
 mod timer;
-mod verdict;
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::hold::{self, Hold, Times};
-use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
-
-use super::Reports;
-use crate::forecast::Forecast;
-use crate::history::occurrence::{ActiveDefinition, OccurrenceRecord, SkipRecord};
-use crate::history::pending::{describe_hold, waiting_reason};
-use crate::history::schedule_state::ScheduleAt;
 use campanile_api::after::PeriodStatus;
 use campanile_api::explain::{
-    self as wire, ExcludedBy, Explanation, LeaderGap, NearestOccurrences, StateAtTime,
+    self as wire, ExcludedBy, Explanation, LatencyStep, LeaderGap, NearestOccurrences, StateAtTime,
 };
+use campanile_api::firing::{Attempt, Firing, LeaseHolder};
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_api::webhook_host::WebhookHost;
-use occurrence::OccurrenceCheck;
-use verdict::Verdict;
+use campanile_core::cron::{DstEffect, DstGap, DstOverlap, Occurrence, local_text};
+use campanile_core::definition::{Definition, Jitter, Overlap, ScheduleName};
+use campanile_core::describe;
+use campanile_core::hold::{self, Hold, Times};
+use campanile_core::machine::Machine;
+use campanile_core::occurrences::{Occurrences, ParseCache};
+use campanile_core::plan::Planner;
+use campanile_core::schedule::ScheduleState;
+use campanile_core::spec::{Exclusion, Spec, Window};
+use campanile_core::state::MachineState;
+use campanile_core::time::{Span, Timestamp};
+
+use super::Reports;
+use crate::forecast::Forecast;
+use crate::history::changes::ScheduleAt;
+use crate::history::occurrence::{ActiveDefinition, NOTABLE_DELAY, OccurrenceRecord, SkipRecord};
+use crate::history::pending::{describe_hold, waiting_reason};
+use text::format_time;
+
+/// Daylight saving gaps and overlaps are not longer than this: 3 hours.
+const DST: Span = Span::from_secs(3 * 3600);
+const MINUTE: i64 = 60_000;
 
 /// The facts for an explanation.
 struct ExplainContext<'a> {
@@ -114,7 +121,11 @@ impl Reports<'_> {
             hold: schedule.and_then(|live| {
                 let hold = hold::of_schedule(machine, live, at)
                     .or_else(|| hold::of_next(machine, live, now).filter(|_| at <= now))?;
-                Some((hold, hold.kind().times_of(&live.definition), describe_hold(machine, &live.definition, hold)))
+                Some((
+                    hold,
+                    hold.kind().times_of(&live.definition),
+                    describe_hold(machine, &live.definition, hold),
+                ))
             }),
             period: schedule
                 .and_then(|live| Some(PeriodStatus::of(machine.joins().at(live.uid, at)?, &live.definition))),
@@ -135,11 +146,11 @@ impl ExplainContext<'_> {
             return Some(format!("the freeze {} held it", freeze.name));
         }
         if let Some(outage) = self.record.outage {
-            let (from, to) = (format::format_time(outage.from), format::format_time(outage.to));
+            let (from, to) = (format_time(outage.from), format_time(outage.to));
             return Some(format!("there was no working leader from {from} to {to}"));
         }
         let (at, node) = self.record.new_leader?;
-        Some(format!("node {node} became leader only at {}", format::format_time(at)))
+        Some(format!("node {node} became leader only at {}", format_time(at)))
     }
 
     fn explanation(&self) -> Explanation {
@@ -216,4 +227,386 @@ fn unknown_schedule(name: &ScheduleName) -> Problem {
     Problem::not_found(format!(
         "there is no schedule {name}, and the ledger has no deleted schedule of that name"
     ))
+}
+
+/// What happened at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    /// The schedule ran.
+    Fired,
+    /// The scheduled time was skipped.
+    Skipped,
+    /// The schedule was paused.
+    Paused,
+    /// The schedule could not be evaluated.
+    Errored,
+    /// The specs do not include the time.
+    NotScheduled,
+    /// An exclusion removes the time.
+    Excluded,
+    /// The time is outside `start_at` and `end_at`.
+    OutsideWindow,
+    /// The schedule had no more scheduled times.
+    Finished,
+    /// The schedule did not exist yet.
+    NotCreated,
+    /// The schedule was already deleted.
+    Deleted,
+    /// The time is in the future.
+    Planned,
+    /// The time has passed, but is not decided yet.
+    Undecided,
+    /// Retention has deleted the record.
+    Expired,
+    /// The ledger has no record, although it should.
+    MissingRecord,
+    /// This node cannot evaluate the definition, or there are too many runs around the time to search.
+    Unknown,
+}
+
+impl Verdict {
+    /// The name in the API.
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Fired => "fired",
+            Self::Skipped => "skipped",
+            Self::Paused => "paused",
+            Self::Errored => "errored",
+            Self::NotScheduled => "not_scheduled",
+            Self::Excluded => "excluded",
+            Self::OutsideWindow => "outside_window",
+            Self::Finished => "finished",
+            Self::NotCreated => "not_created",
+            Self::Deleted => "deleted",
+            Self::Planned => "planned",
+            Self::Undecided => "undecided",
+            Self::Expired => "forgotten",
+            Self::MissingRecord => "unaccounted",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// Classifies a time. Checks the ledger rows first, then the retention, the specs, and the state of the schedule.
+fn classify(context: &ExplainContext<'_>) -> Verdict {
+    let (record, at) = (context.record, context.at);
+    if !record.firings.is_empty() {
+        return Verdict::Fired;
+    }
+    if record.skip.is_some() {
+        return Verdict::Skipped;
+    }
+    if record.created_later.is_some() {
+        return Verdict::NotCreated;
+    }
+    if record.past.is_deleted {
+        return Verdict::Deleted;
+    }
+    if at < record.known_since && at <= context.now {
+        return Verdict::Expired;
+    }
+    match context.check.is_scheduled {
+        Some(true) => classify_scheduled_time(context),
+        Some(false) if context.check.excluded.is_some() => Verdict::Excluded,
+        Some(false) if context.check.outside.is_some() => Verdict::OutsideWindow,
+        Some(false) => Verdict::NotScheduled,
+        None if matches!(record.past.state, ScheduleState::Errored { .. }) => Verdict::Errored,
+        None => Verdict::Unknown,
+    }
+}
+
+fn classify_scheduled_time(context: &ExplainContext<'_>) -> Verdict {
+    let (record, at) = (context.record, context.at);
+    let ends = record.past.until().is_some_and(|until| until <= at);
+    match &record.past.state {
+        ScheduleState::Paused { .. } if !ends => return Verdict::Paused,
+        ScheduleState::Errored { .. } => return Verdict::Errored,
+        ScheduleState::Finished => return Verdict::Finished,
+        _ if reached_max_firings(context) => return Verdict::Finished,
+        _ => {}
+    }
+    let begins_later = |definition: &ActiveDefinition| definition.mark >= at && definition.revision == 1;
+    if record.definition.as_ref().is_some_and(begins_later) {
+        return Verdict::NotCreated;
+    }
+    match context.watermark_now {
+        _ if at > context.now => Verdict::Planned,
+        Some(mark) if mark < at => Verdict::Undecided,
+        _ if !record.search_complete => Verdict::Unknown,
+        _ => Verdict::MissingRecord,
+    }
+}
+
+/// Returns true if the schedule reached `max_firings` at or before this time. Later times were then not decided.
+fn reached_max_firings(context: &ExplainContext<'_>) -> bool {
+    let record = context.record;
+    let is_bounded = record.definition.as_ref().is_some_and(|it| it.definition.max_firings.is_some());
+    let finished = record.finished_at.unwrap_or(Timestamp::NEVER);
+    is_bounded && finished <= context.now && finished >= context.at
+}
+
+/// Whether a time is a scheduled time of a definition, and if not, why.
+#[derive(Debug, Default)]
+struct OccurrenceCheck {
+    /// Whether it is a scheduled time. `None` if this node cannot evaluate the definition.
+    is_scheduled: Option<bool>,
+    /// The effect of daylight saving, if it is a scheduled time.
+    note: Option<DstEffect>,
+    /// The last scheduled time before it.
+    before: Option<Occurrence>,
+    /// The first scheduled time after it.
+    after: Option<Occurrence>,
+    /// A scheduled time in the same minute, if the time itself is not scheduled.
+    same_minute: Option<Timestamp>,
+    /// The exclusion that removes it: its index, and its description in English.
+    excluded: Option<(usize, String)>,
+    /// Where it has moved, if it is excluded.
+    moved_to: Option<Timestamp>,
+    /// The excluded times that have moved to it.
+    moved_from: Vec<Timestamp>,
+    /// The limit of the window, if the time is outside.
+    outside: Option<OutsideWindow>,
+    /// The effect of daylight saving, if it is not a scheduled time.
+    dst: Option<Dst>,
+    /// The reason why the definition cannot be evaluated.
+    error: Option<String>,
+    /// The time in the time zone of the first spec.
+    local: Option<String>,
+    /// That time zone.
+    zone: String,
+}
+
+/// A time outside the window of a definition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum OutsideWindow {
+    /// Before `start_at`.
+    Before(Timestamp),
+    /// After `end_at`.
+    After(Timestamp),
+}
+
+/// How daylight saving removed a time from the schedule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Dst {
+    /// The wall time does not exist. The run moves to the first time after the gap.
+    MovedTo(Timestamp),
+    /// The wall time does not exist, and the spec skips it.
+    LeftOut,
+    /// The wall time exists twice, and the spec uses the other one.
+    OtherOccurrence {
+        /// True if the time is the second of them.
+        is_second: bool,
+    },
+}
+
+impl OccurrenceCheck {
+    /// Checks a time against a definition, with the current calendars.
+    fn new(definition: &Definition, state: &MachineState, at: Timestamp, planner: &mut Planner) -> Self {
+        let zone = definition.specs.first().map_or("UTC", Spec::time_zone).to_owned();
+        let local = local_text(at, &zone);
+        let series = match planner.series(state, definition) {
+            Ok(series) => series,
+            Err(bad) => return Self { error: Some(bad.to_string()), local, zone, ..Self::default() },
+        };
+        let own = series.next(at - Span::from_millis(1)).filter(|found| found.at == at);
+        let mut check = Self {
+            is_scheduled: Some(own.is_some()),
+            note: own.map(|found| found.note),
+            before: series.prev(at),
+            after: series.next(at),
+            moved_to: series.moved_to(at),
+            moved_from: series.moved_from(at).into_iter().collect(),
+            local,
+            zone,
+            ..Self::default()
+        };
+        if own.is_none() {
+            check.same_minute = same_minute(&series, at);
+            check.why_not(definition, state, at, planner.parse_cache());
+        }
+        check
+    }
+
+    fn why_not(
+        &mut self,
+        definition: &Definition,
+        state: &MachineState,
+        at: Timestamp,
+        texts: &mut ParseCache,
+    ) {
+        let Definition { specs, exclude, window, .. } = definition;
+        let has = |specs: &[Spec], exclude: &[Exclusion], texts: &mut ParseCache| {
+            Occurrences::of_specs(specs, exclude, Window::default(), state, texts)
+                .ok()
+                .and_then(|series| series.next(at - Span::from_millis(1)).filter(|found| found.at == at))
+        };
+        if has(specs, &[], texts).is_some() {
+            let outside = match (window.start_at, window.end_at) {
+                (Some(start), _) if at < start => Some(OutsideWindow::Before(start)),
+                (_, Some(end)) if at > end => Some(OutsideWindow::After(end)),
+                _ => None,
+            };
+            let index = exclude.iter().position(|it| has(specs, std::slice::from_ref(it), texts).is_none());
+            self.outside = outside;
+            self.excluded = index.map(|index| (index, describe::describe_exclusion(&exclude[index], texts)));
+            return;
+        }
+        let lenient: Vec<Spec> = specs.iter().map(ignoring_dst_rules).collect();
+        self.dst = match has(&lenient, &[], texts).map(|found| found.note) {
+            Some(DstEffect::MovedFromGap) => Some(Dst::LeftOut),
+            Some(DstEffect::FirstPass) => Some(Dst::OtherOccurrence { is_second: false }),
+            Some(DstEffect::SecondPass) => Some(Dst::OtherOccurrence { is_second: true }),
+            _ => self.moved_near(at),
+        };
+    }
+
+    /// Finds a nearby scheduled time that was moved out of a gap. It is probably the one that the user means.
+    fn moved_near(&self, at: Timestamp) -> Option<Dst> {
+        let is_near = |found: &&Occurrence| {
+            found.note == DstEffect::MovedFromGap && at.since(found.at).max(found.at.since(at)) <= DST
+        };
+        [self.before, self.after].iter().flatten().find(is_near).map(|found| Dst::MovedTo(found.at))
+    }
+}
+
+/// Returns the first scheduled time in the same minute.
+fn same_minute(series: &Occurrences, at: Timestamp) -> Option<Timestamp> {
+    let start = at.as_millis().div_euclid(MINUTE) * MINUTE;
+    let next = series.next(Timestamp::from_millis(start - 1))?;
+    (next.at.as_millis() < start + MINUTE).then_some(next.at)
+}
+
+/// Returns the spec without its daylight saving rules, so that it skips nothing.
+fn ignoring_dst_rules(spec: &Spec) -> Spec {
+    let mut spec = spec.clone();
+    match &mut spec {
+        Spec::Cron(cron) => (cron.dst_gap, cron.dst_overlap) = (DstGap::RunAfter, DstOverlap::Both),
+        Spec::RRule(rule) => (rule.dst_gap, rule.dst_overlap) = (DstGap::RunAfter, DstOverlap::Both),
+        Spec::Every { .. } | Spec::At(_) => {}
+    }
+    spec
+}
+
+/// Splits the time from the scheduled time to the end of the first run into steps, and explains the long ones. Returns
+/// nothing if there was no run. `cause` is the known reason for a late decision.
+fn latency_steps(record: &OccurrenceRecord, cause: Option<String>) -> Vec<LatencyStep> {
+    let Some(firing) = record.firings.first() else { return Vec::new() };
+    let mut builder = StepBuilder { last: firing.scheduled_at.0, steps: Vec::new() };
+    builder.add_step("decided", None, firing.decided.at.0, |_| why_decided_late(record, firing, cause));
+    for (index, attempt) in firing.attempts.iter().enumerate() {
+        let before = index.checked_sub(1).and_then(|before| firing.attempts.get(before));
+        let number = Some(attempt.number);
+        builder.add_step("attempt_started", number, attempt.started_at.0, |_| match before {
+            None => late_start_reason(record, attempt),
+            Some(before) => {
+                Some(format!("the wait before attempt {} after {}", attempt.number, ended(before)))
+            }
+        });
+        if let Some(sent_at) = attempt.sent_at {
+            builder.add_step("sent", number, sent_at.0, |_| Some("the node was slow to send it".into()));
+        }
+        if let Some(settled_at) = attempt.settled_at {
+            builder.add_step("attempt_ended", number, settled_at.0, |_| Some(why_settled_late(attempt)));
+        }
+    }
+    builder.steps
+}
+
+struct StepBuilder {
+    last: Timestamp,
+    steps: Vec<LatencyStep>,
+}
+
+impl StepBuilder {
+    /// Adds a step. If the clock of the lease holder is behind the log's time, the step takes 0 ms.
+    fn add_step(
+        &mut self,
+        to: &str,
+        attempt: Option<u32>,
+        at: Timestamp,
+        because: impl FnOnce(Span) -> Option<String>,
+    ) {
+        let took = at.since(self.last);
+        self.steps.push(LatencyStep {
+            to: to.into(),
+            attempt,
+            at: Rfc3339(at),
+            ms: took.as_millis(),
+            cause: if took >= NOTABLE_DELAY { because(took) } else { None },
+        });
+        self.last = self.last.max(at);
+    }
+}
+
+fn why_decided_late(record: &OccurrenceRecord, firing: &Firing, cause: Option<String>) -> Option<String> {
+    match &*firing.kind {
+        "scheduled" | "catch_up" => {}
+        "backfill" => return Some("a backfill started it then".into()),
+        "rerun" => return Some("a user requested it again then".into()),
+        _ => return None,
+    }
+    if cause.is_some() {
+        return cause;
+    }
+    if matches!(record.past.state, ScheduleState::Paused { .. }) {
+        return Some("the schedule was paused, and was resumed with catch-up".into());
+    }
+    let or_frozen =
+        if &*firing.kind == "catch_up" { ", or a freeze held it that no longer exists" } else { "" };
+    Some(format!("the leader was late{or_frozen}"))
+}
+
+fn late_start_reason(record: &OccurrenceRecord, attempt: &Attempt) -> Option<String> {
+    let definition = &record.definition.as_ref()?.definition;
+    if definition.target.ping().is_some() {
+        return Some("it waited for a ping of the job".into());
+    }
+    if let Some((other, at)) = record.held_by
+        && matches!(definition.policy.overlap, Overlap::QueueOne | Overlap::QueueAll | Overlap::Replace)
+    {
+        let rule = definition.policy.overlap.as_str();
+        return Some(format!("it waited for {other}, which settled at {} (overlap {rule})", format_time(at)));
+    }
+    if definition.policy.jitter != Jitter::default() {
+        let max = match definition.policy.jitter {
+            Jitter::Auto => "auto".to_owned(),
+            Jitter::Fixed(max) => max.to_string(),
+        };
+        return Some(format!("its dispatch is spread (jitter {max})"));
+    }
+    Some(match (definition.target.queue(), &attempt.holder) {
+        (Some(queue), LeaseHolder::Worker(worker)) => {
+            format!("it waited in queue {queue:?} until worker {worker} took it")
+        }
+        (Some(queue), LeaseHolder::Node(_)) => format!("it waited in queue {queue:?}"),
+        (None, _) => "it waited until a node had capacity to send it".into(),
+    })
+}
+
+fn why_settled_late(attempt: &Attempt) -> String {
+    match (attempt.outcome.as_deref(), &attempt.holder) {
+        (Some("timed_out"), _) => "there was no response in time".into(),
+        (Some("lease_ended"), LeaseHolder::Node(node)) => {
+            format!("node {node} had not reported when its lease ended")
+        }
+        (Some("lease_ended"), LeaseHolder::Worker(worker)) => {
+            format!("worker {worker} had not reported when its lease ended")
+        }
+        (Some("cancelled"), _) => "it was cancelled then".into(),
+        (_, LeaseHolder::Worker(worker)) => format!("{worker} worked on it"),
+        (_, LeaseHolder::Node(_)) => "the receiver was slow to respond".into(),
+    }
+}
+
+/// Describes how an attempt ended, as the reason for a retry.
+fn ended(attempt: &Attempt) -> String {
+    match (attempt.outcome.as_deref(), attempt.status) {
+        (Some("failed"), Some(status)) => format!("status {status}"),
+        (Some("failed"), None) => "a failure".into(),
+        (Some("timed_out"), _) => "a timeout".into(),
+        (Some("lease_ended"), _) => "the end of its lease".into(),
+        (Some("broken"), _) => "a broken connection".into(),
+        (Some("not_sent"), _) => "no connection".into(),
+        _ => format!("attempt {}", attempt.number),
+    }
 }

@@ -3,20 +3,19 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use campanile_api::problem::Problem;
+use campanile_api::stats::{FailingSchedule, LateSchedule, Stats, WaitingSchedule};
+use campanile_api::time::Rfc3339;
+use campanile_api::timeline::Lateness;
 use campanile_core::firing::{FiringId, FiringKind};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::time::{Span, Timestamp};
 
 use super::Reports;
-use super::timeline::TimeRangeQuery;
-use super::timeline::counter::OutcomeCounter;
+use super::timeline::{OutcomeCounter, TimeRangeQuery};
 use crate::history::outcomes::{OutcomeEvent, OutcomeQuery};
 use crate::history::{NamespaceFilter, pending};
-use campanile_api::problem::Problem;
-use campanile_api::stats::{FailingSchedule, LateSchedule, Stats, WaitingSchedule};
-use campanile_api::time::Rfc3339;
-use campanile_api::timeline::Lateness;
 
 /// Maximum number of schedules in each list.
 const MAX_LISTED: usize = 10;

@@ -1,4 +1,5 @@
-//! Gathers the facts for [`Fitness`]: those of this node from consensus and its clock, the others from their statements.
+//! Gathers the facts for [`Fitness`]: those of this node from consensus and its clock, the others from their
+//! statements.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,20 +1,21 @@
 //! Runs one node: opens its ports, starts consensus and services, waits for the end, and stops in order.
 
+use std::io::Write;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_core::timer::TimerLimits;
 use campanile_core::{cron, plan};
-use campanile_raft::tls::CertificateStore;
+use campanile_raft::tls::{CertificateStore, PeerTls};
 use campanile_raft::{ClusterSecret, Consensus, Options, WatchdogLimits, runtime};
 use campanile_storage::ledger::Options as LedgerOptions;
 use tokio::time::timeout;
 
-use super::certificates::Certificates;
-use super::error::ServeError;
 use super::open_files::OpenFiles;
 use super::ports::PeerPort;
-use super::services::{self, NodeDependencies, NodeServices};
-use super::{greeting, oidc, ports, systemd, test_segment_size};
+use super::services::{NodeDependencies, NodeServices};
+use super::{ServeError, oidc, ports, services, systemd, test_segment_size};
 use crate::auth::{self, AuthOptions};
 use crate::backup::BackupService;
 use crate::clock::Clock;
@@ -25,7 +26,7 @@ use crate::dispatch::transport::{HttpTransport, post_json, read_certificates};
 use crate::dispatch::{DispatchLimits, webhook};
 use crate::egress::{EgressPolicy, MemberAddresses};
 use crate::history::{HISTORY_KEYS, HistoryStore};
-use crate::http::{self, ApiServer, BackupServices};
+use crate::http::{self, ApiServer, ApiTls, BackupServices};
 use crate::leader::Retention;
 use crate::notify::{Notifier, PostJson};
 use crate::output_store::{OutputLimits, OutputStore};
@@ -33,10 +34,14 @@ use crate::platform;
 use crate::secret_cipher::SecretCipher;
 use crate::service::restore::RestoreService;
 use crate::signals::Signals;
-use campanile_core::timer::TimerLimits;
+use crate::telemetry::LogFormat;
 
 /// How long open connections may take to finish during a stop.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The address that the command line uses without `--endpoint`.
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7700";
+/// Delay of the greeting, so that the log lines of the start appear above it.
+const GREETING_DELAY: Duration = Duration::from_millis(500);
 
 /// Runs a node until it receives a signal or must stop.
 pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), ServeError> {
@@ -300,4 +305,64 @@ fn sender(config: &Config, egress: &Arc<EgressPolicy>) -> Result<webhook::Webhoo
         tracing::warn!(warning);
     }
     Ok(webhook::WebhookSender::with_transport(Arc::new(transport)))
+}
+
+/// The certificates of a node: one for its peers, and one for the API. They can be in the same files. Without TLS there
+/// are none.
+struct Certificates {
+    peer: Option<PeerTls>,
+    api: Option<Arc<CertificateStore>>,
+}
+
+impl Certificates {
+    /// Reads the certificates.
+    ///
+    /// The error is one line with the file and what to do.
+    fn load(config: &Config) -> Result<Self, ServeError> {
+        let load =
+            |files: Option<_>| files.map(CertificateStore::load).transpose().map_err(ServeError::Usage);
+        let allow_plain = config.tls.allow_plain;
+        let peer = load(config.peer_certificate())?;
+        let peer = peer.map(|certificates| PeerTls { certificates, allow_plain });
+        Ok(Self { peer, api: load(config.api_certificate())? })
+    }
+
+    /// Returns the TLS settings of the API.
+    fn api_tls(&self, config: &Config) -> Result<Option<ApiTls>, ServeError> {
+        let tls = self.api.clone().map(|certificates| ApiTls::new(certificates, config.tls.allow_plain));
+        tls.transpose().map_err(ServeError::Usage)
+    }
+}
+
+/// Returns the last lines of the start of `serve --dev`: where the dashboard is, and what to type next. There are none
+/// if the log is JSON, because a program reads that.
+fn greeting(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Option<String> {
+    if !args.dev || config.log.format == LogFormat::Json {
+        return None;
+    }
+    let scheme = if config.api.advertise.starts_with("https:") { "https" } else { "http" };
+    let api = &config.api;
+    let url =
+        if api.listen.is_wildcard() { api.advertise.clone() } else { format!("{scheme}://{listening}") };
+    let generated = api.token.as_ref().zip(api.token_file.as_ref()).filter(|_| api.has_generated_token);
+    // A browser does not send the fragment, so the token reaches no log of a proxy.
+    let sign_in = generated.map(|(token, _)| format!("/#token={}", token.expose())).unwrap_or_default();
+    let hint = if generated.is_some() { " (for a container: docker exec -it NAME sh)" } else { "" };
+    let mut text = format!("\nDashboard: {url}{sign_in}\n\nNext, in another terminal{hint}:\n");
+    if url != DEFAULT_ENDPOINT {
+        text += &format!("  export CAMPANILE_ENDPOINT={url}\n");
+    }
+    if let Some((_, file)) = generated {
+        text += &format!("  export CAMPANILE_TOKEN_FILE={}\n", file.display());
+    }
+    text += "  campanile schedule create hello --every 10s --command 'echo hello'\n";
+    text += if args.worker { "  campanile logs hello --follow\n" } else { "  campanile worker\n" };
+    Some(text + "\n")
+}
+
+/// Prints the greeting to standard error.
+async fn print_greeting(greeting: String) {
+    tokio::time::sleep(GREETING_DELAY).await;
+    // Ignore the error: a closed stderr is no reason to stop the node.
+    let _ = std::io::stderr().write_all(greeting.as_bytes());
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use campanile_core::token::Access;
 use futures_util::{FutureExt, TryStreamExt};
 
-use super::error::ServeError;
+use super::ServeError;
 use crate::auth::oidc::{
     Fetch, HttpRequest, HttpResponse, Oidc, OidcOptions, Provider, Registration, Role, SignIn, Transport,
 };
@@ -63,7 +63,8 @@ fn role(role: &OidcRole) -> Result<Role, String> {
     Ok(Role { claim: role.claim.clone(), value: role.value.clone(), access })
 }
 
-/// Returns the HTTP client. The issuer is part of the configuration, so the rules for webhook targets do not apply to it.
+/// Returns the HTTP client. The issuer is part of the configuration, so the rules for webhook targets do not apply to
+/// it.
 fn client(config: &Config) -> Result<reqwest::Client, ServeError> {
     let usage = |why: String| ServeError::Usage(format!("cannot create a client for oidc.issuer: {why}"));
     let certificates = config.dispatch.ca_file.as_deref().map(read_certificates).transpose();

@@ -64,10 +64,7 @@ mod tests {
             let files = OpenFiles(limit);
             assert!(files.connections() + files.webhooks(usize::MAX) <= limit / 2, "{limit}");
         }
-        assert_eq!(
-            (OpenFiles(1_024).connections(), OpenFiles(65_536).connections()),
-            (256, MAX_CONNECTIONS)
-        );
+        assert_eq!((OpenFiles(1_024).connections(), OpenFiles(65_536).connections()), (256, MAX_CONNECTIONS));
         assert_eq!(OpenFiles(65_536).webhooks(256), 256);
     }
 }

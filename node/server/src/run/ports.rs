@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::error::ServeError;
+use super::ServeError;
 use crate::config::ListenAddress;
 
 /// Listens on an address.

@@ -8,24 +8,23 @@
 //! The caller provides everything that comes from the machine or the network, so the simulation runs the same code as
 //! production. This module must not open a port, read the environment or end the process.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use campanile_core::plan;
 use campanile_core::timer::TimerLimits;
-use campanile_raft::Consensus;
 use campanile_raft::runtime::{self, essential};
 use campanile_raft::tls::CertificateStore;
+use campanile_raft::{ClusterStatus, Consensus, REMOVED};
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::clock_skew::ClockSkewMonitor;
-pub use super::clock_skew::stamp_bound;
 use super::metrics_snapshot::MetricsSource;
 use super::raft_cluster::RaftCluster;
-use super::readiness::{self, ShutdownFlag};
 use crate::auth::Authenticator;
 use crate::auth::oidc::SignIn;
 use crate::clock::Clock;
@@ -36,7 +35,7 @@ use crate::dispatch::{self, DispatchContext, DispatchLimiter, DispatchLimits, we
 use crate::egress::EgressPolicy;
 use crate::fitness::{FitnessSource, SharedSettings, Statement};
 use crate::history::HistoryStore;
-use crate::http::{self, App, AppState, BackupServices};
+use crate::http::{self, App, AppState, BackupServices, ReadyFor};
 use crate::leader::{self, LeaderContext, OutputReader, ProblemFinder, Retention, Shutdown, WorkerFinder};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
@@ -44,6 +43,8 @@ use crate::output_store::OutputStore;
 use crate::secret_cipher::SecretCipher;
 use crate::service::output::OutputQuery;
 use crate::service::{Service, ServiceOptions, ServiceParts};
+
+pub use super::clock_skew::stamp_bound;
 
 /// How long requests in flight may take before the leadership is transferred. Most take milliseconds. The next leader
 /// retries a longer one when its lease ends.
@@ -146,7 +147,10 @@ impl NodeServices {
         };
         let now = Arc::new(move || clock.now());
         let service = Arc::new(Service::new(cluster.clone(), records.clone(), now, options, parts));
-        let sender = dependencies.sender.with_outputs(dependencies.outputs).with_secret_cipher(dependencies.secrets.clone());
+        let sender = dependencies
+            .sender
+            .with_outputs(dependencies.outputs)
+            .with_secret_cipher(dependencies.secrets.clone());
         let dispatch_context = new_dispatch_context(sender, dependencies.limits, clock, &metrics, &service);
         let dispatch_context = DispatchContext {
             backups: dependencies.keeping.as_ref().map(|keeping| keeping.backups.clone()),
@@ -170,7 +174,7 @@ impl NodeServices {
             },
             not_ready: {
                 let (consensus, stopping) = (consensus.clone(), stopping.clone());
-                Arc::new(move |purpose| readiness::reasons(&consensus, &service, &stopping, purpose))
+                Arc::new(move |purpose| unready_reasons(&consensus, &service, &stopping, purpose))
             },
             observer: Some({
                 let metrics = Arc::clone(&metrics);
@@ -234,7 +238,19 @@ impl NodeServices {
                 .run_until_cancelled_owned(Arc::clone(&app.service).serve_preferred_leader());
             runtime::spawn(essential("the transfer to the preferred leader", &stop.stop, transfers));
         }
-        Self { consensus, cluster, app, dispatch_context, stopping, stop, leader, dispatch, watch, disk, fitness }
+        Self {
+            consensus,
+            cluster,
+            app,
+            dispatch_context,
+            stopping,
+            stop,
+            leader,
+            dispatch,
+            watch,
+            disk,
+            fitness,
+        }
     }
 
     /// Returns the state of the HTTP API.
@@ -248,7 +264,7 @@ impl NodeServices {
     }
 
     /// Returns the cluster as this node sees it.
-    pub fn quorum(&self) -> Arc<dyn ClusterHandle> {
+    pub fn cluster(&self) -> Arc<dyn ClusterHandle> {
         Arc::clone(&self.cluster) as Arc<dyn ClusterHandle>
     }
 
@@ -323,5 +339,71 @@ fn new_dispatch_context(
         metrics: Arc::clone(metrics),
         quorum,
         lease_commands,
+    }
+}
+
+/// Set when the node begins to stop.
+#[derive(Debug, Clone, Default)]
+struct ShutdownFlag(Arc<AtomicBool>);
+
+impl ShutdownFlag {
+    fn begin(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn has_begun(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Returns every reason why the node is not ready for a purpose. Empty if it is.
+fn unready_reasons(
+    consensus: &Consensus,
+    service: &Service,
+    stopping: &ShutdownFlag,
+    purpose: ReadyFor,
+) -> Vec<String> {
+    if consensus.is_removed() {
+        return vec![REMOVED.to_owned()];
+    }
+    let status = consensus.status();
+    let mut reasons = Vec::new();
+    if stopping.has_begun() {
+        reasons.push("the node is stopping".to_owned());
+    }
+    if let Some(why) = consensus.fatal().borrow().as_ref() {
+        reasons.push(format!("the node must stop: {why}"));
+    }
+    if status.leader_with_quorum.is_none() {
+        reasons.push(no_quorum(&status));
+    }
+    if status.watchdogs.disk_hangs_now {
+        reasons.push("the disk hangs: a write to the log has not completed".to_owned());
+    }
+    let fitness = service.cluster_handle().fitness();
+    let unfit = match purpose {
+        ReadyFor::Everything => fitness.own.unfit(),
+        ReadyFor::Clients => fitness.unfit_for_clients(),
+    };
+    reasons.extend(unfit.map(|unfit| format!("this node is not fit: {}", unfit.detail)));
+    if purpose == ReadyFor::Everything {
+        reasons.extend(
+            service.cluster_handle().overdue_ticks().into_iter().chain(service.disk_guard().reason()),
+        );
+    }
+    reasons
+}
+
+/// Returns why there is no leader with a majority.
+fn no_quorum(status: &ClusterStatus) -> String {
+    let leads = status.leader == Some(status.node);
+    match (leads, if leads { status.quorum_age } else { status.leader_age }) {
+        _ if status.leader.is_none() => "no leader is known".into(),
+        (true, Some(age)) => format!("no majority has answered this leader for {} ms", age.as_millis()),
+        (true, None) => "no majority has answered this leader yet".into(),
+        (false, Some(age)) => {
+            format!("this node has received nothing from a leader for {} ms", age.as_millis())
+        }
+        (false, None) => "this node has received nothing from a leader since it started".into(),
     }
 }

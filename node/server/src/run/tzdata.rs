@@ -5,7 +5,7 @@ use std::path::Path;
 
 use campanile_core::cron::{install_tzdb, tzdb_version};
 
-use super::error::ServeError;
+use super::ServeError;
 
 /// The file with the version and the names of all zones. `make install` of the tz database writes it.
 const INDEX: &str = "tzdata.zi";

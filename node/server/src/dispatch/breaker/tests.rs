@@ -359,3 +359,31 @@ fn hosts_that_respond_are_removed() {
     }
     assert_eq!((breakers.list(now), breakers.by_last_failure.len()), (Vec::new(), 0));
 }
+
+/// Tries every 10 ms to send as many requests as possible, and counts them per second.
+#[test]
+fn the_rate_doubles_every_second_and_is_unlimited_after_ten_seconds() {
+    let start = Instant::now();
+    let mut ramp = RampUp::new(start);
+    let mut seconds = [0; 10];
+    for step in 0..1_000 {
+        let now = start + Duration::from_millis(10) * step;
+        while ramp.pass(now).is_ok() {
+            seconds[step as usize / 100] += 1;
+        }
+        assert_eq!((ramp.capacity(now), ramp.is_over(now)), (0, false));
+    }
+    assert_eq!(seconds, [10, 20, 40, 80, 160, 320, 640, 1_280, 2_560, 5_120]);
+    let end = start + Duration::from_secs(10);
+    assert_eq!((ramp.capacity(end), ramp.is_over(end), ramp.pass(end)), (usize::MAX, true, Ok(())));
+}
+
+#[test]
+fn unused_capacity_does_not_accumulate() {
+    let start = Instant::now();
+    let mut ramp = RampUp::new(start);
+    let later = start + Duration::from_millis(2_950);
+    assert_eq!(ramp.capacity(later), 4);
+    assert_eq!([(); 5].map(|()| ramp.pass(later).is_ok()), [true, true, true, true, false]);
+    assert_eq!(ramp.pass(later), Err(start + Duration::from_secs(3)));
+}

@@ -20,7 +20,8 @@ use hyper::body::Body;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HeaderValue, RETRY_AFTER, USER_AGENT};
 use hyper::{Method, Request, Response, Uri};
 use hyper_rustls::{HttpsConnectorBuilder, MaybeHttpsStream};
-use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::client::legacy;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
@@ -31,8 +32,9 @@ use tower::{BoxError, ServiceExt};
 use url::Url;
 
 use super::proxy::ProxyClient;
-use super::tls::{self, ClientBuildError};
-use super::{OutgoingRequest, TransportError, WebhookResponse, WebhookTransport};
+use super::{
+    ClientBuildError, OutgoingRequest, TransportError, WebhookResponse, WebhookTransport, tls_config,
+};
 use crate::dispatch::response_verdict::RequestFailure;
 use crate::egress::{ClientKind, EgressDenied, EgressPolicy, FilteringResolver, ResolveError};
 use crate::platform;
@@ -76,7 +78,7 @@ impl HttpTransport {
         egress: Arc<EgressPolicy>,
         ca_file: Option<&Path>,
     ) -> Result<(Self, Option<String>), ClientBuildError> {
-        let (tls, warning) = tls::config(ca_file)?;
+        let (tls, warning) = tls_config(ca_file)?;
         let proxy = egress
             .proxy()
             .map(|url| ProxyClient::new(url, tls.clone(), CONNECT_LIMIT, IDLE_LIMIT))
@@ -86,8 +88,8 @@ impl HttpTransport {
         Ok((Self { egress, client, cluster_port_client, proxy }, warning))
     }
 
-    /// Checks a URL, and returns the way to it. It is checked each time, because a client does not use its resolver for IP
-    /// addresses. The check may resolve names.
+    /// Checks a URL, and returns the way to it. It is checked each time, because a client does not use its resolver for
+    /// IP addresses. The check may resolve names.
     async fn route(&self, url: &Url) -> Result<Route<'_>, TransportError> {
         let denied =
             |denied: EgressDenied| TransportError::new(RequestFailure::InvalidRequest, denied.to_string());
@@ -175,8 +177,8 @@ fn request(outgoing: OutgoingRequest) -> Result<Request<Bytes>, hyper::http::Err
     Ok(request)
 }
 
-/// Removes the user and the password from a URL, and returns them as `user:password`. Only the URLs in the configuration
-/// can have them.
+/// Removes the user and the password from a URL, and returns them as `user:password`. Only the URLs in the
+/// configuration can have them.
 fn take_credentials(url: &mut Url) -> Option<Vec<u8>> {
     if url.username().is_empty() && url.password().is_none() {
         return None;

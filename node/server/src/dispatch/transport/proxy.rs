@@ -7,8 +7,7 @@ use hyper::{Request, Response};
 use reqwest::{Body, Client, Proxy, redirect, retry};
 use rustls::ClientConfig;
 
-use super::TransportError;
-use super::tls::ClientBuildError;
+use super::{ClientBuildError, TransportError};
 use crate::dispatch::response_verdict::RequestFailure;
 
 /// A client that connects only to the proxy.

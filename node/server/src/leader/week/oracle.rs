@@ -81,5 +81,9 @@ fn incidents(ledger: &[EventRow]) -> [(&'static str, Timestamp); 3] {
             _ => {}
         }
     }
-    [("db/payroll", failure.unwrap()), ("web/sync", lost_times[2]), ("batch/", long_wait.unwrap() + GRACE_PERIOD)]
+    [
+        ("db/payroll", failure.unwrap()),
+        ("web/sync", lost_times[2]),
+        ("batch/", long_wait.unwrap() + GRACE_PERIOD),
+    ]
 }

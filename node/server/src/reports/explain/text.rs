@@ -1,17 +1,22 @@
 //! Writes the explanation in plain sentences: first the verdict, then the causes, then the latency.
 
-mod fired;
-mod skipped;
-mod specs;
-
-use campanile_core::definition::Definition;
-use campanile_core::hold::{Hold, Times};
-
-use super::format::{by_user, format_time, since};
-use super::verdict::Verdict;
-use super::{ExplainContext, occurrence::Dst};
-use crate::history::pending;
 use campanile_api::explain::LatencyStep;
+use campanile_api::firing::{Attempt, Firing, LeaseHolder};
+use campanile_core::cron::{DstEffect, timestamp_text};
+use campanile_core::definition::{CatchUpMode, Definition, Target};
+use campanile_core::event::SkipReason;
+use campanile_core::hold::{Hold, Times};
+use campanile_core::schedule::ScheduleState;
+use campanile_core::time::{Span, Timestamp};
+
+use super::{Dst, ExplainContext, OutsideWindow, Verdict};
+use crate::history::occurrence::SkipRecord;
+use crate::history::pending;
+
+/// Minimum delay between a scheduled time and its decision that the text mentions.
+const LATE: Span = Span::from_secs(1);
+/// The principal of changes that Campanile makes itself.
+const SYSTEM_USER: &str = "campanile";
 
 /// Writes the whole explanation.
 pub(super) fn render(context: &ExplainContext<'_>, steps: &[LatencyStep]) -> String {
@@ -127,7 +132,12 @@ fn not_created(context: &ExplainContext<'_>) -> String {
 fn paused(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
     let past = &context.record.past;
     let is = if context.at > context.now { "has been" } else { "was" };
-    sentences.push(format!("{}: it {is} paused{}{}.", did_not_run(context), state_at(context), note(context)));
+    sentences.push(format!(
+        "{}: it {is} paused{}{}.",
+        did_not_run(context),
+        state_at(context),
+        note(context)
+    ));
     if let Some(until) = past.until() {
         sentences.push(format!("The pause is set to end at {}.", format_time(until)));
     }
@@ -188,7 +198,11 @@ const fn after_hold(context: &ExplainContext<'_>) -> &'static str {
 }
 
 fn undecided(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
-    sentences.push(format!("{} was due at {}, but is not decided yet.", context.name, format_time(context.at)));
+    sentences.push(format!(
+        "{} was due at {}, but is not decided yet.",
+        context.name,
+        format_time(context.at)
+    ));
     sentences.push(match context.watermark_now {
         _ if !context.has_leader => {
             "There is no leader now. The next leader will decide it late, with the same scheduled time."
@@ -260,4 +274,434 @@ fn dst_removal(context: &ExplainContext<'_>) -> Option<String> {
             if is_second { "first" } else { "second" },
         ),
     })
+}
+
+fn render_fired(context: &ExplainContext<'_>, steps: &[LatencyStep], sentences: &mut Vec<String>) {
+    let Some(first) = context.record.main_firing() else { return };
+    sentences.push(result(context, first));
+    sentences.push(origin(first));
+    sentences.extend(on_workers(&context.record.firings));
+    sentences.extend(after_skip(context));
+    sentences.extend(dst_effect(context));
+    sentences.extend(steps.iter().filter_map(slow));
+    sentences.extend(reruns(&context.record.firings));
+    sentences.extend(context.in_force());
+}
+
+/// Describes the result or the progress. A run counts as started when its first attempt has started.
+fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
+    let name = context.name;
+    let is_own_instant = matches!(&*firing.kind, "scheduled" | "catch_up" | "backfill" | "rerun");
+    let at = format!("{} {}", if is_own_instant { "for" } else { "at" }, format_time(context.at));
+    let attempts = firing.attempts.len() as u64;
+    let Some(last) = firing.attempts.last() else {
+        let due = format!("{name} was due at {}", format_time(context.at));
+        return match &*firing.state {
+            "queued" | "waiting" | "running" => format!("{due} and has not started: {}.", waits_for(context)),
+            _ => format!("{due} and never started: {}.", end_reason(firing)),
+        };
+    };
+    match &*firing.state {
+        "succeeded" if attempts == 1 => format!("{name} ran {at} and succeeded{}.", status(last)),
+        "succeeded" => format!("{name} ran {at} and succeeded at attempt {attempts}{}.", status(last)),
+        "failed" => {
+            format!(
+                "{name} ran {at} and failed after {}: {}.",
+                plural(attempts, "attempt"),
+                end_reason(firing)
+            )
+        }
+        "timed_out" => {
+            format!(
+                "{name} ran {at} and timed out after {}: {}.",
+                plural(attempts, "attempt"),
+                end_reason(firing)
+            )
+        }
+        "cancelled" => format!("{name} ran {at} and was cancelled: {}.", end_reason(firing)),
+        "unknown" if matches!(last.holder, LeaseHolder::Worker(_)) => {
+            format!(
+                "{name} ran {at}, and its result is unknown: {}. With at_most_once it is not started again.",
+                end_reason(firing)
+            )
+        }
+        "unknown" => format!(
+            "{name} ran {at}, and its result is unknown: there was no response, and with at_most_once it is not sent again."
+        ),
+        "running" => {
+            let (number, started) = (last.number, format_time(last.started_at.0));
+            format!("{name} is running {at}: {} started attempt {number} at {started}.", holder(last))
+        }
+        _ => format!(
+            "{name} has not succeeded {at} yet: attempt {} ended with {}, and {}.",
+            last.number,
+            end_reason(firing),
+            waits_for(context)
+        ),
+    }
+}
+
+/// Returns what the run waits for.
+fn waits_for<'a>(context: &'a ExplainContext<'_>) -> &'a str {
+    context.pending.as_deref().unwrap_or("the reason is not known on this node yet")
+}
+
+/// Returns why the run ended, or why its last attempt did.
+fn end_reason(firing: &Firing) -> String {
+    let of_attempt =
+        |attempt: &Attempt| match (attempt.outcome.as_deref().unwrap_or_default(), attempt.status) {
+            (_, Some(status)) => format!("status {status}"),
+            ("lease_ended", _) => "the end of its lease, without a report".to_owned(),
+            (outcome, _) => format!("outcome {outcome}"),
+        };
+    let reason = firing.error.as_deref().or(firing.reason.as_deref());
+    let reason = reason.map(|reason| reason.trim_end().trim_end_matches('.').to_owned());
+    reason.or_else(|| firing.attempts.last().map(of_attempt)).unwrap_or_else(|| firing.state.clone())
+}
+
+/// Describes the cause of the run, and its decision.
+fn origin(firing: &Firing) -> String {
+    let who = match (firing.decided.node, firing.decided.term) {
+        (Some(node), Some(term)) => format!("node {node} (term {term})"),
+        _ => "the leader".to_owned(),
+    };
+    let late = format_duration(Span::from_millis(firing.lateness_ms));
+    let decided_at = format_time(firing.decided.at.0);
+    let cause = firing.cause.as_deref().unwrap_or("of another schedule");
+    match &*firing.kind {
+        "scheduled" => format!("It was scheduled: {who} decided it {late} after it was due."),
+        "catch_up" => format!("It was missed and caught up: {who} decided it {late} after it was due."),
+        "manual" => format!("A user triggered it: {who} decided it."),
+        "backfill" => {
+            let backfill = firing.backfill.as_deref().unwrap_or("of a range");
+            format!("It belongs to backfill {backfill}: {who} decided it at {decided_at}.")
+        }
+        "rerun" => format!("A user requested it again: {who} decided it at {decided_at}."),
+        "follow_up" => format!("The end of firing {cause} triggered it: {who} decided it."),
+        _ => format!("It is the notification about the end of firing {cause}: {who} decided it."),
+    }
+}
+
+/// Adds that the time was skipped at first.
+fn after_skip(context: &ExplainContext<'_>) -> Option<String> {
+    let skip = context.record.skip.as_ref()?;
+    Some(format!(
+        "Before that it had been skipped ({}) at {}.",
+        skip.reason.as_str(),
+        format_time(skip.decided.at.0)
+    ))
+}
+
+/// Returns ` (status 200)`, or an empty text if there was no HTTP response.
+fn status(attempt: &Attempt) -> String {
+    attempt.status.map_or_else(String::new, |status| format!(" (status {status})"))
+}
+
+fn holder(attempt: &Attempt) -> String {
+    match &attempt.holder {
+        LeaseHolder::Node(node) => format!("node {node}"),
+        LeaseHolder::Worker(worker) => format!("worker {worker}"),
+    }
+}
+
+/// Describes a step that took long.
+fn slow(step: &LatencyStep) -> Option<String> {
+    let because = step.cause.as_ref()?;
+    let took = format_duration(Span::from_millis(step.ms));
+    let until = match (&*step.to, step.attempt) {
+        ("decided", _) => "until it was decided".to_owned(),
+        ("attempt_started", Some(1)) => "until its first attempt started".to_owned(),
+        ("attempt_started", Some(number)) => format!("until attempt {number} started"),
+        ("sent", Some(number)) => format!("until attempt {number} was sent"),
+        (_, Some(number)) => format!("until attempt {number} was settled"),
+        (_, None) => return None,
+    };
+    Some(format!("{took} passed {until}: {because}."))
+}
+
+/// Lists the firings of the first workers, if each worker has its own.
+fn on_workers(firings: &[Firing]) -> Option<String> {
+    let first = firings.first()?;
+    let of_decision = firings.iter().filter(|firing| firing.decided.index == first.decided.index);
+    let state = |firing: &Firing| Some(format!("{} ({})", firing.worker.as_ref()?, firing.state));
+    let states: Vec<String> = of_decision.filter_map(state).collect();
+    (!states.is_empty()).then(|| format!("Each worker has a firing of its own: {}.", states.join(", ")))
+}
+
+/// Describes further runs for the same scheduled time. The firings of other workers do not count.
+fn reruns(firings: &[Firing]) -> Option<String> {
+    let first = firings.first()?;
+    let is_later = |firing: &&Firing| firing.decided.index != first.decided.index;
+    let last = firings.iter().rfind(is_later)?;
+    Some(format!(
+        "It was run again {}; the last of them ({}) is {}.",
+        plural(firings.iter().filter(is_later).count() as u64, "time"),
+        last.id,
+        last.state
+    ))
+}
+
+fn render_skipped(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+    let Some(skip) = &context.record.skip else { return };
+    sentences.push(format!("{}: it was skipped ({}).", did_not_run(context), skip.reason.as_str()));
+    sentences.push(skip_reason(context, skip));
+    sentences.push(skip_decision(context, skip));
+    sentences.extend(context.in_force());
+}
+
+fn skip_reason(context: &ExplainContext<'_>, skip: &SkipRecord) -> String {
+    let late = format_duration(skip.decided.at.0.since(context.at));
+    match skip.reason {
+        SkipReason::PausedGap => format!(
+            "It had been paused{}{}; the pause ended at {} without catch-up.",
+            state_at(context),
+            note(context),
+            format_time(skip.decided.at.0)
+        ),
+        SkipReason::Overlap => overlap(context, skip, &late),
+        SkipReason::TooLate => too_late(context, &late),
+        SkipReason::Coalesced => format!(
+            "It was decided {late} late{}, and with catch_up mode latest only the newest missed time runs{}.",
+            because(context),
+            skip.firing.map_or_else(String::new, |firing| format!(
+                ": {} did, as {firing}",
+                format_time(firing.scheduled_at)
+            ))
+        ),
+        SkipReason::Limit => format!(
+            "It was decided {late} late{}, with more missed times than the limit for catch-up: the newest run, the older \
+             ones are skipped.",
+            because(context)
+        ),
+        SkipReason::Backlog => backlog(context, skip),
+        SkipReason::NoWorker => no_worker(context),
+        SkipReason::Frozen(_) => match (&context.hold, skip.freeze.as_deref()) {
+            (Some((Hold::Freeze(freeze), ..)), Some(name)) if *freeze.name == *name => {
+                format!(
+                    "It was inside {}, which {} set.",
+                    pending::describe_window(freeze),
+                    freeze.updated_by
+                )
+            }
+            (_, Some(name)) => format!("It was inside the freeze {name}."),
+            (_, None) => "It was in the gap of a restore, which an operator has skipped.".into(),
+        },
+        SkipReason::NamespaceLimit(_) => {
+            format!(
+                "The namespace {} had as many unfinished firings as its limit allows.",
+                context.name.namespace()
+            )
+        }
+        SkipReason::Superseded => match &skip.skipped_ahead {
+            Some((who, to)) => {
+                format!("The watermark was moved forward to {}{}.", format_time(*to), by_user(Some(who)))
+            }
+            None => "The schedule was changed before that time was decided.".into(),
+        },
+    }
+}
+
+fn overlap(context: &ExplainContext<'_>, skip: &SkipRecord, late: &str) -> String {
+    let rule = context.definition().map_or("skip", |definition| definition.policy.overlap.as_str());
+    let key = context.definition().and_then(|definition| definition.concurrency_key.as_deref());
+    let other = match (skip.firing, key) {
+        (Some(firing), _) => {
+            format!("its firing for {} ({firing}) was still running", format_time(firing.scheduled_at))
+        }
+        (None, Some(key)) => format!("another firing with the concurrency key {key:?} was still running"),
+        (None, None) => "another of its firings was still running".to_owned(),
+    };
+    let full = if rule == "skip" { "" } else { ", and no more may wait" };
+    // Overlap is checked at the time of the decision, which can be long after the scheduled time.
+    if skip.decided.at.0.since(context.at) < LATE {
+        return format!("When it was due, {other}{full}: overlap is {rule}.");
+    }
+    format!("It was decided {late} late{}, and by then {other}{full}: overlap is {rule}.", because(context))
+}
+
+fn backlog(context: &ExplainContext<'_>, skip: &SkipRecord) -> String {
+    let definition = context.definition();
+    let limit =
+        definition.map_or_else(|| "too many".into(), |definition| definition.policy.max_unsent().to_string());
+    let host = match definition.map(|definition| &definition.target) {
+        Some(Target::Webhook(webhook)) => webhook.host(),
+        _ => "its host",
+    };
+    let last = skip.firing.map_or_else(String::new, |firing| {
+        format!(", the last of them for {} ({firing})", format_time(firing.scheduled_at))
+    });
+    format!(
+        "When it was due, {limit} firings of this schedule already waited to be sent to {host}{last}; queue_limit allows no more."
+    )
+}
+
+fn no_worker(context: &ExplainContext<'_>) -> String {
+    let target = context.definition().and_then(|definition| definition.target.queue_target());
+    let queue = target.map_or_else(|| "its queue".to_owned(), |target| format!("queue {:?}", target.queue));
+    format!("It runs on every worker of {queue}, and no matching worker had asked for work for 2 minutes.")
+}
+
+fn too_late(context: &ExplainContext<'_>, late: &str) -> String {
+    let rule = context.definition().map(|definition| definition.policy.catch_up);
+    let rule = match rule {
+        Some(rule) if rule.mode == CatchUpMode::None => "catch_up mode none skips every missed time".into(),
+        Some(rule) => match rule.window {
+            Some(window) => format!("the catch-up window is {window}"),
+            None => "the catch-up window was shorter".into(),
+        },
+        None => "that is beyond the catch-up window".to_owned(),
+    };
+    format!("It was decided {late} late{}, and {rule}.", because(context))
+}
+
+/// Returns `, because there was no working leader from … to …`, or an empty text if the reason is not known.
+fn because(context: &ExplainContext<'_>) -> String {
+    context.why_late().map_or_else(String::new, |why| format!(", because {why}"))
+}
+
+fn skip_decision(context: &ExplainContext<'_>, skip: &SkipRecord) -> String {
+    let who = match (skip.decided.node, skip.decided.term) {
+        (Some(node), Some(term)) => format!("Node {node} (term {term})"),
+        _ => "The leader".to_owned(),
+    };
+    let whole = match skip.count {
+        1 => String::new(),
+        count => format!(
+            ", with {} from {} to {}",
+            plural(count, "scheduled time"),
+            format_time(skip.from),
+            format_time(skip.to)
+        ),
+    };
+    let again = if context.record.firings.is_empty() { "" } else { " It ran later." };
+    format!(
+        "{who} decided that at {}, in entry {} of the log{whole}.{again}",
+        format_time(skip.decided.at.0),
+        skip.decided.index
+    )
+}
+
+fn render_not_scheduled(context: &ExplainContext<'_>, sentences: &mut Vec<String>) {
+    sentences.push(format!("{}: {}.", did_not_run(context), why_not(context)));
+    sentences.extend(dst_removal(context));
+    sentences.extend(context.in_force());
+    sentences.push(nearest(context));
+    sentences.extend(suggestion(context));
+    sentences.extend(inactive_state(context));
+}
+
+fn why_not(context: &ExplainContext<'_>) -> String {
+    if let Some((index, text)) = &context.check.excluded {
+        return format!(
+            "its specs include that time, but the exclusion at /exclude/{index} removes it ({text})"
+        );
+    }
+    match context.check.outside {
+        Some(OutsideWindow::Before(start)) => {
+            format!(
+                "its specs include that time, but its window starts only at {} (start_at)",
+                format_time(start)
+            )
+        }
+        Some(OutsideWindow::After(end)) => {
+            format!("its specs include that time, but its window ended at {} (end_at)", format_time(end))
+        }
+        None => format!("that is not one of its scheduled times ({})", zone_clock(context)),
+    }
+}
+
+/// Describes where an excluded time has moved, or which ones have moved to this time.
+fn moves(context: &ExplainContext<'_>) -> Option<String> {
+    let from: Vec<String> = context.check.moved_from.iter().map(|at| format_time(*at)).collect();
+    match context.check.moved_to {
+        Some(to) => Some(format!("It moves to {} (if_excluded).", format_time(to))),
+        None => (!from.is_empty())
+            .then(|| format!("It also stands for the excluded {} (if_excluded).", from.join(" and "))),
+    }
+}
+
+fn nearest(context: &ExplainContext<'_>) -> String {
+    let before = context.check.before.map(|found| format_time(found.at));
+    let after = context.check.after.map(|found| format_time(found.at));
+    match (before, after) {
+        (Some(before), Some(after)) => {
+            format!("The nearest scheduled times are {before} before it and {after} after it.")
+        }
+        (Some(before), None) => format!("Its last scheduled time is {before}."),
+        (None, Some(after)) => format!("Its first scheduled time is {after}."),
+        (None, None) => "It has no scheduled times.".into(),
+    }
+}
+
+/// Suggests the time that the user probably means.
+fn suggestion(context: &ExplainContext<'_>) -> Option<String> {
+    if let Some(neighbour) = context.record.nearby_firing {
+        return Some(format!(
+            "In the same minute, at {}, it ran for another reason: see firing {neighbour}.",
+            format_time(neighbour.scheduled_at)
+        ));
+    }
+    // Only suggest one of the two nearest times. If there are several per minute, the user does not mean another one.
+    let nearest = [context.check.before, context.check.after].map(|found| found.map(|found| found.at));
+    let meant = context.check.same_minute.filter(|meant| nearest.contains(&Some(*meant)))?;
+    Some(format!("There is a scheduled time in the same minute: ask about {}.", format_time(meant)))
+}
+
+/// Adds that the schedule was also paused or finished.
+fn inactive_state(context: &ExplainContext<'_>) -> Option<String> {
+    let past = &context.record.past;
+    let who = by_user(past.by.as_deref());
+    let is_inactive = !past.is_deleted && past.state != ScheduleState::Active;
+    is_inactive.then(|| format!("Also, it was {}{who}{}.", past.state_name(), since(past.since)))
+}
+
+/// Describes the effect of daylight saving on a scheduled time, if there is one.
+fn dst_effect(context: &ExplainContext<'_>) -> Option<String> {
+    let zone = &context.check.zone;
+    Some(match context.check.note? {
+        DstEffect::Normal => return None,
+        DstEffect::MovedFromGap => format!(
+            "The clocks of {zone} went forward then, and the scheduled wall time did not exist: this is the first time after the \
+             gap."
+        ),
+        DstEffect::FirstPass => {
+            format!(
+                "The clocks of {zone} went back afterwards: that wall time came twice, and this is the first one."
+            )
+        }
+        DstEffect::SecondPass => {
+            format!(
+                "The clocks of {zone} had gone back: that wall time came twice, and this is the second one."
+            )
+        }
+    })
+}
+
+/// Formats a time so that it can be used in another request.
+pub(super) fn format_time(at: Timestamp) -> String {
+    timestamp_text(at)
+}
+
+/// Formats a duration. Zero is `0ms`.
+fn format_duration(span: Span) -> String {
+    if span == Span::ZERO { "0ms".to_owned() } else { span.to_string() }
+}
+
+/// Returns ` by ann`, or an empty text if the principal is not known.
+fn by_user(who: Option<&str>) -> String {
+    match who {
+        Some(SYSTEM_USER) => " automatically".to_owned(),
+        Some(who) if !who.is_empty() => format!(" by {who}"),
+        _ => String::new(),
+    }
+}
+
+/// Returns ` at 2026-…`, or an empty text if the time is not known.
+fn since(at: Option<Timestamp>) -> String {
+    at.map_or_else(String::new, |at| format!(" at {}", format_time(at)))
+}
+
+/// Returns `1 run`, `2 runs`.
+fn plural(count: u64, noun: &str) -> String {
+    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }

@@ -1,5 +1,11 @@
 //! Draws the firings of several schedules in the same buckets, one lane per schedule.
 
+use std::ops::ControlFlow;
+
+use campanile_api::lane::{Lane, LaneMark, Lanes, PausedRange};
+use campanile_api::problem::Problem;
+use campanile_api::schedule::end_state_name;
+use campanile_api::time::Rfc3339;
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::EventRow;
 use campanile_core::firing::{FiringId, FiringKind};
@@ -7,18 +13,12 @@ use campanile_core::machine::Machine;
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::time::{Span, Timestamp};
 
-use super::upcoming::UpcomingCounts;
-use super::{BucketGrid, TimeRangeQuery};
-use crate::history::changes::ControlFlow;
+use super::{BucketGrid, TimeRangeQuery, UpcomingCounts};
 use crate::history::index_keys::ChangeKind;
 use crate::history::phase_of;
 use crate::history::results::{PastFiring, PastResult};
 use crate::planners::report_budget;
 use crate::reports::Reports;
-use campanile_api::lane::{Lane, LaneMark, Lanes, PausedRange};
-use campanile_api::problem::Problem;
-use campanile_api::schedule::end_state_name;
-use campanile_api::time::Rfc3339;
 
 /// Maximum number of changes of a schedule that are searched for pauses.
 const MAX_CHANGES: usize = 200;
@@ -111,7 +111,11 @@ impl Reports<'_> {
                 // It was paused again, with another note or end.
                 later.0 = at;
             }
-            Ok(if at > from && scanned < MAX_CHANGES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+            Ok(if at > from && scanned < MAX_CHANGES {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            })
         })?;
         if let Some(end) = end.filter(|_| schedule.is_paused() && pauses.is_empty()) {
             // Retention has dropped the start.
