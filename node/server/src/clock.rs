@@ -1,8 +1,8 @@
 //! The wall clock of a node. Only this module reads it; all other code receives the time as a parameter.
 //!
-//! A node's clock ignores short jumps ahead ([`Clock::without_leaps`]). [`skew`] checks whether it differs too much from
-//! the peers. Tests can move the clock of a running node with a file ([`Clock::of_node`]), and simulations provide
-//! their own ([`Clock::from_source`]).
+//! A node's clock ignores short jumps ahead ([`Clock::without_leaps`]). [`skew`] checks whether it differs too much
+//! from the peers. Tests can move the clock of a running node with a file ([`Clock::for_node`]), and simulations
+//! provide their own ([`Clock::from_source`]).
 
 mod leap;
 pub mod skew;
@@ -47,32 +47,27 @@ enum Source {
 struct Filtered {
     wall: Clock,
     /// Creation time, by the monotonic clock of the runtime.
-    began: tokio::time::Instant,
+    started_at: tokio::time::Instant,
     filter: Mutex<LeapFilter>,
 }
 
 impl Clock {
-    /// Returns the clock of the system.
-    #[must_use]
     pub fn system() -> Self {
         Self::default()
     }
 
     /// Returns a clock that is `offset_ms` ahead of the system's clock. A negative offset is behind it.
-    #[must_use]
     pub fn shifted(offset_ms: i64) -> Self {
         Self(Source::Shifted(offset_ms))
     }
 
     /// Returns the clock of a node, without jumps. It is the system's clock, unless `CAMPANILE_TEST_CLOCK_FILE` names a
     /// file with an offset for tests. A warning is logged then.
-    #[must_use]
-    pub fn of_node() -> Self {
+    pub fn for_node() -> Self {
         Self(FileOffset::from_environment().map_or(Source::System, Source::Moved)).without_leaps()
     }
 
     /// Returns the clock of a simulated machine.
-    #[must_use]
     pub fn from_source(source: &'static dyn WallClock) -> Self {
         Self(Source::Given(source))
     }
@@ -81,21 +76,20 @@ impl Clock {
     /// time continues by the monotonic clock. The state is leaked, so that the clock can be copied.
     #[must_use]
     pub fn without_leaps(self) -> Self {
-        let began = tokio::time::Instant::now();
-        let filter = Mutex::new(LeapFilter::new(saturated(self.micros()), self.monotonic(began)));
-        Self(Source::Filtered(Box::leak(Box::new(Filtered { wall: self, began, filter }))))
+        let started_at = tokio::time::Instant::now();
+        let filter = Mutex::new(LeapFilter::new(saturated(self.micros()), self.monotonic(started_at)));
+        Self(Source::Filtered(Box::leak(Box::new(Filtered { wall: self, started_at, filter }))))
     }
 
     /// Returns how far the system's clock is ahead of this one, while a jump is ignored.
-    #[must_use]
     pub fn leap(&self) -> Option<Span> {
         let Source::Filtered(filtered) = self.0 else { return None };
         let ahead = filtered.read(|filter, _, _| filter.leap())?;
         Some(Span::from_millis(ahead.unsigned_abs() / 1_000))
     }
 
-    /// Reports a time that has certainly passed, such as the log's time. If this clock is behind it, the clock follows
-    /// a jump ahead at once.
+    /// Tells the clock that `known` has certainly passed, for example because it is the log's time. If this clock is
+    /// behind it, a pending jump ahead was a correction, and is followed immediately.
     pub fn learn(&self, known: Timestamp) {
         if let Source::Filtered(filtered) = self.0 {
             let known = known.as_millis().saturating_mul(1_000);
@@ -104,14 +98,12 @@ impl Clock {
     }
 
     /// Returns the current time. It can be earlier than the last one; only the log's time never goes back.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         Timestamp::from_millis(i64::try_from(self.micros().div_euclid(1_000)).unwrap_or(i64::MAX))
     }
 
     /// Returns how long it takes until `at`, or zero if it has passed. The result has microseconds, so that a sleep
     /// does not end before the millisecond of `at`.
-    #[must_use]
     pub fn duration_until(&self, at: Timestamp) -> Duration {
         let distance = i128::from(at.as_millis()) * 1_000 - self.micros();
         Duration::from_micros(u64::try_from(distance.max(0)).unwrap_or(u64::MAX))
@@ -129,10 +121,10 @@ impl Clock {
     }
 
     /// Returns microseconds of a clock that is never set and that continues while the machine sleeps. A simulation uses
-    /// its runtime's clock, which starts at `began`.
-    fn monotonic(&self, began: tokio::time::Instant) -> i64 {
+    /// its runtime's clock, which starts at `started_at`.
+    fn monotonic(&self, started_at: tokio::time::Instant) -> i64 {
         match self.0 {
-            Source::Given(_) => i64::try_from(began.elapsed().as_micros()).unwrap_or(i64::MAX),
+            Source::Given(_) => i64::try_from(started_at.elapsed().as_micros()).unwrap_or(i64::MAX),
             Source::Moved(moved) => boot_micros() + moved.slept_ms() * 1_000,
             _ => boot_micros(),
         }
@@ -145,7 +137,7 @@ impl Filtered {
         let mut filter = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
         // Read the monotonic clock first. A pause between the two reads then looks like a jump ahead, and not like a
         // step back.
-        let monotonic = self.wall.monotonic(self.began);
+        let monotonic = self.wall.monotonic(self.started_at);
         let shown = filter.read(saturated(self.wall.micros()), monotonic);
         action(&mut filter, shown, monotonic)
     }

@@ -1,7 +1,7 @@
 //! Runs the background tasks of the leader. They start when this node becomes leader and end when it steps down.
 //!
 //! ```text
-//!   leadership (from consensus) ── Some(handle) ──────────> start ticker, refresher, backfills, workers, ledger, format upgrade
+//!   leadership (from consensus) ── Some(handle) ──────────> start the ticker and the other tasks
 //!                               ── None, new term, stop ──> cancel and join them
 //! ```
 //! Consensus provides a handle only after a `LeaderEpoch` entry is committed, never because of a metric. The tasks keep
@@ -19,50 +19,52 @@ mod notifier;
 mod problems;
 mod refresh;
 mod secrets;
-mod task;
 mod ticker;
 #[cfg(test)]
 mod week;
 mod workers;
 
-use campanile_raft::runtime::{self, guarded, run_blocking_if};
+use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use campanile_core::plan;
-use campanile_raft::runtime::watch;
+use campanile_raft::runtime::{self, guarded, run_blocking_if, watch};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
-use crate::disk_guard::DiskGuard;
+use crate::disk_guard::{DiskGuard, DiskLevel};
 use crate::fitness::FitnessSource;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 use crate::notify::{Notifier, Pace};
 use crate::secret_cipher::SecretCipher;
-pub use backfills::BackfillTask;
 use callers::CallerUpdater;
 use cluster_problems::ClusterProblemTask;
-pub use cluster_problems::ProblemFinder;
 use flapping::Flapping;
 use format_upgrade::FormatUpgrader;
 use handle::LeaderHandle;
-pub use ledger_maintenance::{LedgerMaintenance, Retention};
-pub use notifier::OutputReader;
 use notifier::{NotificationTask, Sender};
 use problems::ProblemTask;
 use refresh::NextRunRefresher;
 use secrets::SecretReencryption;
-pub use task::LeaderTask;
-use task::NeedsDiskSpace;
+use workers::WorkersTask;
+
+pub use backfills::BackfillTask;
+pub use cluster_problems::ProblemFinder;
+pub use ledger_maintenance::{LedgerMaintenance, Retention};
+pub use notifier::OutputReader;
 pub use ticker::Ticker;
 pub use workers::WorkerFinder;
-use workers::WorkersTask;
+
+/// Time between two checks while the disk has too little space.
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// Everything that the leader's tasks need.
 #[derive(Debug, Clone)]
 pub struct LeaderContext {
-    /// The node's clock.
     pub clock: Clock,
     /// Options for planning that come from the cluster's configuration.
     pub plan: plan::PlannerOptions,
@@ -72,11 +74,12 @@ pub struct LeaderContext {
     pub retention: Retention,
     /// Counters for ticks and runs.
     pub metrics: Arc<Metrics>,
-    /// Reports failures to people. `None` reports nothing, and the notices stay in the state.
+    /// Sends alerts. With `None`, nothing is sent, and the notices stay in the state.
     pub notifier: Option<Arc<Notifier>>,
-    /// Reads long outputs for messages. With `None`, they have only the last lines.
+    /// Reads long outputs for alerts. With `None`, alerts have only the last lines.
     pub outputs: Option<OutputReader>,
-    /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay undecided.
+    /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay
+    /// undecided.
     pub workers: Option<WorkerFinder>,
     /// Finds the problems of the cluster itself. With `None`, none is reported.
     pub problems: Option<ProblemFinder>,
@@ -100,13 +103,13 @@ pub struct Shutdown {
 /// Runs the leader's tasks whenever this node leads, until `stop`. All tasks have ended when it returns.
 pub async fn run_while_leader<O: LeaderHandle>(
     mut leadership: watch::Receiver<Option<O>>,
-    duties: LeaderContext,
+    context: LeaderContext,
     stop: Shutdown,
 ) {
     while !stop.stop.is_cancelled() {
         // Clone at once: a borrow that is held across an await would block consensus.
         let leader_handle = leadership.borrow_and_update().clone();
-        let scope = leader_handle.map(|leader_handle| LeaderTasks::open(&leader_handle, &duties, &stop));
+        let scope = leader_handle.map(|leader_handle| LeaderTasks::open(&leader_handle, &context, &stop));
         tokio::select! {
             biased;
             () = stop.stop.cancelled() => {}
@@ -126,71 +129,75 @@ struct LeaderTasks {
 }
 
 impl LeaderTasks {
-    fn open<O: LeaderHandle>(leader_handle: &O, duties: &LeaderContext, stop: &Shutdown) -> Self {
+    fn open<O: LeaderHandle>(leader_handle: &O, context: &LeaderContext, stop: &Shutdown) -> Self {
         tracing::debug!(
             node = leader_handle.node().0,
             epoch = leader_handle.state().epoch().0,
             "leader tasks started"
         );
-        duties.metrics.record_leader_change();
+        context.metrics.record_leader_change();
         let end = stop.stop.child_token();
         let tasks = TaskTracker::new();
         let ticker =
-            Ticker::new(leader_handle.clone(), duties.clock, duties.plan, Arc::clone(&duties.metrics));
-        let refresher = NextRunRefresher::new(leader_handle.clone(), duties.clock, duties.plan);
+            Ticker::new(leader_handle.clone(), context.clock, context.plan, Arc::clone(&context.metrics));
+        let refresher = NextRunRefresher::new(leader_handle.clone(), context.clock, context.plan);
         let backfills = BackfillTask::new(
             leader_handle.clone(),
-            duties.clock,
-            duties.plan,
-            duties.records.clone(),
-            Arc::clone(&duties.metrics),
+            context.clock,
+            context.plan,
+            context.records.clone(),
+            Arc::clone(&context.metrics),
         );
-        let keeper = LedgerMaintenance::new(
+        let maintenance = LedgerMaintenance::new(
             leader_handle.clone(),
-            duties.clock,
-            duties.records.reader(),
-            duties.retention,
+            context.clock,
+            context.records.reader(),
+            context.retention,
         );
-        let raiser = FormatUpgrader::new(leader_handle.clone(), duties.clock);
-        let pace = duties.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
-        if let Some(notifier) = &duties.notifier {
+        let upgrader = FormatUpgrader::new(leader_handle.clone(), context.clock);
+        let pace = context.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
+        if let Some(notifier) = &context.notifier {
             let flapping = Flapping::new(pace, &leader_handle.state());
-            let task =
-                ProblemTask::new(leader_handle.clone(), duties.clock, Arc::clone(notifier), flapping.clone());
+            let task = ProblemTask::new(
+                leader_handle.clone(),
+                context.clock,
+                Arc::clone(notifier),
+                flapping.clone(),
+            );
             runtime::spawn_on(&tasks, guarded("the reports of health", task.run(end.clone())));
             let sender = Sender {
                 notifier: Arc::clone(notifier),
-                records: duties.records.clone(),
-                outputs: duties.outputs.clone(),
+                records: context.records.clone(),
+                outputs: context.outputs.clone(),
             };
-            let metrics = Arc::clone(&duties.metrics);
-            let task = NotificationTask::new(leader_handle.clone(), duties.clock, sender, flapping, metrics);
+            let metrics = Arc::clone(&context.metrics);
+            let task = NotificationTask::new(leader_handle.clone(), context.clock, sender, flapping, metrics);
             runtime::spawn_on(&tasks, guarded("the notifications", task.run(end.clone())));
         }
-        if let Some(finder) = &duties.problems {
+        if let Some(finder) = &context.problems {
             let task =
-                ClusterProblemTask::new(leader_handle.clone(), duties.clock, finder.clone(), pace.patience);
+                ClusterProblemTask::new(leader_handle.clone(), context.clock, finder.clone(), pace.patience);
             runtime::spawn_on(&tasks, guarded("the reports of the cluster", task.run(end.clone())));
         }
-        if let Some(cipher) = &duties.secrets {
-            let (cipher, fitness) = (cipher.clone(), duties.fitness.clone());
-            let task = SecretReencryption::new(leader_handle.clone(), duties.clock, cipher, fitness);
+        if let Some(cipher) = &context.secrets {
+            let (cipher, fitness) = (cipher.clone(), context.fitness.clone());
+            let task = SecretReencryption::new(leader_handle.clone(), context.clock, cipher, fitness);
             runtime::spawn_on(&tasks, guarded("the encryption of secrets", task.run(end.clone())));
         }
-        if let Some(finder) = &duties.workers {
-            let task = WorkersTask::new(leader_handle.clone(), duties.clock, finder.clone(), pace.patience);
+        if let Some(finder) = &context.workers {
+            let task = WorkersTask::new(leader_handle.clone(), context.clock, finder.clone(), pace.patience);
             runtime::spawn_on(&tasks, guarded("the view of workers", task.run(end.clone())));
         }
-        let ticker = NeedsDiskSpace { task: ticker, disk: duties.disk.clone() };
-        let backfills = NeedsDiskSpace { task: backfills, disk: duties.disk.clone() };
-        let callers = CallerUpdater::new(leader_handle.clone(), duties.clock, duties.plan);
-        let callers = NeedsDiskSpace { task: callers, disk: duties.disk.clone() };
+        let ticker = NeedsDiskSpace { task: ticker, disk: context.disk.clone() };
+        let backfills = NeedsDiskSpace { task: backfills, disk: context.disk.clone() };
+        let callers = CallerUpdater::new(leader_handle.clone(), context.clock, context.plan);
+        let callers = NeedsDiskSpace { task: callers, disk: context.disk.clone() };
         runtime::spawn_on(&tasks, guarded("the update of callers", callers.run(end.clone())));
         runtime::spawn_on(&tasks, guarded("the ticker", ticker.run(end.clone())));
-        runtime::spawn_on(&tasks, guarded("the ledger maintenance", keeper.run(end.clone())));
+        runtime::spawn_on(&tasks, guarded("the ledger maintenance", maintenance.run(end.clone())));
         runtime::spawn_on(&tasks, guarded("the backfill task", backfills.run(end.clone())));
         runtime::spawn_on(&tasks, guarded("the next-run refresher", refresher.run(end.clone())));
-        runtime::spawn_on(&tasks, guarded("the format upgrader", raiser.run(end.clone())));
+        runtime::spawn_on(&tasks, guarded("the format upgrader", upgrader.run(end.clone())));
         Self { end, tasks }
     }
 
@@ -199,5 +206,41 @@ impl LeaderTasks {
         self.tasks.close();
         self.tasks.wait().await;
         tracing::debug!("leader tasks ended");
+    }
+}
+
+/// A task that runs while this node leads.
+pub trait LeaderTask: Sized + Send {
+    /// Checks for work once and does it. The future may be dropped at any await. Whether a proposal was committed is
+    /// then visible in the state machine.
+    fn step(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Repeats `step` until `stop`.
+    fn run(mut self, stop: CancellationToken) -> impl Future<Output = ()> + Send {
+        async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => return,
+                    () = self.step() => {}
+                }
+            }
+        }
+    }
+}
+
+/// Pauses a task that creates firings while the disk has too little space for them.
+#[derive(Debug)]
+struct NeedsDiskSpace<T> {
+    task: T,
+    disk: DiskGuard,
+}
+
+impl<T: LeaderTask> LeaderTask for NeedsDiskSpace<T> {
+    async fn step(&mut self) {
+        match self.disk.level() {
+            DiskLevel::Critical => sleep(PAUSE).await,
+            DiskLevel::Enough | DiskLevel::Low => self.task.step().await,
+        }
     }
 }

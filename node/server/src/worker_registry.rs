@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// Maximum number of workers in the queues of one namespace. If there are more, new ones are not listed.
-const MAX_OF_ONE: usize = 10_000;
+const MAX_PER_NAMESPACE: usize = 10_000;
 /// Maximum number of all workers.
-pub(crate) const MAX_WORKERS: usize = Places::size_for_one(MAX_OF_ONE);
+pub(crate) const MAX_WORKERS: usize = Places::size_for_one(MAX_PER_NAMESPACE);
 /// A worker without a request for this long is forgotten.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 /// Minimum time between two cleanups of a full list. Each one checks all workers.
@@ -30,35 +30,35 @@ pub(crate) struct WorkerRegistry(Mutex<Workers>);
 #[derive(Debug)]
 struct Workers {
     entries: BTreeMap<WorkerKey, Entry>,
-    /// Each entry has a place of the holder of its queue.
-    places: Places,
+    /// Each entry holds one slot, which is charged to the namespace of its queue.
+    slots: Places,
     cleaned_at: Option<Instant>,
 }
 
 impl Default for Workers {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), places: Places::new(MAX_WORKERS), cleaned_at: None }
+        Self { entries: BTreeMap::new(), slots: Places::new(MAX_WORKERS), cleaned_at: None }
     }
 }
 
 impl Workers {
-    /// Takes a place for a new worker of a queue. If there is none, first forgets the idle workers.
+    /// Acquires a slot for a new worker of a queue. If none is free, first forgets the idle workers.
     fn admit(&mut self, queue: &str) -> bool {
-        let holder = holder_of(queue);
-        if self.places.share_of(holder) == 0
+        let namespace = holder_of(queue);
+        if self.slots.share_of(namespace) == 0
             && self.cleaned_at.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL)
         {
             self.cleaned_at = Some(Instant::now());
             for ((queue, _), _) in self.entries.extract_if(.., |_, entry| entry.seen_at.elapsed() > MAX_IDLE)
             {
-                self.places.give_back(holder_of(&queue));
+                self.slots.give_back(holder_of(&queue));
             }
         }
-        let has_room = self.places.share_of(holder) > 0;
-        if has_room {
-            self.places.take(&holder.into());
+        let has_slot = self.slots.share_of(namespace) > 0;
+        if has_slot {
+            self.slots.take(&namespace.into());
         }
-        has_room
+        has_slot
     }
 }
 
@@ -98,7 +98,7 @@ impl Announcement {
 pub(crate) struct WorkerQuery {
     /// Only workers of this queue.
     pub(crate) queue: Option<Arc<str>>,
-    /// Only workers with all of these labels. Leaders of format versions 4 and 5 ask so.
+    /// Only workers with all of these labels. Leaders of format versions 4 and 5 use this.
     pub(crate) labels: WorkerLabels,
     /// Only workers after this queue and name.
     pub(crate) after: Option<WorkerKey>,
@@ -115,7 +115,8 @@ pub(crate) struct SeenWorker {
     pub(crate) said: Announcement,
     /// The time since its last request, in milliseconds. The clocks of the nodes can differ.
     pub(crate) idle_ms: u64,
-    /// The same without heartbeats, which a supervisor sends also when its worker is gone. Older nodes leave it out.
+    /// Like `idle_ms`, but ignoring heartbeats, which a supervisor sends even when its worker is gone. Older nodes
+    /// leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) asked_ms: Option<u64>,
 }
@@ -182,7 +183,6 @@ impl WorkerRegistry {
 }
 
 impl SeenWorker {
-    /// Returns its key.
     pub(crate) fn key(&self) -> WorkerKey {
         (self.queue.clone(), self.name.clone())
     }

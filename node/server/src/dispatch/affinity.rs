@@ -4,7 +4,8 @@
 //! preferred node is unreachable or busy, others take over. The leader does it after 200 ms, or at once if the node is
 //! unreachable or less fit. All other nodes do it after 400 ms.
 //!
-//! A node that got no answer for a firing waits longer than that before its next attempt. The cause may be its own network.
+//! A node whose request got no response delays its next attempt for that firing beyond these times. The fault may be in
+//! its own network, so another node should try first.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +20,15 @@ use crate::cluster_handle::ClusterHandle;
 /// log.
 const LEADER_TAKEOVER: Span = Span::from_millis(200);
 const ANY_TAKEOVER: Span = Span::from_millis(400);
-/// How long a node leaves a firing to the others if it got no answer in an earlier attempt, and in the last one.
+/// How long a node leaves a firing to the others if its own request got no response: in an earlier attempt, and in the
+/// most recent one.
 const AFTER_EARLIER_ATTEMPT: Span = Span::from_millis(700);
 const AFTER_LAST_ATTEMPT: Span = Span::from_millis(1_000);
-/// Maximum number of firings that are remembered for this. With more, the circuits of their hosts open.
+/// Maximum number of such firings that are remembered. With more failures than this, the circuit breakers of their
+/// hosts open anyway.
 const MAX_UNANSWERED: usize = 1_024;
 
-/// The last attempt of each firing for which this node got no answer.
+/// For each firing, the last attempt of this node that got no response.
 #[derive(Debug, Default)]
 pub(super) struct Unanswered {
     attempts: BTreeMap<FiringId, AttemptNumber>,
@@ -64,7 +67,7 @@ pub(super) struct ScheduleAffinity {
 
 impl ScheduleAffinity {
     /// Creates the view of one node. Only the leader knows which nodes are unreachable.
-    pub(super) fn of(cluster: &dyn ClusterHandle) -> Self {
+    pub(super) fn new(cluster: &dyn ClusterHandle) -> Self {
         let (status, fitness, leads) = (cluster.status(), cluster.fitness(), cluster.is_leader());
         let voter = |node: &campanile_api::cluster::Node| {
             let is_less_fit = fitness.of(NodeId(node.id)).is_some_and(|it| it.is_less_fit_than(&fitness.own));
@@ -76,15 +79,15 @@ impl ScheduleAffinity {
 
     /// Returns true if this node sends runs of a schedule that have waited this long.
     pub(super) fn should_send(&self, uid: ScheduleUid, waited: Span) -> bool {
-        let Some((preferred, silent)) = self.preferred(uid) else { return false };
+        let Some((preferred, is_unavailable)) = self.preferred(uid) else { return false };
         preferred == self.own
-            || (self.leads && (silent || waited >= LEADER_TAKEOVER))
+            || (self.leads && (is_unavailable || waited >= LEADER_TAKEOVER))
             || waited >= ANY_TAKEOVER
     }
 
     /// Returns true if another node can send.
     pub(super) fn has_others(&self) -> bool {
-        self.voters.iter().any(|(node, silent)| *node != self.own && !silent)
+        self.voters.iter().any(|(node, is_unavailable)| *node != self.own && !is_unavailable)
     }
 
     /// Returns the preferred node by rendezvous hashing (Thaler, Ravishankar 1998): if a node leaves, only its
@@ -98,14 +101,14 @@ impl ScheduleAffinity {
 mod tests {
     use super::*;
 
-    fn shares(own: u64, leads: bool, silent: &[u64]) -> ScheduleAffinity {
-        let voters = [1, 2, 3].map(|node| (NodeId(node), silent.contains(&node)));
+    fn affinity(own: u64, leads: bool, unreachable: &[u64]) -> ScheduleAffinity {
+        let voters = [1, 2, 3].map(|node| (NodeId(node), unreachable.contains(&node)));
         ScheduleAffinity { own: NodeId(own), leads, voters: voters.to_vec() }
     }
 
     #[test]
     fn each_schedule_has_one_node_and_each_node_about_a_third() {
-        let nodes = [1, 2, 3].map(|own| shares(own, own == 1, &[]));
+        let nodes = [1, 2, 3].map(|own| affinity(own, own == 1, &[]));
         let mut counts = [0; 3];
         for uid in 0..3_000 {
             let takers: Vec<usize> =
@@ -119,12 +122,12 @@ mod tests {
     #[test]
     fn the_leader_takes_over_first_and_other_nodes_after_a_delay() {
         let of_three =
-            (0..100).map(ScheduleUid).find(|uid| shares(3, false, &[]).should_send(*uid, Span::ZERO));
+            (0..100).map(ScheduleUid).find(|uid| affinity(3, false, &[]).should_send(*uid, Span::ZERO));
         let uid = of_three.expect("a third of them");
-        assert!(!shares(1, true, &[]).should_send(uid, Span::ZERO));
-        assert!(shares(1, true, &[3]).should_send(uid, Span::ZERO));
-        assert!(!shares(2, false, &[]).should_send(uid, LEADER_TAKEOVER));
-        assert!(shares(1, true, &[]).should_send(uid, LEADER_TAKEOVER));
-        assert!(shares(2, false, &[]).should_send(uid, ANY_TAKEOVER));
+        assert!(!affinity(1, true, &[]).should_send(uid, Span::ZERO));
+        assert!(affinity(1, true, &[3]).should_send(uid, Span::ZERO));
+        assert!(!affinity(2, false, &[]).should_send(uid, LEADER_TAKEOVER));
+        assert!(affinity(1, true, &[]).should_send(uid, LEADER_TAKEOVER));
+        assert!(affinity(2, false, &[]).should_send(uid, ANY_TAKEOVER));
     }
 }

@@ -1,29 +1,27 @@
-//! Circuit breakers of one namespace on one node. Hosts that do not respond get fewer requests, so that they do not use up the permits.
+//! Circuit breakers of one namespace on one node. Hosts that do not respond get fewer requests, so that they do not use
+//! up the permits.
 //!
 //! ```text
-//!            THRESHOLD requests in a row without an answer        the pause is over
+//!            THRESHOLD requests in a row without a response       the pause is over
 //!   closed ────────────────────────────────────────────> open ─────────────────────> half_open
-//!     ▲                                                   ▲  the probe has no answer:    │
+//!     ▲                                                   ▲  the probe has no response:  │
 //!     │ ten seconds                                       └── the pause is doubled ──────┤
-//!   returning <── any answer to any request, with any status ────────────────────────────┘
+//!   returning <── any response to any request, with any status ──────────────────────────┘
 //! ```
-//! A host that responds again gets its backlog at a growing rate (`pace`), from each node separately.
+//! A host that responds again gets its backlog at a growing rate (`RampUp`), from each node separately.
 //!
 //! The state is local to this node, not replicated, and lost at a restart. An error costs only a delay. The result of a
 //! run does not depend on it: see [`super::response_verdict`].
 //!
 //! Callers pass `now` from the monotonic clock, so that changes of the wall clock have no effect.
 
-mod pace;
-
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
+
 use tokio::time::Instant;
 
-use pace::RampUp;
-
-/// Number of failed requests in a row that opens the circuit. A restart of a host causes fewer. A host that is down
-/// reaches it with one backlog.
+/// Number of failed requests in a row that opens the circuit. It is above what a restart of a host causes, while a host
+/// that is down reaches it with a single backlog.
 pub const THRESHOLD: u32 = 10;
 /// First pause. It doubles with each probe that gets no response.
 pub const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -35,6 +33,11 @@ pub const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 pub const PROBE_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum number of hosts. Only failing hosts are stored, so the limit is reached only if 10,000 are down.
 pub const MAX_HOSTS: usize = 10_000;
+/// Length of a counting step. Spreads the requests over each second.
+const STEP: Duration = Duration::from_millis(100);
+const STEPS_PER_SECOND: u32 = 10;
+/// The ramp-up ends after 10 seconds, because by then it allows more than a node can send.
+const STEPS: u32 = 10 * STEPS_PER_SECOND;
 
 /// Whether a request to a host may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +53,6 @@ pub enum BreakerDecision {
 
 impl BreakerDecision {
     /// Returns the probe, if the request is one.
-    #[must_use]
     pub fn probe(self) -> Option<Probe> {
         match self {
             Self::Probe(probe) => Some(probe),
@@ -89,7 +91,6 @@ pub enum CircuitState {
 
 impl CircuitState {
     /// Returns the name in the API.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Closed => "closed",
@@ -105,7 +106,6 @@ impl CircuitState {
 pub struct BreakerState {
     /// Host and port, as in the URL.
     pub host: String,
-    /// The current state.
     pub state: CircuitState,
     /// Number of failed requests in a row.
     pub failures: u32,
@@ -152,8 +152,6 @@ enum Phase {
 }
 
 impl Breakers {
-    /// Creates an empty set of breakers.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -164,8 +162,8 @@ impl Breakers {
         let Some(known) = self.hosts.get_mut(host) else { return BreakerDecision::Allow };
         let pause = match &mut known.phase {
             Phase::Closed => return BreakerDecision::Allow,
-            Phase::Returning(pace) => {
-                return pace.pass(now).map_or_else(BreakerDecision::RetryAt, |()| BreakerDecision::Allow);
+            Phase::Returning(ramp) => {
+                return ramp.pass(now).map_or_else(BreakerDecision::RetryAt, |()| BreakerDecision::Allow);
             }
             Phase::Open { until, .. } | Phase::Probing { until, .. } if now < *until => {
                 return BreakerDecision::RetryAt(*until);
@@ -179,18 +177,17 @@ impl Breakers {
     }
 
     /// Returns how many requests [`Breakers::may_send`] would let through now. Changes nothing.
-    #[must_use]
     pub fn capacity(&self, host: &str, now: Instant) -> usize {
         match self.hosts.get(host).map(|known| known.phase) {
             None | Some(Phase::Closed) => usize::MAX,
             Some(Phase::Open { until, .. } | Phase::Probing { until, .. }) => usize::from(now >= until),
-            Some(Phase::Returning(pace)) => pace.capacity(now),
+            Some(Phase::Returning(ramp)) => ramp.capacity(now),
         }
     }
 
     /// Records the result of a request that [`Breakers::may_send`] allowed, with its probe if it was one.
-    pub fn record(&mut self, host: &str, probe: Option<Probe>, how: RequestResult, now: Instant) {
-        match how {
+    pub fn record(&mut self, host: &str, probe: Option<Probe>, result: RequestResult, now: Instant) {
+        match result {
             RequestResult::Responded => self.record_response(host, now),
             RequestResult::NoResponse => self.record_failure(host, probe, now),
             RequestResult::NotAttempted => {
@@ -207,15 +204,13 @@ impl Breakers {
     }
 
     /// Returns true if no host has failed recently.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.hosts.is_empty()
     }
 
     /// Returns every host that is failing or has just recovered, by name.
-    #[must_use]
     pub fn list(&self, now: Instant) -> Vec<BreakerState> {
-        let kept = self.hosts.iter().filter(|(_, known)| !known.is_well(now));
+        let kept = self.hosts.iter().filter(|(_, known)| !known.has_recovered(now));
         let mut list: Vec<BreakerState> = kept.map(|(host, known)| known.show(host, now)).collect();
         list.sort_unstable_by(|one, other| one.host.cmp(&other.host));
         list
@@ -226,7 +221,7 @@ impl Breakers {
         (known.failures, known.failing_since) = (0, None);
         if known.is_down() {
             known.phase = Phase::Returning(RampUp::new(now));
-        } else if known.is_well(now) {
+        } else if known.has_recovered(now) {
             self.forget(host);
         }
     }
@@ -271,12 +266,12 @@ impl Host {
         matches!(self.phase, Phase::Open { .. } | Phase::Probing { .. })
     }
 
-    /// Returns true if the host can be removed.
-    fn is_well(&self, now: Instant) -> bool {
+    /// Returns true if the host has fully recovered, so that it need not be tracked.
+    fn has_recovered(&self, now: Instant) -> bool {
         self.failures == 0
             && match self.phase {
                 Phase::Closed => true,
-                Phase::Returning(pace) => pace.is_over(now),
+                Phase::Returning(ramp) => ramp.is_over(now),
                 Phase::Open { .. } | Phase::Probing { .. } => false,
             }
     }
@@ -286,7 +281,7 @@ impl Host {
             Phase::Closed => (CircuitState::Closed, None),
             Phase::Open { until, .. } if now < until => (CircuitState::Open, Some(until)),
             Phase::Open { .. } | Phase::Probing { .. } => (CircuitState::HalfOpen, None),
-            Phase::Returning(pace) if pace.is_over(now) => (CircuitState::Closed, None),
+            Phase::Returning(ramp) if ramp.is_over(now) => (CircuitState::Closed, None),
             Phase::Returning(_) => (CircuitState::Returning, None),
         };
         let Self { failures, failing_since, .. } = *self;
@@ -317,6 +312,54 @@ impl Phase {
             }
             Self::Closed | Self::Open { .. } | Self::Probing { .. } | Self::Returning(_) => self,
         }
+    }
+}
+
+/// The slow start of a host that responds again: 10 requests in the first second, and twice as many in each further
+/// one.
+#[derive(Debug, Clone, Copy)]
+struct RampUp {
+    since: Instant,
+    /// The step of the last request.
+    step: u32,
+    /// Number of requests in that step.
+    passed: u32,
+}
+
+impl RampUp {
+    const fn new(now: Instant) -> Self {
+        Self { since: now, step: 0, passed: 0 }
+    }
+
+    /// Returns true if requests are no longer limited.
+    fn is_over(&self, now: Instant) -> bool {
+        self.step_at(now) >= STEPS
+    }
+
+    /// Returns how many more requests may be sent now.
+    fn capacity(&self, now: Instant) -> usize {
+        let step = self.step_at(now);
+        if step >= STEPS {
+            return usize::MAX;
+        }
+        let passed = if step == self.step { self.passed } else { 0 };
+        (1 << (step / STEPS_PER_SECOND)) - passed as usize
+    }
+
+    /// Counts a request, or returns when the next one may be sent.
+    fn pass(&mut self, now: Instant) -> Result<(), Instant> {
+        let step = self.step_at(now);
+        if self.capacity(now) == 0 {
+            return Err(self.since + STEP * (step + 1));
+        }
+        let passed = if step == self.step { self.passed } else { 0 };
+        (self.step, self.passed) = (step, passed.saturating_add(1));
+        Ok(())
+    }
+
+    fn step_at(&self, now: Instant) -> u32 {
+        let steps = now.saturating_duration_since(self.since).as_millis() / STEP.as_millis();
+        u32::try_from(steps).unwrap_or(u32::MAX)
     }
 }
 

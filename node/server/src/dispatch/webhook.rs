@@ -1,13 +1,15 @@
 //! Sends a run as an HTTP request: builds the request and reads the response. Does not retry, because the state machine
 //! decides about retries. [`WebhookTransport`] is the network.
 
-pub mod cloud_events;
 mod headers;
 mod output;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::lease_id::LeaseId;
+use campanile_api::mask::Mask;
+use campanile_api::sign::SigningKey;
 use campanile_core::attempt::{AttemptReport, Lease};
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::Firing;
@@ -18,22 +20,19 @@ use hyper::Method;
 use url::Url;
 
 use super::breaker::RequestResult;
-use super::response_verdict::{self, RequestFailure};
+use super::response_verdict::RequestFailure;
 use super::transport::{ClientBuildError, HttpTransport, OutgoingRequest, TransportError, WebhookTransport};
-use super::webhook_of;
+use super::{response_verdict, webhook_of};
 use crate::clock::Clock;
 use crate::egress::EgressPolicy;
 use crate::firing_request::body_of;
 use crate::output_store::OutputStore;
 use crate::secret_cipher::SecretCipher;
-use campanile_api::lease_id::LeaseId;
-use campanile_api::mask::Mask;
-use campanile_api::sign::SigningKey;
 
 /// Sends webhooks. Clones share their connections.
 #[derive(Debug, Clone)]
 pub struct WebhookSender {
-    exit: Arc<dyn WebhookTransport>,
+    transport: Arc<dyn WebhookTransport>,
     outputs: Option<OutputStore>,
     secrets: SecretCipher,
 }
@@ -41,13 +40,11 @@ pub struct WebhookSender {
 /// A webhook to send.
 #[derive(Debug, Clone, Copy)]
 pub struct WebhookRequest<'a> {
-    /// The run.
     pub firing: &'a Firing,
     /// The name of its schedule.
     pub name: &'a ScheduleName,
     /// The lease of the attempt.
     pub lease: &'a Lease,
-    /// This node.
     pub node: NodeId,
     /// Timeout for the whole request.
     pub within: Duration,
@@ -65,24 +62,20 @@ pub struct SendResult {
 impl WebhookSender {
     /// Creates a sender for the targets that `egress` allows. Also returns a warning if this machine has no CA
     /// certificates for `https`.
-    ///
-    /// # Errors
-    /// As [`HttpTransport::new`].
     pub fn new(egress: Arc<EgressPolicy>) -> Result<(Self, Option<String>), ClientBuildError> {
         let (clients, warning) = HttpTransport::new(egress)?;
         Ok((Self::with_transport(Arc::new(clients)), warning))
     }
 
     /// Returns the transport, for other requests to targets that users choose.
-    #[must_use]
     pub fn transport(&self) -> Arc<dyn WebhookTransport> {
-        Arc::clone(&self.exit)
+        Arc::clone(&self.transport)
     }
 
     /// Creates a sender with this transport, which must check the targets.
     #[must_use]
-    pub fn with_transport(exit: Arc<dyn WebhookTransport>) -> Self {
-        Self { exit, outputs: None, secrets: SecretCipher::default() }
+    pub fn with_transport(transport: Arc<dyn WebhookTransport>) -> Self {
+        Self { transport, outputs: None, secrets: SecretCipher::default() }
     }
 
     /// Stores long responses. Without a store, only their last lines are kept.
@@ -98,12 +91,12 @@ impl WebhookSender {
     }
 
     /// Sends the request and returns its result. Signs it with the secret of the target, which is read from `machine`.
-    pub async fn send(&self, order: WebhookRequest<'_>, machine: Arc<Machine>, clock: Clock) -> SendResult {
+    pub async fn send(&self, request: WebhookRequest<'_>, machine: Arc<Machine>, clock: Clock) -> SendResult {
         let sent_at = clock.now();
-        let built = self.keys(order.firing, &machine, sent_at).and_then(|keys| {
+        let built = self.keys(request.firing, &machine, sent_at).and_then(|keys| {
             let invalid = |why| TransportError::new(RequestFailure::InvalidRequest, why);
-            let mut outgoing = build_request(order, &keys, sent_at).map_err(invalid)?;
-            let refs = order.firing.definition.target.secret_refs();
+            let mut outgoing = build_request(request, &keys, sent_at).map_err(invalid)?;
+            let refs = request.firing.definition.target.secret_refs();
             let secrets = refs.map(|refs| self.secrets.resolve(&machine, refs)).transpose();
             let secrets = secrets
                 .map_err(|why| TransportError::new(RequestFailure::CannotSign, why))?
@@ -111,13 +104,13 @@ impl WebhookSender {
             headers::add_secrets(&mut outgoing.headers, &secrets).map_err(invalid)?;
             Ok((outgoing, Mask::new(secrets.iter().map(|(_, value)| value.expose()))))
         });
-        // Otherwise each slow request would keep its own copy of every schedule that changes meanwhile.
+        // Release the state now, or each slow request would keep an old version of every changed schedule alive.
         drop(machine);
         let (outgoing, mask) = match built {
             Ok(built) => built,
             Err(unsent) => return failure(unsent, sent_at),
         };
-        let mut response = match self.exit.send(outgoing).await {
+        let mut response = match self.transport.send(outgoing).await {
             Ok(response) => response,
             Err(lost) => return failure(lost, sent_at),
         };
@@ -126,7 +119,7 @@ impl WebhookSender {
             response_verdict::result_for_response(status, response.retry_after.as_deref(), clock.now());
         // Only the status decides. An incomplete body does not change the result.
         let (body, error) = output::read(&mut response.body, mask).await;
-        let lease = LeaseId { firing: order.firing.id, attempt: order.lease.attempt };
+        let lease = LeaseId { firing: request.firing.id, attempt: request.lease.attempt };
         let output = output::report(self.outputs.as_ref(), lease, &body).await;
         let report = AttemptReport {
             result: verdict,
@@ -157,7 +150,8 @@ impl WebhookSender {
                     let key = SigningKey::parse(text.expose());
                     keys.push(key.map_err(|bad| invalid(format!("the secret {name} {bad}")))?);
                 }
-                // After a restore with another key, the user has set the secret again. The replaced text is lost.
+                // Only the previous text is unreadable: after a restore with another key, the user has set the secret
+                // again. Sign with the current text alone.
                 Err(_) if !keys.is_empty() => {}
                 Err(why) => return Err(TransportError::new(RequestFailure::CannotSign, why)),
             }
@@ -168,18 +162,18 @@ impl WebhookSender {
 
 /// Builds the HTTP request for a run.
 fn build_request(
-    order: WebhookRequest<'_>,
+    request: WebhookRequest<'_>,
     keys: &[SigningKey],
     sent_at: Timestamp,
 ) -> Result<OutgoingRequest, String> {
-    let webhook = webhook_of(order.firing).ok_or("the target is a queue")?;
+    let webhook = webhook_of(request.firing).ok_or("the target is a queue")?;
     let url = Url::parse(&webhook.url).map_err(|error| error.to_string())?;
     let method = Method::from_bytes(webhook.method.as_bytes()).map_err(|error| error.to_string())?;
-    let body = body_of(order.firing);
+    let body = body_of(request.firing);
     let text = webhook.content_type.0.as_ref().and_then(|_| serde_json::from_str::<String>(&body).ok());
     let body = text.unwrap_or(body);
-    let headers = headers::of(order, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
-    Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: order.within })
+    let headers = headers::build(request, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
+    Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: request.within })
 }
 
 fn failure(TransportError { failure, why }: TransportError, sent_at: Timestamp) -> SendResult {

@@ -1,15 +1,13 @@
 //! Advances running backfills on the leader, one bounded step at a time.
 //!
 //! ```text
-//!   sleep until a backfill is due or an entry is applied ──> read the state ──> plan with the history ──> propose ──>
-//! repeat
+//!   sleep until a backfill is due or an entry is applied ─> read the state ─> plan with the history ─> propose
 //! ```
 //! Past runs are on disk, so a step is planned on a blocking thread, before the proposal. The step contains the
 //! versions that it was planned with. `apply` ignores it if any of them has changed, so lost, late or repeated steps
 //! are harmless. The progress is in the state machine, so a new leader continues there. A step must never be committed
 //! without the complete history.
 
-use campanile_raft::runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,22 +18,23 @@ use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::query;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
+use campanile_raft::runtime;
 use futures_util::future::join_all;
 
+use super::LeaderTask;
 use super::handle::LeaderHandle;
-use super::task::LeaderTask;
 use crate::clock::Clock;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
-const SLICE: Duration = Duration::from_millis(250);
-/// Pause after a failed step. It doubles with each failure in a row,
+const MAX_SLEEP: Duration = Duration::from_millis(250);
+/// Pause after a failed step. It doubles with each failure in a row, up to [`WARN_AFTER_FAILURES`].
 const PAUSE: Duration = Duration::from_millis(20);
-/// up to this number of failures (0.64 s). Then a warning is logged.
+/// After this many failures in a row, a warning is logged and the pause stops growing (at 0.64 s).
 const WARN_AFTER_FAILURES: u32 = 6;
-/// Maximum number of backfills that advance at once. Namespaces take turns, so none starves. The
-/// limit also leaves capacity for other proposals: each step is a log entry of a few kilobytes.
+/// Maximum number of backfills that advance at once. Namespaces are served round robin, so none starves. The limit also
+/// leaves capacity for other proposals: each step is a log entry of a few kilobytes.
 const MAX_CONCURRENT: usize = 16;
 
 /// Advances backfills while this node leads.
@@ -75,7 +74,7 @@ impl<O: LeaderHandle> LeaderTask for BackfillTask<O> {
             return self.sleep(&view).await;
         }
         if !self.leader_handle.clock_is_trusted(wall) {
-            return tokio::time::sleep(SLICE).await;
+            return tokio::time::sleep(MAX_SLEEP).await;
         }
         match self.plan(Arc::clone(&view), now).await {
             Err(why) => self.failed(&why).await,
@@ -154,7 +153,7 @@ impl<O: LeaderHandle> BackfillTask<O> {
 
     /// Sleeps until the next backfill is due. Wakes up early if an entry is applied, since it may have added one.
     async fn sleep(&self, view: &Machine) {
-        let slice = runtime::poll_interval(SLICE);
+        let slice = runtime::poll_interval(MAX_SLEEP);
         let duration =
             query::next_backfill(view).map_or(slice, |at| self.clock.duration_until(at).min(slice));
         tokio::select! {

@@ -1,13 +1,14 @@
 //! Detects schedules and machines whose problem comes and goes.
 //!
-//! The first end of a problem is reported at once. If the problem returns soon, it is flapping: that is reported too, and it
-//! then stays open until it has been gone for the whole period of stability.
+//! The first end of a problem is reported at once. If the problem returns soon, it is flapping: that is reported too,
+//! and it then stays open until it has been gone for the whole period of stability.
 //!
 //! ```text
 //!   runs       ✓ ✗ ✓ ✓ ✗ ✓ ✓ ✓ ✗ ✓ ✗ ✓ ✓ ✓ ✓ ✓ ✓ ✓ ✓
 //!   messages     ▲ ▼   ▲             └── stable ──┘ ▼
 //! ```
-//! Only the leader's memory has this. A new leader recognizes the open problems that were kept open.
+//! This state is only in the leader's memory. A new leader infers from the replicated state which problems were kept
+//! open for flapping.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,24 +25,26 @@ use campanile_core::time::{Span, Timestamp};
 
 use crate::notify::Pace;
 
-/// A schedule is stable after this many runs. One that fails one run in five does that by chance once in 7,500 failures.
+/// A schedule is stable after this many good runs. One that fails one run in five has such a streak by chance only once
+/// in 7,500 failures.
 const STABLE_RUNS: u64 = 40;
-/// The longest period of stability, in multiples of the shortest.
+/// The longest period of stability, in multiples of [`Pace::stable_after`].
 const LONGEST_PERIOD: u64 = 12;
-/// With a longer interval than this, in the same unit, each failure of a schedule is news.
+/// If the interval of a schedule exceeds this multiple of [`Pace::stable_after`], its period of stability is not
+/// extended, because each failure of such a rare job deserves an alert.
 const LONGEST_INTERVAL: u64 = 4;
-/// A flapping problem that lasts for this part of the period without a break is reported again.
-const LASTING: u64 = 4;
+/// A flapping problem is reported again if it lasts without a break for the period of stability divided by this.
+const LASTING_DIVISOR: u64 = 4;
 
 /// What the leader's tasks know about flapping. Clones share it.
 #[derive(Debug, Clone)]
 pub(super) struct Flapping {
     pace: Pace,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<State>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct State {
     open: BTreeMap<ScheduleUid, OpenProblem>,
     /// The schedules that have recovered lately, each with the time until which a new problem is a relapse.
     recovered: BTreeMap<ScheduleUid, Timestamp>,
@@ -56,17 +59,17 @@ struct OpenProblem {
     /// [`Problem::confirmed`] at the last check. A failure between two checks changes it.
     confirmed: LogIndex,
     unhealthy_at: Timestamp,
-    /// The start of the present stretch without a success, and whether it has had a message.
-    stretch: Option<(Timestamp, bool)>,
-    longest_stretch: Span,
-    /// The reasons that share the event `missing`.
+    /// The start of the current streak without a success, and whether it has been alerted.
+    streak: Option<(Timestamp, bool)>,
+    longest_streak: Span,
+    /// The reasons seen so far among those that are all reported as the event `missing`.
     reasons: BTreeSet<Reason>,
 }
 
 #[derive(Debug)]
 struct Presence {
     is_away: bool,
-    /// When that last changed.
+    /// When `is_away` last changed.
     since: Timestamp,
     is_flapping: bool,
 }
@@ -76,14 +79,14 @@ struct Presence {
 pub(super) enum Verdict {
     Close,
     Keep,
-    /// It was flapping, and is now something worse.
+    /// It was flapping, and has become worse.
     ReportAgain,
 }
 
 impl Flapping {
     /// Starts a term as leader.
     pub(super) fn new(pace: Pace, state: &Machine) -> Self {
-        let (mut known, now) = (Known::default(), state.clock());
+        let (mut known, now) = (State::default(), state.clock());
         for schedule in state.problems().schedules().filter_map(|uid| state.schedule(uid)) {
             let problem =
                 state.problems().of(schedule.uid).filter(|it| was_kept_open(it, schedule, now, pace));
@@ -100,10 +103,10 @@ impl Flapping {
         Self { pace, known: Arc::new(Mutex::new(known)) }
     }
 
-    /// Starts a check: follows the machines, and forgets what no longer matters.
+    /// Starts a check: updates which machines are away, and forgets what no longer matters.
     pub(super) fn advance(&self, state: &Machine, now: Timestamp) {
-        let Known { open, recovered, workers } = &mut *self.lock();
-        // A problem that a person has dismissed leaves no trace, so the next failure is news.
+        let State { open, recovered, workers } = &mut *self.lock();
+        // Forget a problem that a user has dismissed, so that the next failure is alerted as a new one.
         open.retain(|uid, known| {
             state.problems().of(*uid).is_some_and(|problem| problem.since == known.since)
         });
@@ -123,27 +126,27 @@ impl Flapping {
         workers.retain(|_, worker| worker.is_away || now.since(worker.since) < self.pace.stable_after);
     }
 
-    /// Judges the open problem of a schedule at one check. `has_ended` says whether its cause is gone.
-    pub(super) fn judge(
+    /// Decides what happens to the open problem of a schedule at one check. `has_ended` says whether its cause is gone.
+    pub(super) fn evaluate(
         &self,
         (schedule, problem): (&Schedule, &Problem),
-        trouble: Option<&Trouble>,
+        condition: Option<&Trouble>,
         has_ended: bool,
         now: Timestamp,
     ) -> Verdict {
-        let (Known { open, recovered, .. }, period) = (&mut *self.lock(), self.period(schedule));
+        let (State { open, recovered, .. }, period) = (&mut *self.lock(), self.period(schedule));
         let known = open
             .entry(schedule.uid)
             .or_insert_with(|| OpenProblem::new(problem, recovered.remove(&schedule.uid).is_some(), now));
         if !has_ended || std::mem::replace(&mut known.confirmed, problem.confirmed) != problem.confirmed {
             (known.unhealthy_at, known.confirmed) = (now, problem.confirmed);
         }
-        if let Some(trouble) = trouble.filter(|_| !has_ended) {
-            let is_worse = !trouble.reason.is_intended() && known.is_worse(trouble, period, now);
+        if let Some(condition) = condition.filter(|_| !has_ended) {
+            let is_worse = !condition.reason.is_intended() && known.is_worse(condition, period, now);
             return if known.is_flapping && is_worse { Verdict::ReportAgain } else { Verdict::Keep };
         }
-        known.end_stretch();
-        let can_return = trouble.is_none() && schedule.is_active();
+        known.end_streak();
+        let can_return = condition.is_none() && schedule.is_active();
         if known.is_flapping && can_return && now.since(known.unhealthy_at) < period {
             return Verdict::Keep;
         }
@@ -151,10 +154,11 @@ impl Flapping {
         Verdict::Close
     }
 
-    /// Returns true if the problem of a schedule has just returned. One that has got worse since is no mere flapping.
+    /// Returns true if the problem of a schedule has just returned. A problem that has become worse since then no
+    /// longer counts as mere flapping.
     pub(super) fn has_relapsed(&self, uid: ScheduleUid) -> bool {
         let is_first =
-            |known: &OpenProblem| known.longest_stretch == Span::ZERO || known.stretch.is_none_or(|it| !it.1);
+            |known: &OpenProblem| known.longest_streak == Span::ZERO || known.streak.is_none_or(|it| !it.1);
         self.lock().open.get(&uid).is_some_and(|known| known.is_flapping && is_first(known))
     }
 
@@ -163,12 +167,13 @@ impl Flapping {
         self.lock().workers.get(name).is_some_and(|worker| worker.is_flapping)
     }
 
-    /// Returns how long a machine can be away before that is news, although it is flapping.
+    /// Returns how long a flapping machine can be away before it is alerted anyway.
     pub(super) const fn lasting_absence(&self) -> Span {
-        Span::from_millis(self.pace.stable_after.as_millis() / LASTING)
+        Span::from_millis(self.pace.stable_after.as_millis() / LASTING_DIVISOR)
     }
 
-    /// Returns how long a schedule must be healthy to count as stable. It follows from the median of its last intervals.
+    /// Returns how long a schedule must be healthy to count as stable. It follows from the median of its last
+    /// intervals.
     fn period(&self, schedule: &Schedule) -> Span {
         let times: BTreeSet<Timestamp> = schedule.newest_outcomes().map(|past| past.scheduled_at).collect();
         let mut intervals: Vec<u64> =
@@ -179,7 +184,7 @@ impl Flapping {
         Span::from_millis(interval.map_or(unit, |it| (it * STABLE_RUNS).clamp(unit, LONGEST_PERIOD * unit)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -191,32 +196,33 @@ impl OpenProblem {
             is_flapping,
             confirmed: problem.confirmed,
             unhealthy_at: now,
-            stretch: None,
-            longest_stretch: Span::ZERO,
+            streak: None,
+            longest_streak: Span::ZERO,
             reasons: BTreeSet::new(),
         }
     }
 
-    /// Returns true once if trouble lasts much longer than before, or has another reason than its event had.
-    fn is_worse(&mut self, trouble: &Trouble, period: Span, now: Timestamp) -> bool {
-        let (start, has_message) = self.stretch.get_or_insert((trouble.since, trouble.since <= self.since));
-        let most =
-            (2 * self.longest_stretch.as_millis()).clamp(period.as_millis() / LASTING, period.as_millis());
-        let is_lasting = !*has_message && now.since(*start).as_millis() > most;
-        let is_other = trouble.reason.event() == NoticeKind::Missing
-            && self.reasons.insert(trouble.reason)
+    /// Returns true, once, if a condition lasts much longer than earlier ones, or is reported as `missing` for a new
+    /// reason.
+    fn is_worse(&mut self, condition: &Trouble, period: Span, now: Timestamp) -> bool {
+        let (start, is_alerted) = self.streak.get_or_insert((condition.since, condition.since <= self.since));
+        let threshold = (2 * self.longest_streak.as_millis())
+            .clamp(period.as_millis() / LASTING_DIVISOR, period.as_millis());
+        let is_lasting = !*is_alerted && now.since(*start).as_millis() > threshold;
+        let is_other = condition.reason.event() == NoticeKind::Missing
+            && self.reasons.insert(condition.reason)
             && self.reasons.len() > 1;
-        *has_message |= is_lasting;
+        *is_alerted |= is_lasting;
         is_lasting || is_other
     }
 
-    fn end_stretch(&mut self) {
-        let length = self.stretch.take().map_or(Span::ZERO, |(start, _)| self.unhealthy_at.since(start));
-        self.longest_stretch = self.longest_stretch.max(length).max(Span::from_millis(1));
+    fn end_streak(&mut self) {
+        let length = self.streak.take().map_or(Span::ZERO, |(start, _)| self.unhealthy_at.since(start));
+        self.longest_streak = self.longest_streak.max(length).max(Span::from_millis(1));
     }
 }
 
-/// Returns true if a problem has outlasted a success, which only that of a flapping schedule does.
+/// Returns true if a problem has stayed open after a success, which only happens to a flapping schedule.
 fn was_kept_open(problem: &Problem, schedule: &Schedule, now: Timestamp, pace: Pace) -> bool {
     let mut earlier = schedule.newest_outcomes().skip(1);
     let has_succeeded = earlier

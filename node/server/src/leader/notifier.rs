@@ -1,24 +1,28 @@
-//! Reports notices to people while this node leads, in few messages.
+//! Sends alerts while this node leads. A notice is a pending alert in the replicated state; a message groups the
+//! notices for one recipient (a notification channel).
 //!
 //! ```text
 //!   notices in the state ──> group by route ──> send when due ──> remove when all have accepted
 //! ```
-//! A new problem is due after the group wait, whatever was sent before. Repetitions and recoveries wait for the gap after
-//! the last message, or go along with the next new problem.
+//! A new problem is due after the group wait, whatever was sent before. Repetitions and recoveries wait for the repeat
+//! interval ([`Pace::gap`](crate::notify::Pace::gap)) after the last message, or go along with the next new problem.
 //!
 //! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
 //! in memory. So a new leader can repeat a message, but none is lost.
 //!
-//! Each message is sent on its own, in [`Places`] that the namespaces share. So no recipient waits for another.
-
-mod sender;
+//! Messages are sent concurrently, with permits that the namespaces share fairly ([`Places`]). So a slow recipient
+//! delays no other.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::notify::NotifyEvent;
+use campanile_api::output::is_cut;
 use campanile_core::command::{Operation, RemoveNotices};
 use campanile_core::definition::NoticeKind;
+use campanile_core::firing::FiringId;
 use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
@@ -30,32 +34,34 @@ use campanile_raft::runtime;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::flapping::Flapping;
 use super::handle::LeaderHandle;
-use super::run_blocking_if;
-use super::task::LeaderTask;
+use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;
 use crate::dispatch::response_verdict::not_before;
+use crate::history::HistoryStore;
 use crate::metrics::{Metrics, NotificationResult};
 use crate::notify::audience::{self, Interest};
-use crate::notify::message::{UnsentNotice, is_end};
+use crate::notify::message::{self, UnsentNotice, is_end};
 use crate::notify::refusals::Origin;
-use crate::notify::{Notifier, Recipient, SendError, silence};
-pub use sender::OutputReader;
-pub(super) use sender::Sender;
+use crate::notify::{Notifier, Recipient, SendError};
 
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 32;
-/// Maximum wait that a recipient can ask for.
-const LONGEST_WAIT: Duration = Duration::from_secs(3600);
-/// How often a message is repeated at least.
+/// Upper limit for the `Retry-After` of a recipient.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+/// Minimum number of retries before a message is given up, however old its notices are.
 const MIN_RETRIES: u32 = 5;
 /// Maximum number of notices that one log entry removes.
-const REMOVED_AT_ONCE: usize = 1_000;
+const MAX_REMOVED_PER_ENTRY: usize = 1_000;
 /// Number of notices that are grouped directly on an async worker. More take milliseconds.
 const INLINE: usize = 200;
+/// Maximum time for one message.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// When the outputs in a message have this many bytes, further ones have only their last lines.
+const OUTPUT_BYTES: usize = 256 * 1024;
 
 /// Sends messages while this node leads.
 pub(super) struct NotificationTask<O> {
@@ -66,7 +72,7 @@ pub(super) struct NotificationTask<O> {
     flapping: Flapping,
     metrics: Arc<Metrics>,
     routes: BTreeMap<Route, RouteState>,
-    places: Places,
+    permits: Places,
     sending: FuturesUnordered<BoxFuture<'static, (Message, Result<(), SendError>)>>,
     /// Number of events that the state had to drop when it was last checked.
     dropped: u64,
@@ -83,11 +89,12 @@ struct Route {
 #[derive(Default)]
 struct RouteState {
     accepted: BTreeMap<(ScheduleUid, NoticeKind), ReportedNotice>,
-    /// The end of the gap after the last message with such a notice. Until then, another one is a repetition.
+    /// For each notice that was sent, the end of its repeat interval. Until then, another one of its kind is a
+    /// repetition.
     recent: BTreeMap<(ScheduleUid, NoticeKind), Instant>,
-    /// The end of the gap after the last message.
+    /// The end of the repeat interval after the last message.
     repeat_at: Option<Instant>,
-    /// The end of the wait after a failed message.
+    /// The end of the backoff after a failed message.
     retry_at: Option<Instant>,
     /// Number of failed messages in a row.
     failures: u32,
@@ -97,7 +104,7 @@ struct RouteState {
 
 /// The notices for one route.
 struct Message {
-    /// The namespace whose place it takes: that of its first notice.
+    /// The namespace that its permit is charged to: that of its first notice.
     namespace: Arc<str>,
     route: Route,
     unsent: Vec<UnsentNotice>,
@@ -123,9 +130,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let (state, notifier) = (leader_handle.state(), Arc::clone(&sender.notifier));
         notifier.resume_refusals(&state);
         let dropped = state.notices().dropped();
-        let (routes, places, sending) =
+        let (routes, permits, sending) =
             (BTreeMap::new(), Places::new(MAX_CONCURRENT), FuturesUnordered::new());
-        Self { leader_handle, clock, notifier, sender, flapping, metrics, routes, places, sending, dropped }
+        Self { leader_handle, clock, notifier, sender, flapping, metrics, routes, permits, sending, dropped }
     }
 }
 
@@ -168,9 +175,9 @@ impl<O: LeaderHandle> NotificationTask<O> {
 
     /// Groups the notices by route. Those that must wait stay in the state.
     fn group(&mut self, view: &Machine, now: Timestamp) -> Outbox {
-        let (notices, moment) = (view.notices(), Instant::now());
+        let (notices, instant) = (view.notices(), Instant::now());
         self.routes.retain(|_, state| {
-            state.recent.retain(|_, until| moment < *until);
+            state.recent.retain(|_, until| instant < *until);
             state.accepted.retain(|(uid, kind), reported| {
                 notices.get(*uid, *kind).is_some_and(|notice| notice.since == reported.since)
             });
@@ -206,8 +213,8 @@ impl<O: LeaderHandle> NotificationTask<O> {
         outbox
     }
 
-    /// Returns true for a notice in a silence, and for the end of a problem that has returned or is likely to. That is sent
-    /// with the last end.
+    /// Returns true for a notice in a silence, and for the recovery of a problem that has returned or is likely to.
+    /// Such a recovery is sent together with the final one.
     fn must_wait(&self, view: &Machine, notice: &Notice, now: Timestamp) -> bool {
         let is_overtaken = !notice.about.0.ended.is_empty() && view.problems().of(notice.uid).is_some();
         let is_unstable = notice.kind == NoticeKind::Served(Needs)
@@ -216,10 +223,11 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 .0
                 .iter()
                 .any(|name| self.flapping.is_worker_flapping(name) || is_away(view, notice, name));
-        is_overtaken || is_unstable || silence::is_muted(view, notice, now)
+        is_overtaken || is_unstable || audience::is_muted(view, notice, now)
     }
 
-    /// For the absence of machines whose earlier return a route has not heard of, returns whether it still lasts.
+    /// Handles the absence of machines whose previous return has not been sent to this route, so that the recipient
+    /// still believes them to be away. Returns whether they still are, or `None` for any other notice.
     fn absence_after_unsent_return(&self, view: &Machine, route: &Route, notice: &Notice) -> Option<bool> {
         let served = view.notices().get(notice.uid, NoticeKind::Served(Needs))?;
         let is_known = notice.kind == NoticeKind::WorkerAway(Needs)
@@ -246,13 +254,15 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let settings = self.notifier.settings(view, namespace, notice.notify.as_deref());
         let mut all = BTreeMap::new();
         for settings in settings
-            .filter(|_| !silence::is_obsolete(view, notice) && !is_of_forgotten_workers(view, notice))
+            .filter(|_| !audience::is_obsolete(view, notice) && !is_of_forgotten_workers(view, notice))
             .into_iter()
             .flat_map(|(_, all)| all)
         {
             for recipient in self.notifier.recipients(view, [&settings]) {
                 if let Some(interest) = audience::interest(&settings, &recipient, notice) {
-                    all.entry(recipient).and_modify(|most| *most = interest.max(*most)).or_insert(interest);
+                    all.entry(recipient)
+                        .and_modify(|highest| *highest = interest.max(*highest))
+                        .or_insert(interest);
                 }
             }
         }
@@ -268,15 +278,16 @@ impl<O: LeaderHandle> NotificationTask<O> {
         })
     }
 
-    /// Returns the messages to send now: namespaces in turn, and first tries before retries.
+    /// Returns the messages to send now: round robin across namespaces, and first attempts before retries.
     fn due(&self, unsent: BTreeMap<Route, Vec<UnsentNotice>>, now: Timestamp) -> Vec<Message> {
         let (pace, fresh) = (self.notifier.pace, RouteState::default());
         let state_of = |route: &Route| self.routes.get(route).unwrap_or(&fresh);
-        // While the clock is behind the log, `now` stands still, and so do the jobs.
+        // While the clock is behind the log's time, `now` stands still, and so do the jobs. The group wait would never
+        // end.
         let stands_still = now.since(self.clock.now()) >= pace.group_wait;
         let has_waited = |it: &UnsentNotice| stands_still || now.since(it.notice.first_at) >= pace.group_wait;
         let is_due = |state: &RouteState, unsent: &[UnsentNotice]| {
-            let can_send = |it: &UnsentNotice| has_passed(state.repeat_at) || state.is_news(&it.notice);
+            let can_send = |it: &UnsentNotice| has_passed(state.repeat_at) || state.is_new(&it.notice);
             state.is_ready() && unsent.iter().any(|it| has_waited(it) && can_send(it))
         };
         let mut due: Vec<_> =
@@ -285,16 +296,16 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let by_namespace = due.into_iter().map(|(route, unsent)| {
             (Arc::<str>::from(origin(&unsent).namespace.as_deref().unwrap_or(ADMIN)), (route, unsent))
         });
-        let in_turn = self.places.in_turn(by_namespace).into_iter();
-        in_turn.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
+        let round_robin = self.permits.in_turn(by_namespace).into_iter();
+        round_robin.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
     }
 
-    /// Starts to send a message, if its namespace has a place.
+    /// Starts to send a message, if its namespace can get a permit.
     fn send(&mut self, view: &Arc<Machine>, message: Message) {
-        if self.places.room_for(&message.namespace) == 0 {
+        if self.permits.room_for(&message.namespace) == 0 {
             return;
         }
-        self.places.take(&message.namespace);
+        self.permits.take(&message.namespace);
         self.routes.entry(message.route.clone()).or_default().is_sending = true;
         let recipient = &message.route.recipient;
         let is_all_clear = matches!(recipient, Recipient::PagerDuty(_)) && self.is_all_clear(view, recipient);
@@ -309,13 +320,14 @@ impl<O: LeaderHandle> NotificationTask<O> {
     /// Records the result of a message. After a failure, the next attempt waits longer.
     fn record(&mut self, message: &Message, result: Result<(), SendError>, now: Timestamp) {
         let (Message { namespace, route, unsent }, pace) = (message, self.notifier.pace);
-        self.places.give_back(namespace);
+        self.permits.give_back(namespace);
         let (state, recipient) = (self.routes.entry(route.clone()).or_default(), &route.recipient);
         state.is_sending = false;
         let outcome = match result {
             Ok(()) => NotificationResult::Sent,
             Err(SendError { why: error, is_permanent, retry_after }) => {
-                // After a long silence, a notice is old at its first try.
+                // Age alone is not enough to give up: after a long silence, a notice is already old at its first
+                // attempt.
                 let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
                 let is_over = is_permanent || (is_old && state.failures >= MIN_RETRIES);
                 if is_over {
@@ -323,7 +335,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 } else if state.failures == 0 {
                     tracing::warn!(%recipient, error, "cannot send a notification; retrying");
                 }
-                // A single failure can be a restart of the receiver.
+                // Do not report the first failure, which may only be a restart of the receiver.
                 if is_over || state.failures > 0 {
                     self.notifier.record_refusal(
                         &self.leader_handle.state(),
@@ -337,7 +349,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                     .and_then(|text| not_before(&text, now))
                     .map_or(0, |at| at.since(now).as_millis());
                 state.retry_at =
-                    Some(Instant::now() + wait.max(Duration::from_millis(asked).min(LONGEST_WAIT)));
+                    Some(Instant::now() + wait.max(Duration::from_millis(asked).min(MAX_RETRY_AFTER)));
                 if is_over { NotificationResult::GivenUp } else { NotificationResult::Failed }
             }
         };
@@ -357,7 +369,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
     /// Removes notices from the state. A notice with new events stays.
     async fn remove(&mut self, mut done: Vec<ReportedNotice>) {
         // The next step removes the others.
-        done.truncate(REMOVED_AT_ONCE);
+        done.truncate(MAX_REMOVED_PER_ENTRY);
         if done.is_empty() {
             return;
         }
@@ -369,7 +381,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
 }
 
 impl RouteState {
-    /// Returns false if a new state would have the same effect.
+    /// Returns false if this state is equivalent to the default, so that it can be dropped.
     fn is_needed(&self) -> bool {
         !self.is_ready() || !has_passed(self.repeat_at) || self.failures > 0 || !self.accepted.is_empty()
     }
@@ -380,7 +392,7 @@ impl RouteState {
     }
 
     /// Returns true if a notice is neither a recovery nor a repetition.
-    fn is_news(&self, notice: &Notice) -> bool {
+    fn is_new(&self, notice: &Notice) -> bool {
         let key = (notice.uid, notice.kind);
         match notice.kind {
             NoticeKind::ClusterProblem(_) | NoticeKind::WorkerAway(_) | NoticeKind::Output(_) => true,
@@ -422,4 +434,63 @@ fn origin(unsent: &[UnsentNotice]) -> Origin {
 
 fn oldest(unsent: &[UnsentNotice]) -> Option<Timestamp> {
     unsent.iter().map(|unsent| unsent.notice.first_at).min()
+}
+
+/// Reads the output of a firing from the node that stores it.
+#[derive(Clone)]
+pub struct OutputReader(
+    pub(crate) Arc<dyn Fn(FiringId) -> BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>,
+);
+
+impl fmt::Debug for OutputReader {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("OutputReader")
+    }
+}
+
+/// Composes one message and sends it. It has the channels, and the sources of the details in messages.
+#[derive(Clone)]
+pub(super) struct Sender {
+    pub(super) notifier: Arc<Notifier>,
+    pub(super) records: HistoryStore,
+    pub(super) outputs: Option<OutputReader>,
+}
+
+impl Sender {
+    async fn send(
+        &self,
+        view: Arc<Machine>,
+        recipient: &Recipient,
+        unsent: &[UnsentNotice],
+        is_all_clear: bool,
+    ) -> Result<(), SendError> {
+        let (records, notices) = (self.records.clone(), unsent.to_vec());
+        let events = runtime::blocking(move || message::events(&notices, &records, &view));
+        let mut events = events.await.map_err(|error| error.to_string())?;
+        if events.is_empty() {
+            return Ok(());
+        }
+        // If the node with the output hangs, send the message with only the last lines.
+        let _ = timeout(SEND_TIMEOUT, self.complete_outputs(&mut events)).await;
+        let (cluster, notices, max_events) =
+            (self.notifier.cluster.clone(), unsent.to_vec(), recipient.max_events());
+        let composed = runtime::blocking(move || message::compose(&cluster, &notices, events, max_events));
+        let composed = composed.await.map_err(|error| error.to_string())?;
+        let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &composed, is_all_clear)).await;
+        sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
+    }
+
+    /// Replaces the last lines, which are all that the ledger has, with the complete outputs.
+    async fn complete_outputs(&self, events: &mut [NotifyEvent]) {
+        let (Some(OutputReader(read)), mut bytes) = (&self.outputs, 0) else { return };
+        for event in events.iter_mut().filter(|event| event.output.as_deref().is_some_and(is_cut)) {
+            let id = event.firing.as_ref().and_then(|firing| firing.id.parse().ok());
+            if let Some(id) = id.filter(|_| bytes < OUTPUT_BYTES)
+                && let Some(whole) = read(id).await
+            {
+                bytes += whole.len();
+                event.output = Some(String::from_utf8_lossy(&whole).into_owned());
+            }
+        }
+    }
 }

@@ -1,4 +1,5 @@
-//! Encrypts stored secrets again after a change of `secrets.key_file`: those in plain text, and those with an older key.
+//! Encrypts stored secrets again after a change of `secrets.key_file`: those in plain text, and those with an older
+//! key.
 //!
 //! The leader waits until all nodes have the new key. Until then, a node without it could not sign its webhooks.
 
@@ -12,17 +13,17 @@ use campanile_core::secret::{Secret, SecretText};
 use campanile_raft::runtime;
 use tokio::time::sleep;
 
+use super::LeaderTask;
 use super::handle::LeaderHandle;
-use super::task::LeaderTask;
 use crate::clock::Clock;
 use crate::fitness::FitnessSource;
 use crate::secret_cipher::SecretCipher;
 
-/// Time between two checks. Keys change once a year.
+/// Time between two checks. It can be long, because keys change about once a year.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of secrets in one log entry. They take up to 50 KB, and an entry can have 100 KiB.
 const BATCH: usize = 100;
-/// No further secret joins a log entry whose texts have this many bytes.
+/// A batch is closed once its texts have this many bytes.
 const BATCH_BYTES: usize = 48 * 1024;
 
 /// The keys of this node for secrets.
@@ -37,14 +38,14 @@ impl SecretKeys {
         let outdated = machine.secrets_after(None).filter(|(_, secret)| !self.cipher.is_current(secret));
         let mut bytes = 0;
         let fits = |secret: &ReencryptedSecret| {
-            let had_room = bytes < BATCH_BYTES;
+            let had_space = bytes < BATCH_BYTES;
             bytes += secret
                 .previous
                 .iter()
                 .chain([&secret.current])
                 .map(|text| text.expose().len())
                 .sum::<usize>();
-            had_room
+            had_space
         };
         outdated
             .filter_map(|(name, secret)| self.reencrypt(name, secret))
@@ -108,6 +109,7 @@ impl<O: LeaderHandle> LeaderTask for SecretReencryption<O> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
     use campanile_core::command::{Command, Precondition, PutSecret, RequestMeta};
     use campanile_core::id::{Epoch, LogIndex};
     use campanile_core::time::{Span, Timestamp};

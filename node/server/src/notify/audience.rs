@@ -1,13 +1,20 @@
-//! Decides who gets a notice: which settings apply to a schedule, and whether they ask for it.
+//! Decides who gets a notice: which settings apply to a schedule, whether they ask for it, and what a silence does to
+//! it.
+//!
+//! In a silence, a notice waits until the end, and is then sent only if it still matters. Health problems do not open
+//! in a silence, so this concerns single events, absent machines, and format version 5.
 
 use campanile_core::definition::{NoticeKind, NotifySettings};
 use campanile_core::format::{Needs, Since};
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::notice::Notice;
+use campanile_core::time::Timestamp;
 
 use super::Recipient;
 
-/// Returns the settings that apply if `own` are nearer to a schedule than `outer`. Recipients and events are inherited
-/// separately, and settings that name neither turn messages off.
+/// Returns the settings that apply if `own` are more specific than `outer`. Recipients and events are inherited
+/// separately, and settings that name neither turn alerts off.
 pub(super) fn inherit(own: &[&NotifySettings], outer: Vec<NotifySettings>) -> Vec<NotifySettings> {
     if own.is_empty() {
         return outer;
@@ -17,12 +24,12 @@ pub(super) fn inherit(own: &[&NotifySettings], outer: Vec<NotifySettings>) -> Ve
         after_failures: Since(own.after_failures.0.or(outer.after_failures.0)),
         ..who.clone()
     };
-    let of_one = |own: &&NotifySettings| match outer.first() {
+    let inherit_one = |own: &&NotifySettings| match outer.first() {
         None => vec![(*own).clone()],
         Some(_) if own.is_silent() => outer.iter().map(|outer| with_events(outer, own, outer)).collect(),
         Some(first) => vec![with_events(own, own, first)],
     };
-    own.iter().filter(|own| !own.is_off()).flat_map(of_one).collect()
+    own.iter().filter(|own| !own.is_off()).flat_map(inherit_one).collect()
 }
 
 /// Returns true if these settings report a number of failures in a row.
@@ -45,9 +52,9 @@ pub(crate) fn interest(
     recipient: &Recipient,
     notice: &Notice,
 ) -> Option<Interest> {
-    let (about, least) = (&notice.about.0, settings.after_failures.0.unwrap_or(1));
-    let has_enough_failures = !(1..least).contains(&notice.in_a_row.0);
-    // An incident must end, also if nobody wants to read about that.
+    let (about, threshold) = (&notice.about.0, settings.after_failures.0.unwrap_or(1));
+    let has_enough_failures = !(1..threshold).contains(&notice.in_a_row.0);
+    // A PagerDuty incident must be resolved, even if the settings do not select recoveries.
     let has_incidents = matches!(recipient, Recipient::PagerDuty(_));
     let ends = |starts: &[NoticeKind]| {
         let was_sent = |kind: &NoticeKind| {
@@ -56,10 +63,11 @@ pub(crate) fn interest(
         (has_incidents || settings.selects(NoticeKind::Recovered)) && starts.iter().any(was_sent)
     };
     let is_wanted = match notice.kind {
-        // Those who get no recovery need each failure, to know that a job still fails.
+        // Only recipients that get recoveries can do without repeated failures. The others need each one, to know that
+        // a job still fails.
         NoticeKind::Failed if about.news_from > 0 && settings.selects(NoticeKind::Recovered) => {
-            let is_news = (about.news_from..=notice.in_a_row.0).contains(&least);
-            return (is_news && settings.selects(NoticeKind::Failed)).then_some(Interest::Once);
+            let reaches_threshold = (about.news_from..=notice.in_a_row.0).contains(&threshold);
+            return (reaches_threshold && settings.selects(NoticeKind::Failed)).then_some(Interest::Once);
         }
         NoticeKind::Recovered | NoticeKind::Served(_) if !about.ended.is_empty() => ends(&about.ended),
         NoticeKind::Recovered => has_enough_failures && (has_incidents || settings.selects(notice.kind)),
@@ -83,8 +91,49 @@ pub(crate) fn interest(
     is_wanted.then_some(Interest::Each)
 }
 
+/// Returns true if a silence mutes the schedule of a notice at `now`.
+pub(crate) fn is_muted(machine: &Machine, notice: &Notice, now: Timestamp) -> bool {
+    let schedule = machine.schedule(notice.uid);
+    schedule.is_some_and(|schedule| machine.windows().of(MaintenanceKind::Silence, schedule, now).is_some())
+}
+
+/// Returns true if a notice is about something that began and ended in a silence.
+pub(crate) fn is_obsolete(machine: &Machine, notice: &Notice) -> bool {
+    let Some(schedule) = machine.schedule(notice.uid).filter(|_| notice.is_silenced.0) else {
+        return notice.is_silenced.0 && notice.kind != NoticeKind::CaughtUp(Needs);
+    };
+    let other = |kind| machine.notices().get(notice.uid, kind);
+    // If the problem was reported before the silence, its end must be too.
+    let began_inside = |kinds: [NoticeKind; 2]| {
+        let mut problems = kinds.into_iter().filter_map(other).peekable();
+        problems.peek().is_some()
+            && problems.all(|problem| problem.is_silenced.0 && problem.since < notice.since)
+    };
+    match notice.kind {
+        NoticeKind::Failed => schedule.consecutive_failures == 0,
+        NoticeKind::Missing => schedule.last_success_at().is_some_and(|at| at >= notice.last_at),
+        NoticeKind::WorkerAway(_) => machine.roster().away_for(schedule).next().is_none(),
+        NoticeKind::CaughtUp(_) | NoticeKind::ClusterProblem(_) | NoticeKind::ClusterRecovered(_) => false,
+        NoticeKind::Waiting(_) => {
+            other(NoticeKind::Served(Needs)).is_some_and(|served| served.last_at >= notice.last_at)
+        }
+        NoticeKind::Recovered => {
+            let failed_inside = other(NoticeKind::Failed).map_or(0, |failed| failed.count);
+            began_inside([NoticeKind::Failed, NoticeKind::Missing])
+                && (notice.in_a_row.0 == u32::MAX || u64::from(notice.in_a_row.0) <= failed_inside)
+        }
+        NoticeKind::Served(_) => began_inside([NoticeKind::Waiting(Needs), NoticeKind::WorkerAway(Needs)]),
+        NoticeKind::Late
+        | NoticeKind::Skipped
+        | NoticeKind::TooLate(_)
+        | NoticeKind::Slow(_)
+        | NoticeKind::Output(_) => true,
+    }
+}
+
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn settings(email: &[&str], on: &[NoticeKind], after_failures: Option<u32>) -> NotifySettings {

@@ -1,4 +1,5 @@
-//! Turns the notices for one recipient into the events of a message, the worst news first. [`super::layout`] writes its text.
+//! Turns the notices for one recipient into the events of a message, the most severe first. [`super::layout`] writes
+//! its text.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::health;
 use crate::history::{HistoryStore, pending};
 
 /// Maximum number of events whose runs are read from the ledger.
-const READ: usize = 100;
+const MAX_RUNS_READ: usize = 100;
 
 /// The events of a notice that a recipient has not received yet.
 #[derive(Debug, Clone)]
@@ -43,8 +44,11 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
     events
         .sort_by_cached_key(|(event, _)| (layout::rank(event), Reverse(event.count), event.schedule.clone()));
     let with_run = |(position, (event, id)): (usize, (NotifyEvent, Option<FiringId>))| {
-        // Without its run, an event is still worth a message.
-        match id.filter(|_| position < READ).and_then(|id| records.firing(machine, id).ok().flatten()) {
+        // If its run cannot be read, the event is sent without it.
+        match id
+            .filter(|_| position < MAX_RUNS_READ)
+            .and_then(|id| records.firing(machine, id).ok().flatten())
+        {
             Some(firing) => with_firing(event, firing),
             None => event,
         }
@@ -87,7 +91,8 @@ pub(super) fn test_message(cluster: &ClusterInfo, subject: &str, at: Timestamp) 
     message
 }
 
-/// Returns the events of a notice, each with its run. Each problem of the cluster and each output is an event of its own.
+/// Returns the events of a notice, each with its run. Each problem of the cluster and each output is an event of its
+/// own.
 fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Option<FiringId>)> {
     let (notice, event) = (&unsent.notice, event(unsent, machine));
     let newest = |all: usize| all.saturating_sub(usize::try_from(unsent.count).unwrap_or(all));
@@ -99,22 +104,22 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
                     && machine.problems().of_cluster().iter().any(|problem| *problem.text == *text)
             };
             let texts = texts[newest(texts.len())..].iter().filter(|text| !is_back(text));
-            let of_text = |text: &str| {
+            let text_event = |text: &str| {
                 // The text of a problem does not change once it is reported.
                 let problem = Some(hex(&Sha256::digest(text)[..6]));
                 (NotifyEvent { reason: Some(text.into()), problem, count: 1, ..event.clone() }, None)
             };
-            texts.map(|text| of_text(text)).collect()
+            texts.map(|text| text_event(text)).collect()
         }
         NoticeKind::Output(_) => {
             let (outputs, mut left) = (&outputs[newest(outputs.len())..], unsent.count);
-            let of_run = |(position, id): (usize, &FiringId)| {
-                // The first one also stands for older runs that the notice had no room for.
+            let run_event = |(position, id): (usize, &FiringId)| {
+                // The first event also counts the older runs that did not fit into the notice.
                 let count = left.saturating_sub((outputs.len() - position - 1) as u64);
                 left -= count;
                 (NotifyEvent { count, output: Some(String::new()), ..event.clone() }, Some(*id))
             };
-            outputs.iter().enumerate().map(of_run).collect()
+            outputs.iter().enumerate().map(run_event).collect()
         }
         _ => vec![(event, notice.firing)],
     }
@@ -248,7 +253,7 @@ fn next_steps(notice: &Notice, target: Option<&Target>) -> Vec<String> {
     }
 }
 
-/// Returns true if notices of a kind are good news.
+/// Returns true if notices of a kind report the end of a problem.
 pub(crate) const fn is_end(kind: NoticeKind) -> bool {
     matches!(
         kind,

@@ -10,10 +10,11 @@ use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::error::SendError;
+use super::SendError;
 use super::layout::{headline, last_lines, scheduled_at, section};
 
-/// Maximum number of incidents that one message opens. Further schedules share one. Problems of the cluster never do.
+/// Maximum number of incidents that one message opens. Further schedules share one incident, but problems of the
+/// cluster always get their own.
 const MAX_INCIDENTS: usize = 10;
 /// Maximum length of a `dedup_key`.
 const MAX_KEY: usize = 255;
@@ -37,11 +38,12 @@ struct Incidents {
     own: BTreeSet<String>,
     /// The keys of the problems in the shared incident.
     shared: BTreeSet<String>,
-    /// Whether a problem has ended that another leader has reported. The shared incident can then have unknown ones.
+    /// Whether a problem has ended that an earlier leader reported. The shared incident may then contain problems that
+    /// this node does not know.
     has_foreign: bool,
 }
 
-/// A request to the Events API, with an id that only a repetition of it has.
+/// A request to the Events API, with an id that identifies it across retries.
 type Request = (String, Value);
 
 impl PagerDuty {
@@ -64,7 +66,7 @@ impl PagerDuty {
             }
             match post(event).await {
                 Err(error) if !error.is_permanent => return Err(error),
-                // One rejected event must not keep the others back.
+                // Continue after a permanent error, so that one rejected event does not block the others.
                 sent => result = result.and(sent),
             }
             self.with(key, |progress| progress.accepted.insert(id));
@@ -94,14 +96,14 @@ fn requests(
     incidents: &mut Incidents,
 ) -> Vec<Request> {
     let cluster = &message.cluster;
-    let of_message = |event: Value| (format!("{} {}", message.id, event["event_action"]), event);
-    let of_event =
+    let with_message_id = |event: Value| (format!("{} {}", message.id, event["event_action"]), event);
+    let event_id =
         |event: &NotifyEvent| format!("{} {}", dedup_key(cluster, event, &event.kind), event.last_at);
     if message.events.is_empty() {
         let dedup_key = format!("{cluster}/{}", message.id);
         let payload = payload(message, &message.subject, "info", &json!({}));
         return [trigger(key, message, &dedup_key, &payload), resolve(key, &dedup_key)]
-            .map(of_message)
+            .map(with_message_id)
             .into();
     }
     let (ended, open): (Vec<&NotifyEvent>, Vec<&NotifyEvent>) = message.events.iter().partition(|event| {
@@ -112,14 +114,14 @@ fn requests(
     let (own, others) = open.split_at(open.len().min(of_cluster + MAX_INCIDENTS));
     let mut requests: Vec<Request> = own
         .iter()
-        .map(|event| (format!("{} {}", event.kind, of_event(event)), incident(key, message, event)))
+        .map(|event| (format!("{} {}", event.kind, event_id(event)), incident(key, message, event)))
         .collect();
     incidents.own.extend(own.iter().map(key_of));
     let shared_key = format!("{cluster}/more");
     if !others.is_empty() {
         let text: String = message.text.chars().take(MAX_DETAILS).collect();
         let payload = payload(message, &message.subject, "error", &json!({ "text": text }));
-        requests.push(of_message(trigger(key, message, &shared_key, &payload)));
+        requests.push(with_message_id(trigger(key, message, &shared_key, &payload)));
         incidents.shared.extend(others.iter().map(key_of));
     }
     let mut last_problems = BTreeMap::new();
@@ -143,14 +145,14 @@ fn requests(
             keys.iter().filter(|key| last_problems.get(*key).is_none_or(|last| *last <= event.last_at.0))
         {
             // Also for a shared problem: an earlier message or leader can have opened its own incident.
-            requests.push((format!("{} {dedup_key}", of_event(event)), resolve(key, dedup_key)));
+            requests.push((format!("{} {dedup_key}", event_id(event)), resolve(key, dedup_key)));
             let was_known = incidents.own.remove(dedup_key) | incidents.shared.remove(dedup_key);
             incidents.has_foreign |= !was_known && event.kind != "caught_up";
         }
     }
     let knows_all = incidents.shared.is_empty() && !incidents.has_foreign;
     if was_shared && knows_all || is_all_clear && others.is_empty() && incidents.has_foreign {
-        requests.push(of_message(resolve(key, &shared_key)));
+        requests.push(with_message_id(resolve(key, &shared_key)));
         (incidents.shared, incidents.has_foreign) = Default::default();
     }
     requests
@@ -218,6 +220,7 @@ fn resolve(key: &str, dedup_key: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
+
     use std::cell::RefCell;
     use std::future::ready;
 
@@ -226,12 +229,12 @@ mod tests {
     use super::*;
     use crate::notify::message::tests::sample;
 
-    /// Sends a message to a service that accepts `most` events. Returns the action and key of each.
-    fn actions(to: &PagerDuty, message: &NotifyMessage, most: usize) -> Vec<String> {
+    /// Sends a message to a service that accepts `max` events. Returns the action and key of each.
+    fn actions(to: &PagerDuty, message: &NotifyMessage, max: usize) -> Vec<String> {
         let (accepted, text) =
             (RefCell::new(Vec::new()), |value: &Value| value.as_str().unwrap_or_default().to_owned());
         let post = |event: Value| {
-            if accepted.borrow().len() == most {
+            if accepted.borrow().len() == max {
                 return ready(Err("HTTP status 429".to_owned().into()));
             }
             accepted.borrow_mut().push(format!(
@@ -278,7 +281,7 @@ mod tests {
         let service = PagerDuty::default();
         let failed = actions(&service, &many("failed"), 120);
         assert_eq!((failed.len(), failed[10].as_str()), (11, "trigger c/more"));
-        let recovered = [120, 120].map(|most| actions(&service, &many("recovered"), most)).concat();
+        let recovered = [120, 120].map(|max| actions(&service, &many("recovered"), max)).concat();
         let expected = (0..130).map(|n| format!("resolve c/a/{n}")).chain(["resolve c/more".to_owned()]);
         assert_eq!(recovered, expected.collect::<Vec<_>>());
     }

@@ -1,4 +1,5 @@
-//! Remembers the recipients that do not accept their messages. Each is a problem of the cluster, because its alerts are lost.
+//! Tracks the recipients that do not accept their messages. Each is a problem of the cluster, because its alerts are
+//! lost.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,9 +15,9 @@ use crate::text::{printable, shortened};
 
 /// The start of the text of such a problem, by which a message ranks it.
 pub(super) const PREFIX: &str = "notifications by";
-/// The most recipients that are remembered.
+/// Maximum number of recipients that are tracked.
 const MAX_RECIPIENTS: usize = 20;
-/// The most characters of an error.
+/// Maximum number of characters of an error.
 const MAX_ERROR: usize = 200;
 
 /// The recipients whose last message has failed, each with its description.
@@ -31,7 +32,8 @@ pub(crate) struct Origin {
 }
 
 impl Notifier {
-    /// Records that a recipient has refused a message. Its next accepted one ends that, also a test message.
+    /// Records that a recipient has refused a message. The next message that it accepts clears this, even a test
+    /// message.
     pub(crate) fn record_refusal(
         &self,
         machine: &Machine,

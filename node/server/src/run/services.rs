@@ -8,24 +8,23 @@
 //! The caller provides everything that comes from the machine or the network, so the simulation runs the same code as
 //! production. This module must not open a port, read the environment or end the process.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use campanile_core::plan;
 use campanile_core::timer::TimerLimits;
-use campanile_raft::Consensus;
 use campanile_raft::runtime::{self, essential};
 use campanile_raft::tls::CertificateStore;
+use campanile_raft::{ClusterStatus, Consensus, REMOVED};
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::clock_skew::ClockSkewMonitor;
-pub use super::clock_skew::stamp_bound;
 use super::metrics_snapshot::MetricsSource;
 use super::raft_cluster::RaftCluster;
-use super::readiness::{self, ShutdownFlag};
 use crate::auth::Authenticator;
 use crate::auth::oidc::SignIn;
 use crate::clock::Clock;
@@ -36,7 +35,7 @@ use crate::dispatch::{self, DispatchContext, DispatchLimiter, DispatchLimits, we
 use crate::egress::EgressPolicy;
 use crate::fitness::{FitnessSource, SharedSettings, Statement};
 use crate::history::HistoryStore;
-use crate::http::{self, App, AppState, BackupServices};
+use crate::http::{self, App, AppState, BackupServices, ReadyFor};
 use crate::leader::{self, LeaderContext, OutputReader, ProblemFinder, Retention, Shutdown, WorkerFinder};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
@@ -44,6 +43,8 @@ use crate::output_store::OutputStore;
 use crate::secret_cipher::SecretCipher;
 use crate::service::output::OutputQuery;
 use crate::service::{Service, ServiceOptions, ServiceParts};
+
+pub use super::clock_skew::stamp_bound;
 
 /// How long requests in flight may take before the leadership is transferred. Most take milliseconds. The next leader
 /// retries a longer one when its lease ends.
@@ -53,13 +54,10 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that a node needs to start.
 pub struct NodeDependencies {
-    /// The name of the cluster.
     pub cluster: String,
-    /// The wall clock of the machine.
     pub clock: Clock,
     /// Limits for the clock. Consensus must use the same ones ([`stamp_bound`]).
     pub guard: ClockSkewPolicy,
-    /// Options for planning.
     pub plan: plan::PlannerOptions,
     /// How much of the ledger is kept.
     pub retention: Retention,
@@ -85,7 +83,7 @@ pub struct NodeDependencies {
     pub keeping: Option<BackupServices>,
     /// Stores the outputs of jobs. `None` if there is no disk.
     pub outputs: Option<OutputStore>,
-    /// Sends messages to people. `None` sends none.
+    /// Sends alerts. `None` sends none.
     pub notifier: Option<Arc<Notifier>>,
     /// Limits the work by the free space of the disk.
     pub disk: DiskGuard,
@@ -100,7 +98,7 @@ pub struct NodeServices {
     consensus: Consensus,
     cluster: Arc<RaftCluster>,
     app: App,
-    tools: DispatchContext,
+    dispatch_context: DispatchContext,
     stopping: ShutdownFlag,
     stop: Shutdown,
     leader: JoinHandle<()>,
@@ -112,69 +110,71 @@ pub struct NodeServices {
 
 impl NodeServices {
     /// Starts all services on a running `consensus`, in the current async runtime.
-    #[must_use]
-    pub fn start(consensus: Consensus, setting: NodeDependencies) -> Self {
+    pub fn start(consensus: Consensus, dependencies: NodeDependencies) -> Self {
         let node = consensus.clone();
-        node.enter(|| Self::begin(consensus, setting))
+        node.enter(|| Self::begin(consensus, dependencies))
     }
 
-    fn begin(consensus: Consensus, setting: NodeDependencies) -> Self {
-        let NodeDependencies { clock, guard, plan, records, retention, .. } = setting;
+    fn begin(consensus: Consensus, dependencies: NodeDependencies) -> Self {
+        let NodeDependencies { clock, guard, plan, records, retention, .. } = dependencies;
         let (metrics, stopping, stop) = (Metrics::new(), ShutdownFlag::default(), Shutdown::default());
         let clocks = ClockSkewMonitor::new(clock, guard, consensus.clone());
-        let writes = setting.keeping.as_ref().map(|keeping| keeping.restores.writes().clone());
+        let writes = dependencies.keeping.as_ref().map(|keeping| keeping.restores.writes().clone());
         let own = Statement {
-            secret_keys: setting.secrets.key_ids().map(str::to_owned).collect(),
-            settings: setting.shared_settings,
+            secret_keys: dependencies.secrets.key_ids().map(str::to_owned).collect(),
+            settings: dependencies.shared_settings,
             ..Statement::default()
         };
         let cluster = RaftCluster::new(
-            setting.cluster,
+            dependencies.cluster,
             consensus.clone(),
             clocks.clone(),
             own,
             writes.unwrap_or_default(),
         )
-        .with_api_certificate(setting.api_certificate)
-        .with_preferred_leader(setting.is_preferred_leader == Some(true));
+        .with_api_certificate(dependencies.api_certificate)
+        .with_preferred_leader(dependencies.is_preferred_leader == Some(true));
         let cluster = Arc::new(cluster);
         let options =
-            ServiceOptions { plan, timer_limits: setting.timer_limits, ..ServiceOptions::default() };
+            ServiceOptions { plan, timer_limits: dependencies.timer_limits, ..ServiceOptions::default() };
         let parts = ServiceParts {
             metrics: Some(Arc::clone(&metrics)),
-            egress: Some(setting.egress),
-            outputs: setting.outputs.clone(),
-            notifier: setting.notifier.clone(),
-            disk: setting.disk.clone(),
-            secret_cipher: setting.secrets.clone(),
+            egress: Some(dependencies.egress),
+            outputs: dependencies.outputs.clone(),
+            notifier: dependencies.notifier.clone(),
+            disk: dependencies.disk.clone(),
+            secret_cipher: dependencies.secrets.clone(),
         };
         let now = Arc::new(move || clock.now());
         let service = Arc::new(Service::new(cluster.clone(), records.clone(), now, options, parts));
-        let sender = setting.sender.with_outputs(setting.outputs).with_secret_cipher(setting.secrets.clone());
-        let tools = tools(sender, setting.limits, clock, &metrics, &service);
-        let tools = DispatchContext {
-            backups: setting.keeping.as_ref().map(|keeping| keeping.backups.clone()),
-            ..tools
+        let sender = dependencies
+            .sender
+            .with_outputs(dependencies.outputs)
+            .with_secret_cipher(dependencies.secrets.clone());
+        let dispatch_context = new_dispatch_context(sender, dependencies.limits, clock, &metrics, &service);
+        let dispatch_context = DispatchContext {
+            backups: dependencies.keeping.as_ref().map(|keeping| keeping.backups.clone()),
+            ..dispatch_context
         };
         let gauges = Arc::new(MetricsSource {
             consensus: consensus.clone(),
             cluster: Arc::clone(&cluster),
             service: Arc::clone(&service),
-            tools: tools.clone(),
+            dispatch_context: dispatch_context.clone(),
             caught_up_at: OnceLock::new(),
         });
         let app = Arc::new(AppState {
             service: Arc::clone(&service),
-            authenticator: setting.gate,
-            sign_in: setting.sign_in,
+            authenticator: dependencies.gate,
+            sign_in: dependencies.sign_in,
             metrics: Arc::new(move |format| Arc::clone(&gauges).text(format).boxed()),
             hosts: {
-                let (limiter, consensus) = (Arc::clone(&tools.limiter), consensus.clone());
+                let (limiter, consensus) = (Arc::clone(&dispatch_context.limiter), consensus.clone());
                 Arc::new(move || dispatch::hosts::hosts(&limiter, &consensus.machine(), clock.now()))
             },
             not_ready: {
                 let (consensus, stopping) = (consensus.clone(), stopping.clone());
-                Arc::new(move |purpose| readiness::reasons(&consensus, &service, &stopping, purpose))
+                Arc::new(move |purpose| unready_reasons(&consensus, &service, &stopping, purpose))
             },
             observer: Some({
                 let metrics = Arc::clone(&metrics);
@@ -182,7 +182,7 @@ impl NodeServices {
                     metrics.record_http_request(request.method, request.route, request.status)
                 })
             }),
-            backup: setting.keeping,
+            backup: dependencies.keeping,
         });
         consensus.set_forward_handler(http::forwarded_request_handler(&app));
         let service = Arc::clone(&app.service);
@@ -201,13 +201,13 @@ impl NodeServices {
                 (Arc::clone(&stored), OutputQuery { firing, attempt: None, from: 0, wait: Duration::ZERO });
             async move { stored.read(query).await.ok().map(|found| found.output.text()) }.boxed()
         })));
-        let secrets = Some(setting.secrets).filter(|cipher| cipher.key_id().is_some());
+        let secrets = Some(dependencies.secrets).filter(|cipher| cipher.key_id().is_some());
         let fitness = FitnessSource::new({
             let cluster = Arc::clone(&cluster);
             move || cluster.fitness()
         });
-        let (notifier, workers, disk) = (setting.notifier, Some(workers), setting.disk);
-        let duties = LeaderContext {
+        let (notifier, workers, disk) = (dependencies.notifier, Some(workers), dependencies.disk);
+        let leader_context = LeaderContext {
             clock,
             plan,
             records,
@@ -221,9 +221,9 @@ impl NodeServices {
             secrets,
             fitness,
         };
-        let leader = leader::run_while_leader(consensus.proposer(), duties, stop.clone());
+        let leader = leader::run_while_leader(consensus.proposer(), leader_context, stop.clone());
         let leader = runtime::spawn(essential("the leader task", &stop.stop, leader));
-        let dispatch = dispatch::run(tools.clone(), stop.drain.clone(), stop.stop.clone());
+        let dispatch = dispatch::run(dispatch_context.clone(), stop.drain.clone(), stop.stop.clone());
         let dispatch = runtime::spawn(essential("the dispatcher", &stop.stop, dispatch));
         let watch = clocks.watch(stop.stop.clone());
         let watch = runtime::spawn(essential("the clock monitor", &stop.stop, watch));
@@ -231,31 +231,40 @@ impl NodeServices {
         let disk = runtime::spawn(essential("the disk monitor", &stop.stop, disk));
         let fitness = Arc::clone(&app.service).watch_fitness(stop.stop.clone());
         let fitness = runtime::spawn(essential("the fitness monitor", &stop.stop, fitness));
-        if setting.is_preferred_leader == Some(false) {
+        if dependencies.is_preferred_leader == Some(false) {
             let transfers = stop
                 .stop
                 .clone()
                 .run_until_cancelled_owned(Arc::clone(&app.service).serve_preferred_leader());
             runtime::spawn(essential("the transfer to the preferred leader", &stop.stop, transfers));
         }
-        Self { consensus, cluster, app, tools, stopping, stop, leader, dispatch, watch, disk, fitness }
+        Self {
+            consensus,
+            cluster,
+            app,
+            dispatch_context,
+            stopping,
+            stop,
+            leader,
+            dispatch,
+            watch,
+            disk,
+            fitness,
+        }
     }
 
     /// Returns the state of the HTTP API.
-    #[must_use]
     pub fn app(&self) -> &App {
         &self.app
     }
 
     /// Returns the consensus that the services use.
-    #[must_use]
     pub fn consensus(&self) -> &Consensus {
         &self.consensus
     }
 
     /// Returns the cluster as this node sees it.
-    #[must_use]
-    pub fn quorum(&self) -> Arc<dyn ClusterHandle> {
+    pub fn cluster(&self) -> Arc<dyn ClusterHandle> {
         Arc::clone(&self.cluster) as Arc<dyn ClusterHandle>
     }
 
@@ -275,9 +284,9 @@ impl NodeServices {
     /// Waits for requests in flight, then transfers the leadership. The cluster then needs no election timeout.
     pub(super) async fn transfer_leadership(&self) {
         self.stop.drain.cancel();
-        if timeout(DRAIN_TIMEOUT, self.tools.limiter.wait_idle()).await.is_err() {
+        if timeout(DRAIN_TIMEOUT, self.dispatch_context.limiter.wait_idle()).await.is_err() {
             tracing::warn!(
-                requests = self.tools.limiter.in_flight(),
+                requests = self.dispatch_context.limiter.in_flight(),
                 "requests are still in flight; they are retried when their leases expire"
             );
         }
@@ -312,7 +321,7 @@ impl NodeServices {
     }
 }
 
-fn tools(
+fn new_dispatch_context(
     sender: webhook::WebhookSender,
     limits: DispatchLimits,
     clock: Clock,
@@ -330,5 +339,71 @@ fn tools(
         metrics: Arc::clone(metrics),
         quorum,
         lease_commands,
+    }
+}
+
+/// Set when the node begins to stop.
+#[derive(Debug, Clone, Default)]
+struct ShutdownFlag(Arc<AtomicBool>);
+
+impl ShutdownFlag {
+    fn begin(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn has_begun(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Returns every reason why the node is not ready for a purpose. Empty if it is.
+fn unready_reasons(
+    consensus: &Consensus,
+    service: &Service,
+    stopping: &ShutdownFlag,
+    purpose: ReadyFor,
+) -> Vec<String> {
+    if consensus.is_removed() {
+        return vec![REMOVED.to_owned()];
+    }
+    let status = consensus.status();
+    let mut reasons = Vec::new();
+    if stopping.has_begun() {
+        reasons.push("the node is stopping".to_owned());
+    }
+    if let Some(why) = consensus.fatal().borrow().as_ref() {
+        reasons.push(format!("the node must stop: {why}"));
+    }
+    if status.leader_with_quorum.is_none() {
+        reasons.push(no_quorum(&status));
+    }
+    if status.watchdogs.disk_hangs_now {
+        reasons.push("the disk hangs: a write to the log has not completed".to_owned());
+    }
+    let fitness = service.cluster_handle().fitness();
+    let unfit = match purpose {
+        ReadyFor::Everything => fitness.own.unfit(),
+        ReadyFor::Clients => fitness.unfit_for_clients(),
+    };
+    reasons.extend(unfit.map(|unfit| format!("this node is not fit: {}", unfit.detail)));
+    if purpose == ReadyFor::Everything {
+        reasons.extend(
+            service.cluster_handle().overdue_ticks().into_iter().chain(service.disk_guard().reason()),
+        );
+    }
+    reasons
+}
+
+/// Returns why there is no leader with a majority.
+fn no_quorum(status: &ClusterStatus) -> String {
+    let leads = status.leader == Some(status.node);
+    match (leads, if leads { status.quorum_age } else { status.leader_age }) {
+        _ if status.leader.is_none() => "no leader is known".into(),
+        (true, Some(age)) => format!("no majority has answered this leader for {} ms", age.as_millis()),
+        (true, None) => "no majority has answered this leader yet".into(),
+        (false, Some(age)) => {
+            format!("this node has received nothing from a leader for {} ms", age.as_millis())
+        }
+        (false, None) => "this node has received nothing from a leader since it started".into(),
     }
 }

@@ -12,7 +12,7 @@ use super::{DAY, START};
 /// How soon an incident must be alerted.
 const WITHIN: Span = Span::from_secs(30);
 /// How long due work can wait before its schedule is unhealthy.
-const PATIENCE: Span = Span::from_secs(60);
+const GRACE_PERIOD: Span = Span::from_secs(60);
 
 pub(super) fn check(ledger: &[EventRow], messages: &[(Timestamp, NotifyMessage)]) {
     let about = |selects: &dyn Fn(&NotifyEvent) -> bool| -> Vec<Timestamp> {
@@ -46,7 +46,7 @@ pub(super) fn check(ledger: &[EventRow], messages: &[(Timestamp, NotifyMessage)]
         assert!(!alerts.is_empty(), "{name} was never reported");
     }
 
-    // Gone, back, gone again, and back for good. The short reboots are no news.
+    // Gone, back, gone again, and permanently back. The short reboots cause no alert.
     assert_eq!(about(&is_of_reboot).len(), 4, "{:?}", about(&is_of_reboot));
     let expected = ["db/payroll", "web/sync", "batch/", "web/flaky", "db/sometimes-long"];
     let others = messages.iter().flat_map(|(_, message)| &message.events).filter(|event| {
@@ -67,7 +67,7 @@ fn incidents(ledger: &[EventRow]) -> [(&'static str, Timestamp); 3] {
                 _ = fired.insert(*firing, *at)
             }
             Event::AttemptStarted { firing, .. } => {
-                let since = fired.remove(firing).filter(|since| at.since(*since) > PATIENCE);
+                let since = fired.remove(firing).filter(|since| at.since(*since) > GRACE_PERIOD);
                 long_wait = long_wait.into_iter().chain(since).min();
             }
             Event::AttemptEnded {
@@ -81,5 +81,9 @@ fn incidents(ledger: &[EventRow]) -> [(&'static str, Timestamp); 3] {
             _ => {}
         }
     }
-    [("db/payroll", failure.unwrap()), ("web/sync", lost_times[2]), ("batch/", long_wait.unwrap() + PATIENCE)]
+    [
+        ("db/payroll", failure.unwrap()),
+        ("web/sync", lost_times[2]),
+        ("batch/", long_wait.unwrap() + GRACE_PERIOD),
+    ]
 }
