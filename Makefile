@@ -50,7 +50,7 @@ CUTS  ?= 30
 RUNS  ?= 2000
 # One run if SEED is set.
 SEEDS ?= $(if $(SEED),1,200)
-# MUTANTS="a b" runs these two. core/src/mutant.rs has the names.
+# MUTANTS="a b" runs these two. core/src/primitives/mutant.rs has the names.
 MUTANTS ?= all
 
 # Cargo.lock is part of the tree: no target except `fix` may change it.

@@ -408,7 +408,7 @@ fn write_leader_epoch(
     term: u64,
     now: Timestamp,
 ) -> Result<NodeId, RestoreError> {
-    let mut state = MachineSnapshot::of(machine);
+    let mut state = MachineSnapshot::from_machine(machine);
     let node = state.begin_new_cluster();
     *machine = state.into_machine().map_err(SnapshotError::Invalid)?;
     let (before, is_new) = (machine.clock(), machine.epoch() == Epoch(0));

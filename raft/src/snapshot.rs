@@ -106,7 +106,11 @@ impl SnapshotHeader {
 /// Encodes a machine at its own format version. Fails if it is larger than a reader accepts.
 #[inline] // Only tests and benchmarks call it, so a node need not compile a second encoder of the whole state.
 pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
-    versioned::encode(Kind::Snapshot, machine.format_level(), &core_snapshot::MachineSnapshot::of(machine))
+    versioned::encode(
+        Kind::Snapshot,
+        machine.format_level(),
+        &core_snapshot::MachineSnapshot::from_machine(machine),
+    )
 }
 
 /// Saves what [`encode_machine`] returns, without holding it in memory. Blocking. Fails with [`StorageError::Codec`] if
@@ -116,7 +120,7 @@ pub fn save_machine(
     header: &SnapshotHeader,
     machine: &Machine,
 ) -> Result<(), StorageError> {
-    let (state, version) = (core_snapshot::MachineSnapshot::of(machine), machine.format_level());
+    let (state, version) = (core_snapshot::MachineSnapshot::from_machine(machine), machine.format_level());
     state.check().map_err(|why| CodecError::Unencodable { kind: Kind::Snapshot, why: why.to_string() })?;
     let saved = dir.save_with(
         header.index(),

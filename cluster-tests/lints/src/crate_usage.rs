@@ -13,12 +13,16 @@ struct CrateUsage {
 }
 
 const FENCES: &[CrateUsage] = &[
-    CrateUsage { krate: "croner", inside: &["core/src/cron", "core/tests/scheduled_times/cron_"] },
+    CrateUsage { krate: "croner", inside: &["core/src/recurrence/cron", "core/tests/scheduled_times/cron_"] },
     CrateUsage {
         krate: "jiff",
-        inside: &["core/src/cron", "core/tests/scheduled_times/cron_", "core/tests/scheduled_times/rrule_"],
+        inside: &[
+            "core/src/recurrence/cron",
+            "core/tests/scheduled_times/cron_",
+            "core/tests/scheduled_times/rrule_",
+        ],
     },
-    CrateUsage { krate: "rrule", inside: &["core/src/rrule/engine.rs"] },
+    CrateUsage { krate: "rrule", inside: &["core/src/recurrence/rrule/engine.rs"] },
     CrateUsage { krate: "bincode", inside: &["storage/src/codec.rs"] },
     CrateUsage { krate: "postcard", inside: &["storage/src/codec.rs"] },
     CrateUsage { krate: "sled", inside: &["storage/src/log/sled", "storage/tests/log"] },
@@ -48,7 +52,7 @@ const FENCES: &[CrateUsage] = &[
         inside: &[
             "node/server/src/http",
             "node/server/src/auth.rs",
-            "node/server/src/auth/cookie.rs",
+            "node/server/src/auth.rs",
             "node/src/demo",
             "node/tests/",
             "raft/src/transport",

@@ -39,7 +39,7 @@ fn a_correct_tree_has_no_finding() {
     let tidy = tree(&[
         ("core/Cargo.toml", CORE),
         ("core/src/lib.rs", "//! Core.\n//! It does not say todo!() or name sled::Db.\npub mod cron;\n"),
-        ("core/src/cron/zone.rs", "//! Zones.\nuse jiff::tz::TimeZone;\n"),
+        ("core/src/recurrence/cron/zone.rs", "//! Zones.\nuse jiff::tz::TimeZone;\n"),
         ("storage/src/codec.rs", "//! Bytes.\nuse bincode::config;\n"),
         ("raft/src/log.rs", "//! The log.\nuse campanile_storage::log::sled::Store;\nuse openraft::LogId;\n"),
         (

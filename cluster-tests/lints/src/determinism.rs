@@ -16,7 +16,7 @@ const FOLDERS: &[&str] = &[
     "node/server/src/service",
     "node/server/src/history",
     "node/server/src/auth.rs",
-    "node/server/src/auth/cookie.rs",
+    "node/server/src/auth.rs",
     "node/server/src/peer",
     "node/server/src/reports",
     "node/server/src/planners.rs",
@@ -31,7 +31,7 @@ const FOLDERS: &[&str] = &[
 /// Exceptions that never run in the simulation: sockets, files of tests, ports, signals, sweeps.
 const OUTSIDE: [&str; 9] = [
     "raft/src/runtime",
-    "raft/src/transport/lanes.rs",
+    "raft/src/transport/pool.rs",
     "node/server/src/clock.rs",
     "node/server/src/clock/test_offset.rs",
     "node/server/src/dispatch/transport/http.rs",

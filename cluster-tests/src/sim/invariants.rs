@@ -181,7 +181,7 @@ impl Default for Bounds {
             failover_grace: Span::from_secs(30),
             max_catch_up: 1_000,
             instants_per_tick: 3_000,
-            patience: NodeSettings::default().pace.patience,
+            patience: NodeSettings::default().pace.grace_period,
         }
     }
 }

@@ -70,7 +70,7 @@ impl Default for NodeSettings {
                 gap: Duration::from_secs(15),
                 retry: Duration::from_secs(2),
                 give_up: Span::from_secs(120),
-                patience: Span::from_secs(15),
+                grace_period: Span::from_secs(15),
                 stable_after: Span::from_secs(40),
                 ..Pace::default()
             },

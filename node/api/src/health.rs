@@ -42,7 +42,7 @@ pub struct Dismissal {
 }
 
 impl Health {
-    /// Returns the health for the result of [`campanile_core::health::of`].
+    /// Returns the health for the result of [`campanile_core::health::evaluate`].
     #[must_use]
     pub fn of(trouble: Option<&Trouble>, detail: Option<String>) -> Self {
         let state = State::of(trouble);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::describe::{describe, describe_definition, describe_moves};
-use campanile_core::earliest::Chains;
+use campanile_core::earliest::StartEstimator;
 use campanile_core::hold::{Kind, Times};
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::plan::{PlannerOptions, first_run_after};
@@ -235,7 +235,7 @@ impl<'a> Agenda<'a> {
             end_at: Some(window.end_at.map_or(until, |end| end.min(until))),
             ..window
         };
-        let series = Occurrences::of_specs(&specs, &exclude, window, &self.calendars, &mut self.texts)
+        let series = Occurrences::from_specs(&specs, &exclude, window, &self.calendars, &mut self.texts)
             .map_err(|bad| CliError::failed(bad.to_string(), ""))?;
         let left = schedule["max_firings"].as_u64().map_or(u64::MAX, |most| {
             most.saturating_sub(schedule["status"]["fired"].as_u64().unwrap_or_default())
@@ -315,7 +315,7 @@ impl<'a> Agenda<'a> {
             let text: Rc<str> = describe_definition(&definition, &mut self.texts).into();
             let definition_of = |name: &ScheduleName| definitions.get(name);
             let unlimited = SearchBudget::up_to(u64::MAX);
-            let starts = Chains::new(&definition_of, &self.calendars, &mut self.texts, &unlimited)
+            let starts = StartEstimator::new(&definition_of, &self.calendars, &mut self.texts, &unlimited)
                 .starts(&name, from, self.until);
             let entry = |at, count| self.entry(name.as_str(), Some(&definition), None, (at, count), &text);
             let entries = match starts.len() {

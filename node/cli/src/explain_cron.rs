@@ -77,7 +77,7 @@ pub(super) fn run(args: &ExplainArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let (exclude, files) = exclusions(args, io)?;
     let mut texts = ParseCache::default();
     let series =
-        Occurrences::of_specs(std::slice::from_ref(&spec), &exclude, Window::default(), &files, &mut texts);
+        Occurrences::from_specs(std::slice::from_ref(&spec), &exclude, Window::default(), &files, &mut texts);
     match series {
         Ok(series) => preview::print(
             io,
@@ -87,7 +87,7 @@ pub(super) fn run(args: &ExplainArgs, io: &mut Io<'_>) -> Result<(), CliError> {
         Err(bad) => {
             let text = match bad.list {
                 SpecList::Specs => &args.cron,
-                SpecList::Exclude => &args.exclude[bad.place],
+                SpecList::Exclude => &args.exclude[bad.index],
             };
             print_error(io, text, &bad.error);
             Err(CliError::AlreadyReported(ExitStatus::Failed))

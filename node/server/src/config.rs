@@ -329,7 +329,7 @@ impl Config {
     pub fn shared_settings(&self) -> SharedSettings {
         let Self { api, cluster, egress, ledger, smtp, timers, .. } = self;
         let rules = |rules: &[EgressRule]| sorted(rules.iter().map(ToString::to_string));
-        SharedSettings::of([
+        SharedSettings::new([
             ("api.token_file", json!(api.token.as_ref().map(Secret::expose))),
             ("cluster.failover_grace", json!(cluster.failover_grace.as_millis())),
             ("cluster.max_clock_ahead", json!(cluster.max_clock_ahead.as_millis())),

@@ -91,15 +91,15 @@ pub struct DispatchContext {
     /// Counts attempts.
     pub metrics: Arc<Metrics>,
     /// The cluster, with the runs to send.
-    pub quorum: Arc<dyn ClusterHandle>,
+    pub cluster: Arc<dyn ClusterHandle>,
     /// Sends lease commands to the leader.
     pub lease_commands: LeaseCommands,
 }
 
 /// Runs the dispatcher until `stop`. After `drain` no new attempts start, but running ones continue.
 pub async fn run(context: DispatchContext, drain: CancellationToken, stop: CancellationToken) {
-    let watcher = CancellationWatcher::new(Arc::clone(&context.quorum), Arc::clone(&context.limiter));
-    let affinity = ScheduleAffinity::new(&*context.quorum);
+    let watcher = CancellationWatcher::new(Arc::clone(&context.cluster), Arc::clone(&context.limiter));
+    let affinity = ScheduleAffinity::new(&*context.cluster);
     let dispatcher = Dispatcher {
         context,
         affinity,
@@ -150,20 +150,20 @@ impl Dispatcher {
     /// Waits until this node has applied everything that is committed now. An earlier process of this node may have
     /// sent attempts that are not in the state on disk.
     async fn catch_up(&self) {
-        while let Err(why) = self.context.quorum.read_barrier().await {
+        while let Err(why) = self.context.cluster.read_barrier().await {
             tracing::debug!(%why, "waiting for this node to catch up before it sends webhooks");
-            self.context.quorum.wait_leader_change(PAUSE).await;
+            self.context.cluster.wait_leader_change(PAUSE).await;
         }
     }
 
     /// Waits for runs that can start. Cancel safe.
     async fn next(&mut self) -> Vec<ReadyFiring> {
         loop {
-            if !self.context.quorum.fitness().takes_attempts() {
+            if !self.context.cluster.fitness().takes_attempts() {
                 tokio::time::sleep(FOREIGN_WORK_POLL).await;
                 continue;
             }
-            let view = self.context.quorum.state();
+            let view = self.context.cluster.state();
             self.refresh_membership();
             let now = (self.context.clock.now() - self.clock_ahead_by).max(view.clock());
             // Subscribe before the check, so that a permit that is released in between is not missed.
@@ -180,8 +180,8 @@ impl Dispatcher {
     /// Refreshes the member list, which decides how the work is shared.
     fn refresh_membership(&mut self) {
         if self.refreshed_at.elapsed() >= runtime::poll_interval(MEMBERSHIP_MAX_AGE) {
-            self.affinity = ScheduleAffinity::new(&*self.context.quorum);
-            let (view, has_others) = (self.context.quorum.state(), self.affinity.has_others());
+            self.affinity = ScheduleAffinity::new(&*self.context.cluster);
+            let (view, has_others) = (self.context.cluster.state(), self.affinity.has_others());
             self.context.limiter.retain_unanswered(|firing| has_others && view.firing(firing).is_some());
             self.refreshed_at = Instant::now();
             self.clock_ahead_by = Span::ZERO;
@@ -197,7 +197,7 @@ impl Dispatcher {
             attempt: next_attempt(&ready.firing),
             ttl: lease_duration(&ready.firing),
         };
-        let holder = Holder::Node(self.context.quorum.node());
+        let holder = Holder::Node(self.context.cluster.node());
         let begin = BeginAttempts { holder, items: batch.iter().map(item).collect() };
         let in_flight = self.context.metrics.begin_in_flight(batch.len());
         let result = self.context.lease_commands.begin(begin, requested_at + BEGIN_TIMEOUT).await;
@@ -230,7 +230,7 @@ impl Dispatcher {
     fn skip(&mut self, ready: &ReadyFiring, refused: LeaseError) {
         tracing::debug!(firing = %ready.firing.id, ?refused, "lease rejected");
         if let LeaseError::NotYet(_) = refused {
-            let log_time = self.context.quorum.state().clock();
+            let log_time = self.context.cluster.state().clock();
             self.clock_ahead_by = self.clock_ahead_by.max(self.context.clock.now().since(log_time));
         }
     }
@@ -264,7 +264,7 @@ impl Dispatcher {
         let duration = sleep_duration(query::next_work(view), now, &self.context.clock, self.clock_ahead_by);
         tokio::select! {
             biased;
-            () = self.context.quorum.wait_applied(view.applied()) => {}
+            () = self.context.cluster.wait_applied(view.applied()) => {}
             () = tokio::time::sleep(duration) => {}
         }
     }

@@ -218,7 +218,7 @@ impl Fitness {
     }
 
     /// Returns one member.
-    pub fn of(&self, id: NodeId) -> Option<&NodeFitness> {
+    pub fn node(&self, id: NodeId) -> Option<&NodeFitness> {
         self.nodes().find(|node| node.id == id)
     }
 
@@ -245,7 +245,7 @@ impl Fitness {
 
     /// Returns a sort key that is lower for a better successor of the leader. A lost node has the highest.
     pub fn order_of_succession(&self, id: NodeId) -> impl Ord + use<> {
-        self.of(id).map_or((false, None), |node| (node.verdict == Verdict::Lost, node.rank()))
+        self.node(id).map_or((false, None), |node| (node.verdict == Verdict::Lost, node.rank()))
     }
 
     /// Returns true if a voter has not responded yet, but does not count as lost either.
@@ -358,7 +358,7 @@ impl fmt::Debug for FitnessSource {
 
 impl SharedSettings {
     /// Hashes settings. Four bytes are enough to find a mistake, and too few to identify a value.
-    pub fn of<'a>(values: impl IntoIterator<Item = (&'a str, Value)>) -> Self {
+    pub fn new<'a>(values: impl IntoIterator<Item = (&'a str, Value)>) -> Self {
         let hash = |key: &str, value: &Value| hex(&Sha256::digest(format!("{key}={value}"))[..4]);
         Self(values.into_iter().map(|(key, value)| (key.to_owned(), hash(key, &value))).collect())
     }

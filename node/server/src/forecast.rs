@@ -37,7 +37,7 @@ impl<'a> Forecast<'a> {
 
     /// Returns what holds a scheduled time, with the outcome for that time.
     pub(crate) fn hold_at(&mut self, at: Timestamp) -> Option<ShownHold> {
-        let hold = hold::of_schedule(self.state, self.schedule, at)?;
+        let hold = hold::for_schedule(self.state, self.schedule, at)?;
         let times = times_name(self.outcome(hold, at)).into();
         Some(ShownHold { times, ..ShownHold::of(hold, &self.schedule.definition) })
     }

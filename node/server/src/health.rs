@@ -1,7 +1,7 @@
 //! Describes the health of a schedule in words for users. [`campanile_core::health`] decides it.
 
 use campanile_core::firing::Firing;
-use campanile_core::health::{Judge, Reason, Trouble};
+use campanile_core::health::{HealthContext, Reason, Trouble};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::notice::MAX_NAMED_WORKERS;
@@ -16,7 +16,7 @@ pub(crate) const LOST_FOLLOW_UP: &str = "a follow-up did not run, because its sc
 /// Returns why a schedule is not healthy, in one line.
 pub(crate) fn detail(
     machine: &Machine,
-    context: Judge<'_>,
+    context: HealthContext<'_>,
     schedule: &Schedule,
     condition: &Trouble,
 ) -> String {
@@ -107,10 +107,10 @@ fn stuck(firing: Option<&Firing>, now: Timestamp) -> String {
     }
 }
 
-fn upstream(machine: &Machine, context: Judge<'_>, condition: &Trouble) -> &'static str {
+fn upstream(machine: &Machine, context: HealthContext<'_>, condition: &Trouble) -> &'static str {
     let upstream = condition.cause.as_ref().and_then(|name| machine.named(name));
     match upstream
-        .and_then(|upstream| campanile_core::health::of(context, upstream))
+        .and_then(|upstream| campanile_core::health::evaluate(context, upstream))
         .map(|condition| condition.reason)
     {
         Some(Reason::Paused | Reason::PausedByRule) => "which is paused",

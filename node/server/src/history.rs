@@ -134,7 +134,7 @@ impl HistoryStore {
     /// Returns the firings and skips of one schedule, newest scheduled time first.
     ///
     /// Fails with `bad_request` for a token of another list.
-    pub fn of_schedule(
+    pub fn schedule_firings(
         &self,
         machine: &Machine,
         uid: ScheduleUid,
@@ -452,7 +452,7 @@ pub fn read_row(row: &Row) -> Result<CoreRow, Problem> {
 fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Problem> {
     // Every report decodes rows, so this single check cancels any of them when its client disconnects.
     crate::cancellation::check()?;
-    versioned::decode(Kind::Event, body).map_err(|error| {
+    versioned::decode_row(body).map_err(|error| {
         Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
     })
 }

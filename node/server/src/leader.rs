@@ -175,8 +175,12 @@ impl LeaderTasks {
             runtime::spawn_on(&tasks, guarded("the notifications", task.run(end.clone())));
         }
         if let Some(finder) = &context.problems {
-            let task =
-                ClusterProblemTask::new(leader_handle.clone(), context.clock, finder.clone(), pace.patience);
+            let task = ClusterProblemTask::new(
+                leader_handle.clone(),
+                context.clock,
+                finder.clone(),
+                pace.grace_period,
+            );
             runtime::spawn_on(&tasks, guarded("the reports of the cluster", task.run(end.clone())));
         }
         if let Some(cipher) = &context.secrets {
@@ -185,7 +189,8 @@ impl LeaderTasks {
             runtime::spawn_on(&tasks, guarded("the encryption of secrets", task.run(end.clone())));
         }
         if let Some(finder) = &context.workers {
-            let task = WorkersTask::new(leader_handle.clone(), context.clock, finder.clone(), pace.patience);
+            let task =
+                WorkersTask::new(leader_handle.clone(), context.clock, finder.clone(), pace.grace_period);
             runtime::spawn_on(&tasks, guarded("the view of workers", task.run(end.clone())));
         }
         let ticker = NeedsDiskSpace { task: ticker, disk: context.disk.clone() };

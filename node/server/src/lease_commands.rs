@@ -144,7 +144,7 @@ pub async fn handle_frame(
     cluster: &dyn ClusterHandle,
     frame: &Bytes,
 ) -> Option<Bytes> {
-    if FrameType::of(frame) != Some(FrameType::Lease) {
+    if FrameType::from_frame(frame) != Some(FrameType::Lease) {
         return None;
     }
     Some(submitter::handle_request(lease_commands, cluster, frame).await)

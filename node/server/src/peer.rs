@@ -28,7 +28,7 @@ pub enum FrameType {
 
 impl FrameType {
     /// Returns the type of a request. `None` if it is empty, or if this release does not know the type.
-    pub fn of(frame: &[u8]) -> Option<Self> {
+    pub fn from_frame(frame: &[u8]) -> Option<Self> {
         let all = [Self::Forward, Self::Action, Self::NodeReport, Self::Output, Self::Workers, Self::Lease];
         all.into_iter().find(|known| frame.first() == Some(&(*known as u8)))
     }
@@ -40,7 +40,8 @@ mod tests {
 
     #[test]
     fn the_first_bytes_of_requests_are_stable() {
-        let known: Vec<_> = (0..=u8::MAX).filter_map(|byte| Some((byte, FrameType::of(&[byte])?))).collect();
+        let known: Vec<_> =
+            (0..=u8::MAX).filter_map(|byte| Some((byte, FrameType::from_frame(&[byte])?))).collect();
         let released = [
             (1, Forward),
             (0x41, Action),
@@ -50,6 +51,6 @@ mod tests {
             (0x57, Lease),
         ];
         assert_eq!(known, released);
-        assert_eq!(FrameType::of(&[]), None);
+        assert_eq!(FrameType::from_frame(&[]), None);
     }
 }

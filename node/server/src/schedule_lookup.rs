@@ -65,7 +65,7 @@ impl TextSearch {
     /// Creates a search for a text.
     ///
     /// Fails with `bad_request` if the text has more than 256 characters.
-    pub fn of(text: &str) -> Result<Self, Problem> {
+    pub fn new(text: &str) -> Result<Self, Problem> {
         let too_long = || Problem::bad_request(format!("\"q\" has at most {MAX_SEARCH} characters"));
         if text.chars().count() > MAX_SEARCH {
             return Err(too_long());
@@ -139,9 +139,9 @@ mod tests {
             ("A.C", "x a.c", true),
             ("", "", true),
         ] {
-            assert_eq!(TextSearch::of(wanted).unwrap().is_in(text), found, "{wanted} in {text}");
+            assert_eq!(TextSearch::new(wanted).unwrap().is_in(text), found, "{wanted} in {text}");
         }
-        assert!(TextSearch::of(&"ä".repeat(MAX_SEARCH)).is_ok());
-        assert!(TextSearch::of(&"ä".repeat(MAX_SEARCH + 1)).is_err());
+        assert!(TextSearch::new(&"ä".repeat(MAX_SEARCH)).is_ok());
+        assert!(TextSearch::new(&"ä".repeat(MAX_SEARCH + 1)).is_err());
     }
 }

@@ -7,17 +7,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::definition::WorkerLabels;
-use campanile_core::places::Places;
+use campanile_core::places::FairSemaphore;
 use campanile_core::queue::Namespaces;
 use campanile_core::roster::{WorkerKey, WorkerProfile};
-use campanile_core::shares::holder_of;
+use campanile_core::shares::tenant_of;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// Maximum number of workers in the queues of one namespace. If there are more, new ones are not listed.
 const MAX_PER_NAMESPACE: usize = 10_000;
 /// Maximum number of all workers.
-pub(crate) const MAX_WORKERS: usize = Places::size_for_one(MAX_PER_NAMESPACE);
+pub(crate) const MAX_WORKERS: usize = FairSemaphore::size_for_namespace_limit(MAX_PER_NAMESPACE);
 /// A worker without a request for this long is forgotten.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 /// Minimum time between two cleanups of a full list. Each one checks all workers.
@@ -31,32 +31,32 @@ pub(crate) struct WorkerRegistry(Mutex<Workers>);
 struct Workers {
     entries: BTreeMap<WorkerKey, Entry>,
     /// Each entry holds one slot, which is charged to the namespace of its queue.
-    slots: Places,
+    slots: FairSemaphore,
     cleaned_at: Option<Instant>,
 }
 
 impl Default for Workers {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), slots: Places::new(MAX_WORKERS), cleaned_at: None }
+        Self { entries: BTreeMap::new(), slots: FairSemaphore::new(MAX_WORKERS), cleaned_at: None }
     }
 }
 
 impl Workers {
     /// Acquires a slot for a new worker of a queue. If none is free, first forgets the idle workers.
     fn admit(&mut self, queue: &str) -> bool {
-        let namespace = holder_of(queue);
-        if self.slots.share_of(namespace) == 0
+        let namespace = tenant_of(queue);
+        if self.slots.available_within_total(namespace) == 0
             && self.cleaned_at.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL)
         {
             self.cleaned_at = Some(Instant::now());
             for ((queue, _), _) in self.entries.extract_if(.., |_, entry| entry.seen_at.elapsed() > MAX_IDLE)
             {
-                self.slots.give_back(holder_of(&queue));
+                self.slots.release(tenant_of(&queue));
             }
         }
-        let has_slot = self.slots.share_of(namespace) > 0;
+        let has_slot = self.slots.available_within_total(namespace) > 0;
         if has_slot {
-            self.slots.take(&namespace.into());
+            self.slots.acquire(&namespace.into());
         }
         has_slot
     }

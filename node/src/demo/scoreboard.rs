@@ -120,9 +120,14 @@ mod tests {
 
     fn scoreboard() -> Scoreboard {
         let spec = Spec::Every { every: Span::from_secs(1), anchor: Timestamp::EPOCH };
-        let series =
-            Occurrences::of_specs(&[spec], &[], Window::default(), &NoCalendars, &mut ParseCache::default())
-                .expect("a valid interval");
+        let series = Occurrences::from_specs(
+            &[spec],
+            &[],
+            Window::default(),
+            &NoCalendars,
+            &mut ParseCache::default(),
+        )
+        .expect("a valid interval");
         Scoreboard::new([("s".to_owned(), series)], Span::from_secs(10))
     }
 

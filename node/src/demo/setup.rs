@@ -117,7 +117,7 @@ pub(super) fn series(schedule: &NewSchedule) -> Result<Occurrences> {
         Ok(definition) => definition,
         Err(problem) => bail!("{name}: {}", problem.detail),
     };
-    match Occurrences::of_specs(
+    match Occurrences::from_specs(
         &definition.specs,
         &[],
         Window::default(),

@@ -250,7 +250,7 @@ impl Member {
             attempts,
             clock,
             metrics,
-            quorum,
+            cluster: quorum,
             lease_commands: intake,
             backups: Default::default(),
         };

@@ -44,7 +44,8 @@ async fn node_with_a_bug() -> Cluster {
         Operation::SetLimits(SetLimits { namespace: "a".into(), limits, request: request(), needs: Needs });
     machine.apply(index, &Command { at: cluster.now(), epoch: machine.epoch(), body });
     let body =
-        versioned::encode(Kind::Snapshot, FormatVersion::NEWEST, &MachineSnapshot::of(&machine)).unwrap();
+        versioned::encode(Kind::Snapshot, FormatVersion::NEWEST, &MachineSnapshot::from_machine(&machine))
+            .unwrap();
     let sound = snapshots(&cluster).latest().unwrap().snapshot.unwrap().load().unwrap();
     snapshots(&cluster).save(sound.index, &sound.meta, &body).unwrap();
     cluster

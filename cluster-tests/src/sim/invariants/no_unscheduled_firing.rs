@@ -93,7 +93,7 @@ impl NoUnscheduledFiring {
         let is_known = self.known.get(&uid).is_some_and(|known| (known.0, known.1) == (revision, rules_at));
         if !is_known {
             let definition = &step.before.schedule(uid)?.definition;
-            let series = Occurrences::of(definition, &**step.before, &mut self.texts).ok()?;
+            let series = Occurrences::from_definition(definition, &**step.before, &mut self.texts).ok()?;
             self.known.insert(uid, (revision, rules_at, series));
         }
         self.known.get(&uid).map(|known| &known.2)

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use campanile_core::event::Event;
-use campanile_core::health::{self, Judge};
+use campanile_core::health::{self, HealthContext};
 use campanile_core::id::ScheduleUid;
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::notice::MAX_NOTICES;
@@ -61,8 +61,8 @@ impl Invariant for TroubleIsReported {
         let earlier = std::mem::take(&mut self.streaks);
         for (uid, job) in &self.work.jobs {
             let Some(why) = self.work.trouble(job, now, patience) else { continue };
-            let judge = Judge { state: step.after, now, patience };
-            if step.after.schedule(*uid).is_some_and(|schedule| health::of(judge, schedule).is_none()) {
+            let judge = HealthContext { state: step.after, now, grace_period: patience };
+            if step.after.schedule(*uid).is_some_and(|schedule| health::evaluate(judge, schedule).is_none()) {
                 found.add(self.name(), || {
                     format!("{} {why}, and is healthy at entry {}", job.name, step.index)
                 });

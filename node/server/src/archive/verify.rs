@@ -416,7 +416,7 @@ impl ChainCheck {
 fn violation_report(violation: &Violation) -> VerifyFailure {
     VerifyFailure {
         fault: violation.kind.as_str().into(),
-        position: violation.place.map(|RowPosition { index, n }| Position::new(index.0, n).to_string()),
+        position: violation.position.map(|RowPosition { index, n }| Position::new(index.0, n).to_string()),
         schedule: violation.schedule.as_ref().map(ToString::to_string),
         uid: violation.uid.map(|uid| uid.to_string()),
         scheduled_at: violation.scheduled_at.map(Rfc3339),

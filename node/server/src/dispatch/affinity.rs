@@ -70,7 +70,8 @@ impl ScheduleAffinity {
     pub(super) fn new(cluster: &dyn ClusterHandle) -> Self {
         let (status, fitness, leads) = (cluster.status(), cluster.fitness(), cluster.is_leader());
         let voter = |node: &campanile_api::cluster::Node| {
-            let is_less_fit = fitness.of(NodeId(node.id)).is_some_and(|it| it.is_less_fit_than(&fitness.own));
+            let is_less_fit =
+                fitness.node(NodeId(node.id)).is_some_and(|it| it.is_less_fit_than(&fitness.own));
             (NodeId(node.id), node.reachable == Some(false) || is_less_fit)
         };
         let voters = status.nodes.iter().filter(|node| node.role != "learner").map(voter).collect();

@@ -39,7 +39,7 @@ impl Attempt {
         };
         context.metrics.record_attempt(report.result);
         self.ready.permit.set_result(host);
-        if host == RequestResult::NoResponse && context.quorum.status().nodes.len() > 1 {
+        if host == RequestResult::NoResponse && context.cluster.status().nodes.len() > 1 {
             context.limiter.note_unanswered(self.ready.firing.id, self.lease.attempt);
         }
         let ends_at = self.ends_at();
@@ -137,7 +137,7 @@ impl Attempt {
                 Box::pin(backup::write(context.backups.as_ref(), target, request, context.clock.now())).await;
             return SendResult { report, host: RequestResult::NotAttempted };
         }
-        context.sender.send(request, context.quorum.state(), context.clock).await
+        context.sender.send(request, context.cluster.state(), context.clock).await
     }
 }
 

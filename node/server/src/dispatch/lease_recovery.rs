@@ -34,22 +34,22 @@ pub(super) async fn recover_lease(ready: ReadyFiring, requested_at: Instant, con
 
 /// Waits until the state shows whether this node has the lease. Returns it if so.
 async fn wait_for_lease(ready: &ReadyFiring, context: &DispatchContext) -> Option<Lease> {
-    let (attempt, holder) = (next_attempt(&ready.firing), Holder::Node(context.quorum.node()));
+    let (attempt, holder) = (next_attempt(&ready.firing), Holder::Node(context.cluster.node()));
     loop {
-        let view = context.quorum.state();
+        let view = context.cluster.state();
         let firing = view.firing(ready.firing.id)?;
         if firing.attempt >= attempt {
             let lease = firing.lease()?;
             return (lease.attempt == attempt && lease.holder == holder).then(|| lease.clone());
         }
-        context.quorum.wait_applied(view.applied()).await;
+        context.cluster.wait_applied(view.applied()).await;
     }
 }
 
 /// Returns the start of the lease on the monotonic clock. The lease may come from an earlier request than the last one.
 /// Also uses the log's time, because this node's clock may be behind.
 fn started_at(lease: &Lease, context: &DispatchContext) -> Instant {
-    let age = context.clock.now().max(context.quorum.state().clock()).since(lease.started_at);
+    let age = context.clock.now().max(context.cluster.state().clock()).since(lease.started_at);
     let now = Instant::now();
     // After a reboot, the monotonic clock may be younger than this. Then the lease is too.
     now.checked_sub(Duration::from_millis(age.as_millis())).unwrap_or(now)
@@ -59,7 +59,7 @@ fn started_at(lease: &Lease, context: &DispatchContext) -> Instant {
 /// started, or its lease as unused.
 pub(super) async fn wait_attempt_ended(firing: FiringId, attempt: AttemptNumber, context: &DispatchContext) {
     loop {
-        let view = context.quorum.state();
+        let view = context.cluster.state();
         let runs_or_will = view.firing(firing).is_some_and(|firing| match &firing.phase {
             Phase::Running(lease) => lease.attempt <= attempt,
             Phase::Ready | Phase::Waiting { .. } | Phase::Blocked => firing.attempt < attempt,
@@ -67,6 +67,6 @@ pub(super) async fn wait_attempt_ended(firing: FiringId, attempt: AttemptNumber,
         if !runs_or_will {
             return;
         }
-        context.quorum.wait_applied(view.applied()).await;
+        context.cluster.wait_applied(view.applied()).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Limits how many webhook requests this node sends at once, in total and per host.
 //!
-//! Both limits are shared fairly between namespaces ([`Places`]), and each namespace has its own circuit breakers. So
+//! Both limits are shared fairly between namespaces ([`FairSemaphore`]), and each namespace has its own circuit breakers. So
 //! if the endpoints of one team hang, other teams can still send to the same host.
 //!
 //! A running request holds a [`RequestPermit`]. A run holds an [`InFlightGuard`] until its result is applied, so that
@@ -16,7 +16,7 @@ use campanile_core::due::HostIndex;
 use campanile_core::firing::{Firing, FiringId};
 use campanile_core::id::{AttemptNumber, ScheduleUid};
 use campanile_core::machine::Machine;
-use campanile_core::places::Places;
+use campanile_core::places::FairSemaphore;
 use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
 use tokio::sync::Notify;
@@ -59,7 +59,7 @@ struct SharedState {
 
 #[derive(Debug, Default)]
 struct LimiterState {
-    permits: Places,
+    permits: FairSemaphore,
     hosts: HashMap<Arc<str>, Host>,
     guards: BTreeMap<FiringId, Arc<StopSignal>>,
     /// By namespace. A namespace is removed when it has no failing host.
@@ -70,7 +70,7 @@ struct LimiterState {
 /// The running requests to one host.
 #[derive(Debug)]
 struct Host {
-    permits: Places,
+    permits: FairSemaphore,
     by_schedule: HashMap<ScheduleUid, usize>,
 }
 
@@ -139,7 +139,7 @@ pub(super) struct InFlightGuard {
 impl DispatchLimiter {
     /// Creates a limiter without running requests.
     pub fn new(limits: DispatchLimits) -> Self {
-        let state = LimiterState { permits: Places::new(limits.in_flight), ..LimiterState::default() };
+        let state = LimiterState { permits: FairSemaphore::new(limits.in_flight), ..LimiterState::default() };
         Self { limits, shared: Arc::new(SharedState { state: Mutex::new(state), freed: Arc::default() }) }
     }
 
@@ -173,7 +173,7 @@ impl DispatchLimiter {
         found.candidates.sort_unstable_by_key(|found| (found.at, found.id));
         let wanted = found.candidates.len();
         let round_robin =
-            state.permits.in_turn(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
+            state.permits.round_robin(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
         let acquired =
             round_robin.into_iter().filter_map(|(_, it)| self.acquire(&mut state, machine, it.id, it.route));
         let ready: Vec<ReadyFiring> = acquired.take(max).collect();
@@ -195,7 +195,7 @@ impl DispatchLimiter {
     ) -> Candidates<'a> {
         let mut found = Candidates::default();
         for (namespace, hosts) in machine.due().sends().namespaces() {
-            found.scan_budget = if state.permits.room_for(namespace) > 0 { MAX_SCANNED } else { 0 };
+            found.scan_budget = if state.permits.available(namespace) > 0 { MAX_SCANNED } else { 0 };
             for (host, waiting) in hosts {
                 self.collect_for_host(
                     state,
@@ -216,8 +216,8 @@ impl DispatchLimiter {
     /// Returns how many more requests a namespace can have to a host, apart from its breaker.
     fn available_at(&self, state: &LimiterState, route: Route<'_>) -> usize {
         match state.hosts.get(route.host) {
-            Some(host) => host.permits.room_for(route.namespace),
-            None => Places::new(self.limits.per_host).room_for(route.namespace),
+            Some(host) => host.permits.available(route.namespace),
+            None => FairSemaphore::new(self.limits.per_host).available(route.namespace),
         }
     }
 
@@ -279,7 +279,7 @@ impl DispatchLimiter {
         route: Route<'_>,
     ) -> Option<ReadyFiring> {
         let Route { namespace, host } = route;
-        if state.permits.room_for(namespace) == 0 || self.available_at(state, route) == 0 {
+        if state.permits.available(namespace) == 0 || self.available_at(state, route) == 0 {
             return None;
         }
         let firing = machine.firing(id)?;
@@ -290,10 +290,11 @@ impl DispatchLimiter {
             Some(BreakerDecision::RetryAt(_)) => return None,
             decision => decision.and_then(BreakerDecision::probe),
         };
-        state.permits.take(namespace);
-        let new_host = || Host { permits: Places::new(self.limits.per_host), by_schedule: HashMap::new() };
+        state.permits.acquire(namespace);
+        let new_host =
+            || Host { permits: FairSemaphore::new(self.limits.per_host), by_schedule: HashMap::new() };
         let usage = state.hosts.entry(host.clone()).or_insert_with(new_host);
-        usage.permits.take(namespace);
+        usage.permits.acquire(namespace);
         *usage.by_schedule.entry(id.uid).or_default() += 1;
         let signal = Arc::new(StopSignal::new(next_attempt(firing)));
         state.guards.insert(id, Arc::clone(&signal));
@@ -397,9 +398,9 @@ impl SharedState {
 impl Drop for RequestPermit {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
-        state.permits.give_back(&self.namespace);
+        state.permits.release(&self.namespace);
         if let Some(usage) = state.hosts.get_mut(&self.host) {
-            usage.permits.give_back(&self.namespace);
+            usage.permits.release(&self.namespace);
             if let Some(own) = usage.by_schedule.get_mut(&self.uid) {
                 *own -= 1;
                 if *own == 0 {

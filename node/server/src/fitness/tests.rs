@@ -223,7 +223,7 @@ fn every_node_names_the_same_differences() {
             let values = word
                 .split_once(':')
                 .map(|(host, port)| [("smtp.host", json!(host)), ("smtp.port", json!(port))]);
-            let settings = SharedSettings::of(values.into_iter().flatten());
+            let settings = SharedSettings::new(values.into_iter().flatten());
             let statement = Some(Arc::new(Statement { settings, ..Statement::default() }));
             NodeFitness { id: NodeId(id), statement, ..NodeFitness::default() }
         };

@@ -16,7 +16,6 @@ use campanile_core::hash::mix;
 use campanile_core::id::{RerunNumber, ScheduleUid};
 use campanile_core::time::Timestamp;
 use campanile_raft::versioned;
-use campanile_storage::Kind;
 use campanile_storage::history::{Key, KeyExtractor};
 use campanile_storage::ledger::Position;
 
@@ -58,7 +57,7 @@ pub(crate) const SKIPS: u32 = u32::MAX;
 pub const HISTORY_KEYS: KeyExtractor = KeyExtractor { version: 2, extract: history_keys };
 
 fn history_keys(position: Position, body: &[u8], keys: &mut Vec<Key>) {
-    if let Ok(read) = versioned::decode::<CoreRow>(Kind::Event, body) {
+    if let Ok(read) = versioned::decode_row(body) {
         keys.extend(primary_key(position, &read.event));
         add_secondary_keys(position, &read.event, keys);
     }

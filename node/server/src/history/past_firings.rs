@@ -84,7 +84,7 @@ impl FiringHistory for LedgerPast<'_> {
         })
     }
 
-    fn placed(&self, firing: FiringId) -> Option<TimerRuns> {
+    fn runs_with_ordinal(&self, firing: FiringId) -> Option<TimerRuns> {
         self.find_timer_runs(firing).unwrap_or_else(|problem| {
             self.failed.borrow_mut().get_or_insert(problem);
             None

@@ -63,7 +63,7 @@ pub(crate) fn waiting_reason(
 
 /// Returns the hold of a firing, except for pauses and limits of its queue, which matter only once the firing is ready.
 pub(crate) fn lasting_hold<'a>(machine: &'a Machine, firing: &'a Firing, now: Timestamp) -> Option<Hold<'a>> {
-    hold::of_firing(machine, firing, now)
+    hold::for_firing(machine, firing, now)
         .filter(|hold| !matches!(hold, Hold::QueuePause(..) | Hold::QueueLimit(_)))
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct LedgerBatch {
     /// The rows in log order. Empty if there are no new ones yet.
     pub(crate) rows: Vec<Row>,
     /// The cursor after the last of them.
-    pub(crate) bookmark: LedgerCursor,
+    pub(crate) cursor: LedgerCursor,
     /// The approximate number of rows after them.
     pub(crate) left: u64,
 }
@@ -52,7 +52,7 @@ pub(crate) struct FilteredBatch {
     /// The number of rows that were read.
     pub(crate) read: usize,
     /// The cursor after the last row that was read.
-    pub(crate) bookmark: LedgerCursor,
+    pub(crate) cursor: LedgerCursor,
     /// The approximate number of rows after them.
     pub(crate) left: u64,
 }
@@ -97,14 +97,13 @@ impl HistoryStore {
         mut filter: EventFilter,
     ) -> Result<(EventFilter, Option<FilteredBatch>), Problem> {
         self.run_blocking(move |store| {
-            let Some(LedgerBatch { rows, bookmark: cursor, left }) =
-                store.read_after(cursor, machine.applied().0)?
+            let Some(LedgerBatch { rows, cursor, left }) = store.read_after(cursor, machine.applied().0)?
             else {
                 return Ok((filter, None));
             };
             let read = rows.len();
             let rows = show_matching(store, &machine, &mut filter, &rows)?;
-            Ok((filter, Some(FilteredBatch { rows, read, bookmark: cursor, left })))
+            Ok((filter, Some(FilteredBatch { rows, read, cursor, left })))
         })
         .await
     }
@@ -138,11 +137,7 @@ impl HistoryStore {
         let cursor = located
             .last()
             .map_or(cursor, |(row, _)| LedgerCursor { position: Some(row.position), hash: Some(row.hash) });
-        Ok(Some(LedgerBatch {
-            rows: located.into_iter().map(|(row, _)| row).collect(),
-            bookmark: cursor,
-            left,
-        }))
+        Ok(Some(LedgerBatch { rows: located.into_iter().map(|(row, _)| row).collect(), cursor, left }))
     }
 
     /// Checks that every row after a cursor still exists. Call this on a blocking thread.

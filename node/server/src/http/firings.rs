@@ -195,7 +195,7 @@ async fn schedule_page(
     consistency: Consistency,
 ) -> ApiResult {
     read_state(app, consistency, move |service, machine| {
-        service.history_store().of_schedule(machine, find(machine, &name)?, &filter)
+        service.history_store().schedule_firings(machine, find(machine, &name)?, &filter)
     })
     .await
 }

@@ -38,7 +38,7 @@ pub(crate) fn forward_handler(handlers: Router, service: Arc<Service>) -> Forwar
     Arc::new(move |frame| {
         let (handlers, service) = (handlers.clone(), service.clone());
         async move {
-            let response = match FrameType::of(&frame) {
+            let response = match FrameType::from_frame(&frame) {
                 // Lease commands have no HTTP handler and no user. They go directly to the log.
                 Some(FrameType::Lease) => {
                     lease_commands::handle_frame(

@@ -77,7 +77,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         state: params.enum_value("state", &STATES)?.map(str::to_owned),
         status,
         target: params.enum_value("target", &TARGETS)?,
-        q: params.one("q")?.map(|text| TextSearch::of(&text)).transpose()?,
+        q: params.one("q")?.map(|text| TextSearch::new(&text)).transpose()?,
         sort: if sort == Some("next") { ScheduleOrder::Next } else { ScheduleOrder::Name },
         limit: params.limit()?,
         page_token: params.one("page_token")?,

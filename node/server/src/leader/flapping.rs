@@ -227,6 +227,8 @@ fn was_kept_open(problem: &Problem, schedule: &Schedule, now: Timestamp, pace: P
     let mut earlier = schedule.newest_outcomes().skip(1);
     let has_succeeded = earlier
         .any(|past| past.state == FiringResult::Succeeded && past.scheduled_at > problem.since)
-        || schedule.last_success_at().is_some_and(|at| at > problem.since && now.since(at) > pace.patience);
+        || schedule
+            .last_success_at()
+            .is_some_and(|at| at > problem.since && now.since(at) > pace.grace_period);
     has_succeeded && !schedule.definition.target.is_for_every_worker()
 }

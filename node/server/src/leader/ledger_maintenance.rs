@@ -259,8 +259,11 @@ mod tests {
     impl TestLeader {
         fn open() -> Self {
             let dir = tempfile::tempdir().unwrap();
-            let options =
-                Options { segment_bytes: 4 << 10, upkeep: MaintenanceMode::Inline, ..Options::default() };
+            let options = Options {
+                segment_bytes: 4 << 10,
+                maintenance: MaintenanceMode::Inline,
+                ..Options::default()
+            };
             let ledger = Ledger::open(&dir.path().join("ledger"), options).unwrap();
             let leader = Self {
                 machine: Arc::default(),
@@ -280,10 +283,8 @@ mod tests {
             let index = LogIndex(machine.applied().0 + 1);
             let command = Command { at: now.max(machine.clock()), epoch: machine.epoch(), body };
             let (reply, rows) = machine.apply(index, &command);
-            let rows: Vec<_> = rows
-                .iter()
-                .map(|row| versioned::encode(Kind::Event, machine.format_level(), row).unwrap())
-                .collect();
+            let rows: Vec<_> =
+                rows.iter().map(|row| versioned::encode_row(machine.format_level(), row).unwrap()).collect();
             let mut ledger = self.ledger.lock().unwrap();
             ledger.append(index.0, &rows).unwrap();
             ledger.drop_prefix(machine.keeping().first_index.0);

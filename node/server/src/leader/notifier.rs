@@ -10,7 +10,7 @@
 //! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
 //! in memory. So a new leader can repeat a message, but none is lost.
 //!
-//! Messages are sent concurrently, with permits that the namespaces share fairly ([`Places`]). So a slow recipient
+//! Messages are sent concurrently, with permits that the namespaces share fairly ([`FairSemaphore`]). So a slow recipient
 //! delays no other.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
-use campanile_core::places::Places;
+use campanile_core::places::FairSemaphore;
 use campanile_core::shares::ADMIN;
 use campanile_core::time::Timestamp;
 use campanile_raft::runtime;
@@ -72,7 +72,7 @@ pub(super) struct NotificationTask<O> {
     flapping: Flapping,
     metrics: Arc<Metrics>,
     routes: BTreeMap<Route, RouteState>,
-    permits: Places,
+    permits: FairSemaphore,
     sending: FuturesUnordered<BoxFuture<'static, (Message, Result<(), SendError>)>>,
     /// Number of events that the state had to drop when it was last checked.
     dropped: u64,
@@ -131,7 +131,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
         notifier.resume_refusals(&state);
         let dropped = state.notices().dropped();
         let (routes, permits, sending) =
-            (BTreeMap::new(), Places::new(MAX_CONCURRENT), FuturesUnordered::new());
+            (BTreeMap::new(), FairSemaphore::new(MAX_CONCURRENT), FuturesUnordered::new());
         Self { leader_handle, clock, notifier, sender, flapping, metrics, routes, permits, sending, dropped }
     }
 }
@@ -296,16 +296,16 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let by_namespace = due.into_iter().map(|(route, unsent)| {
             (Arc::<str>::from(origin(&unsent).namespace.as_deref().unwrap_or(ADMIN)), (route, unsent))
         });
-        let round_robin = self.permits.in_turn(by_namespace).into_iter();
+        let round_robin = self.permits.round_robin(by_namespace).into_iter();
         round_robin.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
     }
 
     /// Starts to send a message, if its namespace can get a permit.
     fn send(&mut self, view: &Arc<Machine>, message: Message) {
-        if self.permits.room_for(&message.namespace) == 0 {
+        if self.permits.available(&message.namespace) == 0 {
             return;
         }
-        self.permits.take(&message.namespace);
+        self.permits.acquire(&message.namespace);
         self.routes.entry(message.route.clone()).or_default().is_sending = true;
         let recipient = &message.route.recipient;
         let is_all_clear = matches!(recipient, Recipient::PagerDuty(_)) && self.is_all_clear(view, recipient);
@@ -320,7 +320,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
     /// Records the result of a message. After a failure, the next attempt waits longer.
     fn record(&mut self, message: &Message, result: Result<(), SendError>, now: Timestamp) {
         let (Message { namespace, route, unsent }, pace) = (message, self.notifier.pace);
-        self.permits.give_back(namespace);
+        self.permits.release(namespace);
         let (state, recipient) = (self.routes.entry(route.clone()).or_default(), &route.recipient);
         state.is_sending = false;
         let outcome = match result {

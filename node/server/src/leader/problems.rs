@@ -9,7 +9,7 @@ use std::time::Duration;
 use campanile_core::command::{OpenProblem, Operation, UpdateProblems, UpdateRoster};
 use campanile_core::definition::NoticeKind;
 use campanile_core::format::Needs;
-use campanile_core::health::{self, Judge, Reason, Trouble};
+use campanile_core::health::{self, HealthContext, Reason, Trouble};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
@@ -51,7 +51,7 @@ pub(super) struct ProblemTask<O> {
 
 impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
     async fn step(&mut self) {
-        sleep(Duration::from_millis(self.notifier.pace.patience.as_millis() / CHECKS)).await;
+        sleep(Duration::from_millis(self.notifier.pace.grace_period.as_millis() / CHECKS)).await;
         let (state, now) = (self.leader_handle.state(), self.clock.now());
         // With a clock that is ahead, all work would look overdue. The cluster reports that clock instead.
         if !self.leader_handle.clock_is_trusted(now) {
@@ -78,16 +78,20 @@ impl<O: LeaderHandle> ProblemTask<O> {
     }
 
     fn plan(&mut self, state: &Machine, now: Timestamp) -> UpdateProblems {
-        let context = Judge { state, now: now.max(state.clock()), patience: self.notifier.pace.patience };
+        let context = HealthContext {
+            state,
+            now: now.max(state.clock()),
+            grace_period: self.notifier.pace.grace_period,
+        };
         // A new leader waits for one grace period, because workers and catch-up need time after an outage.
-        let has_settled = context.now.since(state.current_leader().since) >= context.patience;
+        let has_settled = context.now.since(state.current_leader().since) >= context.grace_period;
         let (mut update, earlier) = (UpdateProblems::default(), std::mem::take(&mut self.suspects));
         self.flapping.advance(state, context.now);
         for schedule in state.schedules_after(None) {
-            let (uid, condition) = (schedule.uid, health::of(context, schedule));
+            let (uid, condition) = (schedule.uid, health::evaluate(context, schedule));
             let problem = state.problems().of(uid);
             let verdict = problem.map(|problem| {
-                let has_ended = health::ends(problem, schedule, condition.as_ref());
+                let has_ended = health::is_resolved(problem, schedule, condition.as_ref());
                 self.flapping.evaluate((schedule, problem), condition.as_ref(), has_ended, context.now)
             });
             let is_silenced =
@@ -154,7 +158,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
 
 /// Returns true if a condition has lasted long enough for an alert. Some reasons need no grace period; they are still
 /// unreported only if they arose in a silence or while a table was full.
-fn is_due(context: Judge<'_>, condition: &Trouble, has_settled: bool) -> bool {
+fn is_due(context: HealthContext<'_>, condition: &Trouble, has_settled: bool) -> bool {
     let is_certain = matches!(
         condition.reason,
         Reason::Failed
@@ -171,7 +175,7 @@ fn is_due(context: Judge<'_>, condition: &Trouble, has_settled: bool) -> bool {
             key.is_some_and(|key| !context.state.roster().workers().contains_key(&key))
         });
     let extra = if is_for_ephemeral_worker { Span::from_secs(LIVE_FOR.as_secs()) } else { Span::ZERO };
-    is_certain || has_settled && context.now.since(condition.since + extra) >= context.patience
+    is_certain || has_settled && context.now.since(condition.since + extra) >= context.grace_period
 }
 
 /// Splits an update into log entries. Format version 5 can report only the wait for a worker, and version 4 nothing.

@@ -187,7 +187,8 @@ impl Site {
             std::future::ready(Ok((200, None, String::new()))).boxed()
         });
         let notifier = Arc::new(Notifier::new(&config, &[], receive).unwrap());
-        let (flapping, grace_period) = (Flapping::new(notifier.pace, &log.state()), notifier.pace.patience);
+        let (flapping, grace_period) =
+            (Flapping::new(notifier.pace, &log.state()), notifier.pace.grace_period);
         let finder = WorkerFinder::new(move |query| std::future::ready(registry.find(&query)).boxed());
         let problems = ProblemTask::new(log.clone(), clock, Arc::clone(&notifier), flapping.clone());
         let sender = Sender { notifier, records: HistoryStore::new(self.ledger.0.reader()), outputs: None };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use campanile_api::schedule::end_state_name;
-use campanile_core::health::{self, Judge, Reason, State};
+use campanile_core::health::{self, HealthContext, Reason, State};
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
@@ -91,7 +91,7 @@ struct ByHealth {
 }
 
 /// Registers the number of schedules by health. Reads each schedule once.
-pub fn register_health(context: Judge<'_>, to: &mut Registry) {
+pub fn register_health(context: HealthContext<'_>, to: &mut Registry) {
     let gauges = Family::<ByHealth, Gauge>::default();
     let label = |namespace: &str, schedule: &str, state: State, reason: Option<Reason>| ByHealth {
         namespace: namespace.to_owned(),
@@ -102,7 +102,7 @@ pub fn register_health(context: Judge<'_>, to: &mut Registry) {
     let mut listed = BTreeMap::<State, usize>::new();
     let mut unlisted = BTreeMap::from([((State::Healthy, None), 0)]);
     for schedule in context.state.schedules_after(None) {
-        let condition = health::of(context, schedule);
+        let condition = health::evaluate(context, schedule);
         let (state, reason) = (State::of(condition.as_ref()), condition.map(|condition| condition.reason));
         match listed.entry(state).or_default() {
             count if state != State::Healthy && *count < MAX_HEALTH_SERIES => {

@@ -25,7 +25,7 @@ pub struct Pace {
     pub give_up: Span,
     /// The grace period before a schedule counts as unhealthy, and before a permanent worker without a request counts
     /// as away.
-    pub patience: Span,
+    pub grace_period: Span,
     /// A problem that returns within this time after its end is flapping, and then ends only when it has been gone for
     /// as long. Schedules with an interval of minutes or hours get up to twelve times as much.
     pub stable_after: Span,
@@ -39,7 +39,7 @@ impl Default for Pace {
             retry: Duration::from_secs(10),
             poll: Duration::from_secs(1),
             give_up: Span::from_secs(24 * 60 * 60),
-            patience: health::PATIENCE,
+            grace_period: health::GRACE_PERIOD,
             stable_after: Span::from_secs(3_600),
         }
     }
@@ -69,7 +69,7 @@ impl Pace {
             poll: self.poll / factor,
             give_up: self.give_up,
             // Keep a minimum, because an idle worker asks at most once a second.
-            patience: span(self.patience).max(Span::from_secs(6)),
+            grace_period: span(self.grace_period).max(Span::from_secs(6)),
             stable_after: span(self.stable_after),
         }
     }

@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn the_encoding_of_the_fitness_is_stable_and_open_to_new_causes() {
         let unfit = Unfit { cause: Cause::SecretsKey, unreadable_secrets: 2, detail: "why".into() };
-        let settings = SharedSettings::of([("smtp.port", serde_json::json!(25))]);
+        let settings = SharedSettings::new([("smtp.port", serde_json::json!(25))]);
         let fitness = Some(FitnessReport { unfit: Some(unfit), settings });
         let head =
             serde_json::to_string(&NodeReport { fitness, ..NodeReport::default() }).expect("it is JSON");

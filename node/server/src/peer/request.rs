@@ -44,7 +44,7 @@ pub(crate) fn encode(frame_type: FrameType, head: &impl Serialize) -> Bytes {
 
 /// Decodes a request. Returns `None` if it has another type.
 pub(crate) fn decode<T: DeserializeOwned>(frame_type: FrameType, frame: &Bytes) -> Option<T> {
-    if FrameType::of(frame) != Some(frame_type) {
+    if FrameType::from_frame(frame) != Some(frame_type) {
         return None;
     }
     forward_frame::decode(&frame.slice(1..)).ok().map(|(head, _)| head)

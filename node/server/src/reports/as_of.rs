@@ -156,7 +156,7 @@ impl<'a> PastState<'a> {
         next_count: usize,
     ) -> Result<ScheduleAsOf, Problem> {
         let calendars = PastCalendars::new(self.history, self.position);
-        let series = Occurrences::of(definition, &calendars, &mut self.texts).ok();
+        let series = Occurrences::from_definition(definition, &calendars, &mut self.texts).ok();
         calendars.close()?;
         let watermark = find_watermark(self.history, uid, past, series.as_ref(), self.position)?;
         let next = match (&series, &past.state) {

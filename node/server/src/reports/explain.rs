@@ -104,7 +104,7 @@ impl Reports<'_> {
         let runs_after_freeze =
             schedule.filter(|live| live.definition.upstream().is_empty()).and_then(|live| {
                 let hold =
-                    hold::of_schedule(machine, live, at).filter(|hold| matches!(hold, Hold::Freeze(_)))?;
+                    hold::for_schedule(machine, live, at).filter(|hold| matches!(hold, Hold::Freeze(_)))?;
                 let series = self.planners.with(|planner| planner.series(machine, &live.definition)).ok()?;
                 Some(Forecast::new(machine, live, &series, self.planners).outcome(hold, at) != Times::Skipped)
             });
@@ -119,8 +119,8 @@ impl Reports<'_> {
             watermark_now,
             pending: live.map(|live| waiting_reason(machine, live, now, hosts, lacks_worker)),
             hold: schedule.and_then(|live| {
-                let hold = hold::of_schedule(machine, live, at)
-                    .or_else(|| hold::of_next(machine, live, now).filter(|_| at <= now))?;
+                let hold = hold::for_schedule(machine, live, at)
+                    .or_else(|| hold::for_next(machine, live, now).filter(|_| at <= now))?;
                 Some((
                     hold,
                     hold.kind().times_of(&live.definition),
@@ -436,7 +436,7 @@ impl OccurrenceCheck {
     ) {
         let Definition { specs, exclude, window, .. } = definition;
         let has = |specs: &[Spec], exclude: &[Exclusion], texts: &mut ParseCache| {
-            Occurrences::of_specs(specs, exclude, Window::default(), state, texts)
+            Occurrences::from_specs(specs, exclude, Window::default(), state, texts)
                 .ok()
                 .and_then(|series| series.next(at - Span::from_millis(1)).filter(|found| found.at == at))
         };

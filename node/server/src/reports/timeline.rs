@@ -129,7 +129,7 @@ impl Reports<'_> {
             None => Box::new(due),
         };
         for (scanned, schedule) in chosen.filter_map(|uid| machine.schedule(uid)).enumerate() {
-            if scanned == MAX_SCHEDULES || budget.is_over() {
+            if scanned == MAX_SCHEDULES || budget.is_exhausted() {
                 planned.complete = false;
                 break;
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 
 use campanile_core::definition::ScheduleName;
-use campanile_core::earliest::{Chains, MAX_DEPTH};
+use campanile_core::earliest::{MAX_DEPTH, StartEstimator};
 use campanile_core::firing::FiringResult;
 use campanile_core::hold::{self, Hold};
 use campanile_core::id::ScheduleUid;
@@ -76,10 +76,10 @@ impl Reports<'_> {
         // One search for all schedules, because many run after the same ones.
         let definition_of = |name: &ScheduleName| Some(&*machine.named(name)?.definition);
         let mut texts = ParseCache::default();
-        let mut chains = Chains::new(&definition_of, &**machine, &mut texts, &budget);
+        let mut chains = StartEstimator::new(&definition_of, &**machine, &mut texts, &budget);
         for schedule in machine.by_name(Bound::Unbounded).filter(|schedule| selects(schedule)) {
             found.schedules += 1;
-            found.complete &= found.schedules <= MAX_SCHEDULES && !budget.is_over();
+            found.complete &= found.schedules <= MAX_SCHEDULES && !budget.is_exhausted();
             let Some(range) = open_part(schedule, &range).filter(|_| found.complete) else { continue };
             let (mut times, count) = if schedule.definition.upstream().is_empty() {
                 let Ok(series) = self.planners.with(|planner| planner.series(machine, &schedule.definition))
@@ -97,7 +97,7 @@ impl Reports<'_> {
                 (times, count)
             } else {
                 let times = period_times(machine, schedule, &range, &mut chains);
-                found.complete &= !budget.is_over();
+                found.complete &= !budget.is_exhausted();
                 times
             };
             found.times += count;
@@ -177,14 +177,14 @@ fn period_times(
     state: &MachineState,
     schedule: &Schedule,
     range: &Range<Timestamp>,
-    chains: &mut Chains<'_, MachineState>,
+    chains: &mut StartEstimator<'_, MachineState>,
 ) -> Times {
     let mut starts = chains.starts(&schedule.name, range.start, range.end - MILLISECOND);
     starts.retain(|(_, period)| {
         !state.joins().at(schedule.uid, period.from).is_some_and(|join| join.has_started())
     });
     let with_hold = |(at, period): &(Timestamp, Period)| {
-        let hold = hold::of_schedule(state, schedule, *at)
+        let hold = hold::for_schedule(state, schedule, *at)
             .or_else(|| held_upstream(state, schedule, *period, chains));
         (*at, hold.map(|hold| ShownHold::of(hold, &schedule.definition)))
     };
@@ -211,13 +211,13 @@ fn held_upstream<'a>(
     state: &'a MachineState,
     schedule: &'a Schedule,
     period: Period,
-    chains: &mut Chains<'_, MachineState>,
+    chains: &mut StartEstimator<'_, MachineState>,
 ) -> Option<Hold<'a>> {
     let mut names: Vec<&ScheduleName> = schedule.definition.upstream().iter().collect();
     for index in 0..MAX_DEPTH * MAX_DEPTH {
         let name = *names.get(index)?;
         let upstream = state.named(name)?;
-        if hold::of_schedule(state, upstream, chains.time_in(name, period, false)?).is_some() {
+        if hold::for_schedule(state, upstream, chains.time_in(name, period, false)?).is_some() {
             return Some(Hold::Upstream(name));
         }
         names.extend(upstream.definition.upstream());

@@ -224,7 +224,7 @@ fn dependencies(
             .as_ref()
             .map(|node| *node == config.peer.advertise),
         sign_in: oidc::sign_in(config, oidc.as_ref())?,
-        gate: config.api.token.clone().map(|admin| {
+        authenticator: config.api.token.clone().map(|admin| {
             let consensus = consensus.clone();
             auth::authenticator(AuthOptions {
                 admin,
@@ -235,7 +235,7 @@ fn dependencies(
             })
         }),
         api_certificate,
-        keeping: Some(BackupServices {
+        backup: Some(BackupServices {
             backups: BackupService::new(
                 consensus.clone(),
                 config.cluster.name.clone(),

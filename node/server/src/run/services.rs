@@ -74,13 +74,13 @@ pub struct NodeDependencies {
     /// Whether this node is the preferred leader. `None` if the cluster has none.
     pub is_preferred_leader: Option<bool>,
     /// Authenticates requests. `None` if no token is configured.
-    pub gate: Option<Authenticator>,
+    pub authenticator: Option<Authenticator>,
     /// Signs users in at the OIDC issuer. `None` if no client is configured.
     pub sign_in: Option<Arc<SignIn>>,
     /// The certificate of the API. `None` if it does not use TLS.
     pub api_certificate: Option<Arc<CertificateStore>>,
     /// Creates and restores backups. `None` if there is no disk.
-    pub keeping: Option<BackupServices>,
+    pub backup: Option<BackupServices>,
     /// Stores the outputs of jobs. `None` if there is no disk.
     pub outputs: Option<OutputStore>,
     /// Sends alerts. `None` sends none.
@@ -119,7 +119,7 @@ impl NodeServices {
         let NodeDependencies { clock, guard, plan, records, retention, .. } = dependencies;
         let (metrics, stopping, stop) = (Metrics::new(), ShutdownFlag::default(), Shutdown::default());
         let clocks = ClockSkewMonitor::new(clock, guard, consensus.clone());
-        let writes = dependencies.keeping.as_ref().map(|keeping| keeping.restores.writes().clone());
+        let writes = dependencies.backup.as_ref().map(|backup| backup.restores.writes().clone());
         let own = Statement {
             secret_keys: dependencies.secrets.key_ids().map(str::to_owned).collect(),
             settings: dependencies.shared_settings,
@@ -153,7 +153,7 @@ impl NodeServices {
             .with_secret_cipher(dependencies.secrets.clone());
         let dispatch_context = new_dispatch_context(sender, dependencies.limits, clock, &metrics, &service);
         let dispatch_context = DispatchContext {
-            backups: dependencies.keeping.as_ref().map(|keeping| keeping.backups.clone()),
+            backups: dependencies.backup.as_ref().map(|backup| backup.backups.clone()),
             ..dispatch_context
         };
         let gauges = Arc::new(MetricsSource {
@@ -165,7 +165,7 @@ impl NodeServices {
         });
         let app = Arc::new(AppState {
             service: Arc::clone(&service),
-            authenticator: dependencies.gate,
+            authenticator: dependencies.authenticator,
             sign_in: dependencies.sign_in,
             metrics: Arc::new(move |format| Arc::clone(&gauges).text(format).boxed()),
             hosts: {
@@ -182,7 +182,7 @@ impl NodeServices {
                     metrics.record_http_request(request.method, request.route, request.status)
                 })
             }),
-            backup: dependencies.keeping,
+            backup: dependencies.backup,
         });
         consensus.set_forward_handler(http::forwarded_request_handler(&app));
         let service = Arc::clone(&app.service);
@@ -329,7 +329,7 @@ fn new_dispatch_context(
     service: &Service,
 ) -> DispatchContext {
     let (limiter, attempts) = (Arc::new(DispatchLimiter::new(limits)), TaskTracker::new());
-    let (quorum, lease_commands) = (Arc::clone(service.cluster_handle()), service.leases.commands.clone());
+    let (cluster, lease_commands) = (Arc::clone(service.cluster_handle()), service.leases.commands.clone());
     DispatchContext {
         sender,
         backups: None,
@@ -337,7 +337,7 @@ fn new_dispatch_context(
         attempts,
         clock,
         metrics: Arc::clone(metrics),
-        quorum,
+        cluster,
         lease_commands,
     }
 }

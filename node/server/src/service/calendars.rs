@@ -128,7 +128,7 @@ impl Service {
                 .take(MAX_CHECKED_SCHEDULES)
         });
         for schedule in users.into_iter().flatten() {
-            if budget.is_over() {
+            if budget.is_exhausted() {
                 break;
             }
             scanned += 1;
@@ -136,8 +136,8 @@ impl Service {
             let definition: &Definition = &schedule.definition;
             let state: &MachineState = machine;
             let (Ok(before), Ok(after)) = (
-                Occurrences::of(definition, state, &mut cache),
-                Occurrences::of(definition, &changed, &mut cache),
+                Occurrences::from_definition(definition, state, &mut cache),
+                Occurrences::from_definition(definition, &changed, &mut cache),
             ) else {
                 continue;
             };

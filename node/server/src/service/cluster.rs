@@ -232,7 +232,7 @@ fn add_fitness(status: &mut ClusterStatus, fitness: &Fitness) -> Vec<String> {
     let (mut warnings, differences) = (Vec::new(), fitness.differences());
     for node in &mut status.nodes {
         let id = NodeId(node.id);
-        let unfit = fitness.of(id).and_then(|it| it.unfit()).filter(|_| node.reachable != Some(false));
+        let unfit = fitness.node(id).and_then(|it| it.unfit()).filter(|_| node.reachable != Some(false));
         warnings.extend(unfit.map(|unfit| format!("node {id} is not fit: {}", unfit.detail)));
         node.unfit = unfit.map(|unfit| UnfitNode::new(unfit.cause.as_str(), &unfit.detail));
         let own = differences.iter().filter(|difference| difference.nodes.contains(&id));

@@ -184,7 +184,7 @@ impl Service {
         done.notifications = u32::try_from(notices).unwrap_or(u32::MAX);
         let refused = u32::try_from(done.refused.len()).unwrap_or(u32::MAX);
         let waits = |letter: &&Arc<DeadLetterRecord>| {
-            let repair = repair::of(&view, letter.firing, letter.chain_time());
+            let repair = repair::plan(&view, letter.firing, letter.chain_time());
             !is_notice(letter) && !repair.missing.is_empty() && repair.running.is_some()
         };
         done.waiting = u32::try_from(selection.newest(&view, None).filter(waits).count()).unwrap_or(u32::MAX);
@@ -268,7 +268,7 @@ fn oldest(machine: &Machine, selection: &DeadLetterSelection) -> Vec<FiringId> {
     let is_own =
         |id: &FiringId| machine.schedule(id.uid).is_some_and(|it| selection.namespaces.includes(&it.name));
     let repaired = |letter: &Arc<DeadLetterRecord>| {
-        let mut repair = repair::of(machine, letter.firing, letter.chain_time());
+        let mut repair = repair::plan(machine, letter.firing, letter.chain_time());
         repair.runs.retain(is_own);
         // Nothing can be done upstream. Its re-run is refused, and says why.
         if repair.runs.is_empty() && repair.running.is_none() { vec![letter.firing] } else { repair.runs }

@@ -98,7 +98,7 @@ fn collect_occurrences(side: Option<&DiffSide<'_>>, bounds: DiffLimits<'_>) -> C
     let left = side.definition.max_firings.map_or(u64::MAX, |max| max.saturating_sub(side.fired));
     let mut after = bounds.now;
     while (collected.instants.len() as u64) < left {
-        if collected.instants.len() == bounds.limit || bounds.budget.is_over() {
+        if collected.instants.len() == bounds.limit || bounds.budget.is_exhausted() {
             collected.until = after;
             break;
         }
@@ -130,7 +130,10 @@ mod tests {
         let webhook = Webhook::new("http://a");
         let spec = Spec::Every { every: Span::from_secs(60), anchor: Timestamp::EPOCH };
         let definition = Definition::new(vec![spec], Target::Webhook(Box::new(webhook)));
-        (Occurrences::of(&definition, &NoCalendars, &mut ParseCache::default()).unwrap(), definition)
+        (
+            Occurrences::from_definition(&definition, &NoCalendars, &mut ParseCache::default()).unwrap(),
+            definition,
+        )
     }
 
     const fn bounds(budget: &SearchBudget) -> DiffLimits<'_> {

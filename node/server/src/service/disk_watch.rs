@@ -87,7 +87,7 @@ impl DiskWatcher {
         let able = self
             .others
             .iter()
-            .filter(|(node, _)| !fitness.of(*node).is_some_and(NodeFitness::would_stop_jobs));
+            .filter(|(node, _)| !fitness.node(*node).is_some_and(NodeFitness::would_stop_jobs));
         let best = able.copied().max_by_key(|(_, free)| *free);
         let Some((to, free)) = best.filter(|(_, free)| *free >= limit.saturating_add(limit / 10)) else {
             return;

@@ -47,7 +47,7 @@ impl Service {
         self.history_store().firing(machine, id)?.ok_or_else(|| no_such_firing(id))?;
         let repair = self
             .history_store()
-            .with_past_firings(machine, |past| repair::of(machine, id, chain_at(id, past)))?;
+            .with_past_firings(machine, |past| repair::plan(machine, id, chain_at(id, past)))?;
         let name_of =
             |id: &FiringId| Some(&machine.schedule(id.uid)?.name).filter(|name| namespaces.includes(name));
         let target =
@@ -229,7 +229,7 @@ fn first_to_run(
     past: &dyn FiringHistory,
 ) -> Result<FiringId, Problem> {
     let chain_at = chain_at(id, past);
-    let Repair { runs, missing, running } = repair::of(machine, id, chain_at);
+    let Repair { runs, missing, running } = repair::plan(machine, id, chain_at);
     if missing.is_empty() || options.ignore_upstream {
         let other = options
             .if_idle

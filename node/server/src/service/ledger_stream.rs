@@ -182,7 +182,7 @@ impl LedgerStream {
 
     /// Moves the cursor past a page. Returns the event for the reader, if there is one.
     fn take(&mut self, shown: FilteredBatch) -> Option<StreamEvent> {
-        self.cursor = shown.bookmark;
+        self.cursor = shown.cursor;
         let behind = self.lag_event(shown.left).map(StreamEvent::Lagging);
         if shown.rows.is_empty() {
             self.unreported_rows += shown.read;

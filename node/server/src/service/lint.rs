@@ -206,7 +206,7 @@ fn cut_jitter(jitter: Jitter, series: &Occurrences, now: Timestamp) -> Option<Wa
     // A long search means that occurrences are years apart. Jitter is never that long.
     let budget = SearchBudget::up_to(MAX_SEARCH_UNITS / 10);
     let next = |after: Timestamp| {
-        let (_, found) = (!budget.is_over()).then(|| series.next_of(after, &budget))??;
+        let (_, found) = (!budget.is_exhausted()).then(|| series.next_of(after, &budget))??;
         Some(found.at)
     };
     let instants: Vec<Timestamp> =
@@ -268,7 +268,8 @@ fn idle_until(
     budget: &SearchBudget,
 ) -> Option<Timestamp> {
     (0..EXCLUSION_SEARCH_STEPS).try_fold(now, |from, _| {
-        let (_, time) = (!budget.is_over()).then(|| bare.next_of(from - Span::from_millis(1), budget))??;
+        let (_, time) =
+            (!budget.is_exhausted()).then(|| bare.next_of(from - Span::from_millis(1), budget))??;
         if pattern.excludes(time.at) { None } else { Some(pattern.next(time.at)?.at) }
     })
 }
@@ -321,12 +322,13 @@ fn different_rhythms(
         .upstream()
         .iter()
         .filter_map(|name| Some((name, named(name).filter(|it| !it.specs.is_empty())?)));
-    let all: Vec<_> =
-        timed.filter_map(|(name, it)| Some((name, Occurrences::of(it, state, cache).ok()?))).collect();
+    let all: Vec<_> = timed
+        .filter_map(|(name, it)| Some((name, Occurrences::from_definition(it, state, cache).ok()?)))
+        .collect();
     let (budget, mut period) = (SearchBudget::up_to(MAX_SEARCH_UNITS / 10), Period::of(&spec, now, cache)?);
     for _ in (0..COMPARED_PERIODS).filter(|_| all.len() > 1) {
         let next = |series: &Occurrences| series.next_of(period.until - Span::from_millis(1), &budget);
-        let searched = all.iter().take_while(|_| !budget.is_over());
+        let searched = all.iter().take_while(|_| !budget.is_exhausted());
         let times: Vec<_> = searched
             .map(|(name, series)| (next(series).map_or(Timestamp::NEVER, |it| it.1.at), name))
             .collect();

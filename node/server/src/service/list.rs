@@ -12,7 +12,7 @@ use campanile_api::schedule::Schedule as Shown;
 use campanile_api::time::Rfc3339;
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::Phase;
-use campanile_core::health::{self, Judge, Reason, State, Trouble};
+use campanile_core::health::{self, HealthContext, Reason, State, Trouble};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::schedule::{Schedule, ScheduleState};
@@ -66,7 +66,7 @@ impl Service {
             counts.running += has(Condition::Running);
             counts.waiting += has(Condition::Waiting);
             counts.missing += has(Condition::Missing);
-            if let Some(Trouble { reason, .. }) = health::of(context, schedule) {
+            if let Some(Trouble { reason, .. }) = health::evaluate(context, schedule) {
                 *if reason.is_intended() { &mut counts.held } else { &mut counts.unhealthy } += 1;
                 counts.frozen += u64::from(reason == Reason::Frozen);
             }
@@ -169,7 +169,12 @@ fn parse_next_token(given: &str) -> Result<(Timestamp, ScheduleUid), Problem> {
 }
 
 /// Returns true if a schedule has this condition now.
-fn has_condition(machine: &Machine, schedule: &Schedule, condition: Condition, context: Judge<'_>) -> bool {
+fn has_condition(
+    machine: &Machine,
+    schedule: &Schedule,
+    condition: Condition,
+    context: HealthContext<'_>,
+) -> bool {
     match condition {
         Condition::Failing => schedule.consecutive_failures > 0,
         Condition::Late => is_late(schedule),
@@ -181,7 +186,7 @@ fn has_condition(machine: &Machine, schedule: &Schedule, condition: Condition, c
                     .any(|firing| matches!(firing.phase, Phase::Running(_)))
         }
         Condition::Missing => machine.missing_since(schedule).is_some(),
-        Condition::Health(state) => State::of(health::of(context, schedule).as_ref()) == state,
+        Condition::Health(state) => State::of(health::evaluate(context, schedule).as_ref()) == state,
         Condition::Paused => schedule.is_paused(),
         Condition::Waiting => {
             pending::waiting_since(machine, schedule, context.now).is_some()

@@ -17,7 +17,7 @@ use campanile_api::time::Rfc3339;
 use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
-use campanile_core::health::{self, Judge, Reason, Trouble};
+use campanile_core::health::{self, HealthContext, Reason, Trouble};
 use campanile_core::hold;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
@@ -100,7 +100,7 @@ impl Service {
             machine.windows().of(kind, schedule, now).map(|window| Box::new(Maintenance::of(window, now)))
         };
         let context = self.health_context(machine);
-        let condition = health::of(context, schedule);
+        let condition = health::evaluate(context, schedule);
         let detail = condition.as_ref().map(|condition| detail(machine, context, schedule, condition));
         let error = condition.as_ref().and_then(|condition| self.failure_line(machine, condition));
         let status = ScheduleStatus {
@@ -157,9 +157,10 @@ impl Service {
     }
 
     /// Returns the state, the time and the grace period with which this node evaluates health.
-    pub fn health_context<'a>(&self, machine: &'a Machine) -> Judge<'a> {
-        let patience = self.notifier.as_ref().map_or(health::PATIENCE, |notifier| notifier.pace.patience);
-        Judge { state: machine, now: self.now().max(machine.clock()), patience }
+    pub fn health_context<'a>(&self, machine: &'a Machine) -> HealthContext<'a> {
+        let patience =
+            self.notifier.as_ref().map_or(health::GRACE_PERIOD, |notifier| notifier.pace.grace_period);
+        HealthContext { state: machine, now: self.now().max(machine.clock()), grace_period: patience }
     }
 
     /// Returns the occurrences of a definition with the current calendars.
@@ -215,7 +216,7 @@ impl Service {
         let mut cache = ParseCache::default();
         let PreviewParams { specs, exclude, window, .. } = query;
         let state: &MachineState = machine;
-        let series = Occurrences::of_specs(specs, exclude, *window, state, &mut cache)
+        let series = Occurrences::from_specs(specs, exclude, *window, state, &mut cache)
             .map_err(|bad| cannot_evaluate(&bad, specs, exclude))?;
         let after = query.after.unwrap_or(now);
         let (next, is_truncated) =
@@ -223,7 +224,7 @@ impl Service {
         let mut found = lint::check_specs(specs, &mut cache, now);
         if next.is_empty() && !is_truncated && !exclude.is_empty() {
             let message = "the exclusions leave out everything".to_owned();
-            let bare = Occurrences::of_specs(specs, &[], *window, state, &mut cache);
+            let bare = Occurrences::from_specs(specs, &[], *window, state, &mut cache);
             let covered = bare.is_ok_and(|bare| bare.next(after).is_some());
             found.extend(covered.then(|| lint::warning("all_excluded", "/exclude", message)));
         }
@@ -284,7 +285,7 @@ pub(super) fn upcoming(
     let mut next = Vec::with_capacity(count);
     let mut after = after;
     while next.len() < count {
-        if budget.is_over() {
+        if budget.is_exhausted() {
             return (next, true);
         }
         let Some((index, occurrence)) = series.next_of(after, budget) else { break };

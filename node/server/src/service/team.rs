@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use campanile_core::places::Places;
+use campanile_core::places::FairSemaphore;
 use campanile_core::shares::ADMIN;
 use campanile_core::token::Access;
 
@@ -25,7 +25,7 @@ pub(super) fn current() -> Arc<str> {
 
 /// Limits long-lived requests, such as streams and long polls, so that no team can take all slots.
 #[derive(Debug, Clone)]
-pub(super) struct RequestSlots(Arc<Mutex<Places>>);
+pub(super) struct RequestSlots(Arc<Mutex<FairSemaphore>>);
 
 /// A slot of one team, which is released when it is dropped.
 #[derive(Debug)]
@@ -34,14 +34,14 @@ pub(super) struct Slot(RequestSlots, Arc<str>);
 impl RequestSlots {
     /// Creates a pool in which a team gets `max` slots while no other team uses any.
     pub(super) fn new(max: usize) -> Self {
-        Self(Arc::new(Mutex::new(Places::for_one(max))))
+        Self(Arc::new(Mutex::new(FairSemaphore::with_namespace_limit(max))))
     }
 
     /// Returns a slot for the current request, unless its team has used up its quota.
     pub(super) fn try_acquire(&self) -> Option<Slot> {
         let (team, mut places) = (current(), self.lock());
-        (places.room_for(&team) > 0).then(|| {
-            places.take(&team);
+        (places.available(&team) > 0).then(|| {
+            places.acquire(&team);
             Slot(self.clone(), team)
         })
     }
@@ -50,14 +50,14 @@ impl RequestSlots {
         self.lock().taken()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Places> {
+    fn lock(&self) -> MutexGuard<'_, FairSemaphore> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.0.lock().give_back(&self.1);
+        self.0.lock().release(&self.1);
     }
 }
 

@@ -168,7 +168,7 @@ fn never_fires(
 /// Returns the occurrences of a definition without its exclusions.
 pub(super) fn without_exclusions(state: &MachineState, definition: &Definition) -> Option<Occurrences> {
     let mut cache = campanile_core::occurrences::ParseCache::default();
-    Occurrences::of_specs(&definition.specs, &[], *definition.window, state, &mut cache).ok()
+    Occurrences::from_specs(&definition.specs, &[], *definition.window, state, &mut cache).ok()
 }
 
 /// Returns the problem that this node cannot evaluate a spec or an exclusion.
@@ -178,12 +178,12 @@ pub(super) fn cannot_evaluate(bad: &SpecError, specs: &[Spec], exclude: &[Exclus
 
 fn field_error(bad: &SpecError, specs: &[Spec], exclude: &[Exclusion]) -> FieldError {
     let (list, field) = match bad.list {
-        SpecList::Specs => ("specs", specs.get(bad.place).map(spec_field)),
-        SpecList::Exclude => ("exclude", exclude.get(bad.place).map(exclusion_field)),
+        SpecList::Specs => ("specs", specs.get(bad.index).map(spec_field)),
+        SpecList::Exclude => ("exclude", exclude.get(bad.index).map(exclusion_field)),
     };
     let field = field.map(|field| format!("/{field}")).unwrap_or_default();
     FieldError {
-        pointer: format!("/{list}/{}{field}", bad.place),
+        pointer: format!("/{list}/{}{field}", bad.index),
         detail: bad.error.detail.clone(),
         hint: bad.error.hint.clone(),
         column: bad.error.column,

@@ -60,7 +60,7 @@ impl Reports<'_> {
         let mut lanes = Vec::with_capacity(schedules.len());
         for (schedule, marks) in schedules.into_iter().zip(marks) {
             let mut planned = UpcomingCounts::empty(grid.count);
-            if to > now && !budget.is_over() {
+            if to > now && !budget.is_exhausted() {
                 self.add_planned(machine, &grid, now, schedule, &budget, &mut planned);
             }
             lanes.push(Lane {

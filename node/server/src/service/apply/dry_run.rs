@@ -87,7 +87,7 @@ impl Service {
         let sides = [&old, &new]
             .map(|side| side.as_ref().map(|(series, definition)| DiffSide { series, definition, fired }));
         let [from, to] = diff::without_paused(current, definition.map(|definition| &**definition), sides);
-        let may_search = !bounds.budget.is_over();
+        let may_search = !bounds.budget.is_exhausted();
         let next = new.as_ref().filter(|(_, definition)| may_search && !definition.paused).map_or_else(
             Vec::new,
             |(series, definition)| {
