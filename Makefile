@@ -217,7 +217,7 @@ bench-peers:
 	go -C cluster-tests/peers run . -campanile "$(abspath $(or $(BINARY),target/release/campanile))" -nats "$(abspath $(NATS))" $(LOADS)
 
 SIM := -p campanile-cluster-tests --bin sim
-DETERMINISM := -p campanile-cluster-tests --test simulation same_seed -- --nocapture
+DETERMINISM := -p campanile-cluster-tests --test cluster_tests simulation::same_seed -- --nocapture
 
 # Complete nodes with a simulated network, disks and clocks. docs/development/simulation.md lists MINUTES, THREADS, FAULTS and
 # the other variables.
@@ -241,15 +241,15 @@ soak:
 
 # Replicas of the state machine in one thread apply one log in random batches and must stay equal.
 model:
-	SEEDS=$(RUNS) $(CARGO) test --release --locked -p campanile-core --test model -- --nocapture
+	SEEDS=$(RUNS) $(CARGO) test --release --locked -p campanile-core --test core_tests model:: -- --nocapture
 
 random:
-	SEQUENCES=$(or $(SEQUENCES),$(if $(SEED),1,100000)) $(CARGO) test --release --locked -p campanile-core --test transcripts random -- --nocapture
+	SEQUENCES=$(or $(SEQUENCES),$(if $(SEED),1,100000)) $(CARGO) test --release --locked -p campanile-core --test core_tests transcripts::random -- --nocapture
 
 # Each bug must violate the invariant that cluster-tests/src/sim/mutants.rs expects of it.
 mutants:
 	@MUTANT="$(or $(MUTANTS),all)" SEEDS=$(SEEDS) MINUTES=$(or $(MINUTES),3) $(CARGO) run --release --locked $(SIM) --features mutants
-	$(if $(filter all,$(MUTANTS)),$(CARGO) test --release --locked -p campanile-core --features mutants --test transcripts known_bugs -- --nocapture)
+	$(if $(filter all,$(MUTANTS)),$(CARGO) test --release --locked -p campanile-core --features mutants --test core_tests known_bugs -- --nocapture)
 
 newcomer: ui
 	@echo "Building Campanile (some minutes the first time) ..."
@@ -267,8 +267,8 @@ fuzz-api:
 	@cluster-tests/fuzz-api.sh target/demo/campanile
 
 crash-tests:
-	KILLS=$(KILLS) CUTS=$(CUTS) $(CARGO) test --locked -p campanile-storage --test log_faults -- --nocapture
-	KILLS=$(KILLS) $(CARGO) test --locked -p campanile-cluster-tests --test cluster at_most_once -- --nocapture
+	KILLS=$(KILLS) CUTS=$(CUTS) $(CARGO) test --locked -p campanile-storage --test storage_tests log_faults:: -- --nocapture
+	KILLS=$(KILLS) $(CARGO) test --locked -p campanile-cluster-tests --test cluster_tests cluster::at_most_once -- --nocapture
 
 # SCENARIOS="delay stop" runs those whose names begin so. The scenarios with wrong disks need no namespaces, and are also
 # part of `make test`.
@@ -276,7 +276,7 @@ network-faults:
 	@.ci/setup cc ip
 	@$(CARGO) test --workspace --locked --quiet --no-run
 	CAMPANILE_BINARY=$(abspath $(or $(BINARY),target/debug/campanile)) target/debug/examples/network-faults $(SCENARIOS)
-	$(if $(SCENARIOS),,$(CARGO) test --workspace --locked --quiet --test cluster wrong_disks)
+	$(if $(SCENARIOS),,$(CARGO) test --workspace --locked --quiet --test cluster_tests cluster::wrong_disks)
 
 # Known vulnerabilities. Not part of `check`, because it downloads the advisory database.
 audit:

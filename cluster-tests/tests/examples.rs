@@ -6,11 +6,8 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
-#[path = "examples/language.rs"]
 mod language;
-#[path = "examples/process.rs"]
 mod process;
-#[path = "examples/recorded_requests.rs"]
 mod recorded_requests;
 
 use std::time::Duration;

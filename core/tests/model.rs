@@ -1,12 +1,10 @@
 //! Model runs. The same user operations lead to the same decisions under different leaders, ticks, restarts and clock
 //! steps. Replicas that apply one log in different batches end in the same state.
 //!
-//! `SEEDS=1000 cargo test -p campanile-core --release --test model -- --nocapture` runs more seeds. Each failure prints
+//! `SEEDS=1000 cargo test -p campanile-core --release --test core_tests model:: -- --nocapture` runs more seeds. Each failure prints
 //! its seed, and `SEED=n` runs it alone.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)]
-
-mod world;
 
 use std::collections::BTreeMap;
 
@@ -15,7 +13,7 @@ use campanile_core::invariant;
 use campanile_core::machine::Machine;
 use campanile_core::snapshot::MachineSnapshot;
 
-use world::{Decided, Dice, World, history};
+use crate::world::{Decided, Dice, World, history};
 
 /// Returns the seeds of this run: a fixed range, more by `SEEDS`, or one by `SEED`.
 fn seeds() -> Vec<u64> {

@@ -1,7 +1,7 @@
 //! Measures the cost of a lease and of a send while 100,000 firings wait. The test prints the figures and asserts, with
 //! a wide margin, only that the cost does not grow with the backlog.
 //!
-//! `cargo test -p campanile-core --test queue_speed -- --nocapture` prints them.
+//! `cargo test -p campanile-core --test core_tests queue_speed:: -- --nocapture` prints them.
 
 #![allow(
     clippy::unwrap_used,
@@ -9,8 +9,6 @@
     clippy::print_stdout,
     reason = "a test that measures reads the clock"
 )]
-
-mod stopwatch;
 
 use std::sync::Arc;
 

@@ -1,10 +1,7 @@
 //! The pages `docs/reference/{http-api,cli,configuration,metrics}.md` are generated from the program. These tests fail when a
-//! committed page is not current; `DOCS_UPDATE=1 cargo test -p campanile --test reference` writes them again.
+//! committed page is not current; `DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::` writes them again.
 
 #![allow(clippy::unwrap_used)]
-
-mod ports;
-mod serve_support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -13,8 +10,8 @@ use std::path::Path;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use ports::free_port;
-use serve_support::{Running, tls_config};
+use crate::ports::free_port;
+use crate::serve_support::{Running, tls_config};
 
 /// Compares a page with the committed one, or writes it.
 #[track_caller]
@@ -29,7 +26,7 @@ fn check(name: &str, title: &str, introduction: &str, body: &str) {
     }
     assert!(
         std::fs::read_to_string(&path).unwrap_or_default() == page,
-        "docs/reference/{name} is not current; run DOCS_UPDATE=1 cargo test -p campanile --test reference"
+        "docs/reference/{name} is not current; run DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::"
     );
 }
 
@@ -194,19 +191,19 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// Runs one firing of a queue and schedules backups, because some metrics are missing without that.
 fn run_a_job(api: u16) {
-    serve_support::send(
+    crate::serve_support::send(
         api,
         "PUT",
         "/v1/schedules/ops/backup",
         r#"{"specs": [], "target": {"backup": {"to": "/b"}}}"#,
     );
     let schedule = r#"{"specs": [{"cron": "0 0 1 1 *"}], "target": {"queue": {"name": "batch"}}}"#;
-    serve_support::send(api, "PUT", "/v1/schedules/shop/report", schedule);
-    serve_support::send(api, "POST", "/v1/schedules/shop/report/trigger", "{}");
-    let leased = serve_support::send(api, "POST", "/v1/queues/batch/lease", r#"{"worker": "w"}"#);
+    crate::serve_support::send(api, "PUT", "/v1/schedules/shop/report", schedule);
+    crate::serve_support::send(api, "POST", "/v1/schedules/shop/report/trigger", "{}");
+    let leased = crate::serve_support::send(api, "POST", "/v1/queues/batch/lease", r#"{"worker": "w"}"#);
     let leased: Value = serde_json::from_str(&leased).unwrap();
     let path = format!("/v1/leases/{}/settle", leased[0]["lease"].as_str().unwrap());
-    serve_support::send(api, "POST", &path, r#"{"outcome": "succeeded"}"#);
+    crate::serve_support::send(api, "POST", &path, r#"{"outcome": "succeeded"}"#);
 }
 
 #[test]
@@ -215,7 +212,7 @@ fn the_page_of_the_metrics_is_current() {
     let (api, peer) = (free_port(), free_port());
     let _node = Running::start(&tls_config(dir.path(), &dir.path().join("data"), api, peer), api);
     run_a_job(api);
-    let page = serve_support::get(api, "/metrics");
+    let page = crate::serve_support::get(api, "/metrics");
     let mut rows: BTreeMap<&str, (&str, &str, BTreeSet<&str>)> = BTreeMap::new();
     for line in page.lines() {
         if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|line| line.split_once(' ')) {

@@ -1,20 +1,18 @@
 //! The peer port under attack, and behind a slow or forwarding network.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod cluster;
-
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::cluster::proxy::Proxy;
+use crate::cluster::{Cluster, Disk, dialer, hello, poll, within};
 use bytes::Bytes;
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::{CallError, Target};
 use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
 use campanile_raft::{Consensus, Peer};
-use cluster::proxy::Proxy;
-use cluster::{Cluster, Disk, dialer, hello, poll, within};
 use http_body_util::Empty;
 use hyper::body::Incoming;
 use hyper::server::conn::http2;

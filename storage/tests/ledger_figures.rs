@@ -1,4 +1,4 @@
-//! Measures the ledger: `ROWS=3000000 cargo test --release -p campanile-storage --test ledger_figures -- --nocapture`.
+//! Measures the ledger: `ROWS=3000000 cargo test --release -p campanile-storage --test storage_tests ledger_figures:: -- --nocapture`.
 //!
 //! Without `ROWS`, does a small run, which checks that the measurement works.
 #![allow(clippy::unwrap_used, clippy::print_stderr)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::frozen::{self, List};
+use crate::compat::frozen::{self, List};
 
 #[test]
 fn no_command_or_flag_was_removed_and_none_became_required() {

@@ -7,7 +7,7 @@ use campanile_cluster_tests::binary::campanile;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::frozen::{self, Release};
+use crate::compat::frozen::{self, Release};
 
 /// Returns a folder with `ca.pem`, and with `127.0.0.1.pem` and its key. Frozen certificates would expire.
 pub(crate) fn certificates() -> TempDir {

@@ -13,8 +13,8 @@ use campanile_raft::types::Payload;
 use campanile_storage::log::{LogStore, SledLog};
 use campanile_storage::snapshot::SnapshotDir;
 
-use crate::frozen::{self, Release};
-use crate::stored_data::directories;
+use crate::compat::frozen::{self, Release};
+use crate::compat::stored_data::directories;
 
 #[test]
 fn the_logs_use_every_command_and_reply_that_their_release_can_write() {

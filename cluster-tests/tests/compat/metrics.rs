@@ -7,8 +7,8 @@ use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::poll_until;
 use serde_json::json;
 
-use crate::configuration::certificates;
-use crate::frozen::{self, List};
+use crate::compat::configuration::certificates;
+use crate::compat::frozen::{self, List};
 
 #[tokio::test]
 async fn no_metric_or_label_was_removed() {

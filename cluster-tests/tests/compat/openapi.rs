@@ -8,7 +8,7 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::seed::Seed;
 use serde_json::{Value, json};
 
-use crate::frozen;
+use crate::compat::frozen;
 
 const UPPER_LIMITS: [&str; 4] = ["maximum", "maxLength", "maxItems", "maxProperties"];
 const LOWER_LIMITS: [&str; 4] = ["minimum", "minLength", "minItems", "minProperties"];

@@ -24,7 +24,7 @@ use campanile_cluster_tests::frozen_program::assert_sdk_is_below;
 use campanile_cluster_tests::seed::Seed;
 use tempfile::TempDir;
 
-use crate::frozen;
+use crate::compat::frozen;
 
 #[tokio::test]
 async fn the_rust_programs_work() {

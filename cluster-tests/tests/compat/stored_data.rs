@@ -21,7 +21,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::frozen::{self, Release};
+use crate::compat::frozen::{self, Release};
 
 /// The directory from which the backup and the export were taken.
 const FULL: &str = "snapshot-and-log";

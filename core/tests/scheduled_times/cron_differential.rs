@@ -5,7 +5,7 @@
 
 use std::iter::successors;
 
-use crate::cron_reference::{Reference, ZONES, changes, spec};
+use crate::scheduled_times::cron_reference::{Reference, ZONES, changes, spec};
 use crate::seed::seed_and_cases;
 use campanile_core::cron::{Cron, CronSpec, DstEffect, Occurrence, known_zone};
 use campanile_core::time::Timestamp;

@@ -4,7 +4,7 @@
 //! proptest prints the seed and the smallest failing case. PROPTEST_CASES=20000 runs more cases.
 #![allow(clippy::expect_used, clippy::unwrap_used)]
 
-use crate::cron_reference::{Reference, ZONES, changes, spec};
+use crate::scheduled_times::cron_reference::{Reference, ZONES, changes, spec};
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, Occurrence};
 use campanile_core::time::Timestamp;
 use proptest::prelude::*;

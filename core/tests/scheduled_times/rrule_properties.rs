@@ -1,7 +1,7 @@
 //! Compares recurrence rules with a reference that checks every day, and `next`, `prev` and `count` with each other.
 #![allow(clippy::expect_used, clippy::cast_possible_truncation)]
 
-use crate::rrule_reference::{Every, Plain, instants};
+use crate::scheduled_times::rrule_reference::{Every, Plain, instants};
 use campanile_core::cron::{DstGap, DstOverlap};
 use campanile_core::rrule::{RRuleSpec, Rule};
 use campanile_core::time::Timestamp;

@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::transcript::script;
+use crate::transcripts::transcript::script;
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap};
 
 /// Creates a test for each name. The name begins with the id of its report, which is also the name of the transcript.

@@ -6,7 +6,7 @@ use campanile_core::event::{AfterAttempt, Event, Subject};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::hold::{Kind, Timers, Times};
 
-use crate::transcript::Runner;
+use crate::transcripts::transcript::Runner;
 
 /// What becomes of each kind of work. `-` is a pair that cannot occur.
 ///

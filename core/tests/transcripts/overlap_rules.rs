@@ -1,14 +1,14 @@
 //! Overlap rules under random edits, removals, triggers, cancellations and lost workers. No firing waits without a
 //! reason, and no two firings run together against the rules. Once the load stops, every firing runs.
 //!
-//! `SEEDS=5000 cargo test -p campanile-core --test transcripts overlap_rules` runs more seeds, `SEED=n` runs one. Each failure prints its
+//! `SEEDS=5000 cargo test -p campanile-core --test core_tests transcripts::overlap_rules` runs more seeds, `SEED=n` runs one. Each failure prints its
 //! seed.
 
 #![allow(clippy::print_stdout)]
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::transcript::Runner;
+use crate::transcripts::transcript::Runner;
 use campanile_core::cron::timestamp_text;
 use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use campanile_core::id::ScheduleUid;

@@ -1,6 +1,6 @@
 //! Random transcripts with every operation and every option, on tiny tables.
 //!
-//! A sequence is a script that [`generate`] writes line by line, while it runs. [`crate::transcript::audit`] checks each log
+//! A sequence is a script that [`generate`] writes line by line, while it runs. [`crate::transcripts::transcript::audit`] checks each log
 //! entry. Snapshots are encoded, loaded and compared often. At the end, all work must come to an end, and `verify` must accept
 //! the ledger. A failure is shrunk to a short script for `testscripts/`.
 //!
@@ -16,9 +16,9 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Mutex;
 use std::thread;
 
-use crate::dice::Dice;
-use crate::transcript::Runner;
-use crate::transcript::audit::{Case, all_cases};
+use crate::transcripts::transcript::Runner;
+use crate::transcripts::transcript::audit::{Case, all_cases};
+use crate::world::dice::Dice;
 use generate::Generator;
 
 /// The number of sequences without `SEQUENCES`. They reach every case.

@@ -3,8 +3,8 @@
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringResult};
 
-use crate::transcript::verbs::firing_words;
-use crate::transcript::{Runner, shown};
+use crate::transcripts::transcript::verbs::firing_words;
+use crate::transcripts::transcript::{Runner, shown};
 
 const JOBS: [&str; 3] = ["etl/extract", "etl/load", "etl/report"];
 

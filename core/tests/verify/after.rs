@@ -9,8 +9,8 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::WriteTarget;
 use campanile_core::verify::ViolationKind;
 
-use crate::ledger::{Ledger, verify};
-use crate::sample_ledger::{Story, every, from_specs, s, write_target};
+use crate::verify::ledger::{Ledger, verify};
+use crate::verify::sample_ledger::{Story, every, from_specs, s, write_target};
 
 /// `a` succeeds at 10 s and `b` at 15 s. Then `report` starts. Returns the ledger, and the places of the two joins.
 fn story() -> (Ledger, [usize; 2]) {

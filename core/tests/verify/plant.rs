@@ -5,8 +5,8 @@ use campanile_core::id::{Epoch, FencingToken, Revision, ScheduleUid};
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::ViolationKind;
 
-use crate::ledger::Ledger;
-use crate::sample_ledger::s;
+use crate::verify::ledger::Ledger;
+use crate::verify::sample_ledger::s;
 
 const SECOND: Span = Span::from_secs(1);
 

@@ -13,9 +13,9 @@ use campanile_core::spec::{CronSpec, Spec};
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{MAX_VIOLATIONS, Scope, Verifier, Violation, ViolationKind};
 
-use crate::ledger::{push_all, verify, verify_in};
-use crate::plant::{PLANTED, find, fire_in_pause, fired, started};
-use crate::sample_ledger::{Story, every, from_specs, s, write_target};
+use crate::verify::ledger::{push_all, verify, verify_in};
+use crate::verify::plant::{PLANTED, find, fire_in_pause, fired, started};
+use crate::verify::sample_ledger::{Story, every, from_specs, s, write_target};
 
 #[test]
 fn every_injected_violation_is_named() {

@@ -17,7 +17,7 @@ use campanile_core::query;
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
 
-use crate::ledger::Ledger;
+use crate::verify::ledger::Ledger;
 
 /// A machine, its leader, and the rows so far.
 pub struct Story {
@@ -81,7 +81,7 @@ impl Story {
         story.lead(s(75));
         story.tick_and_work(s(80));
         story.tick_and_work(s(130));
-        let nothing = crate::ledger::NoPast;
+        let nothing = crate::verify::ledger::NoPast;
         let ahead =
             story.planner.set_watermark(&story.machine, s(135), write_target(), s(165), &nothing).unwrap();
         story.commit(s(135), ahead);

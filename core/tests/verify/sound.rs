@@ -10,8 +10,8 @@ use campanile_core::plan::PlannerOptions;
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{Report, Scope, Verifier};
 
-use crate::ledger::{Ledger, ledger_of, push_all, verify, verify_in};
-use crate::wide::wide;
+use crate::verify::ledger::{Ledger, ledger_of, push_all, verify, verify_in};
+use crate::verify::wide::wide;
 use crate::world::{Dice, World, history};
 
 /// Returns the seeds of this run: a fixed range, more by `SEEDS`, or one by `SEED`.

@@ -1,7 +1,7 @@
 //! Measures the cost of verifying a firing. The test prints the figure and asserts only that it does not grow with the
 //! length of the ledger.
 //!
-//! `FIRINGS=10000000 cargo test -p campanile-core --release --test verify speed -- --nocapture` measures a long ledger.
+//! `FIRINGS=10000000 cargo test -p campanile-core --release --test core_tests verify::speed -- --nocapture` measures a long ledger.
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::definition::ScheduleName;
@@ -12,7 +12,7 @@ use campanile_core::id::{AttemptNumber, FencingToken, LogIndex, NodeId, RerunNum
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{RowPosition, Scope, Verifier};
 
-use crate::sample_ledger::{every, s};
+use crate::verify::sample_ledger::{every, s};
 
 use crate::stopwatch::Stopwatch;
 

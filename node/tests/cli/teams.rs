@@ -6,8 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Timestamp;
 
+use crate::cli::real_node::RealNode;
 use crate::cli_support::{cli, cli_reading};
-use crate::real_node::RealNode;
 
 #[test]
 fn every_list_is_accepted_by_a_real_node() {

@@ -5,10 +5,10 @@
 use campanile_cli::ExitStatus;
 use serde_json::json;
 
+use crate::cli::real_node::RealNode;
 use crate::cli_support::{
     CommandOutput, Node, cli, cli_at_terminal, cli_reading, dead_url, json_response, problem,
 };
-use crate::real_node::RealNode;
 
 const NIGHTLY: [&str; 3] =
     ["billing/invoice-run-for-europe", "customers/dedupe-all-contacts", "operations/backup-database"];

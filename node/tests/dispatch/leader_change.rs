@@ -6,9 +6,9 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringResult};
 
-use super::fake_cluster::faults::Fault;
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{HIGH_LIMITS, TestCluster, in_time, on_demand};
+use crate::fake_cluster::faults::Fault;
 
 fn started_attempts(events: &[Event]) -> usize {
     events.iter().filter(|event| matches!(event, Event::AttemptStarted { .. })).count()

@@ -10,9 +10,9 @@ use campanile_core::definition::Delivery;
 use campanile_core::event::Event;
 use campanile_server::lease_commands;
 
-use super::fake_cluster::faults::Fault;
 use super::receiver::{ReceivedRequest, Receiver, ok};
 use super::test_cluster::{HIGH_LIMITS, TestCluster, in_time, on_demand, with_policy};
+use crate::fake_cluster::faults::Fault;
 
 /// Returns how often each firing arrived.
 fn times(requests: &[ReceivedRequest]) -> BTreeMap<String, usize> {

@@ -33,9 +33,9 @@ use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
-use super::fake_cluster::leader::Leader;
-use super::fake_cluster::log::Log;
-use super::fake_cluster::node::{Members, Node};
+use crate::fake_cluster::leader::Leader;
+use crate::fake_cluster::log::Log;
+use crate::fake_cluster::node::{Members, Node};
 
 /// Timeout of a test. Much longer than any test takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(30);

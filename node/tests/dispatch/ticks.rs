@@ -8,9 +8,9 @@ use campanile_core::event::Event;
 use campanile_core::id::ScheduleUid;
 use campanile_core::time::Timestamp;
 
-use super::fake_cluster::faults::Fault;
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{TestCluster, every_second, in_time, on_demand};
+use crate::fake_cluster::faults::Fault;
 
 /// Number of schedules. Each has its own millisecond of the second, so there are many small ticks.
 const SCHEDULES: i64 = 40;

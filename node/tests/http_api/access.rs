@@ -10,7 +10,7 @@ use campanile_server::http::{AppState, RequestInfo, router};
 use futures_util::FutureExt;
 use serde_json::json;
 
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 /// Returns an authenticator for the token `right` of an administrator, and for tokens such as `read` and `write@a`: a scope,
 /// and the only namespace of the user.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use campanile_core::id::LogIndex;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Fault, minutely, schedule};
+use crate::http_api::fake::{Api, Fault, minutely, schedule};
 
 /// Returns a schedule of a set.
 fn named(name: &str, every: &str) -> Value {

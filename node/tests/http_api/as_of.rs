@@ -7,7 +7,7 @@ use campanile_core::command::{Operation, WriteCheckpoint};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::fake::{Api, minutely, schedule};
 
 /// Returns a schedule without the fields that exist only for the current state.
 fn comparable(schedule: &Value) -> Value {

@@ -14,7 +14,7 @@ use campanile_server::auth::Principal;
 use futures_util::FutureExt;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, schedule};
+use crate::http_api::fake::{Api, schedule};
 
 fn request(by: &str) -> RequestMeta {
     RequestMeta {

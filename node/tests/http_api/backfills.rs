@@ -5,7 +5,7 @@ use campanile_core::cron::parse_timestamp;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 /// Returns a schedule that runs every minute. In the last hour, only the last minute ran; the others were too late.
 async fn an_hour_missed() -> Api {

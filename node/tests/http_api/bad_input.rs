@@ -4,7 +4,7 @@ use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::fake::{Api, minutely, schedule};
 
 const REJECT: &str = include_str!("../../../core/tests/data/reject.tsv");
 

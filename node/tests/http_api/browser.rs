@@ -6,8 +6,8 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Request};
 use tower::ServiceExt;
 
-use crate::access::{authenticator, with};
-use crate::fake::{Api, minutely};
+use crate::http_api::access::{authenticator, with};
+use crate::http_api::fake::{Api, minutely};
 
 /// The headers of every response.
 const HEADERS: [(&str, &str); 8] = [

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::fake::{Api, schedule};
+use crate::http_api::fake::{Api, schedule};
 
 const PATH: &str = "/v1/calendars/holidays";
 const ICAL: &str = "BEGIN:VCALENDAR\r\nVERSION:2.0\r\nX-WR-CALNAME:Feiertage\r\nBEGIN:VEVENT\r\nDTSTART;VALUE=DATE:20261225\r\n\

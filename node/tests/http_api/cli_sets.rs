@@ -5,7 +5,7 @@ use std::path::Path;
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
-use crate::export::Served;
+use crate::http_api::export::Served;
 
 const TARGET: &str = "target: {webhook: {url: 'http://h/x'}}\n";
 

@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::access::authenticator;
-use crate::fake::Api;
+use crate::http_api::access::authenticator;
+use crate::http_api::fake::Api;
 
 const REQUEST: &str = "GET /v1/whoami HTTP/1.1\r\nHost: localhost\r\n\r\n";
 const WITH_TOKEN: &str = "GET /v1/whoami HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer right\r\n\r\n";

@@ -4,7 +4,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request};
 use tower::ServiceExt;
 
-use crate::fake::Api;
+use crate::http_api::fake::Api;
 
 const FILES: [&str; 3] = ["/", "/app.js", "/app.css"];
 

@@ -4,7 +4,7 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Fault, minutely};
+use crate::http_api::fake::{Api, Fault, minutely};
 
 /// Returns a cluster with `count` failed firings of `a/b`. The last one has just failed.
 async fn cluster(count: u64) -> Api {

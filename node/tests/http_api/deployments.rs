@@ -3,9 +3,9 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::access::authenticator;
-use crate::fake::{Api, Response, minutely};
-use crate::timers::{column, items};
+use crate::http_api::access::authenticator;
+use crate::http_api::fake::{Api, Response, minutely};
+use crate::http_api::timers::{column, items};
 
 const DEPLOYMENTS: &str = "/v1/applications/a/shop/deployments";
 

@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::fake::{Api, minutely, schedule};
 
 const DRY: &str = "/v1/schedules/a/b?dry_run=true";
 

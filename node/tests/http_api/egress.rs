@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 fn calling(url: &str) -> Value {
     let mut body = minutely();

@@ -12,7 +12,7 @@ use campanile_core::id::{NodeId, Term};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::fake::{Api, minutely, schedule};
 
 /// Returns a leader with the minutely schedule `a/b`.
 async fn with(change: Value) -> Api {

@@ -9,7 +9,7 @@ use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
 use crate::cli_support::{CommandOutput, cli_reading};
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 /// Fields that responses add, or that are part of the path.
 const OTHER_FIELDS: [&str; 8] =

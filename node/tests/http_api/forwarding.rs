@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Fault, minutely, schedule};
+use crate::http_api::fake::{Api, Fault, minutely, schedule};
 
 #[tokio::test]
 async fn a_follower_returns_the_same_responses_to_writes_as_the_leader() {

@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, schedule};
+use crate::http_api::fake::{Api, schedule};
 
 /// A job at 02:00, one that runs after it, and a freeze from 01:00 to 03:00.
 async fn frozen_night(catch_up: bool) -> Api {

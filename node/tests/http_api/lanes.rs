@@ -4,8 +4,8 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely};
-use crate::timeline::{WINDOW, twenty_minutes, twenty_minutes_of};
+use crate::http_api::fake::{Api, minutely};
+use crate::http_api::timeline::{WINDOW, twenty_minutes, twenty_minutes_of};
 
 /// Returns bucket, state and count of each mark in a lane.
 fn marks(lane: &Value) -> Vec<(u64, &str, u64)> {

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::access::authenticator;
-use crate::fake::{Api, minutely};
-use crate::timers::{SCHEDULE, advance, cluster, column, items, lease_all, set, task};
+use crate::http_api::access::authenticator;
+use crate::http_api::fake::{Api, minutely};
+use crate::http_api::timers::{SCHEDULE, advance, cluster, column, items, lease_all, set, task};
 
 const SETTLE: &str = "/v1/queues/batch/settle";
 

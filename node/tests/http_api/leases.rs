@@ -8,7 +8,7 @@ mod traces;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Fault, Response, schedule};
+use crate::http_api::fake::{Api, Fault, Response, schedule};
 
 /// Returns a schedule that puts a firing into the queue `batch` each minute.
 fn queued() -> Value {
@@ -244,7 +244,7 @@ async fn a_worker_loses_a_cancelled_firing_and_must_stop_a_replaced_one() {
 #[tokio::test]
 async fn a_worker_cannot_extend_or_settle_an_attempt_of_a_node() {
     let api = Api::leader();
-    api.put("/v1/schedules/a/b", &crate::fake::minutely()).await;
+    api.put("/v1/schedules/a/b", &crate::http_api::fake::minutely()).await;
     fire(&api);
     let attempts = api.log.begin();
     let firing = attempts[0].firing.to_string();

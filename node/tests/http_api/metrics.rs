@@ -7,7 +7,7 @@ use campanile_server::metrics::{
 };
 use serde_json::json;
 
-use crate::fake::{Api, START, minutely};
+use crate::http_api::fake::{Api, START, minutely};
 
 /// Returns the value of a series, or `None` if there is none.
 fn value(api: &Api, series: &str) -> Option<f64> {

@@ -19,7 +19,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::fake::{Api, Response};
+use crate::http_api::fake::{Api, Response};
 
 const OWN: &str = "heron";
 const FOREIGN: &str = "zebra";

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::fake::Api;
-use crate::timers::{SCHEDULE, advance, items, lease_all, settle};
+use crate::http_api::fake::Api;
+use crate::http_api::timers::{SCHEDULE, advance, items, lease_all, settle};
 
 fn one_off(at: &str) -> Value {
     json!({"specs": [{"at": at}], "after_completion": "delete", "target": {"queue": {"name": "batch"}}})

@@ -7,7 +7,7 @@ use axum::http::Request;
 use serde_json::Value;
 use tower::ServiceExt;
 
-use crate::fake::Api;
+use crate::http_api::fake::Api;
 
 #[test]
 fn the_committed_document_matches_the_handlers() {
@@ -20,7 +20,7 @@ fn the_committed_document_matches_the_handlers() {
     assert!(
         committed == generated,
         "node/tests/openapi.json does not match the handlers; if the change is intended (v1 allows only additions), run\n\
-         OPENAPI_UPDATE=1 cargo test -p campanile --test http_api openapi"
+         OPENAPI_UPDATE=1 cargo test -p campanile --test node_tests http_api::openapi"
     );
 }
 

@@ -6,8 +6,8 @@ use campanile_core::id::{NodeId, Term};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::export::Served;
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::export::Served;
+use crate::http_api::fake::{Api, minutely, schedule};
 
 /// Leaves the cluster without a leader for a while. Then `node` leads.
 fn change_leader(api: &Api, node: u64, duration: Span) {

@@ -8,8 +8,8 @@ use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::cli_support::{Node, ScriptedResponse, json_response, problem};
-use crate::export::Served;
-use crate::fake::{Api, Response, minutely};
+use crate::http_api::export::Served;
+use crate::http_api::fake::{Api, Response, minutely};
 
 const BYTES: [(&str, &str); 1] = [("content-type", "application/octet-stream")];
 

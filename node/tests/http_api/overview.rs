@@ -4,8 +4,8 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::access::authenticator;
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::access::authenticator;
+use crate::http_api::fake::{Api, minutely, schedule};
 
 /// Returns a node with one schedule for each status.
 async fn all_statuses() -> Api {

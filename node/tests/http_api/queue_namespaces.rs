@@ -3,8 +3,8 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::access::authenticator;
-use crate::fake::{Api, Response, minutely};
+use crate::http_api::access::authenticator;
+use crate::http_api::fake::{Api, Response, minutely};
 
 /// Sends a request as `right`, the admin, or as a user such as `write@a`.
 async fn send(api: &Api, user: &str, method: &str, path: &str, body: &Value) -> Response {

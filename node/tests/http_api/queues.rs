@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, schedule};
+use crate::http_api::fake::{Api, schedule};
 
 const PATH: &str = "/v1/queues/batch";
 

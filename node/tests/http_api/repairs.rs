@@ -4,7 +4,7 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, schedule};
+use crate::http_api::fake::{Api, schedule};
 
 /// `a/extract` has failed on the first day, so `a/load` and `a/report` have not run. It is the second day.
 async fn broken_chain() -> Api {

@@ -4,7 +4,7 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Response, minutely};
+use crate::http_api::fake::{Api, Response, minutely};
 
 /// Returns a minutely schedule with this overlap policy and one firing.
 async fn one_fired(overlap: &str) -> (Api, Value) {

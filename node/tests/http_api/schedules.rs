@@ -5,7 +5,7 @@ use campanile_core::format::FormatVersion;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Response, minutely, schedule};
+use crate::http_api::fake::{Api, Response, minutely, schedule};
 
 #[tokio::test]
 async fn a_schedule_is_created_read_replaced_and_removed() {

@@ -12,8 +12,8 @@ use campanile_server::peer::forward_frame::{ForwardedRequest, ForwardedResponse,
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::access::authenticator;
-use crate::fake::{Api, minutely};
+use crate::http_api::access::authenticator;
+use crate::http_api::fake::{Api, minutely};
 
 const SCOPES: [&str; 9] =
     ["read", "operate", "write", "metrics", "worker", "worker:batch", "worker:other", "backup", "admin"];

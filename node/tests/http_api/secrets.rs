@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Response, schedule};
+use crate::http_api::fake::{Api, Response, schedule};
 
 const PATH: &str = "/v1/secrets/hook";
 /// Two secrets for tests. The first one is "campanile-tests-first-key-000001".

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 use tower::ServiceExt;
 
-use crate::fake::{Api, KEEPALIVE_INTERVAL, minutely};
+use crate::http_api::fake::{Api, KEEPALIVE_INTERVAL, minutely};
 
 /// Reads a stream block by block.
 struct Reader {

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use crate::cli_support::{
     CommandOutput, Node, ScriptedResponse, cli, dead_url, exit_of, json_response, problem,
 };
-use crate::export::Served;
-use crate::fake::{Api, minutely};
+use crate::http_api::export::Served;
+use crate::http_api::fake::{Api, minutely};
 
 fn client(urls: &[String]) -> Client {
     let endpoints = urls.iter().map(|url| Endpoint::parse(url).unwrap()).collect();

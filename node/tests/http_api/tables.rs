@@ -6,8 +6,8 @@ use campanile_core::cron::parse_timestamp;
 use campanile_core::time::Timestamp;
 use serde_json::{Value, json};
 
-use crate::bad_input::{column, rejects};
-use crate::fake::{Api, schedule};
+use crate::http_api::bad_input::{column, rejects};
+use crate::http_api::fake::{Api, schedule};
 
 const TABLES: [(&str, &str, usize); 2] = [
     ("next.tsv", include_str!("../../../core/tests/data/next.tsv"), 100),

@@ -11,7 +11,7 @@ use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 fn request() -> RequestMeta {
     RequestMeta { origin: None, by: "ann".into(), key: None }

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Response};
-use crate::timers::{advance, column, items, settle};
+use crate::http_api::fake::{Api, Response};
+use crate::http_api::timers::{advance, column, items, settle};
 
 fn task(name: &str) -> Value {
     json!({

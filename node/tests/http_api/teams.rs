@@ -6,8 +6,8 @@ use campanile_core::time::Span;
 use campanile_server::http::ClientAddress;
 use serde_json::{Value, json};
 
-use crate::access::authenticator;
-use crate::fake::{Api, Response, minutely};
+use crate::http_api::access::authenticator;
+use crate::http_api::fake::{Api, Response, minutely};
 
 async fn send(api: &Api, user: &str, request: &str, body: &Value) -> Response {
     let (method, path) = request.split_once(' ').unwrap();

@@ -4,7 +4,7 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::fake::{Api, minutely, schedule};
 
 /// Runs two schedules in two namespaces for 10 minutes: one succeeds, one fails in the last minutes. Then 10 minutes
 /// without a tick follow.

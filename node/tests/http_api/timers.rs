@@ -8,7 +8,7 @@ use campanile_core::time::Span;
 use campanile_core::timer::TimerLimits;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, Fault, Response};
+use crate::http_api::fake::{Api, Fault, Response};
 
 pub(crate) const SCHEDULE: &str = "/v1/schedules/a/b";
 pub(crate) const TIMERS: &str = "/v1/schedules/a/b/timers";
@@ -315,7 +315,7 @@ async fn timers_are_listed_in_pages_by_time_or_by_key() {
 async fn format_version_4_refuses_timers_and_handlers() {
     let leader = Api::at_version(4);
     assert_eq!(leader.put(SCHEDULE, &task()).await.problem(), (409, "upgrade_required"));
-    assert_eq!(leader.put(SCHEDULE, &crate::fake::minutely()).await.status, 201);
+    assert_eq!(leader.put(SCHEDULE, &crate::http_api::fake::minutely()).await.status, 201);
     let committed = leader.log.committed();
     let large = |key| json!({"key": key, "delay": "1m", "payload": "x".repeat(60_000)});
     for api in [&leader, &Api::follower_of(&leader)] {

@@ -8,8 +8,8 @@ use campanile_server::clock::Clock;
 use campanile_server::config::Secret;
 use serde_json::{Value, json};
 
-use crate::access::with;
-use crate::fake::{Api, Fault, Response, minutely};
+use crate::http_api::access::with;
+use crate::http_api::fake::{Api, Fault, Response, minutely};
 
 const ADMIN: &str = "0123456789abcdef";
 

@@ -4,7 +4,7 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely, schedule};
+use crate::http_api::fake::{Api, minutely, schedule};
 
 /// Returns a cluster with five firings.
 async fn five_fired() -> Api {

@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 async fn put(api: &Api, name: &str) -> Value {
     let mut body = minutely();

@@ -5,7 +5,7 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 const MARK: &str = "/v1/schedules/a/b/watermark";
 

@@ -9,7 +9,7 @@ use campanile_core::reply::Reply;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely};
 
 /// Creates a minutely schedule for the queue `hosts`, with these fields of the target.
 async fn put(api: &Api, more: &Value) {
@@ -133,7 +133,7 @@ async fn every_worker_gets_a_firing_of_its_own_and_a_rerun_is_for_the_same_worke
 
 #[tokio::test]
 async fn workers_of_two_teams_with_one_name_are_two_workers() {
-    let api = Api::with_authenticator(crate::access::authenticator());
+    let api = Api::with_authenticator(crate::http_api::access::authenticator());
     let send = async |user: &str, method: &str, path: &str, body: &str| {
         api.send(method, path, &[("authorization", &format!("Bearer {user}"))], body).await
     };

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
-use super::cli_support::{Node as Service, ScriptedResponse};
 use super::fake::Queue;
 use super::node::Node;
 use super::process::{Process, lines, worker};
+use crate::cli_support::{Node as Service, ScriptedResponse};
 
 /// The name of the first attempt of the simulated queue.
 const FIRST: &str = "ns/name/2026-12-01T01-30-00Z-frg_1-attempt2.log";

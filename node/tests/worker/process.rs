@@ -11,8 +11,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::fake::{Queue, TIMEOUT};
-use super::family::{self, STATE};
 use super::node::Node;
+use crate::family::{self, STATE};
 
 pub(crate) struct Process {
     child: Child,

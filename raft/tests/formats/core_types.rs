@@ -21,7 +21,7 @@ use campanile_raft::snapshot::{decode_machine, encode_machine};
 use campanile_raft::types::Proposal;
 use campanile_raft::versioned;
 
-use crate::{RELEASED, data_file, data_text, hex, unhex};
+use crate::formats::{RELEASED, data_file, data_text, hex, unhex};
 
 /// The values in a file of golden bytes.
 #[derive(Default)]

@@ -13,7 +13,7 @@ use campanile_core::format::FormatVersion;
 fn only_the_newest_version_can_be_open() {
     for version in (FormatVersion::OLDEST.0..FormatVersion::NEWEST.0).map(FormatVersion) {
         assert!(
-            crate::RELEASED.contains(&version),
+            crate::formats::RELEASED.contains(&version),
             "freeze version {version}; see \"Release\" in CONTRIBUTING.md"
         );
     }

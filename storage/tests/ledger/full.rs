@@ -45,7 +45,7 @@ fn an_append_without_disk_space_changes_nothing() {
     let ran = Command::new("sh")
         .args(["-c", &script])
         .arg(std::env::current_exe().unwrap())
-        .args(["full::child_that_appends_until_the_disk_is_full", "--exact"])
+        .args(["ledger::full::child_that_appends_until_the_disk_is_full", "--exact"])
         .env(DIR, dir.path())
         .output()
         .unwrap();

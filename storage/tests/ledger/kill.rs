@@ -65,7 +65,7 @@ fn a_killed_writer_loses_nothing_that_was_appended_and_the_chain_holds() {
 /// open. Returns the last index that it printed.
 fn run_and_kill(dir: &Path, after: Duration) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["kill::child_that_appends_until_it_is_killed", "--exact", "--nocapture"])
+        .args(["ledger::kill::child_that_appends_until_it_is_killed", "--exact", "--nocapture"])
         .env(DIR, dir)
         .stdout(Stdio::piped())
         .spawn()

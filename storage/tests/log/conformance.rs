@@ -35,12 +35,12 @@ macro_rules! suite {
                 mod $case {
                     #[test]
                     fn sled() {
-                        crate::conformance::on_sled(crate::conformance::$case);
+                        crate::log::conformance::on_sled(crate::log::conformance::$case);
                     }
 
                     #[test]
                     fn memory() {
-                        crate::conformance::on_memory(crate::conformance::$case);
+                        crate::log::conformance::on_memory(crate::log::conformance::$case);
                     }
                 }
             )*

@@ -21,7 +21,7 @@ use campanile_storage::{
     log::{Log, SledLog},
 };
 
-use crate::history::{self, History};
+use crate::log_faults::history::{self, History};
 
 /// Maximum number of unfinished operations.
 pub(crate) const MAX_IN_FLIGHT: u64 = 64;
@@ -164,7 +164,9 @@ impl Running {
 
 fn command(dir: &Path, sync: Sync) -> Command {
     let mut command = Command::new(env::current_exe().expect("this test has a file"));
-    command.args(["--exact", "the_process_that_is_killed", "--nocapture", "--quiet"]).env(DIR, dir);
+    command
+        .args(["--exact", "log_faults::the_process_that_is_killed", "--nocapture", "--quiet"])
+        .env(DIR, dir);
     if sync == Sync::Skipped {
         command.env(SYNC, "skipped");
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use campanile_cluster_tests::binary::{self, CommandOutput, run_to_end};
 use campanile_cluster_tests::seed::Seed;
 
-use crate::backup_restore::small_backup;
+use crate::cluster::backup_restore::small_backup;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_backup_files_are_rejected() {

@@ -8,7 +8,7 @@ use campanile_cluster_tests::schedule_fixtures;
 use campanile_cluster_tests::seed::Seed;
 use reqwest::Method;
 
-use crate::backup_restore::small_backup;
+use crate::cluster::backup_restore::small_backup;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_api_works_on_an_empty_single_node() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use campanile_cluster_tests::schedule_fixtures;
 
-use crate::disk_damage::harness::{Harness, SOON};
+use crate::cluster::disk_damage::harness::{Harness, SOON};
 
 /// The reason that the node logs.
 const WHY: &str = "no space left while ";

@@ -7,8 +7,8 @@ use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
 use serde_json::Value;
 
-use crate::disk_damage::files::{all, flip, size};
-use crate::disk_damage::harness::{Harness, Recovery, SOON};
+use crate::cluster::disk_damage::files::{all, flip, size};
+use crate::cluster::disk_damage::harness::{Harness, Recovery, SOON};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_index_files_are_rebuilt_and_responses_stay_the_same() {

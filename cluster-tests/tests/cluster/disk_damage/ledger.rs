@@ -5,8 +5,10 @@ use std::path::Path;
 
 use campanile_cluster_tests::wait::wait_for;
 
-use crate::disk_damage::files::{change, cut, flip, newest, promised, segments, size, synced_segments};
-use crate::disk_damage::harness::{Harness, Recovery, SOON};
+use crate::cluster::disk_damage::files::{
+    change, cut, flip, newest, promised, segments, size, synced_segments,
+};
+use crate::cluster::disk_damage::harness::{Harness, Recovery, SOON};
 
 /// Logged when an incomplete end was removed.
 const CUT: &str = "truncated the torn tail of the ledger";

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::disk_damage::files::{change, cut, flip, images, size};
-use crate::disk_damage::harness::{Harness, Recovery};
+use crate::cluster::disk_damage::files::{change, cut, flip, images, size};
+use crate::cluster::disk_damage::harness::{Harness, Recovery};
 
 /// Logged if the log does not have what was synced.
 const LOG: &str = "log is damaged (";

@@ -5,7 +5,7 @@ use campanile_cluster_tests::binary::{CommandOutput, run_to_end};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::input_validation::{acknowledged, assert_kept, one_node};
+use crate::cluster::input_validation::{acknowledged, assert_kept, one_node};
 
 const PATH: &str = "/v1/schedules/bad/input";
 /// The number of rows in the table of invalid texts, to notice a truncated table.

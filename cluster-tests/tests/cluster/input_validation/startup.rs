@@ -10,7 +10,7 @@ use campanile_cluster_tests::ports::free_address;
 use campanile_cluster_tests::process::Process;
 use tempfile::TempDir;
 
-use crate::input_validation::{acknowledged, assert_kept, one_node};
+use crate::cluster::input_validation::{acknowledged, assert_kept, one_node};
 
 /// How long a failed start may take.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);

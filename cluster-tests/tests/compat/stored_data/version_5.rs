@@ -5,7 +5,7 @@ use campanile_core::format::FormatVersion;
 use serde_json::{Value, json};
 
 use super::{Node, PARTS, WITHIN};
-use crate::frozen::{self, VERSION_5};
+use crate::compat::frozen::{self, VERSION_5};
 
 const DAY_MILLIS: i64 = 86_400_000;
 

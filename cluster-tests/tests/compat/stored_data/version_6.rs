@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::{Node, PARTS, WITHIN};
-use crate::frozen::VERSION_6;
+use crate::compat::frozen::VERSION_6;
 
 /// The directories of one restored cluster: during its hold, and after each kind of release.
 pub(super) const RESTORED: [&str; 3] = ["held", "released-run", "released-skip"];

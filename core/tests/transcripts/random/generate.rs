@@ -20,9 +20,9 @@ use campanile_core::format::FormatVersion;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Span;
 
-use crate::dice::Dice;
-use crate::transcript::verbs::firing_words;
-use crate::transcript::{Runner, shown};
+use crate::transcripts::transcript::verbs::firing_words;
+use crate::transcripts::transcript::{Runner, shown};
+use crate::world::dice::Dice;
 
 /// Lines that every sequence has, with their weights.
 const BASIS: &[(u64, &str)] = &[

@@ -31,7 +31,7 @@ fn compare_output(name: &str, ran: &CommandOutput) {
     assert!(
         committed == actual,
         "{} does not match the output of the import; if the change is intended, run\n\
-         IMPORT_UPDATE=1 cargo test -p campanile --test cli import::golden\n{actual}",
+         IMPORT_UPDATE=1 cargo test -p campanile --test node_tests cli::import::golden\n{actual}",
         path.display()
     );
 }

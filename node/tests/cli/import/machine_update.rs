@@ -3,8 +3,8 @@
 use campanile_cli::ExitStatus;
 
 use super::machine::Machine;
+use crate::cli::real_node::RealNode;
 use crate::cli_support::CommandOutput;
-use crate::real_node::RealNode;
 
 fn apply(machine: &Machine, node: &RealNode, more: &[&str]) -> CommandOutput {
     machine.import(&[&["--apply", "--endpoint", &node.url], more].concat())

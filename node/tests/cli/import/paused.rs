@@ -4,8 +4,8 @@ use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
 use super::{applied, empty_node};
+use crate::cli::real_node::RealNode;
 use crate::cli_support::cli_reading;
-use crate::real_node::RealNode;
 
 const JOBS: &str = r#"[
     {"name": "off", "schedule": "@every 5s", "disabled": true, "executor": "http", "executor_config": {"url": "http://a"}},

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use campanile_cli::ExitStatus;
 
+use crate::cli::real_node::{Process, RealNode};
 use crate::cli_support::cli_reading;
-use crate::real_node::{Process, RealNode};
 
 #[test]
 fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {

@@ -2,8 +2,8 @@
 
 use campanile_cli::ExitStatus;
 
+use crate::cli::real_node::RealNode;
 use crate::cli_support::cli_reading;
-use crate::real_node::RealNode;
 
 #[test]
 fn a_schedule_of_another_queue_is_only_replaced_on_request() {

@@ -9,8 +9,8 @@ use campanile_cli::importers::{Import, systemd};
 use serde_json::{Value, json};
 
 use super::{applied, check_table, for_workers};
+use crate::cli::real_node::{Process, RealNode};
 use crate::cli_support::{Node, cli_reading, complete, json_response};
-use crate::real_node::{Process, RealNode};
 
 fn units(timer: &str, service: &str) -> String {
     format!("# /lib/a@b.timer\n[Timer]\n{timer}\n\n# /lib/a@.service\n[Service]\n{service}\n")

@@ -9,7 +9,7 @@ use campanile_server::egress::DnsLookup;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::test_cluster::in_time;
+use crate::dispatch::test_cluster::in_time;
 
 /// Listens on a port of a loopback address. Records the source port of each connection, and closes it.
 pub(super) struct Trap {

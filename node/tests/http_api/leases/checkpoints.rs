@@ -4,7 +4,7 @@ use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use super::{cluster, fire, lease, send, single, with_schedule};
-use crate::fake::{Api, Response};
+use crate::http_api::fake::{Api, Response};
 
 /// Ends an attempt, and leases the next one.
 async fn retry(api: &Api, held: &Value) -> Response {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{cluster, fire, get_firing, lease, send, single, with_schedule};
-use crate::fake::{Api, Fault};
+use crate::http_api::fake::{Api, Fault};
 
 #[tokio::test]
 async fn an_outcome_whose_reply_was_lost_settles_the_firing_once() {

@@ -6,7 +6,7 @@ use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use super::{fire, get_firing, lease, queued, send, single};
-use crate::fake::Api;
+use crate::http_api::fake::Api;
 
 /// Returns a cluster with these settings, and a lease that has ended without a report.
 async fn lost(api: Api, settings: Value) -> (Api, Value) {

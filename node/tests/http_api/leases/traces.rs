@@ -4,7 +4,7 @@ use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use super::{cluster, fire, lease, send, single, with_schedule};
-use crate::fake::Api;
+use crate::http_api::fake::Api;
 
 const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const NOT_SAMPLED: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00";

@@ -7,7 +7,7 @@ use super::{
     SCHEDULE, TIMERS, advance, cluster, cluster_with, column, delete, items, lease_all, path, set, settle,
     task, waiting,
 };
-use crate::fake::Fault;
+use crate::http_api::fake::Fault;
 
 /// Returns timers that are due in a minute, each with a payload of about `bytes`.
 fn many(count: usize, bytes: usize) -> Vec<Value> {

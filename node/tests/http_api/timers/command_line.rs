@@ -4,7 +4,7 @@ use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
 use super::{EXACT, SCHEDULE, TIMERS, advance, column, items, lease_all, settle};
-use crate::export::Served;
+use crate::http_api::export::Served;
 
 /// Returns a node with the schedule `a/b`.
 async fn node() -> Served {

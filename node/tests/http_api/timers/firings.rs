@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{
     SCHEDULE, TIMERS, advance, cluster, column, delete, items, lease_all, path, set, settle, task, waiting,
 };
-use crate::fake::Api;
+use crate::http_api::fake::Api;
 
 async fn patch(api: &Api, change: Value) {
     let patched = api.send("PATCH", SCHEDULE, &[], &change.to_string()).await;
@@ -16,7 +16,7 @@ async fn explain(api: &Api, key: &str) -> Value {
     api.get(&format!("/v1/explain/a/b/timers/{}", super::encoded(key))).await.body
 }
 
-async fn rerun(api: &Api, firing: &Value) -> crate::fake::Response {
+async fn rerun(api: &Api, firing: &Value) -> crate::http_api::fake::Response {
     api.post(&format!("/v1/firings/{}/rerun", firing.as_str().unwrap()), &json!({})).await
 }
 

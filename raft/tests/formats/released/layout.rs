@@ -9,7 +9,7 @@ use campanile_core::reply::Reply;
 use campanile_core::snapshot::MachineSnapshot;
 
 use super::tracer::Tracer;
-use crate::{RELEASED, data_text};
+use crate::formats::{RELEASED, data_text};
 
 fn layout() -> String {
     let mut tracer = Tracer::default();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::{RELEASED, data_text};
+use crate::formats::{RELEASED, data_text};
 
 fn source(path: &Path) -> String {
     match fs::read_dir(path) {

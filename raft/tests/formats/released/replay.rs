@@ -20,7 +20,7 @@ use campanile_storage::Kind;
 use campanile_storage::ledger::{Hash, Position, chain_hash};
 use flate2::read::GzDecoder;
 
-use crate::{RELEASED, data_file, data_text, hex, unhex};
+use crate::formats::{RELEASED, data_file, data_text, hex, unhex};
 
 /// The prefix of logs with a state whose snapshot the release cannot load. It has hashed them without a restart.
 ///

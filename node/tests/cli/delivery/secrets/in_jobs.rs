@@ -9,8 +9,8 @@ use campanile_cli::ExitStatus;
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Options};
 use serde_json::{Value, json};
 
+use crate::cli::real_node::{Process, RealNode};
 use crate::cli_support::{Node, cli_reading, json_response};
-use crate::real_node::{Process, RealNode};
 
 const WITHIN: Duration = Duration::from_secs(120);
 

@@ -5,14 +5,10 @@
 
 mod archive;
 mod as_in_cron;
-#[path = "../cli_support/mod.rs"]
-mod cli_support;
 mod commands;
 mod dev;
 mod env_file;
 mod fake;
-#[path = "../family/mod.rs"]
-mod family;
 mod lease_expiry;
 mod library;
 mod limits;
@@ -21,8 +17,6 @@ mod node_failures;
 mod output;
 #[cfg(feature = "portable")]
 mod portable;
-#[path = "../ports/mod.rs"]
-mod ports;
 mod presence;
 mod process;
 mod scheduled;

@@ -3,8 +3,6 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
 
 mod bug_reports;
-#[path = "../world/dice.rs"]
-mod dice;
 mod hold_pairs;
 mod overlap_rules;
 mod random;

@@ -7,18 +7,12 @@ mod cancellation;
 mod custom_transport;
 mod delivery;
 mod egress;
-#[path = "../fake_cluster/mod.rs"]
-mod fake_cluster;
 mod hosts;
 mod http_transport;
 mod leader_change;
 mod limits;
 mod nodes;
-#[path = "../ports/mod.rs"]
-mod ports;
 mod receiver;
 mod request_content;
-#[path = "../serve_support/mod.rs"]
-mod serve_support;
 mod test_cluster;
 mod ticks;

@@ -2,8 +2,6 @@
 
 mod backup;
 mod catch_up;
-#[path = "../cluster/mod.rs"]
-mod cluster;
 mod deleted_secrets;
 mod ledger_comparison;
 mod ledger_rows;

@@ -1,7 +1,7 @@
 //! Tests the verifier against the machine. It finds no violation in the ledgers of random worlds, and it finds a
 //! decision that is removed, doubled or changed.
 //!
-//! `SEEDS=1000 cargo test -p campanile-core --release --test verify -- --nocapture` runs more seeds. Each failure
+//! `SEEDS=1000 cargo test -p campanile-core --release --test core_tests verify:: -- --nocapture` runs more seeds. Each failure
 //! prints its seed, and `SEED=n` runs it alone.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)]
@@ -14,8 +14,4 @@ mod planted;
 mod sample_ledger;
 mod sound;
 mod speed;
-#[path = "../stopwatch/mod.rs"]
-mod stopwatch;
 mod wide;
-#[path = "../world/mod.rs"]
-mod world;

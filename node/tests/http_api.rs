@@ -11,8 +11,6 @@ mod bad_input;
 mod browser;
 mod calendars;
 mod cli_sets;
-#[path = "../cli_support/mod.rs"]
-mod cli_support;
 mod connections;
 mod dashboard;
 mod dead_letters;
@@ -22,8 +20,6 @@ mod egress;
 mod explain;
 mod export;
 mod fake;
-#[path = "../fake_cluster/mod.rs"]
-mod fake_cluster;
 mod firings;
 mod forwarding;
 mod holds;

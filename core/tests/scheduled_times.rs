@@ -14,6 +14,4 @@ mod rrule_properties;
 mod rrule_reference;
 mod rrule_rfc;
 mod rrule_rules;
-#[path = "../seed/mod.rs"]
-mod seed;
 mod series;

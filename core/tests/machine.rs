@@ -3,5 +3,3 @@
 mod backfills;
 mod plan;
 mod queues;
-#[path = "../seed/mod.rs"]
-mod seed;

@@ -2,5 +2,3 @@
 
 mod cron;
 mod recurrence_rules;
-#[path = "../stopwatch/mod.rs"]
-mod stopwatch;

@@ -1,6 +1,6 @@
 //! Tests the log under kills and power cuts, with real processes and real file systems.
 //!
-//! `cargo test` runs a few. `KILLS=200 CUTS=30 cargo test -p campanile-storage --test log_faults -- --nocapture` runs
+//! `cargo test` runs a few. `KILLS=200 CUTS=30 cargo test -p campanile-storage --test storage_tests log_faults:: -- --nocapture` runs
 //! the full sweep (`make crash-tests`). `SEED=n` repeats the random choices, but the timing of a real machine differs.
 //! One test removes the `fdatasync` and asserts that the same power cuts then lose data.
 

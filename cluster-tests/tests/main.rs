@@ -1,0 +1,6 @@
+//! The integration tests of this crate. They are one binary, because each binary links the whole crate again.
+
+mod cluster;
+mod compat;
+mod examples;
+mod simulation;

@@ -1,0 +1,14 @@
+//! The integration tests of this crate. They are one binary, because each binary links the whole crate again.
+
+mod machine;
+mod model;
+mod queue_speed;
+mod scheduled_times;
+mod search_speed;
+mod transcripts;
+mod verify;
+
+// Shared by the suites.
+mod seed;
+mod stopwatch;
+mod world;

@@ -1,0 +1,15 @@
+//! The integration tests of this crate. They are one binary, because each binary links the whole crate again.
+
+mod cli;
+mod dispatch;
+mod http_api;
+mod reference;
+mod serve;
+mod worker;
+
+// Shared by the suites.
+mod cli_support;
+mod fake_cluster;
+mod family;
+mod ports;
+mod serve_support;

@@ -1,0 +1,6 @@
+//! The integration tests of this crate. They are one binary, because each binary links the whole crate again.
+
+mod ledger;
+mod ledger_figures;
+mod log;
+mod log_faults;
