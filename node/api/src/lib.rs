@@ -2,73 +2,43 @@
 //!
 //! [`object_reader::read`] reads requests and collects every error with its JSON pointer. serde writes the responses.
 //! The client uses the same types, and they are the schemas of the OpenAPI document. Conversion to and from
-//! `campanile_core` happens only here. This module does not depend on axum, the cluster or the clock: the current time
+//! `campanile_core` happens only here. This crate does not depend on axum, the cluster or the clock: the current time
 //! is a parameter.
 
 #![warn(missing_docs)]
 
-pub mod action;
-pub mod after;
-pub mod apply;
-pub mod as_of;
-pub mod audit;
-pub mod backfill;
-pub mod backup;
-pub mod calendar;
-pub mod cluster;
-pub mod command;
-pub mod dead_letter;
-pub mod definition;
-pub mod deployment;
-pub mod diff;
-pub mod exclusion;
-pub mod explain;
-pub mod firing;
-pub mod health;
-pub mod hold;
-mod label;
-pub mod lane;
-pub mod lease;
-pub mod lease_batch;
-pub mod lease_id;
-pub mod ledger;
-pub mod maintenance;
-pub mod mask;
-pub mod merge_patch;
-pub mod namespace;
-pub mod notify;
-pub mod object_reader;
-pub mod outage;
-pub mod output;
-pub mod overview;
-pub mod page;
-pub mod parse_definition;
-pub mod payload;
-pub mod ping;
-pub mod policy;
-pub mod preview;
-pub mod problem;
-pub mod queue;
-pub mod restore;
-pub mod revision;
-pub mod schedule;
-pub mod schedule_commands;
-pub mod secret;
-pub mod sign;
-pub mod sign_in;
-pub mod size;
-pub mod spec;
-pub mod stats;
-pub mod suggest;
-pub mod target;
-pub mod text_file;
-pub mod time;
-pub mod timeline;
-pub mod timer;
-pub mod token;
-pub mod upcoming;
-pub mod verify;
-pub mod watermark;
-pub mod webhook;
-pub mod webhook_host;
-pub mod worker;
+// Each folder uses only those above it. The folders are private, so that a module keeps its public path if it moves.
+
+// What all requests and responses share: times, sizes, payloads, pages, errors, and the reader of JSON objects.
+mod wire;
+pub use wire::{merge_patch, object_reader, page, payload, problem, size, suggest, text_file, time};
+
+// Where a firing goes: webhooks, commands, queues, pings and backups, with the secrets and workers that they use.
+mod targets;
+pub use targets::{action, backup, command, ping, queue, secret, sign, target, webhook, worker};
+
+// When a schedule runs, and what happens if its runs overlap, are late or fail.
+mod rules;
+pub use rules::{after, exclusion, policy, spec};
+
+// Firings, the timers and backfills that create them, and the leases and outputs of their attempts.
+mod firings;
+pub use firings::{backfill, firing, lease, lease_batch, lease_id, mask, output, timer};
+
+// Whole schedules: their definition and status, the requests that change them, and their holds and alerts.
+mod schedules;
+pub use schedules::{
+    apply, calendar, definition, deployment, diff, health, hold, maintenance, notify, parse_definition,
+    preview, schedule, schedule_commands, watermark,
+};
+
+// The cluster and its administration: nodes, namespaces, tokens, sign-in and restores.
+mod admin;
+pub use admin::{cluster, namespace, restore, sign_in, token, webhook_host};
+
+// The ledger, and the reports and forecasts about schedules and their firings.
+mod history;
+pub use history::{
+    as_of, audit, dead_letter, explain, lane, ledger, outage, overview, revision, stats, timeline, upcoming,
+    verify,
+};

@@ -1,0 +1,6 @@
+//! When a schedule runs, and what happens if its runs overlap, are late or fail.
+
+pub mod after;
+pub mod exclusion;
+pub mod policy;
+pub mod spec;

@@ -1,0 +1,16 @@
+//! Whole schedules: their definition and status, the requests that change them, and their holds and alerts.
+
+pub mod apply;
+pub mod calendar;
+pub mod definition;
+pub mod deployment;
+pub mod diff;
+pub mod health;
+pub mod hold;
+pub mod maintenance;
+pub mod notify;
+pub mod parse_definition;
+pub mod preview;
+pub mod schedule;
+pub mod schedule_commands;
+pub mod watermark;

@@ -1,0 +1,384 @@
+//! A set of schedules that is created, updated and pruned in one atomic command.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use campanile_core::definition::{Definition as CoreDefinition, ScheduleName};
+use campanile_core::deployment::DeploymentId;
+use campanile_core::staged::MAX_SET;
+use campanile_core::task::{KEPT_FORMER_NAMES, is_task};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use super::definition::ScheduleDefinition;
+use super::diff::{FieldChange, OccurrenceDiff};
+use super::parse_definition;
+use super::preview::UpcomingRun;
+use super::schedule::Warning;
+use crate::wire::object_reader::{Json, ObjectReader, ValidationErrors};
+use crate::wire::payload::{JsonBody, compact, count_values, too_large};
+use crate::wire::problem::{Code, Problem};
+
+/// The namespace of a name that has none.
+const DEFAULT_NAMESPACE: &str = "default";
+/// The maximum bytes of a schedule in a set, without spaces. It is that of the body for a single schedule.
+const MAX_ITEM: usize = 1 << 20;
+/// A body with more fields is not split. It has three.
+const MAX_FIELDS: usize = 100;
+
+/// A set of schedules to create or update.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ApplyRequest {
+    /// The schedules, at most 100,000. Each name must be unique. Read-only fields of responses are accepted and
+    /// ignored.
+    pub schedules: Vec<NamedDefinition>,
+    /// Deletes all schedules that have this label and are not in the set. Write `{"key": "value"}` or `"key=value"`.
+    /// Every schedule of the set must have the label too.
+    #[serde(default)]
+    pub prune_label: Option<Value>,
+    /// Returns the changes without applying them.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A schedule definition with its name.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct NamedDefinition {
+    /// The namespace of the schedule.
+    #[serde(default = "default_namespace")]
+    #[schema(
+        default = "default",
+        max_length = 200,
+        pattern = "^[A-Za-z0-9._-]*[A-Za-z0-9_-][A-Za-z0-9._-]*$"
+    )]
+    pub namespace: String,
+    /// The name of the schedule in its namespace.
+    #[schema(max_length = 200, pattern = "^[A-Za-z0-9._-]*[A-Za-z0-9_-][A-Za-z0-9._-]*$")]
+    pub name: String,
+    /// Only for a task: up to 8 names that it had in this namespace. The stored task is renamed, with its timers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub formerly: Vec<String>,
+    /// The definition.
+    #[serde(flatten)]
+    pub definition: ScheduleDefinition,
+}
+
+fn default_namespace() -> String {
+    DEFAULT_NAMESPACE.into()
+}
+
+/// The result of an apply. Schedules are listed as `namespace/name`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+pub struct ApplyResponse {
+    /// Schedules that were created.
+    pub created: Vec<String>,
+    /// Schedules whose definition changed.
+    pub changed: Vec<String>,
+    /// Schedules whose definition is the same as before.
+    pub unchanged: Vec<String>,
+    /// Schedules that were deleted, since they have the prune label and are not in the set.
+    pub pruned: Vec<String>,
+    /// Schedules that the set would delete or pause, but that stay as they are: tasks that are in use, and what another
+    /// deployment may still run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired: Vec<String>,
+    /// Definitions that are valid, but often a mistake. Each `pointer` starts with the index in the set.
+    pub warnings: Vec<Warning>,
+    /// The changes of each schedule. Only in the response of a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diffs: Option<Vec<ScheduleDiff>>,
+}
+
+/// The changes that an apply would make to one schedule.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ScheduleDiff {
+    /// The schedule, `namespace/name`.
+    pub schedule: String,
+    /// `created`, `changed` or `pruned`.
+    #[schema(pattern = "^(created|changed|pruned)$")]
+    pub change: String,
+    /// The fields that would change.
+    pub fields: Vec<FieldChange>,
+    /// The scheduled times that would be added or removed. `null` if the set is too large to compute them in time.
+    pub times: Option<OccurrenceDiff>,
+    /// The specs in plain English.
+    pub text: String,
+    /// The next scheduled times.
+    pub next: Vec<UpcomingRun>,
+}
+
+/// A validated [`ApplyRequest`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ApplyParams {
+    /// The schedules to create or update.
+    pub schedules: Vec<(ScheduleName, Arc<CoreDefinition>)>,
+    /// The prune label, as key and value.
+    pub prune: Option<(Box<str>, Box<str>)>,
+    /// Returns the changes without applying them.
+    pub dry_run: bool,
+    /// The deployment of an application whose schedules these are.
+    pub deployment: Option<DeploymentId>,
+    /// The former names of tasks, with their names in the set.
+    pub formerly: BTreeMap<ScheduleName, ScheduleName>,
+    /// Limits what the set changes.
+    pub only: Option<PartialApply>,
+}
+
+impl ApplyParams {
+    /// Returns true if a definition has the prune label of the set.
+    #[must_use]
+    pub fn has_prune_label(&self, definition: &CoreDefinition) -> bool {
+        self.prune.as_ref().is_some_and(|(key, value)| definition.about.labels.get(key) == Some(value))
+    }
+}
+
+/// What a deployment can apply although a newer one runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PartialApply {
+    /// Creates the tasks that do not exist.
+    MissingTasks,
+    /// Creates the schedules that do not exist, and replaces those that another definition has paused.
+    Stopped,
+}
+
+/// Reads the body of an apply request.
+///
+/// # Errors
+/// `unknown_field` or `invalid_schedule` with the errors of all schedules. `payload_too_large` if the set has too many.
+pub fn read_apply(bytes: &[u8]) -> Result<ApplyParams, Problem> {
+    let (body, items) = split(bytes)?;
+    let errors = ValidationErrors::default();
+    let params = Json::new(&body, "", &errors).object(|fields| Some(read_fields(fields, &items, &errors)));
+    errors.finish(params)
+}
+
+/// Returns the body without the items of `schedules`, and the text of each item. A parsed item takes many times
+/// as much memory as its text, so the items are parsed one by one.
+fn split(bytes: &[u8]) -> Result<(JsonBody, Vec<&RawValue>), Problem> {
+    let has_few_fields = count_values(bytes, 1) <= MAX_FIELDS;
+    let fields = has_few_fields.then(|| serde_json::from_slice::<BTreeMap<String, &RawValue>>(bytes));
+    let Some(Ok(fields)) = fields else {
+        // No valid request. `parse` reports the position of a syntax error.
+        return Ok((JsonBody::parse(bytes)?, Vec::new()));
+    };
+    let (mut items, mut rest) = (Vec::new(), serde_json::Map::new());
+    for (name, raw) in fields {
+        // Counts the items without storing them.
+        let count = match name.as_str() {
+            "schedules" => serde_json::from_str::<Vec<IgnoredAny>>(raw.get()).ok().map(|items| items.len()),
+            _ => None,
+        };
+        let value = match count {
+            Some(count) if count > MAX_SET => {
+                let detail = format!("{count} schedules are too many for one apply: at most {MAX_SET}");
+                return Err(Problem::new(Code::PayloadTooLarge, detail));
+            }
+            Some(_) => {
+                items = serde_json::from_str(raw.get()).unwrap_or_default();
+                Value::Array(Vec::new())
+            }
+            None if matches!(name.as_str(), "schedules" | "dry_run" | "prune_label") => {
+                parse_part(raw)?.value
+            }
+            // Only the name of an unknown field is reported.
+            None => Value::Null,
+        };
+        rest.insert(name, value);
+    }
+    Ok((JsonBody::from_value(Value::Object(rest)), items))
+}
+
+fn parse_part(part: &RawValue) -> Result<JsonBody, Problem> {
+    let text = part.get();
+    match text.len() > MAX_ITEM && compact(text).len() > MAX_ITEM {
+        true => Err(too_large(format!("has {} bytes, more than 1 MiB", text.len()))),
+        false => JsonBody::parse(text.as_bytes()),
+    }
+}
+
+fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &ValidationErrors) -> ApplyParams {
+    let dry_run = fields.read("dry_run").unwrap_or(false);
+    let prune = fields.read_with("prune_label", read_label);
+    if fields.get("schedules").is_none() {
+        fields.add_error("schedules", "is missing", "a list of schedules");
+    }
+    // Reports a value that is not a list.
+    fields.list("schedules");
+    let (mut names, mut formerly) = (BTreeSet::new(), BTreeMap::new());
+    let mut schedules = Vec::with_capacity(items.len());
+    for (index, item) in items.iter().enumerate() {
+        if errors.is_full() {
+            break;
+        }
+        let pointer = format!("/schedules/{index}");
+        let body = match parse_part(item) {
+            Ok(body) => body,
+            Err(problem) => {
+                errors.merge_nested(&pointer, problem);
+                continue;
+            }
+        };
+        let json = Json::new(&body, &pointer, errors);
+        let Some(name) = read_name(json) else { continue };
+        if !names.insert(name.clone()) {
+            json.add_error_inside("/name", format!("{name} is in the set twice"), "keep one of them");
+        }
+        if let Some(definition) = parse_definition::read_definition(json, &name, &["formerly"]) {
+            require_prune_label(&definition, prune.as_ref(), json);
+            for former in read_former_names(json, &name, &definition) {
+                if formerly.insert(former.clone(), name.clone()).is_some() {
+                    json.add_error_inside(
+                        "/formerly",
+                        format!("{former} is a former name twice"),
+                        "keep one of them",
+                    );
+                }
+            }
+            schedules.push((name, Arc::new(definition)));
+        }
+    }
+    if let Some((former, name)) = formerly.iter().find(|(former, _)| names.contains(former)) {
+        let detail = format!("{former} is in the set, and is a former name of {name}");
+        fields.add_error("schedules", detail, "remove it from `formerly`");
+    }
+    ApplyParams { schedules, prune, dry_run, deployment: None, formerly, only: None }
+}
+
+fn read_former_names(json: Json<'_>, name: &ScheduleName, definition: &CoreDefinition) -> Vec<ScheduleName> {
+    let Some(mut fields) = json.fields() else { return Vec::new() };
+    let names: Vec<String> = fields.read("formerly").unwrap_or_default();
+    if !names.is_empty() && !is_task(name, definition) {
+        fields.add_error(
+            "formerly",
+            "is only for a task",
+            "a task has no specs, and its own name as the handler",
+        );
+    } else if names.len() > KEPT_FORMER_NAMES {
+        fields.add_error(
+            "formerly",
+            format!("has more than {KEPT_FORMER_NAMES} names"),
+            "leave out the oldest",
+        );
+    }
+    let read = |former: &String| {
+        let hint = "a name without its namespace";
+        ScheduleName::new(name.namespace(), former)
+            .map_err(|bad| fields.add_error("formerly", format!("{former:?} {}", bad.why), hint))
+            .ok()
+    };
+    names.iter().take(KEPT_FORMER_NAMES).filter_map(read).collect()
+}
+
+fn read_name(json: Json<'_>) -> Option<ScheduleName> {
+    let mut fields = json.fields()?;
+    let name: Option<String> = fields.required("name", "is missing", "such as \"invoice-run\"");
+    let namespace = fields.read("namespace").unwrap_or_else(default_namespace);
+    let name = ScheduleName::new(&namespace, &name?).map_err(|bad| {
+        let hint = "1-200 letters, digits, '.', '_' and '-'";
+        fields.add_error(bad.segment, format!("the {} {}", bad.segment, bad.why), hint);
+    });
+    name.ok()
+}
+
+fn read_label(json: Json<'_>) -> Option<(Box<str>, Box<str>)> {
+    let pair = match json.value() {
+        Value::String(text) => text.split_once('='),
+        Value::Object(map) if map.len() == 1 => {
+            map.iter().next().and_then(|(key, value)| Some((key.as_str(), value.as_str()?)))
+        }
+        _ => None,
+    };
+    let pair = pair.filter(|(key, _)| !key.is_empty());
+    if pair.is_none() {
+        json.add_error("is not a label", "one label, {\"key\": \"value\"} or \"key=value\"");
+    }
+    pair.map(|(key, value)| (key.into(), value.into()))
+}
+
+/// Adds an error if a schedule of the set lacks the prune label. A later apply without the schedule would not delete
+/// it.
+fn require_prune_label(definition: &CoreDefinition, prune: Option<&(Box<str>, Box<str>)>, json: Json<'_>) {
+    let Some((key, value)) = prune else { return };
+    if definition.about.labels.get(key) != Some(value) {
+        json.add_error_inside(
+            "/labels",
+            format!("does not have the prune label {key}={value}"),
+            format!("add {key:?}: {value:?} to its labels"),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn schedule_json(more: &str) -> String {
+        format!(r#"{{"specs": [{{"every": "1m"}}], "target": {{"webhook": {{"url": "http://a"}}}}, {more}}}"#)
+    }
+
+    #[test]
+    fn payloads_keep_their_digits_and_the_default_namespace_is_default() {
+        let text = format!(
+            r#"{{"schedules": [{}, {}], "prune_label": {{"app": "x=y"}}}}"#,
+            schedule_json(
+                r#""name": "a", "labels": {"app": "x=y"}, "payload": {"n": 12345678901234567890123}"#
+            ),
+            schedule_json(r#""namespace": "b", "name": "c", "labels": {"app": "x=y"}, "payload": null"#),
+        );
+        let params = read_apply(text.as_bytes()).unwrap();
+        let names: Vec<String> = params.schedules.iter().map(|(name, _)| name.to_string()).collect();
+        assert_eq!(names, ["default/a", "b/c"]);
+        assert_eq!(&*params.schedules[0].1.payload, r#"{"n":12345678901234567890123}"#);
+        assert_eq!(params.prune, Some(("app".into(), "x=y".into())));
+    }
+
+    #[test]
+    fn a_set_has_at_most_100_000_schedules() {
+        let list = |count: usize| format!(r#"{{"schedules": [{}0]}}"#, "0,".repeat(count - 1));
+        let problem = read_apply(list(MAX_SET + 1).as_bytes()).unwrap_err();
+        assert_eq!(
+            (problem.code, problem.detail.as_str()),
+            (Code::PayloadTooLarge, "100001 schedules are too many for one apply: at most 100000")
+        );
+        assert_eq!(read_apply(list(MAX_SET).as_bytes()).unwrap_err().code, Code::InvalidSchedule);
+        let wrong = [("[]", Code::InvalidSchedule), ("{", Code::BadRequest), ("", Code::InvalidSchedule)];
+        for (text, code) in wrong {
+            assert_eq!(read_apply(text.as_bytes()).unwrap_err().code, code, "{text}");
+        }
+    }
+
+    #[test]
+    fn all_errors_of_all_schedules_are_reported_with_their_pointers() {
+        let text = format!(
+            r#"{{"schedules": [{}, {}, {}, 5, {}], "prune_label": "app=x", "dry": true}}"#,
+            schedule_json(r#""name": "a", "overlap": "skp", "labels": {"app": "x"}"#),
+            r#"{"name": "b", "specs": [{"cron": "61 * * * *"}]}"#,
+            schedule_json(r#""name": "a b""#),
+            schedule_json(r#""name": "a", "labels": {}"#),
+        );
+        let problem = read_apply(text.as_bytes()).unwrap_err();
+        let pointers: Vec<&str> = problem.errors.iter().map(|error| error.pointer.as_str()).collect();
+        assert_eq!(
+            pointers,
+            [
+                "/schedules/0/overlap",
+                "/schedules/1/specs/0/cron",
+                "/schedules/1/target",
+                "/schedules/2/name",
+                "/schedules/3",
+                "/schedules/4/name",
+                "/schedules/4/labels",
+                "/dry",
+            ]
+        );
+        for label in ["5", "\"app\"", "\"=x\"", "{}", r#"{"a": 1}"#, r#"{"a": "1", "b": "2"}"#] {
+            let text = format!(r#"{{"schedules": [], "prune_label": {label}}}"#);
+            assert_eq!(read_apply(text.as_bytes()).unwrap_err().errors[0].pointer, "/prune_label", "{label}");
+        }
+    }
+}

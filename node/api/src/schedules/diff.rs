@@ -1,0 +1,201 @@
+//! The changes that a write would make: fields and scheduled times.
+
+use campanile_core::definition::Definition as CoreDefinition;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use utoipa::ToSchema;
+
+use super::definition::ScheduleDefinition;
+use super::preview::UpcomingRun;
+use super::schedule::Warning;
+use crate::wire::object_reader::escape;
+use crate::wire::payload::Payload;
+use crate::wire::time::Rfc3339;
+
+/// The maximum number of changes inside one field. With more, the whole field is reported as one change.
+const MAX_INSIDE: usize = 50;
+
+/// The result of a dry run of a `PUT`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ScheduleDryRun {
+    /// `created`, `changed` or `unchanged`.
+    #[schema(pattern = "^(created|changed|unchanged)$")]
+    pub change: String,
+    /// The fields that would change. For a new schedule, the fields that differ from their defaults.
+    pub fields: Vec<FieldChange>,
+    /// The scheduled times that would be added or removed.
+    pub times: OccurrenceDiff,
+    /// The specs in plain English.
+    pub text: String,
+    /// The next scheduled times.
+    pub next: Vec<UpcomingRun>,
+    /// Definitions that are valid, but often a mistake.
+    pub warnings: Vec<Warning>,
+}
+
+/// A field that would change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FieldChange {
+    /// The field, as a JSON pointer into the schedule.
+    pub pointer: String,
+    /// The current value. `null` if there is none.
+    pub from: Payload,
+    /// The new value. `null` if there is none.
+    pub to: Payload,
+}
+
+/// The future scheduled times that two versions of a definition do not share.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OccurrenceDiff {
+    /// The end of the comparison, inclusive: one year, or the 50th scheduled time of either version.
+    pub until: Rfc3339,
+    /// Scheduled times that only the new version has.
+    pub added: Vec<UpcomingRun>,
+    /// Scheduled times that only the old version has.
+    pub removed: Vec<UpcomingRun>,
+    /// The number of scheduled times that both versions have.
+    pub unchanged: u64,
+}
+
+/// Returns the fields in which two definitions differ. Without an old one, returns all fields that are not at their
+/// default.
+#[must_use]
+pub fn fields(old: Option<&CoreDefinition>, new: &CoreDefinition) -> Vec<FieldChange> {
+    let Some(old) = old else { return non_default_fields(new) };
+    let (from, to) = (to_json_map(old), to_json_map(new));
+    let mut changes = Vec::new();
+    for (name, to) in &to {
+        let pointer = format!("/{}", escape(name));
+        let from = from.get(name).unwrap_or(&Value::Null);
+        let mut inside = Vec::new();
+        compare(&pointer, from, to, &mut inside);
+        let whole_field = || FieldChange { pointer: pointer.clone(), from: raw(from), to: raw(to) };
+        match inside.len() {
+            0 => {}
+            few if few <= MAX_INSIDE => changes.append(&mut inside),
+            _ => changes.push(whole_field()),
+        }
+    }
+    // The parsed value loses excess digits and the order of keys, so payloads are also compared as text.
+    if old.payload != new.payload && !changes.iter().any(|change| change.pointer.starts_with("/payload")) {
+        changes.push(FieldChange {
+            pointer: "/payload".into(),
+            from: Payload(old.payload.clone()),
+            to: Payload(new.payload.clone()),
+        });
+    }
+    changes
+}
+
+/// Returns the fields that differ from their defaults.
+fn non_default_fields(new: &CoreDefinition) -> Vec<FieldChange> {
+    let usual = to_json_map(&CoreDefinition::new(Vec::new(), new.target.clone()));
+    let changed = |name: &str, value: &Value| name == "target" || usual.get(name) != Some(value);
+    let fields = to_json_map(new);
+    let kept = fields.iter().filter(|(name, value)| changed(name, value));
+    kept.map(|(name, value)| FieldChange {
+        pointer: format!("/{}", escape(name)),
+        from: Payload::default(),
+        to: if name == "payload" { Payload(new.payload.clone()) } else { raw(value) },
+    })
+    .collect()
+}
+
+fn to_json_map(definition: &CoreDefinition) -> Map<String, Value> {
+    // Serialization cannot fail: the struct has only texts, numbers and lists.
+    match serde_json::to_value(ScheduleDefinition::from(definition)) {
+        Ok(Value::Object(map)) => map,
+        _ => Map::new(),
+    }
+}
+
+fn raw(value: &Value) -> Payload {
+    Payload(if value.is_null() { "".into() } else { value.to_string().into() })
+}
+
+fn compare(pointer: &str, from: &Value, to: &Value, changes: &mut Vec<FieldChange>) {
+    match (from, to) {
+        (Value::Object(old), Value::Object(new)) => {
+            let removed = old.keys().filter(|name| !new.contains_key(*name));
+            for name in new.keys().chain(removed) {
+                let side = |map: &Map<String, Value>| map.get(name).cloned().unwrap_or_default();
+                compare(&format!("{pointer}/{}", escape(name)), &side(old), &side(new), changes);
+            }
+        }
+        (Value::Array(old), Value::Array(new)) => {
+            for index in 0..old.len().max(new.len()) {
+                let side = |items: &[Value]| items.get(index).cloned().unwrap_or_default();
+                compare(&format!("{pointer}/{index}"), &side(old), &side(new), changes);
+            }
+        }
+        _ if from == to => {}
+        _ => changes.push(FieldChange { pointer: pointer.to_owned(), from: raw(from), to: raw(to) }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use campanile_core::definition::ScheduleName;
+    use serde_json::json;
+
+    use super::*;
+    use crate::schedules::parse_definition;
+    use crate::wire::payload::JsonBody;
+
+    fn definition(more: &str) -> CoreDefinition {
+        let text = format!(
+            r#"{{"specs": [{{"every": "1m"}}], "target": {{"webhook": {{"url": "http://a"}}}} {more}}}"#
+        );
+        parse_definition::read(
+            &JsonBody::parse(text.as_bytes()).unwrap(),
+            &ScheduleName::new("a", "b").unwrap(),
+        )
+        .unwrap()
+    }
+
+    fn changes(old: &CoreDefinition, new: &CoreDefinition) -> Value {
+        let changes = fields(Some(old), new);
+        changes.into_iter().map(|change| json!([change.pointer, change.from, change.to])).collect()
+    }
+
+    #[test]
+    fn changes_are_reported_with_the_pointer_of_the_changed_value() {
+        let old = definition(r#", "labels": {"a": "1", "b": "2"}, "payload": {"x": [1, 2], "y": 1}"#);
+        let new = definition(
+            r#", "labels": {"b": "3", "c/d": "4"}, "payload": {"x": [1, 3, 4], "y": 1}, "overlap": "skip""#,
+        );
+        assert_eq!(
+            changes(&old, &new),
+            json!([
+                ["/labels/b", "2", "3"],
+                ["/labels/c~1d", null, "4"],
+                ["/labels/a", "1", null],
+                ["/payload/x/1", 2, 3],
+                ["/payload/x/2", null, 4],
+                ["/overlap", "allow", "skip"],
+            ])
+        );
+        assert_eq!(changes(&new, &new), json!([]));
+    }
+
+    #[test]
+    fn the_order_of_payload_fields_counts_and_large_changes_are_combined() {
+        let (old, new) =
+            (definition(r#", "payload": {"a": 1, "b": 2}"#), definition(r#", "payload": {"b": 2, "a": 1}"#));
+        assert_eq!(fields(Some(&old), &new)[0].pointer, "/payload");
+        let long = |n: usize| definition(&format!(r#", "payload": {:?}"#, vec![n; 500]));
+        assert_eq!(fields(Some(&long(1)), &long(2)).len(), 1);
+    }
+
+    #[test]
+    fn a_new_schedule_reports_only_fields_that_differ_from_the_default() {
+        let pointers: Vec<String> =
+            fields(None, &definition(r#", "overlap": "skip", "catch_up": {"window": "1m"}"#))
+                .into_iter()
+                .map(|change| change.pointer)
+                .collect();
+        assert_eq!(pointers, ["/specs", "/target", "/overlap"]);
+    }
+}

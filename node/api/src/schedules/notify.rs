@@ -1,0 +1,356 @@
+//! Notifications as JSON: their recipients, the messages that webhooks receive, and test messages.
+
+use std::collections::BTreeMap;
+
+use campanile_core::definition::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings, ScheduleName};
+use campanile_core::format::{Needs, Since};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::firings::firing::Firing;
+use crate::targets::secret::{TextOrSecret, read_secret_name};
+use crate::targets::webhook::check_url;
+use crate::wire::object_reader::{FromJson, Json, ObjectReader, from_json};
+use crate::wire::time::Rfc3339;
+
+/// The maximum length of an e-mail address (RFC 5321).
+const MAX_ADDRESS: usize = 254;
+
+/// The recipients of messages about a schedule, and their events. What it leaves out comes from the namespace or the
+/// cluster. An empty object turns messages off.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Notify {
+    /// The events that are reported: `failed`, `recovered`, `late`, `skipped`, `slow` and `missing`, which includes
+    /// `slow`. A schedule can also name `output`, which sends whatever a run prints. The default is `failed`, `recovered`
+    /// and `missing`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on: Option<Vec<String>>,
+    /// E-mail addresses. The configuration of the nodes needs a mail server in `[smtp]`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 20)]
+    pub email: Vec<String>,
+    /// The URL of a Slack incoming webhook. Everyone who can read the schedule can use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(format = "uri")]
+    pub slack: Option<String>,
+    /// The routing key (integration key) of a PagerDuty service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pagerduty: Option<String>,
+    /// A URL that receives each message as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(format = "uri")]
+    pub webhook: Option<String>,
+    /// The names of the secrets that contain the value of `slack`, `pagerduty` or `webhook`. In a request, those fields can
+    /// also be `{"secret": "NAME"}`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
+    /// Reports failures only from this number in a row on, and a recovery only after them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 1000)]
+    pub after_failures: Option<u32>,
+}
+
+/// The recipients of a namespace or the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Recipients {
+    /// The namespace. `null` is the cluster.
+    pub namespace: Option<String>,
+    /// `api`, or `configuration` for a `[[notify]]` table of this node. The URLs and keys of that are shortened.
+    pub source: String,
+    /// Who gets which messages.
+    #[serde(flatten)]
+    pub notify: Notify,
+    /// The user who made the last change.
+    pub updated_by: Option<String>,
+}
+
+/// A message about one or more schedules, as a webhook receives it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotifyMessage {
+    /// The same message has the same id, also if it is sent again.
+    pub id: String,
+    /// The name of the cluster.
+    pub cluster: String,
+    /// The address of the dashboard. `null` if only the machine of the node can open it.
+    pub url: Option<String>,
+    /// A summary in one line.
+    pub subject: String,
+    /// The message as plain text.
+    pub text: String,
+    /// The events, the most important ones first. At most 100.
+    pub events: Vec<NotifyEvent>,
+    /// The number of further events that are left out.
+    pub more: u64,
+}
+
+/// Events of one kind for one schedule.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotifyEvent {
+    /// The schedule, `namespace/name`. Events of the cluster have `campanile/cluster`.
+    pub schedule: String,
+    /// The name that earlier events have had, if the schedule was renamed while they were open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reported_as: Option<String>,
+    /// `failed`, `recovered`, `late`, `skipped`, `missing`, `slow`, `waiting`, `worker_away`, or `served` at the end of the last two.
+    /// `cluster_problem` and `cluster_recovered` are about the cluster. `output` is one run that has printed something.
+    pub kind: String,
+    /// The `reason` of the schedule's health, if the event begins a problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<String>,
+    /// The kinds of the earlier events whose cause is gone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ends: Vec<String>,
+    /// The workers that the event is about, at most 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<String>,
+    /// The number of runs, or of skipped times.
+    pub count: u64,
+    /// The number of failures in a row, if it is higher than `count`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_a_row: Option<u32>,
+    /// The error of the last run, or why the times were skipped. Only for the first 10 events, like `firing`.
+    pub reason: Option<String>,
+    /// The `error` of the last run, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The command line of the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The URL of its webhook, without credentials and query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The worker of the last attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
+    /// The command lines that help with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next: Vec<String>,
+    /// Whether the problem has come back soon after its end. It then stays open until it has been gone for a while.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub flapping: bool,
+    /// Identifies a problem of the cluster. The event of its end has the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    /// What the run has printed, for the kind `output`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<String>,
+    /// When the first one was recorded.
+    pub first_at: Rfc3339,
+    /// When the last one was recorded.
+    pub last_at: Rfc3339,
+    /// The time zone of the schedule.
+    pub time_zone: String,
+    /// The last run with its attempts.
+    pub firing: Option<Firing>,
+}
+
+/// Sends a test message. Without a schedule and a namespace, it goes to the recipients of the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, ToSchema)]
+pub struct NotifyTestRequest {
+    /// Tests the recipients of this schedule, `namespace/name`.
+    #[schema(value_type = Option<String>)]
+    pub schedule: Option<ScheduleName>,
+    /// Tests the recipients of this namespace.
+    pub namespace: Option<String>,
+    /// Tests these recipients, as a schedule in `namespace` would have them. Needs the scope `write`.
+    #[schema(value_type = Option<Notify>)]
+    pub notify: Option<NotifySettings>,
+}
+
+from_json!(NotifyTestRequest { schedule, namespace, notify } => |request, fields| {
+    if let Some(notify) = &request.notify {
+        if request.namespace.is_none() {
+            fields.add_error("namespace", "is missing", "the namespace of the schedule that these recipients are for");
+        } else if notify.email.len() > MAX_ADDRESSES {
+            fields.add_error("notify", format!("more than {MAX_ADDRESSES} addresses"), "use a mailing list");
+        }
+    }
+    if request.schedule.is_some() && request.namespace.is_some() {
+        fields.add_error("namespace", "a schedule is given too", "keep one of them");
+    }
+});
+
+/// The results of a test message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NotifyTestResponse {
+    /// Where the recipients are set: `schedule`, `namespace` or `cluster`. `null` if there are none.
+    pub source: Option<String>,
+    /// One result for each recipient.
+    pub items: Vec<NotifyTestResult>,
+}
+
+/// The result of a test message to one recipient.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NotifyTestResult {
+    /// `email`, `slack`, `pagerduty` or `webhook`.
+    pub channel: String,
+    /// The recipient, without secrets.
+    pub recipient: String,
+    /// Why it did not accept the message. `null` if it did.
+    pub error: Option<String>,
+}
+
+impl From<&NotifySettings> for Notify {
+    fn from(settings: &NotifySettings) -> Self {
+        let text = |text: &Option<Box<str>>| text.as_deref().map(str::to_owned);
+        let secrets = settings.secrets.0.iter();
+        Self {
+            on: Some(settings.on.iter().map(|kind| kind.as_str().to_owned()).collect()),
+            email: settings.email.iter().map(|address| address.to_string()).collect(),
+            slack: text(&settings.slack),
+            pagerduty: text(&settings.pagerduty),
+            webhook: text(&settings.webhook),
+            secrets: secrets.map(|(channel, name)| (channel.as_str().to_owned(), name.to_string())).collect(),
+            after_failures: settings.after_failures.0,
+        }
+    }
+}
+
+impl FromJson for NoticeKind {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        let kinds = Self::ALL.into_iter().chain([Self::Output(Needs)]);
+        json.enum_value(&kinds.map(|kind| (kind.as_str(), kind)).collect::<Vec<_>>())
+    }
+}
+
+impl FromJson for NotifySettings {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        json.object(|fields| Some(read_settings(fields)))
+    }
+}
+
+fn read_settings(fields: &mut ObjectReader<'_>) -> NotifySettings {
+    let on: Option<Vec<NoticeKind>> = fields.read("on");
+    let email: Option<Vec<Box<str>>> = fields.read("email");
+    let mut secrets = BTreeMap::new();
+    fields.read_with("secrets", |json| {
+        json.object(|inner| {
+            let name =
+                |channel: Channel| Some((channel, inner.read_with(channel.as_str(), read_secret_name)?));
+            secrets.extend(Channel::ALL.into_iter().filter_map(name));
+            Some(())
+        })
+    });
+    let [slack, pagerduty, webhook] = Channel::ALL.map(|channel| match fields.read(channel.as_str())? {
+        TextOrSecret::Text(_) if secrets.contains_key(&channel) => {
+            fields.add_error(
+                channel.as_str(),
+                "is also a secret",
+                "keep one; in a patch, set it to null in secrets",
+            );
+            None
+        }
+        TextOrSecret::Text(text) => Some(text),
+        TextOrSecret::Secret(name) => secrets.insert(channel, name).and(None),
+    });
+    let settings = NotifySettings {
+        on: on.unwrap_or_else(|| NoticeKind::DEFAULT.to_vec()).into(),
+        email: email.unwrap_or_default().into(),
+        slack,
+        pagerduty,
+        webhook,
+        secrets: Since(secrets),
+        after_failures: Since(fields.read_in_range("after_failures", 1..=1000)),
+    };
+    for (field, detail, hint) in check_recipients(&settings) {
+        fields.add_error(field, detail, hint);
+    }
+    settings
+}
+
+/// The body that sets the recipients of a namespace or the cluster. It can be a response.
+#[derive(Debug)]
+pub struct RecipientsRequest(pub NotifySettings);
+
+impl FromJson for RecipientsRequest {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        let settings = json.object(|fields| {
+            fields.ignore(&["namespace", "source", "updated_by"]);
+            Some(read_settings(fields))
+        })?;
+        if settings.email.len() > MAX_ADDRESSES {
+            json.add_error_inside(
+                "/email",
+                format!("more than {MAX_ADDRESSES} addresses"),
+                "use a mailing list",
+            );
+        }
+        if settings.selects(NoticeKind::Output(Needs)) {
+            json.add_error_inside("/on", "cannot have \"output\" here", "name it in `notify` of a schedule");
+        }
+        Some(Self(settings))
+    }
+}
+
+/// Checks the syntax of all recipients. Returns the field, the detail and the hint of each error.
+#[must_use]
+pub fn check_recipients(settings: &NotifySettings) -> Vec<(&'static str, String, &'static str)> {
+    let mut errors = Vec::new();
+    for address in settings.email.iter().filter(|address| !is_address(address)) {
+        let detail = format!("{address:?} is not an e-mail address");
+        errors.push(("email", detail, "such as \"ops@example.com\""));
+    }
+    for (field, url, hint) in [
+        ("slack", &settings.slack, "the URL of an incoming webhook: https://hooks.slack.com/services/…"),
+        ("webhook", &settings.webhook, "such as \"https://alerts.example.com/campanile\""),
+    ] {
+        if let Some(Err(why)) = url.as_deref().map(check_url) {
+            errors.push((field, why, hint));
+        }
+    }
+    let is_key =
+        |key: &str| (1..=100).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
+    if !settings.pagerduty.as_deref().is_none_or(is_key) {
+        errors.push((
+            "pagerduty",
+            "is not a routing key".into(),
+            "the integration key of an Events API v2 integration",
+        ));
+    }
+    errors
+}
+
+/// Returns true for `user@domain`. The mail server decides whether the address exists.
+#[must_use]
+pub fn is_address(text: &str) -> bool {
+    let is_plain = |part: &str| {
+        !part.is_empty()
+            && !part.contains(|letter: char| {
+                letter.is_whitespace() || letter.is_control() || "<>(),;:@\"\\[]".contains(letter)
+            })
+    };
+    let parts = text.split_once('@');
+    text.len() <= MAX_ADDRESS && parts.is_some_and(|(user, domain)| is_plain(user) && is_plain(domain))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::wire::object_reader::read;
+    use crate::wire::payload::JsonBody;
+
+    fn settings(text: &str) -> Result<NotifySettings, Vec<String>> {
+        read(&JsonBody::parse(text.as_bytes()).unwrap())
+            .map_err(|problem| problem.errors.into_iter().map(|error| error.pointer).collect())
+    }
+
+    #[test]
+    fn an_empty_object_has_the_default_events_and_no_recipient() {
+        let silent = settings("{}").unwrap();
+        assert!(silent.is_silent() && !silent.includes(NoticeKind::Failed));
+        let one = settings(r#"{"email": ["ops@example.com"]}"#).unwrap();
+        assert!(one.includes(NoticeKind::Missing) && !one.includes(NoticeKind::Late));
+        let written = serde_json::to_string(&Notify::from(&one)).unwrap();
+        assert_eq!(written, r#"{"on":["failed","recovered","missing"],"email":["ops@example.com"]}"#);
+        assert_eq!(settings(&written), Ok(one));
+    }
+
+    #[test]
+    fn invalid_recipients_are_rejected_with_their_field() {
+        let text =
+            r#"{"on": ["faild"], "email": ["root", "a@b", "a b@c"], "slack": "a.com", "pagerduty": ""}"#;
+        assert_eq!(settings(text).unwrap_err(), ["/on/0", "/email", "/email", "/slack", "/pagerduty"]);
+    }
+}

@@ -1,0 +1,211 @@
+//! Queues as JSON: limits and state.
+
+use std::sync::Arc;
+
+use campanile_core::definition::check_segment;
+use campanile_core::format::Since;
+use campanile_core::machine::Machine;
+use campanile_core::query;
+use campanile_core::queue::{Namespaces, QueueSettings, Rate as CoreRate};
+use campanile_core::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::wire::label::check_note;
+use crate::wire::object_reader::{FromJson, Json, from_json};
+use crate::wire::problem::{Code, FieldError, Problem};
+use crate::wire::time::{DurationText, Rfc3339};
+
+/// Read-only fields of responses.
+const READ_ONLY: [&str; 8] = [
+    "name",
+    "paused",
+    "depth",
+    "leased",
+    "oldest_waiting_since",
+    "next_available_at",
+    "updated_at",
+    "updated_by",
+];
+
+/// The limits of a queue. Omitted limits are reset to their defaults.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct QueueRequest {
+    /// The maximum number of leased firings. By default, there is no limit.
+    #[serde(default)]
+    #[schema(minimum = 1)]
+    pub max_in_flight: Option<u32>,
+    /// The maximum number of leased firings with the same concurrency key. The default is 1.
+    #[serde(default)]
+    #[schema(minimum = 1)]
+    pub max_in_flight_per_key: Option<u32>,
+    /// The maximum rate of leases. By default, there is no limit.
+    #[serde(default)]
+    pub rate: Option<Rate>,
+    /// The namespaces whose schedules can use the queue. An empty list allows all. If it is left out, the queue keeps
+    /// its namespaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_items = 32)]
+    pub namespaces: Option<Vec<String>>,
+}
+
+/// A [`QueueRequest`] that has been checked.
+#[derive(Debug, Clone)]
+pub struct QueueUpdate {
+    settings: QueueSettings,
+    keeps_namespaces: bool,
+}
+
+impl QueueUpdate {
+    /// Returns the settings that replace `current`. A program that does not know namespaces cannot open a queue.
+    #[must_use]
+    pub fn onto(self, current: QueueSettings) -> QueueSettings {
+        match self.keeps_namespaces {
+            true => QueueSettings { namespaces: current.namespaces, ..self.settings },
+            false => self.settings,
+        }
+    }
+}
+
+/// A rate limit for leases. After an idle period, all leases of one period can be granted at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Rate {
+    /// The number of leases per period.
+    #[schema(minimum = 1, maximum = 1_000_000)]
+    pub count: u32,
+    /// The length of the period, from `1s` to `1d`.
+    pub per: DurationText,
+}
+
+/// A queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Queue {
+    /// The name of the queue.
+    pub name: String,
+    /// The maximum number of leased firings. `null` for no limit.
+    pub max_in_flight: Option<u32>,
+    /// The maximum number of leased firings with the same concurrency key.
+    pub max_in_flight_per_key: u32,
+    /// The maximum rate of leases. `null` for no limit.
+    pub rate: Option<Rate>,
+    /// The namespaces whose schedules can use the queue. Left out if all can.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<String>,
+    /// Why the queue is paused. `null` if it is not paused.
+    pub paused: Option<QueuePauseInfo>,
+    /// The number of waiting firings, including those that wait for a retry.
+    pub depth: u32,
+    /// The number of leased firings.
+    pub leased: u32,
+    /// Since when the oldest available firing has waited.
+    pub oldest_waiting_since: Option<Rfc3339>,
+    /// When the next firing can be leased. A time in the past means now. `null` if nothing waits, or if a pause or a
+    /// limit blocks all firings.
+    #[serde(default)]
+    pub next_available_at: Option<Rfc3339>,
+    /// When the queue was last changed. `null` if it was never configured and has the default limits.
+    pub updated_at: Option<Rfc3339>,
+    /// The user who last changed the queue.
+    pub updated_by: Option<String>,
+}
+
+/// The pause of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct QueuePauseInfo {
+    /// The reason, for people.
+    pub note: String,
+    /// When the queue was paused.
+    pub at: Rfc3339,
+    /// The user who paused the queue.
+    pub by: String,
+}
+
+/// Pauses a queue: workers get no more leases from it.
+#[derive(Debug, ToSchema)]
+pub struct PauseQueueRequest {
+    /// The reason, for people.
+    #[serde(default)]
+    pub note: String,
+}
+
+impl Queue {
+    /// Returns the current state of a queue.
+    #[must_use]
+    pub fn of(machine: &Machine, name: &Arc<str>, now: Timestamp) -> Self {
+        let known = machine.queue(name);
+        let QueueSettings { max_in_flight, max_in_flight_per_key, rate, namespaces } =
+            machine.queue_settings(name);
+        let counts = machine.due().queued().counts(name);
+        Self {
+            name: name.to_string(),
+            max_in_flight,
+            max_in_flight_per_key,
+            rate: rate.map(|CoreRate { count, per }| Rate { count, per: DurationText(per) }),
+            namespaces: names_of(&namespaces.0),
+            paused: known.and_then(|queue| queue.paused.as_ref()).map(|paused| QueuePauseInfo {
+                note: paused.note.to_string(),
+                at: Rfc3339(paused.at),
+                by: paused.by.to_string(),
+            }),
+            depth: counts.waiting,
+            leased: counts.leased,
+            oldest_waiting_since: query::queue_ready_at(machine, name).filter(|at| *at <= now).map(Rfc3339),
+            next_available_at: query::queue_opens_at(machine, name, None, now).map(Rfc3339),
+            updated_at: known.map(|queue| Rfc3339(queue.updated_at)),
+            updated_by: known.map(|queue| queue.updated_by.to_string()),
+        }
+    }
+}
+
+/// Returns namespaces for a response.
+#[must_use]
+pub fn names_of(namespaces: &Namespaces) -> Vec<String> {
+    namespaces.0.iter().map(ToString::to_string).collect()
+}
+
+/// Checks the name of a queue.
+///
+/// # Errors
+/// `invalid_schedule` with the rules for names.
+pub fn check_queue_name(name: &str) -> Result<(), Problem> {
+    check_name("queue", name)
+}
+
+/// Checks the name of a resource of this kind.
+pub fn check_name(kind: &str, name: &str) -> Result<(), Problem> {
+    check_segment(name).map_err(|why| {
+        let error = FieldError {
+            pointer: "/name".into(),
+            detail: format!("the name of a {kind} {why}"),
+            hint: "1-200 letters, digits, '.', '_' and '-'".into(),
+            column: None,
+        };
+        Problem::validation(Code::InvalidSchedule, vec![error])
+    })
+}
+
+impl FromJson for QueueUpdate {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        json.object(|fields| {
+            fields.ignore(&READ_ONLY);
+            let namespaces: Option<Vec<Box<str>>> = fields.read("namespaces");
+            let keeps_namespaces = namespaces.is_none();
+            let settings = QueueSettings {
+                namespaces: Since(Namespaces(namespaces.unwrap_or_default())),
+                max_in_flight: fields.read("max_in_flight"),
+                max_in_flight_per_key: fields.read("max_in_flight_per_key").unwrap_or(1),
+                rate: fields.read("rate"),
+            };
+            if let Err((pointer, detail, hint)) = settings.check() {
+                json.add_error_inside(pointer, detail, hint);
+            }
+            Some(Self { settings, keeps_namespaces })
+        })
+    }
+}
+
+from_json!(CoreRate {
+    count: "how many leases, such as 10",
+    per: "the length of the period, such as \"1s\""
+});
+from_json!(PauseQueueRequest { note } => |pause, fields| check_note(&pause.note, fields));

@@ -1,0 +1,65 @@
+//! Workers as JSON: their labels, and the workers that a schedule selects.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use campanile_core::definition::{DeliverTo, QueueTarget, WorkerSelection};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::wire::label::read_labels;
+use crate::wire::object_reader::{FromJson, Json, ObjectReader};
+use crate::wire::time::Rfc3339;
+
+/// A worker that has asked for work in a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Worker {
+    /// The name of the worker.
+    pub name: String,
+    /// The queue.
+    pub queue: String,
+    /// The labels of the worker.
+    pub labels: BTreeMap<String, String>,
+    /// The program of the worker and its version, such as `campanile/1.2.0`. `null` if it does not send them.
+    pub client: Option<String>,
+    /// The number of firings of the queue that the worker has leased.
+    pub running: u32,
+    /// When the worker last asked for work or extended a lease.
+    pub last_seen_at: Rfc3339,
+    /// `ready`, `busy` (full or draining), or `away` (a permanent worker that has stopped asking for work).
+    #[serde(default)]
+    pub state: String,
+    /// Whether the worker is expected to stay, so that its absence is reported.
+    #[serde(default)]
+    pub permanent: bool,
+    /// The namespaces that the worker serves. Empty for all.
+    #[serde(default)]
+    pub namespaces: Vec<String>,
+}
+
+impl FromJson for DeliverTo {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        json.enum_value(&[("one_worker", Self::OneWorker), ("every_worker", Self::EveryWorker)])
+    }
+}
+
+/// Reads the workers that a target selects.
+pub(super) fn read_selection(
+    fields: &mut ObjectReader<'_>,
+    handler: Option<Box<str>>,
+) -> Option<Arc<WorkerSelection>> {
+    let labels = read_labels(fields, "worker_labels");
+    WorkerSelection::of(labels, fields.read("deliver").unwrap_or_default(), handler)
+}
+
+/// Returns the workers that a target selects, for a response.
+pub(super) fn selection_of(target: &QueueTarget) -> (BTreeMap<String, String>, DeliverTo) {
+    let Some(selection) = &target.workers else { return Default::default() };
+    let labels = selection.labels.iter().map(|(key, value)| (key.to_string(), value.to_string()));
+    (labels.collect(), selection.deliver)
+}
+
+/// Returns true for the default, which responses leave out.
+pub(super) fn is_one_worker(deliver: &DeliverTo) -> bool {
+    *deliver == DeliverTo::OneWorker
+}

@@ -1,0 +1,12 @@
+//! What all requests and responses share: times, sizes, payloads, pages, errors, and the reader of JSON objects.
+
+pub(crate) mod label;
+pub mod merge_patch;
+pub mod object_reader;
+pub mod page;
+pub mod payload;
+pub mod problem;
+pub mod size;
+pub mod suggest;
+pub mod text_file;
+pub mod time;
