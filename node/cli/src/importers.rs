@@ -10,35 +10,24 @@
 //! This module only transforms data. The command line reads the files and the clock.
 
 pub mod crontab;
-
-pub mod k8s;
-
 pub mod dkron;
-
+mod go_cron;
+pub mod k8s;
+mod labels;
+pub(crate) mod names;
+pub(crate) mod rhythm;
+mod spanned;
 pub mod systemd;
 
-mod go_cron;
-
-pub(crate) mod hash;
-
-mod labels;
-
-pub(crate) mod names;
-
-pub(crate) mod rhythm;
-
-mod spanned;
-
 use std::collections::BTreeMap;
-
-use campanile_core::definition::{ScheduleName, check_payload};
-use campanile_core::time::{Span, Timestamp};
 
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
 use campanile_api::policy::RetryFields;
 use campanile_api::time::DurationText;
 use campanile_client::draft::NewSchedule;
+use campanile_core::definition::{ScheduleName, check_payload};
+use campanile_core::time::{Span, Timestamp};
 
 pub use spanned::Unreadable;
 
@@ -67,7 +56,7 @@ pub enum CommandTarget {
 }
 
 /// Maximum duration of a request to a webhook. `core` rejects more.
-const LONGEST_ATTEMPT: Span = Span::from_secs(3600);
+const MAX_ATTEMPT_TIME: Span = Span::from_secs(3600);
 
 /// Returns a retry rule for a webhook that outlasts a deployment of its receiver: five minutes on average.
 fn lasting_retry() -> RetryFields {
@@ -82,7 +71,7 @@ pub struct Import {
     pub schedules: Vec<ImportedSchedule>,
     /// Problems and notes, in the order of the file. Notes about the whole file can be last.
     pub diagnostics: Vec<Diagnostic>,
-    /// The names that the input does not give. An earlier import can have chosen others.
+    /// The names that were derived from commands because the input has none. An earlier import may have stored others.
     pub derived: BTreeMap<ScheduleName, DerivedName>,
 }
 
@@ -104,7 +93,6 @@ pub struct ImportedSchedule {
     pub line: usize,
     /// Text of the line, or the name of the object.
     pub source: String,
-    /// The schedule to create.
     pub draft: NewSchedule,
 }
 
@@ -120,11 +108,10 @@ pub struct SourceLocation {
 /// A message about a line of the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
-    /// Line number, starting at 1. It is 0 if the detail names the place.
+    /// Line number, starting at 1. It is 0 if the detail names the file and the line.
     pub line: usize,
     /// Column in characters, starting at 1.
     pub column: Option<usize>,
-    /// How serious it is.
     pub severity: Severity,
     /// What happened, in lower case and without a full stop.
     pub detail: String,
@@ -145,12 +132,12 @@ pub enum Severity {
 
 impl ImportOptions {
     /// Returns the webhook that runs jobs, or reports an error that starts with `why` if there is none.
-    fn url_for(&self, place: SourceLocation, why: &str, import: &mut Import) -> Option<&str> {
+    fn url_for(&self, location: SourceLocation, why: &str, import: &mut Import) -> Option<&str> {
         match &self.target {
             CommandTarget::Webhook(url) => Some(url),
             CommandTarget::Queue(_) => {
                 let hint = "set a webhook that runs it with --url";
-                import.report(place, Severity::Error, format!("{why}, which needs a webhook"), hint);
+                import.report(location, Severity::Error, format!("{why}, which needs a webhook"), hint);
                 None
             }
         }
@@ -159,29 +146,28 @@ impl ImportOptions {
 
 impl Import {
     /// Returns the number of jobs that were not converted.
-    #[must_use]
     pub fn error_count(&self) -> usize {
         self.diagnostics.iter().filter(|remark| remark.severity == Severity::Error).count()
     }
 
     /// Sorts the diagnostics by line. Diagnostics of one line keep their order.
-    fn in_order(mut self) -> Self {
+    fn sorted_by_line(mut self) -> Self {
         self.diagnostics.sort_by_key(|remark| remark.line);
         self
     }
 
     fn report(
         &mut self,
-        place: SourceLocation,
-        weight: Severity,
+        location: SourceLocation,
+        severity: Severity,
         detail: impl Into<String>,
         hint: impl Into<String>,
     ) {
-        let SourceLocation { line, column } = place;
+        let SourceLocation { line, column } = location;
         self.diagnostics.push(Diagnostic {
             line,
             column,
-            severity: weight,
+            severity,
             detail: detail.into(),
             hint: hint.into(),
         });
@@ -189,15 +175,15 @@ impl Import {
 
     /// Adds a schedule, or reports an error if nodes would reject it. Returns true if it was added.
     fn add_schedule(&mut self, found: ImportedSchedule) -> bool {
-        let place = SourceLocation { line: found.line, column: None };
+        let location = SourceLocation { line: found.line, column: None };
         if let Err((detail, _)) = check_payload(&found.draft.definition.payload.0) {
             let detail = format!("its payload would have {detail}");
-            self.report(place, Severity::Error, detail, "move the command to a file, and run the file");
+            self.report(location, Severity::Error, detail, "move the command to a file, and run the file");
             return false;
         }
         if let Err((detail, hint)) = check(&found.draft) {
             let detail = if found.line == 0 { format!("{}: {detail}", found.source) } else { detail };
-            self.report(place, Severity::Error, detail, hint);
+            self.report(location, Severity::Error, detail, hint);
             return false;
         }
         self.schedules.push(found);
@@ -214,4 +200,10 @@ fn check(draft: &NewSchedule) -> Result<(), (String, String)> {
         Some(error) => (format!("{}: {}", error.pointer, error.detail), error.hint),
         None => (problem.detail, String::new()),
     })
+}
+
+/// Returns the FNV-1a hash of a text. It replaces the random choices of other schedulers, so that a file gives the same
+/// schedules on every machine.
+pub(crate) fn fnv1a(text: &str) -> u32 {
+    text.bytes().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }

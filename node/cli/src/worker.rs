@@ -4,7 +4,7 @@
 //! worker:      queues (lease, signals) ─▶ dispatch ─▶ pool (starts supervisors)        adopt (what others have left)
 //!                                            ▲ messages                                   ▲
 //! supervisor:  supervisor (heartbeats, report) ─▶ spool (result) ─────────────────────────┘
-//!                  └▶ process (start, wait, stop) ─▶ program, output, limits, tree
+//!                  └▶ process (start, wait, stop) ─▶ program, limits, tree
 //!                                                       └▶ launcher (env_file, systemd)
 //! ```
 //! Each command has its own supervisor process, which does not need the worker after the start.
@@ -12,15 +12,12 @@
 mod adopt;
 mod archive;
 mod cgroup;
-mod check_command;
 mod dev;
 mod dispatch;
 mod env;
 mod launcher;
 mod limits;
-mod list;
 mod messages;
-mod output;
 mod platform;
 mod pool;
 mod printer;
@@ -40,26 +37,32 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use campanile_core::time::Span;
-use clap::Args;
-use rustix::process::geteuid;
-
-use super::args::{self, Connect};
-use super::connection::{connect_worker, duration};
-use super::error::{self, CliError};
-use super::io::Io;
-use archive::OutputArchive;
 use campanile_api::command::DEFAULT_QUEUE;
+use campanile_api::worker::Worker;
 use campanile_client::worker::Options;
+use campanile_client::{ApiRequest, Client};
+use campanile_core::time::Span;
 use campanile_server::telemetry::{self, Log, LogFormat};
-pub use dev::DevWorker;
-pub(super) use list::{WorkerCommand, run as run_command};
+use clap::{Args, Subcommand};
+use rustix::process::geteuid;
+use serde_json::json;
+
+use crate::connection::response::typed;
+use crate::connection::{connect, connect_worker, duration, print_list};
+use crate::input::args::{self, Connect, Output};
+use crate::terminal::error::{self, CliError};
+use crate::terminal::format::{self, joined, key_values, optional, shown};
+use crate::terminal::io::Io;
+use crate::terminal::table::{Column, TableSpec};
+use archive::OutputArchive;
 use messages::Settings;
 use printer::Printer;
 use program::Program;
 use queues::Plan;
 use shutdown::ShutdownSignals;
 use users::AllowedUsers;
+
+pub use dev::DevWorker;
 
 /// Maximum number of commands of schedules at the same time, by default.
 const PARALLEL_COMMANDS: usize = 20;
@@ -86,71 +89,99 @@ the cluster cannot be reached, unless it could then run twice at once against it
 After SIGTERM, SIGINT or SIGHUP, the worker leases no more firings and exits when its commands have ended. A second
 signal kills the commands, and other workers retry their firings. A third signal exits at once.";
 
+/// Maximum delay of the exit while files are still being written.
+const LAST_OUTPUT: Duration = Duration::from_secs(1);
+
 /// Arguments of `campanile worker`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = HELP, args_conflicts_with_subcommands = true)]
 pub struct WorkerArgs {
     /// The selected subcommand. Without one, the worker runs commands.
     #[command(subcommand)]
-    pub(super) action: Option<WorkerCommand>,
-    /// Connection flags.
+    pub(crate) action: Option<WorkerCommand>,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    pub(crate) connect: Connect,
     /// Queue to take firings from; repeat it for several
     #[arg(short, long = "queue", value_name = "QUEUE", default_value = DEFAULT_QUEUE)]
-    pub(super) queues: Vec<String>,
+    queues: Vec<String>,
     /// Maximum number of commands at the same time, for each queue [default: 20, or 1 with CMD]
     #[arg(short, long, value_name = "N", value_parser = concurrency)]
-    pub(super) concurrency: Option<usize>,
+    concurrency: Option<usize>,
     /// User that commands can run as; repeat it for several. '*' allows all except root. Needs root
     #[arg(long = "allow-user", value_name = "NAME", conflicts_with = "command")]
-    pub(super) allowed_users: Vec<String>,
+    allowed_users: Vec<String>,
     /// Take only firings of this namespace; repeat it for several [default: all that the token allows]
     #[arg(long = "namespace", value_name = "NAME", value_parser = args::segment)]
-    pub(super) namespaces: Vec<String>,
+    namespaces: Vec<String>,
     /// Lease duration: if this machine is lost, its firings wait this long for another one
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = args::span)]
-    pub(super) ttl: Span,
+    ttl: Span,
     /// Time between SIGTERM and SIGKILL when a command is stopped
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = args::span)]
-    pub(super) grace: Span,
+    grace: Span,
     /// Name of this worker, shown with each attempt. With `deliver: every_worker`, each name gets its own firing
     /// [default: name of the host]
     #[arg(long, value_name = "TEXT")]
-    pub(super) name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Label of this worker, such as gpu=yes; repeat it for several. Schedules can ask for it
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = args::pair)]
-    pub(super) labels: Vec<(String, String)>,
+    labels: Vec<(String, String)>,
     /// Maximum time to wait for running commands after SIGTERM; then they are stopped and other workers
     /// retry them [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
-    pub(super) drain_within: Option<Span>,
+    drain_within: Option<Span>,
     /// After a signal, exit at once and leave the running commands to their supervisors
     #[arg(long, conflicts_with = "drain_within")]
-    pub(super) detach: bool,
+    detach: bool,
     /// This worker comes and goes, as a container does: do not report it when it is away
     #[arg(long)]
-    pub(super) ephemeral: bool,
+    ephemeral: bool,
     /// Directory that keeps results until the cluster has them [default: spool in $STATE_DIRECTORY, or
     /// ~/.local/state/campanile/spool]
     #[arg(long, value_name = "DIR")]
-    pub(super) spool: Option<PathBuf>,
+    spool: Option<PathBuf>,
     /// Do not print the output of the commands; `campanile logs` shows it in any case
     #[arg(long)]
-    pub(super) quiet: bool,
+    quiet: bool,
     /// Directory or bucket that keeps the whole output of each attempt. The cluster keeps the first and the last
     /// 64 KiB
     #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX")]
-    pub(super) output_archive: Option<String>,
+    output_archive: Option<String>,
     /// Log level (error, warn, info, debug, trace), or a filter such as info,campanile=debug
     #[arg(long, value_name = "FILTER", default_value = "info", value_parser = level)]
-    pub(super) log: String,
+    log: String,
     /// Log format
     #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = ["text", "json"])]
-    pub(super) log_format: String,
+    log_format: String,
     /// Command to run for each firing, instead of the command of its schedule
     #[arg(last = true, value_name = "CMD")]
-    pub(super) command: Vec<OsString>,
+    pub(crate) command: Vec<OsString>,
+}
+
+/// Subcommands of `campanile worker`.
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum WorkerCommand {
+    /// List the workers that asked for work in the last 10 minutes, and those that are away
+    #[command(visible_alias = "list")]
+    Ls {
+        #[command(flatten)]
+        output: Output,
+        /// Only workers of this queue
+        #[arg(short, long, value_name = "QUEUE", value_parser = args::segment)]
+        queue: Option<String>,
+        /// Maximum number of results [default: all]
+        #[arg(long, value_name = "N")]
+        limit: Option<u64>,
+    },
+    /// Forget a worker that is away and does not return
+    Forget {
+        /// Name of the worker
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Only in this queue [default: all its queues]
+        #[arg(short, long, value_name = "QUEUE", value_parser = args::segment)]
+        queue: Option<String>,
+    },
 }
 
 fn concurrency(text: &str) -> Result<usize, String> {
@@ -164,9 +195,6 @@ fn concurrency(text: &str) -> Result<usize, String> {
 fn level(text: &str) -> Result<String, String> {
     telemetry::check_level(text).map(|()| text.to_owned())
 }
-
-/// Maximum delay of the exit while files are still being written.
-const LAST_OUTPUT: Duration = Duration::from_secs(1);
 
 /// Runs a supervisor or a launcher if this process was started as one. Call it before anything else.
 #[must_use]
@@ -185,7 +213,7 @@ fn run(args: &WorkerArgs) -> Result<(), CliError> {
     let program = program(args)?;
     let format = if args.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
     let log = Log { level: args.log.clone(), format };
-    // Each supervisor opens the archive again.
+    // Only check the archive here: each supervisor opens it itself.
     args.output_archive.as_deref().map(OutputArchive::open).transpose()?;
     let concurrency = args.concurrency.unwrap_or(match &program {
         Program::Fixed { .. } => 1,
@@ -221,10 +249,10 @@ fn run(args: &WorkerArgs) -> Result<(), CliError> {
     done
 }
 
-/// Returns what the worker runs. Checks it first, so that no firing is leased in vain.
+/// Returns what the worker runs. Checks it first, so that the worker leases no firing that it cannot start.
 fn program(args: &WorkerArgs) -> Result<Program, CliError> {
     if let Some((name, arguments)) = args.command.split_first() {
-        check_command::check(name)
+        program::check_program(name)
             .map_err(|why| CliError::usage(why, "use the name of a program, not a shell command line"))?;
         return Ok(Program::Fixed { name: name.clone(), arguments: arguments.to_vec() });
     }
@@ -238,7 +266,7 @@ fn program(args: &WorkerArgs) -> Result<Program, CliError> {
             return Err(CliError::usage("--allow-user needs a worker that runs as root", hint));
         }
         for tool in ["getent", "setpriv"] {
-            check_command::check(OsStr::new(tool))
+            program::check_program(OsStr::new(tool))
                 .map_err(|why| CliError::usage(why, "--allow-user needs getent and setpriv (util-linux)"))?;
         }
     }
@@ -248,4 +276,57 @@ fn program(args: &WorkerArgs) -> Result<Program, CliError> {
 /// Returns the name of this machine. It stays the same when the worker is started again.
 fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+static WORKERS: TableSpec<Worker> = TableSpec {
+    plural: "workers",
+    columns: &[
+        Column::new("NAME", |worker: &Worker| shown(&worker.name)),
+        Column::new("QUEUE", |worker: &Worker| shown(&worker.queue)),
+        Column::new("STATE", |worker: &Worker| shown(&worker.state)),
+        Column::new("NAMESPACES", |worker: &Worker| joined(&worker.namespaces, "all")).minor(2),
+        Column::new("LABELS", |worker: &Worker| shown(&key_values(&worker.labels))).minor(3).prose(),
+        Column::new("RUNNING", |worker: &Worker| shown(&worker.running)),
+        Column::new("SEEN {zone}", |worker: &Worker| shown(&worker.last_seen_at)).minor(4),
+        Column::new("CLIENT", |worker: &Worker| optional(worker.client.as_ref())).minor(1),
+    ],
+    name: |worker| shown(&worker.name),
+};
+
+pub(crate) async fn run_subcommand(
+    connection: &Connect,
+    command: WorkerCommand,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let client = connect(connection)?;
+    let list = |queue| ApiRequest::get("/v1/workers").query_if("queue", queue);
+    match command {
+        WorkerCommand::Ls { output, queue, limit } => {
+            print_list(&client, list(queue), limit, &WORKERS, output.format, io).await
+        }
+        WorkerCommand::Forget { name, queue } => forget(&client, list(queue), &name, io).await,
+    }
+}
+
+/// Forgets the worker with this name in each queue of the list in which it is away.
+async fn forget(client: &Client, list: ApiRequest, name: &str, io: &mut Io<'_>) -> Result<(), CliError> {
+    let (mut pages, mut queues) = (client.pages(list, None), Vec::new());
+    while let Some(workers) = pages.next().await? {
+        let workers: Vec<Worker> = typed(workers.into())?;
+        let away = workers.iter().filter(|worker| worker.name == name && worker.state == "away");
+        queues.extend(away.map(|worker| shown(&worker.queue)));
+    }
+    let shown = format::escape_control(name);
+    if queues.is_empty() {
+        let hint = "`campanile worker ls` lists the workers; one is away a minute after it has stopped";
+        return Err(CliError::failed(format!("no worker with the name {shown} is away"), hint));
+    }
+    let encoded: String = name.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    for queue in queues {
+        client
+            .send(&ApiRequest::post(format!("/v1/queues/{queue}/workers/{encoded}/forget"), json!({})))
+            .await?;
+        writeln!(io.out, "forgot {shown} in queue {queue}")?;
+    }
+    Ok(())
 }

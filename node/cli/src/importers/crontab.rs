@@ -1,35 +1,49 @@
 //! Reads crontabs like vixie cron and its descendants. The system format has a user before each command.
 //!
 //! ```text
-//! bytes ── line ──▶ setting ── setting, zone ──▶ environment, time zone and delay of the lines below
-//!              └──▶ entry ──── times, job ─────▶ schedule or diagnostic
+//! bytes ── line ──▶ setting ──▶ environment, time zone and delay of the lines below
+//!              └──▶ entry ────▶ schedule or diagnostic
 //! ```
 //!
 //! Workers run the commands, or a webhook receives them as `{"command": …, "stdin": …}`. Every line that is
 //! not blank or a plain comment results in a schedule, applies to the lines below it, or is reported.
 
 mod exit_code;
-mod job;
 mod line;
 mod name;
 mod random_range;
-mod setting;
 mod shell;
-mod stdin;
-mod times;
-mod zone;
 
 use std::collections::BTreeMap;
 
-use campanile_api::notify::Notify;
+use campanile_api::command::{Command, check_variable_name};
+use campanile_api::definition::ScheduleDefinition;
+use campanile_api::notify::{Notify, is_address};
+use campanile_api::spec::Spec;
+use campanile_api::webhook::Webhook;
+use campanile_client::draft::NewSchedule;
+use campanile_core::cron::{Cron, CronError, CronErrorKind, known_zone, open_ended_step};
+use campanile_core::definition::ScheduleName;
 use campanile_core::text::{self, NotText};
 use campanile_core::time::{Span, Timestamp};
+use serde_json::{Value, json};
 
-use super::CommandTarget;
 use super::names::UniqueNames;
-use super::{Import, Severity, SourceLocation};
-use line::{Entry, FieldCount, Line};
-use zone::Zone;
+use super::rhythm::{self, cron_spec};
+use super::{CommandTarget, DerivedName, Import, ImportedSchedule, Severity, SourceLocation, lasting_retry};
+use crate::terminal::local_time::wall_clock;
+use line::{Entry, FieldCount, Line, TimeFields};
+
+/// The difference between the mails of cron and Campanile.
+const MAIL: &str = "MAILTO gets the output of commands, and a mail if a job fails, recovers or does not start; \
+    the recipients of the cluster get nothing about these jobs";
+/// The events that `MAILTO` gets, besides the output of commands.
+const EVENTS: [&str; 3] = ["failed", "recovered", "missing"];
+/// The effect of an empty `MAILTO`.
+const NO_MAIL: &str =
+    "MAILTO is empty: nobody gets the output, and the recipients of the cluster hear of failures";
+
+const POSIX_SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
 
 /// Options for reading a crontab.
 #[derive(Debug, Clone)]
@@ -63,7 +77,6 @@ pub(crate) struct MachineCrontab {
 }
 
 /// Converts a crontab.
-#[must_use]
 pub fn read(text: &[u8], options: &CrontabOptions) -> Import {
     read_lines(text, Reader::new(options, None, &mut UniqueNames::default()))
 }
@@ -95,7 +108,7 @@ fn read_lines(text: &[u8], mut reader: Reader<'_>) -> Import {
     reader.import
 }
 
-/// The place of a crontab that is imported with the others of its machine.
+/// Where a crontab comes from, if it is imported together with the others of its machine.
 #[derive(Clone, Copy)]
 struct Origin<'a> {
     machine: &'a str,
@@ -127,6 +140,14 @@ struct Reader<'a> {
     import: Import,
 }
 
+/// Value of `CRON_TZ` for the lines below it.
+#[derive(Clone)]
+enum Zone {
+    Known(String),
+    /// Set on this line to an unknown time zone. The lines below it are not converted.
+    Unknown(usize),
+}
+
 #[derive(Clone, Copy)]
 enum Directive {
     Seconds,
@@ -155,7 +176,7 @@ impl<'a> Reader<'a> {
     }
 
     fn read(&mut self, text: &str) {
-        match Line::of(text) {
+        match Line::parse(text) {
             Line::Blank => self.name = None,
             Line::Comment => {}
             Line::Name(name) => self.name = Some(name.to_owned()),
@@ -242,5 +263,457 @@ impl<'a> Reader<'a> {
 
     fn report(&mut self, severity: Severity, column: Option<usize>, detail: String, hint: impl Into<String>) {
         self.import.report(SourceLocation { line: self.line, column }, severity, detail, hint);
+    }
+}
+
+/// Variables. Each applies to the lines below it.
+impl Reader<'_> {
+    /// Applies a line `NAME=value`, or reports that it is not carried over.
+    fn set(&mut self, name: &str, value: &str) {
+        match name {
+            "CRON_TZ" => self.zone = self.zone_from(value),
+            "RANDOM_DELAY" => self.delay = self.delay_from(value),
+            "MAILTO" | "MAILFROM" => self.set_mail(name, value),
+            _ => self.set_variable(name, value),
+        }
+    }
+
+    /// Sets the recipients of mail for the lines below. An empty `MAILTO` is the usual way to stop cron from mailing
+    /// the output.
+    fn set_mail(&mut self, name: &str, value: &str) {
+        // Cron passes it to the commands too. Scripts can use it as an address.
+        self.env.insert(name.to_owned(), value.to_owned());
+        if name == "MAILFROM" {
+            let detail = "MAILFROM is not carried over: all mail has the same sender".to_owned();
+            return self.report(Severity::Warning, None, detail, "set smtp.from on the nodes");
+        }
+        let value = self.expanded(value);
+        let words = value.split(',').map(str::trim).filter(|word| !word.is_empty());
+        let (addresses, users): (Vec<&str>, Vec<&str>) =
+            words.partition(|word| is_address(word) && !word.contains('$'));
+        if let Some(user) = users.first() {
+            let detail = format!("MAILTO: {user:?} is not an e-mail address");
+            let hint = "write it as user@example.com and import the crontab again";
+            self.report(Severity::Warning, None, detail, hint);
+        }
+        if !addresses.is_empty() {
+            let hint =
+                "the nodes need a mail server in [smtp]; remove MAILTO to use the recipients of the cluster";
+            self.note_once(MAIL, hint);
+        } else if users.is_empty() {
+            self.note_once(NO_MAIL, "for no messages at all, set `notify: {}` in the schedules");
+        }
+        self.notify = (!addresses.is_empty()).then(|| Notify {
+            on: Some(EVENTS.map(str::to_owned).to_vec()),
+            email: addresses.into_iter().map(str::to_owned).collect(),
+            ..Notify::default()
+        });
+    }
+
+    /// Replaces `$NAME` and `${NAME}` with the variables above and the user, as cronie does in `MAILTO`.
+    fn expanded(&self, value: &str) -> String {
+        let mut parts = value.split('$');
+        let mut expanded = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let end = part
+                .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+                .unwrap_or(part.len());
+            let braced = part.strip_prefix('{').and_then(|part| part.split_once('}'));
+            let (name, rest) = braced.unwrap_or(part.split_at(end));
+            let user = self.options.user.as_ref().filter(|_| matches!(name, "USER" | "LOGNAME"));
+            expanded += &user
+                .or(self.env.get(name))
+                .map_or_else(|| format!("${part}"), |value| format!("{value}{rest}"));
+        }
+        expanded
+    }
+
+    fn note_once(&mut self, detail: &str, hint: &str) {
+        if !self.import.diagnostics.iter().any(|note| note.detail == detail) {
+            self.report(Severity::Info, None, detail.to_owned(), hint);
+        }
+    }
+
+    /// Adds a variable to the environment of the commands. Like cron, does not expand `$` in the value.
+    fn set_variable(&mut self, name: &str, value: &str) {
+        if name == "TZ" {
+            // Vixie cron and its descendants, such as Debian's cron and cronie, pass TZ only to the commands.
+            let detail = "TZ applies to the commands, not to their times".to_owned();
+            self.report(Severity::Info, None, detail, "if your cron uses it for both, rename it to CRON_TZ");
+        }
+        let hint = match self.options.target {
+            CommandTarget::Webhook(_) => "set it where the commands run",
+            CommandTarget::Queue(_) if name == "LOGNAME" => {
+                "cron replaces it too: it is the name of the user"
+            }
+            CommandTarget::Queue(_) if check_variable_name(name).is_err() => {
+                "use letters, digits and '_', without CAMPANILE_ at the start"
+            }
+            CommandTarget::Queue(_) => {
+                self.env.insert(name.to_owned(), value.to_owned());
+                return;
+            }
+        };
+        self.report(Severity::Warning, None, format!("{name} is not carried over"), hint);
+    }
+
+    /// Reports that commands get the `PATH` of the worker. Cron has a shorter one.
+    fn report_missing_path(&mut self) {
+        let Some(line) = self.first_without_path else { return };
+        let detail = "no PATH is set, so the commands get that of the worker; cron uses /usr/bin:/bin";
+        let hint =
+            "to run exactly the same programs, add PATH=/usr/bin:/bin to the crontab and import it again";
+        self.import.report(SourceLocation { line, column: None }, Severity::Info, detail, hint);
+    }
+
+    /// Parses a maximum delay in minutes, as in cronie. Zero disables it.
+    fn delay_from(&mut self, value: &str) -> Option<Span> {
+        match value.parse::<u32>() {
+            Ok(0) => None,
+            Ok(minutes) => {
+                let delay = Span::from_secs(u64::from(minutes) * 60);
+                let detail =
+                    format!("RANDOM_DELAY becomes jitter: a new delay of at most {delay} for each run");
+                self.report(Severity::Info, None, detail, "cronie uses the same delay until it restarts");
+                Some(delay)
+            }
+            Err(_) => {
+                let detail = format!("RANDOM_DELAY: {value:?} is not a number of minutes");
+                self.report(Severity::Warning, None, detail, "runs are not delayed");
+                None
+            }
+        }
+    }
+}
+
+/// The time zone of each line, and where crons disagree about it.
+impl Reader<'_> {
+    /// Returns the time zone of the current line, or reports an error and returns `None`.
+    fn current_zone(&mut self) -> Option<String> {
+        match (self.zone.clone(), &self.options.time_zone) {
+            (Some(Zone::Known(zone)), _) => Some(zone),
+            (Some(Zone::Unknown(line)), _) => {
+                self.report_error(None, format!("unknown time zone, set on line {line}"), "");
+                None
+            }
+            (None, Some(zone)) => Some(zone.clone()),
+            (None, None) => {
+                self.first_in_utc.get_or_insert(self.line);
+                Some("UTC".to_owned())
+            }
+        }
+    }
+
+    /// Reports that times are read as UTC, with the flag that corrects it.
+    fn report_missing_zone(&mut self) {
+        let Some(line) = self.first_in_utc else { return };
+        let suggestion = match self.options.machine_zone.as_deref() {
+            Some("UTC" | "Etc/UTC") => "this one uses UTC, add that of another with --tz".to_owned(),
+            Some(zone) => format!("add --tz {zone} if the crontab is from this machine"),
+            None => "add it, such as --tz Europe/Berlin".to_owned(),
+        };
+        let hint = format!("cron uses the time zone of its machine: {suggestion}");
+        let detail = "no time zone is given, so the times are read as UTC";
+        self.import.report(SourceLocation { line, column: None }, Severity::Info, detail, hint);
+    }
+
+    /// Parses the value of `CRON_TZ`. An empty one selects the time zone of the machine again.
+    fn zone_from(&mut self, value: &str) -> Option<Zone> {
+        if value.is_empty() {
+            return None;
+        }
+        if !known_zone(value) {
+            let detail = format!("CRON_TZ: {value:?} is not a time zone");
+            self.report(Severity::Warning, None, detail, "use an IANA name such as Europe/Berlin");
+            return Some(Zone::Unknown(self.line));
+        }
+        let options = self.options;
+        let machine = options.time_zone.as_deref().or(options.machine_zone.as_deref()).unwrap_or("UTC");
+        if value != machine {
+            let detail = format!("CRON_TZ: the lines below it run by the time of {value}, as in cronie");
+            let hint = match shift(value, machine, options.now) {
+                Some(shift) => format!(
+                    "Debian's cron ignores CRON_TZ, and runs them {shift} if its machine is in {machine}: \
+                     remove the line to keep that"
+                ),
+                None => format!(
+                    "Debian's cron ignores CRON_TZ; there is no difference now if its machine is in {machine}"
+                ),
+            };
+            self.report(Severity::Info, None, detail, hint);
+        }
+        Some(Zone::Known(value.to_owned()))
+    }
+}
+
+/// Returns how much earlier or later a job runs by the time of `machine` than by that of `zone`.
+fn shift(zone: &str, machine: &str, now: Timestamp) -> Option<String> {
+    let (there, here) = (wall_clock(now, zone)?, wall_clock(now, machine)?);
+    let distance = Span::from_millis(there.abs_diff(here));
+    match there.cmp(&here) {
+        std::cmp::Ordering::Less => Some(format!("{distance} earlier")),
+        std::cmp::Ordering::Equal => None,
+        std::cmp::Ordering::Greater => Some(format!("{distance} later")),
+    }
+}
+
+/// The time fields of a command line.
+impl Reader<'_> {
+    /// Returns when an entry runs, or reports an error and returns `None`.
+    fn spec(&mut self, entry: &Entry<'_>, every: Option<Span>) -> Option<Spec> {
+        if let Some(every) = every {
+            return Some(Spec::every(every));
+        }
+        if entry.when.text().eq_ignore_ascii_case("@reboot") {
+            self.report_error(
+                None,
+                "@reboot is not supported: a schedule has times, and does not see when a machine starts"
+                    .into(),
+                "start the command with systemd, or keep cron running with only such lines",
+            );
+            return None;
+        }
+        let zone = self.current_zone()?;
+        // Machines with the same line get different times, as in cron.
+        let seed = format!("{}{}", self.origin.map_or("", |origin| origin.machine), entry.command);
+        let chosen = random_range::resolve_ranges(entry.when.text(), &seed);
+        let is_random = chosen.is_some();
+        let text = &ending_on_sunday(chosen.as_deref().unwrap_or(entry.when.text()));
+        match Cron::parse(&cron_spec(text, &zone)) {
+            Ok(cron) => {
+                self.advise(&cron, entry.when.text(), is_random.then_some(text));
+                Some(Spec::cron(text, &zone))
+            }
+            Err(error) => {
+                // Columns of a rewritten text do not match the line.
+                self.report_cron_error(
+                    &entry.when,
+                    CronError { column: error.column.filter(|_| chosen.is_none()), ..error },
+                );
+                None
+            }
+        }
+    }
+
+    fn advise(&mut self, cron: &Cron, given: &str, chosen: Option<&str>) {
+        if let Some(written) = chosen {
+            let detail = format!("cron chooses a random time from {given:?}; the schedule uses {written:?}");
+            self.report(Severity::Info, None, detail, "change it if necessary");
+        }
+        let days = given.rsplit(' ').next().unwrap_or_default().to_ascii_lowercase();
+        if days.contains("-sun") && !days.contains("sun-sun") || ending_on_sunday(given) != given {
+            let detail =
+                format!("the schedule runs on {days:?}, as in cronie since March 2025; older crons do not");
+            self.report(Severity::Info, None, detail, "check whether the job has run on these days");
+        }
+        if let Some(step) = open_ended_step(given) {
+            let detail = format!(
+                "`{step}` runs to the end of its field; Debian's cron rejects a crontab with such a step"
+            );
+            self.report(Severity::Info, None, detail, "check whether these jobs have run before");
+        }
+        for warning in cron.warnings(self.options.now) {
+            self.report(Severity::Info, None, warning.message, "");
+        }
+    }
+
+    fn report_cron_error(&mut self, when: &TimeFields, error: CronError) {
+        let column = match error.kind {
+            CronErrorKind::Cron => error.column.map(|column| when.column_in_line(column as usize)),
+            CronErrorKind::Zone | CronErrorKind::Start => None,
+        };
+        self.report_error(column, error.detail, error.hint);
+    }
+}
+
+/// Writes ranges of weekdays such as `6-0` as `6-7`.
+fn ending_on_sunday(fields: &str) -> String {
+    let Some((before, weekdays)) = fields.rsplit_once(' ') else { return fields.to_owned() };
+    let item = |item: &str| match item.as_bytes() {
+        [first @ b'1'..=b'6', b'-', b'0'] => format!("{}-7", char::from(*first)),
+        _ => item.to_owned(),
+    };
+    format!("{before} {}", weekdays.split(',').map(item).collect::<Vec<_>>().join(","))
+}
+
+/// The schedule of a command line: its name, its target and its flags.
+impl Reader<'_> {
+    /// Adds the schedule of an entry, or reports why nodes would reject it.
+    fn add_schedule(&mut self, source: &str, entry: &Entry<'_>, spec: Spec, name: Option<String>) {
+        if entry.quiet {
+            self.report(
+                Severity::Warning,
+                Some(1),
+                "the leading '-' is not carried over".into(),
+                "it disables logging in cron",
+            );
+        }
+        let (flags, command) = line::flags(entry.command);
+        let (command, stdin) = line::split_stdin(command);
+        if command.contains(r"\\") {
+            let detail =
+                r"the command keeps `\\`, as in cronie; Debian's cron replaces it with `\`".to_owned();
+            self.report(Severity::Info, None, detail, r"to run what Debian's cron runs, write `\` instead");
+        }
+        if stdin.is_some() && (command.ends_with('+') || shell::commands(&command).is_none()) {
+            let detail =
+                "the command ends at the first `%`, as in cron, and the rest is its input".to_owned();
+            self.report(Severity::Info, None, detail, r"write `\%` if it belongs to the command");
+        }
+        let name = self.name_of(name, entry, &command);
+        let mut definition = ScheduleDefinition {
+            description: self.origin.map(description).unwrap_or_default(),
+            labels: self.options.labels.clone(),
+            jitter: self.delay.map(|delay| delay.to_string()),
+            notify: self.notify.clone(),
+            ..ScheduleDefinition::default()
+        };
+        let user = entry.user.or(self.options.user.as_deref());
+        match &self.options.target {
+            CommandTarget::Webhook(url) => {
+                definition.target = Webhook::new(url).into();
+                definition.payload = payload(&command, stdin, user).into();
+                definition.catch_up = rhythm::catch_up_of_webhook(&spec);
+                definition.retry = Some(lasting_retry());
+            }
+            CommandTarget::Queue(queue) => {
+                definition.target = self.command(&command, stdin, user, queue).into();
+                definition.catch_up = Some(rhythm::catch_up_of_command(&spec));
+                // Cron never starts a command again.
+                definition.delivery = Some("at_most_once".to_owned());
+                // With the flag, cron mails only the output of failures.
+                let events = definition.notify.as_mut().and_then(|notify| notify.on.as_mut());
+                events
+                    .filter(|_| !flags.contains('n'))
+                    .into_iter()
+                    .for_each(|events| events.push("output".into()));
+            }
+        }
+        definition.specs = vec![spec];
+        for flag in flags.chars() {
+            self.apply_flag(flag, &mut definition);
+        }
+        let draft = NewSchedule { name, definition };
+        let source = source.trim().to_owned();
+        self.import.add_schedule(ImportedSchedule { line: self.line, source, draft });
+    }
+
+    /// Returns a command for workers. Like in cron, it has the variables above it and runs in `HOME`.
+    fn command(&mut self, run: &str, stdin: Option<String>, user: Option<&str>, queue: &str) -> Command {
+        if !self.env.contains_key("PATH") {
+            self.first_without_path.get_or_insert(self.line);
+        }
+        let is_posix = |shell: &String| POSIX_SHELLS.contains(&shell.rsplit('/').next().unwrap_or_default());
+        let mut command = Command::new(run);
+        if self.env.get("SHELL").is_none_or(is_posix) {
+            let adapted = exit_code::adapt(run);
+            adapted
+                .notes
+                .into_iter()
+                .for_each(|(detail, hint)| self.report(Severity::Info, None, detail, hint));
+            (command.run, command.success_codes) = (adapted.run, adapted.success_codes);
+        }
+        Command {
+            stdin: stdin.unwrap_or_default(),
+            env: self.env.clone(),
+            user: user.map(str::to_owned),
+            working_dir: self.env.get("HOME").filter(|home| home.starts_with('/')).cloned(),
+            queue: queue.to_owned(),
+            ..command
+        }
+    }
+
+    /// Applies a flag before the command, as in OpenBSD and FreeBSD.
+    fn apply_flag(&mut self, flag: char, definition: &mut ScheduleDefinition) {
+        match flag {
+            's' => definition.overlap = Some("skip".to_owned()),
+            'n' => {}
+            _ => self.report(
+                Severity::Warning,
+                None,
+                format!("the flag -{flag} is not carried over"),
+                "it disables logging in cron",
+            ),
+        }
+    }
+
+    fn name_of(&mut self, requested: Option<String>, entry: &Entry<'_>, command: &str) -> ScheduleName {
+        let prefix = self.origin.map(|origin| format!("{}.", origin.machine)).unwrap_or_default();
+        if let Some(requested) = requested.map(|name| format!("{prefix}{name}")) {
+            match ScheduleName::new(&self.options.namespace, &requested) {
+                Ok(_) if self.names.is_free(&self.options.namespace, &requested) => {
+                    return self.names.reserve(&self.options.namespace, &requested);
+                }
+                Ok(_) => {
+                    let name = self.names.reserve(&self.options.namespace, &requested);
+                    let detail = format!(
+                        "the name {requested} is already used above; this schedule is named {}",
+                        name.name()
+                    );
+                    self.report(Severity::Info, None, detail, "");
+                    return name;
+                }
+                Err(bad) => {
+                    let detail =
+                        format!("the name {requested:?} {}; a name was made from the command", bad.why);
+                    self.report(Severity::Info, None, detail, "");
+                }
+            }
+        }
+        let (program, words) = name::from_command(command).unzip();
+        let fingerprint = self.origin.map(|origin| fingerprint(origin, entry));
+        let wanted = match &fingerprint {
+            Some(fingerprint) => format!("{prefix}{}-{fingerprint}", words.as_deref().unwrap_or("line")),
+            None => words.unwrap_or_else(|| format!("line-{}", self.line)),
+        };
+        let name = self.names.reserve(&self.options.namespace, &wanted);
+        let program = program.unwrap_or_else(|| "line".to_owned());
+        self.import
+            .derived
+            .insert(name.clone(), DerivedName { program, command: command.to_owned(), fingerprint });
+        name
+    }
+}
+
+fn description(origin: Origin<'_>) -> String {
+    format!("from {} on {}", origin.path, origin.machine)
+}
+
+/// Returns six digits that depend only on the file, the times, the user and the command of a line. A change of this
+/// function renames all schedules at their next import.
+fn fingerprint(origin: Origin<'_>, entry: &Entry<'_>) -> String {
+    let parts = [origin.path, entry.when.text(), entry.user.unwrap_or_default(), entry.command];
+    let hash = super::fnv1a(&parts.join("\n"));
+    format!("{:06x}", (hash >> 24) ^ (hash & 0x00ff_ffff))
+}
+
+/// Returns the payload for a webhook that runs the command.
+fn payload(command: &str, stdin: Option<String>, user: Option<&str>) -> Value {
+    let mut payload = json!({ "command": command });
+    if let Some(stdin) = stdin {
+        payload["stdin"] = stdin.into();
+    }
+    if let Some(user) = user {
+        payload["user"] = user.into();
+    }
+    payload
+}
+
+#[cfg(test)]
+mod tests {
+    use campanile_core::cron::parse_timestamp;
+
+    use super::*;
+
+    #[test]
+    fn the_shift_is_the_difference_between_the_two_clocks() {
+        let now = parse_timestamp("2026-12-01T00:00:00Z").expect("a time");
+        for (zone, machine, expected) in [
+            ("America/New_York", "Europe/Vienna", Some("6h earlier")),
+            ("Asia/Kolkata", "UTC", Some("5h30m later")),
+            ("Europe/Berlin", "Europe/Vienna", None),
+        ] {
+            assert_eq!(shift(zone, machine, now).as_deref(), expected, "{zone} {machine}");
+        }
     }
 }

@@ -7,16 +7,23 @@
 //!
 //! Differences that cannot be rewritten are reported: daylight saving, and the start of intervals.
 
-mod field;
-
-mod interval;
-
+use campanile_api::spec::Spec;
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstClass, DstGap, DstOverlap, known_zone};
 use campanile_core::time::{Span, Timestamp};
 
-use campanile_api::spec::Spec;
-use field::Field;
-pub(super) use interval::duration;
+/// Units in nanoseconds. There are two Unicode characters for `µ`.
+const UNITS: [(&str, u128); 8] = [
+    ("ns", 1),
+    ("us", 1_000),
+    ("µs", 1_000),
+    ("μs", 1_000),
+    ("ms", 1_000_000),
+    ("s", 1_000_000_000),
+    ("m", 60_000_000_000),
+    ("h", 3_600_000_000_000),
+];
+/// Maximum number of decimal places that are used. More cannot change the result by a millisecond.
+const DIGITS: usize = 9;
 
 /// Options for parsing a text.
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +51,6 @@ pub(super) struct ConvertedSpec {
 /// Describes why a text cannot be converted: a detail and a hint.
 pub(super) type CronError = (String, String);
 
-/// Converts a text.
 pub(super) fn read(text: &str, dialect: &Dialect<'_>) -> Result<ConvertedSpec, CronError> {
     let (zone, rest) = split_zone(text.trim())?;
     let time_zone = zone.unwrap_or(dialect.time_zone);
@@ -105,7 +111,7 @@ fn rewrite(text: &str, dialect: &Dialect<'_>) -> Result<String, CronError> {
         return Err((detail, format!("the fields are: {order}")));
     }
     let days = [words[words.len() - 3], words[words.len() - 1]];
-    let both_restricted = days.iter().all(|day| !field::is_star(day));
+    let both_restricted = days.iter().all(|day| !is_star(day));
     let written = fields.iter().zip(words).map(|(field, word)| field.rewrite(word, both_restricted));
     Ok(written.collect::<Vec<_>>().join(" "))
 }
@@ -147,10 +153,105 @@ fn warnings(cron: &Cron, dialect: &Dialect<'_>) -> Vec<(String, String)> {
     warnings.map(|warning| (warning.message, hint(warning.code))).collect()
 }
 
+/// A field and its range of values.
+struct Field {
+    name: &'static str,
+    low: u32,
+    high: u32,
+    day: bool,
+}
+
+impl Field {
+    /// All fields, in the order of a text with seconds.
+    const ALL: [Self; 6] = [
+        Self { name: "second", low: 0, high: 59, day: false },
+        Self { name: "minute", low: 0, high: 59, day: false },
+        Self { name: "hour", low: 0, high: 23, day: false },
+        Self { name: "day-of-month", low: 1, high: 31, day: true },
+        Self { name: "month", low: 1, high: 12, day: false },
+        Self { name: "day-of-week", low: 0, high: 6, day: true },
+    ];
+
+    /// Rewrites a field. `restricted` is true if both day fields are restricted: a leading `*` would then
+    /// change how they combine.
+    fn rewrite(&self, text: &str, restricted: bool) -> String {
+        if is_star(text) {
+            return "*".to_owned();
+        }
+        let items: Vec<String> =
+            text.split(',').filter(|item| !item.is_empty()).map(|item| self.item(item, restricted)).collect();
+        // Keep a field without items: the cron parser reports it.
+        if items.is_empty() { text.to_owned() } else { items.join(",") }
+    }
+
+    fn item(&self, item: &str, restricted: bool) -> String {
+        let Some((base, step)) = item.split_once('/') else { return item.to_owned() };
+        let Ok(size) = step.parse::<u32>() else { return item.to_owned() };
+        let first = if matches!(base, "*" | "?") { self.low.to_string() } else { lowest(base).to_owned() };
+        if size > self.high - self.low + 1 {
+            return first;
+        }
+        match base {
+            "*" | "?" if self.day && restricted => format!("{}-{}/{step}", self.low, self.high),
+            "*" | "?" => format!("*/{step}"),
+            _ if base.contains('-') => item.to_owned(),
+            _ => format!("{base}-{}/{step}", self.high),
+        }
+    }
+}
+
+/// Returns true if the field is unrestricted: one item is a star without a step above 1.
+fn is_star(text: &str) -> bool {
+    text.split(',').any(|item| matches!(item, "*" | "?" | "*/1" | "?/1"))
+}
+
+fn lowest(range: &str) -> &str {
+    range.split_once('-').map_or(range, |(low, _)| low)
+}
+
+/// Parses a duration of Go, such as `1h30m` or `1.5s`, and rounds it down to whole milliseconds. Returns `None` if the
+/// text is invalid or negative.
+pub(super) fn duration(text: &str) -> Option<Span> {
+    let mut rest = text.strip_prefix('+').unwrap_or(text);
+    if rest == "0" {
+        return Some(Span::ZERO);
+    }
+    let mut nanos: u128 = 0;
+    if rest.is_empty() {
+        return None;
+    }
+    while !rest.is_empty() {
+        let (number, after) = rest.split_at(rest.find(|letter| !is_digit(letter)).unwrap_or(rest.len()));
+        let (unit, after) = after.split_at(after.find(is_digit).unwrap_or(after.len()));
+        let (_, size) = UNITS.iter().find(|(name, _)| *name == unit)?;
+        nanos = nanos.checked_add(scaled(number, *size)?)?;
+        rest = after;
+    }
+    u64::try_from(nanos / 1_000_000).ok().map(Span::from_millis)
+}
+
+fn is_digit(letter: char) -> bool {
+    letter.is_ascii_digit() || letter == '.'
+}
+
+/// Multiplies a decimal number by `size`, rounded down.
+fn scaled(number: &str, size: u128) -> Option<u128> {
+    let (whole, part) = number.split_once('.').unwrap_or((number, ""));
+    if whole.is_empty() && part.is_empty() || part.contains('.') {
+        return None;
+    }
+    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
+    let part = &part[..part.len().min(DIGITS)];
+    let scale = 10_u128.pow(u32::try_from(part.len()).ok()?);
+    let part: u128 = if part.is_empty() { 0 } else { part.parse().ok()? };
+    u128::from(whole).checked_mul(size)?.checked_add(part * size / scale)
+}
+
 #[cfg(test)]
 mod tests {
-    use super::*;
     use campanile_core::cron::parse_timestamp;
+
+    use super::*;
 
     fn read_in(text: &str, seconds: bool) -> Result<ConvertedSpec, CronError> {
         let now = parse_timestamp("2026-12-01T00:00:00Z").expect("an instant");
@@ -180,12 +281,12 @@ mod tests {
             ("0 8-10/90 * * *", "0 8 * * * UTC"),
             ("0,,30 * * * *", "0,30 * * * * UTC"),
             ("*/1 */1 * * *", "* * * * * UTC"),
-            // There, a step restricts the day field, so either day can match. This matters only if both are
+            // In robfig/cron, a step restricts the day field, so either day can match. This matters only if both are
             // restricted.
             ("0 0 */2 * MON", "0 0 1-31/2 * MON UTC"),
             ("0 0 1 * */2", "0 0 1 * 0-6/2 UTC"),
             ("0 0 */2 * *", "0 0 */2 * * UTC"),
-            // There, a star anywhere in a list makes the field unrestricted.
+            // In robfig/cron, a star anywhere in a list makes the field unrestricted.
             ("0 0 5,* * MON", "0 0 * * MON UTC"),
             ("TZ=Asia/Tokyo 0 4 * * *", "0 4 * * * Asia/Tokyo"),
             ("CRON_TZ=Asia/Tokyo @daily", "@daily Asia/Tokyo"),
@@ -228,5 +329,29 @@ mod tests {
             ]
         );
         assert_eq!(read_in("CRON_TZ=Europe/Berlin 30 4 * * *", false).expect("a pattern").advice, []);
+    }
+
+    #[test]
+    fn durations_are_read_as_in_go() {
+        for (text, millis) in [
+            ("90s", Some(90_000)),
+            ("1h30m", Some(5_400_000)),
+            ("1.5h", Some(5_400_000)),
+            (".5s", Some(500)),
+            ("100ms", Some(100)),
+            ("1m0.25s", Some(60_250)),
+            ("999us", Some(0)),
+            ("0", Some(0)),
+            ("", None),
+            ("5", None),
+            ("-5s", None),
+            ("5d", None),
+            ("1..5s", None),
+            ("s", None),
+            ("99999999999999999999h", None),
+            ("18446744073709551615h", None),
+        ] {
+            assert_eq!(duration(text).map(Span::as_millis), millis, "{text:?}");
+        }
     }
 }

@@ -8,7 +8,7 @@ use super::spanned::{Entry, Kind};
 use super::{Import, Severity};
 
 /// Maximum length of a key and of a value, in characters.
-const LONGEST: (usize, usize) = (63, 255);
+const MAX_LENGTH: (usize, usize) = (63, 255);
 
 /// Converts `entries` to labels, and reports those that are not valid. The labels in `given` have priority.
 pub(super) fn convert<'a>(
@@ -28,11 +28,11 @@ pub(super) fn convert<'a>(
         let key = &entry.key;
         if !is_label(key, &value) {
             let detail = format!("{what} {key:?} is not a valid label, so it is not carried over");
-            import.report(entry.place, Severity::Warning, detail, HINT);
+            import.report(entry.location, Severity::Warning, detail, HINT);
         } else if labels.len() == MAX_LABELS && !labels.contains_key(key) {
             let detail =
                 format!("{what} {key:?} is not carried over: a schedule has at most {MAX_LABELS} labels");
-            import.report(entry.place, Severity::Warning, detail, "keep the labels that you filter by");
+            import.report(entry.location, Severity::Warning, detail, "keep the labels that you filter by");
         } else {
             labels.entry(key.clone()).or_insert(value);
         }
@@ -45,6 +45,6 @@ const HINT: &str =
 
 fn is_label(key: &str, value: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte);
-    let key_is_good = !key.is_empty() && key.len() <= LONGEST.0 && key.bytes().all(plain);
-    key_is_good && value.chars().count() <= LONGEST.1 && !value.chars().any(char::is_control)
+    let key_is_good = !key.is_empty() && key.len() <= MAX_LENGTH.0 && key.bytes().all(plain);
+    key_is_good && value.chars().count() <= MAX_LENGTH.1 && !value.chars().any(char::is_control)
 }

@@ -7,9 +7,9 @@ use campanile_core::time::{Span, Timestamp};
 
 const MINUTE: Span = Span::from_secs(60);
 const HOUR: Span = Span::from_secs(3600);
-/// A job that is later than this would start on a day that its author did not choose.
-const LONGEST_WINDOW: Span = Span::from_secs(24 * 3600);
-/// The duration of a command that the number of places allows for.
+/// Maximum catch-up window. A job that is later than this would start on a day that its author did not choose.
+const MAX_WINDOW: Span = Span::from_secs(24 * 3600);
+/// The duration of a command that [`slots_needed`] assumes.
 const SLOW_COMMAND: Span = Span::from_secs(600);
 /// Number of scheduled times that are compared.
 const SAMPLES: usize = 100;
@@ -25,10 +25,10 @@ pub(super) fn catch_up_of_webhook(spec: &Spec) -> Option<CatchUpFields> {
 }
 
 /// Returns how many commands of a job run at once if each takes ten minutes.
-pub(crate) fn places(specs: &[Spec]) -> usize {
-    let starts = |gap: Span| SLOW_COMMAND.as_millis().div_ceil(gap.as_millis().max(1));
-    let places: u64 = specs.iter().filter_map(shortest_gap).map(starts).sum();
-    usize::try_from(places.max(1)).unwrap_or(usize::MAX)
+pub(crate) fn slots_needed(specs: &[Spec]) -> usize {
+    let starts = |interval: Span| SLOW_COMMAND.as_millis().div_ceil(interval.as_millis().max(1));
+    let slots: u64 = specs.iter().filter_map(shortest_interval).map(starts).sum();
+    usize::try_from(slots.max(1)).unwrap_or(usize::MAX)
 }
 
 fn latest(window: Span) -> CatchUpFields {
@@ -37,13 +37,13 @@ fn latest(window: Span) -> CatchUpFields {
 
 /// Returns half of the time to the next firing, for a job that runs hourly or less often.
 fn window(spec: &Spec) -> Option<Span> {
-    let gap = shortest_gap(spec).filter(|gap| *gap >= HOUR)?;
-    Some(Span::from_secs(gap.as_millis() / 2000).min(LONGEST_WINDOW))
+    let interval = shortest_interval(spec).filter(|interval| *interval >= HOUR)?;
+    Some(Span::from_secs(interval.as_millis() / 2000).min(MAX_WINDOW))
 }
 
 /// Returns the shortest time between two firings. It ignores the date and the time zone, so that each import of a
 /// line gives the same result.
-fn shortest_gap(spec: &Spec) -> Option<Span> {
+fn shortest_interval(spec: &Spec) -> Option<Span> {
     let pattern = match spec {
         Spec::Cron(fields) => &fields.cron,
         Spec::Every(fields) => return Some(fields.every.0),

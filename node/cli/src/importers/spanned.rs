@@ -18,13 +18,13 @@ use serde_json::{Number, Value};
 use super::{Import, Severity, SourceLocation};
 
 /// Maximum nesting. It protects the stack, and no real configuration needs more.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// Describes why a text cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreadable {
     /// Position of the error, if known.
-    pub place: Option<SourceLocation>,
+    pub location: Option<SourceLocation>,
     /// What is wrong, in lower case and without a full stop.
     pub detail: String,
 }
@@ -32,7 +32,7 @@ pub struct Unreadable {
 impl From<NotText> for Unreadable {
     fn from(NotText { line, .. }: NotText) -> Self {
         Self {
-            place: Some(SourceLocation { line, column: None }),
+            location: Some(SourceLocation { line, column: None }),
             detail: format!("is not UTF-8 text; {}", NotText::HINT),
         }
     }
@@ -41,11 +41,10 @@ impl From<NotText> for Unreadable {
 /// A value with its position.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct SpannedValue {
-    pub(super) place: SourceLocation,
+    pub(super) location: SourceLocation,
     pub(super) kind: Kind,
 }
 
-/// The types of a value.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Kind {
     Null,
@@ -59,7 +58,7 @@ pub(super) enum Kind {
 /// A key with its position and value.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Entry {
-    pub(super) place: SourceLocation,
+    pub(super) location: SourceLocation,
     pub(super) key: String,
     pub(super) value: SpannedValue,
 }
@@ -101,20 +100,24 @@ impl SpannedValue {
 /// Reads the fields of a map, and remembers which ones were read.
 pub(super) struct ObjectReader<'a> {
     path: String,
-    place: SourceLocation,
+    location: SourceLocation,
     entries: &'a [Entry],
     read_names: BTreeSet<&'static str>,
 }
 
 impl<'a> ObjectReader<'a> {
     /// Creates a reader for `node` at `path`. It has no fields if `node` is not a map.
-    pub(super) fn of(node: &'a SpannedValue, path: impl Into<String>) -> Self {
-        Self { path: path.into(), place: node.place, entries: node.entries(), read_names: BTreeSet::new() }
+    pub(super) fn new(node: &'a SpannedValue, path: impl Into<String>) -> Self {
+        Self {
+            path: path.into(),
+            location: node.location,
+            entries: node.entries(),
+            read_names: BTreeSet::new(),
+        }
     }
 
-    /// Returns the position of the map.
-    pub(super) fn place(&self) -> SourceLocation {
-        self.place
+    pub(super) fn location(&self) -> SourceLocation {
+        self.location
     }
 
     /// Returns the path of a field, for messages.
@@ -138,7 +141,7 @@ impl<'a> ObjectReader<'a> {
         let entry = self.get(name)?;
         match &entry.value.kind {
             Kind::Text(text) if text.is_empty() => None,
-            Kind::Text(text) => Some((text, entry.place)),
+            Kind::Text(text) => Some((text, entry.location)),
             _ => self.mistyped(entry, "text", import),
         }
     }
@@ -151,7 +154,7 @@ impl<'a> ObjectReader<'a> {
     ) -> Option<(u64, SourceLocation)> {
         let entry = self.get(name)?;
         match &entry.value.kind {
-            Kind::Number(number) if number.is_u64() => Some((number.as_u64()?, entry.place)),
+            Kind::Number(number) if number.is_u64() => Some((number.as_u64()?, entry.location)),
             _ => self.mistyped(entry, "whole number of at least 0", import),
         }
     }
@@ -160,7 +163,7 @@ impl<'a> ObjectReader<'a> {
     pub(super) fn flag(&mut self, name: &'static str, import: &mut Import) -> Option<(bool, SourceLocation)> {
         let entry = self.get(name)?;
         match entry.value.kind {
-            Kind::Flag(flag) => Some((flag, entry.place)),
+            Kind::Flag(flag) => Some((flag, entry.location)),
             _ => self.mistyped(entry, "flag", import),
         }
     }
@@ -184,7 +187,7 @@ impl<'a> ObjectReader<'a> {
         });
         ObjectReader {
             path,
-            place: found.map_or(self.place, |entry| entry.place),
+            location: found.map_or(self.location, |entry| entry.location),
             entries: found.map_or(&[], |entry| entry.value.entries()),
             read_names: BTreeSet::new(),
         }
@@ -199,7 +202,7 @@ impl<'a> ObjectReader<'a> {
     pub(super) fn warn_unsupported(&mut self, name: &'static str, hint: &str, import: &mut Import) {
         if let Some(entry) = self.get(name).filter(|entry| entry.value.kind != Kind::Map(Vec::new())) {
             let detail = format!("{} is not carried over", self.at(name));
-            import.report(entry.place, Severity::Warning, detail, hint);
+            import.report(entry.location, Severity::Warning, detail, hint);
         }
     }
 
@@ -211,13 +214,13 @@ impl<'a> ObjectReader<'a> {
             .filter(|entry| !self.read_names.contains(entry.key.as_str()) && entry.value.kind != Kind::Null);
         for entry in unread {
             let detail = format!("{} is not carried over", self.at(&entry.key));
-            import.report(entry.place, Severity::Warning, detail, hint);
+            import.report(entry.location, Severity::Warning, detail, hint);
         }
     }
 
     fn mistyped<T>(&self, entry: &Entry, expected: &str, import: &mut Import) -> Option<T> {
         let detail = format!("{} is not a {expected}, so it is not carried over", self.at(&entry.key));
-        import.report(entry.place, Severity::Warning, detail, "");
+        import.report(entry.location, Severity::Warning, detail, "");
         None
     }
 }

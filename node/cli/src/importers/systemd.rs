@@ -8,9 +8,8 @@
 //! Each setting that is not read is reported, with its file and line.
 
 mod calendar;
-mod files;
-mod name;
-mod search_path;
+pub(crate) mod files;
+pub(crate) mod name;
 mod service;
 mod times;
 mod unit;
@@ -27,17 +26,13 @@ use campanile_core::definition::MAX_JITTER;
 use campanile_core::time::Span;
 
 use super::names::{UniqueNames, segment_from};
-use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity, Unreadable, rhythm};
-pub(crate) use files::{UnitFile, Units, split};
+use super::spanned::Unreadable;
+use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity, rhythm};
+use files::{Units, split};
 use name::Name;
-pub(crate) use name::Owner;
-pub(crate) use search_path::Location;
 use unit::{NOWHERE, Unit};
 
 /// Converts each timer in the output of `systemctl cat`, as a unit of the system.
-///
-/// # Errors
-/// Fails if the input is not text.
 pub fn read(text: &[u8], options: &ImportOptions) -> Result<Import, Unreadable> {
     Ok(convert(&Units { files: split(text)?, ..Units::default() }, options))
 }
@@ -56,7 +51,7 @@ pub(crate) fn convert(units: &Units, options: &ImportOptions) -> Import {
         match job.convert(&timer) {
             Ok(Some((service, definition))) => {
                 import.diagnostics.append(&mut job.notes.diagnostics);
-                let wanted = segment_from(Name::of(&timer).stem).unwrap_or_else(|| "timer".to_owned());
+                let wanted = segment_from(Name::parse(&timer).stem).unwrap_or_else(|| "timer".to_owned());
                 let name = names.reserve(options.namespace.as_deref().unwrap_or("default"), &wanted);
                 let found =
                     ImportedSchedule { line: 0, source: timer, draft: NewSchedule { name, definition } };
@@ -98,7 +93,7 @@ struct Job<'a> {
     units: &'a Units,
     options: &'a ImportOptions,
     queue: &'a str,
-    /// The places of the files that a timer has used.
+    /// The indexes of the files that a timer has used.
     used: &'a mut BTreeSet<usize>,
     /// What is reported if the timer is carried over.
     notes: Import,
@@ -114,7 +109,7 @@ impl Job<'_> {
                 .assemble(&wanted, self.used)?
                 .ok_or_else(|| format!("{wanted} is masked, and never runs"))
         });
-        if Name::of(name).is_template() {
+        if Name::parse(name).is_template() {
             return Err(format!("{name} is a template; name an instance with --instance"));
         }
         let mut service = service?;
@@ -200,10 +195,10 @@ impl Job<'_> {
 /// Returns the name of the service that a timer starts. Only the first `Unit=` counts.
 fn service_of(timer: &mut Unit) -> Result<String, String> {
     let Some(setting) = timer.all("Timer", "Unit").into_iter().next() else {
-        return Ok(format!("{}.service", Name::of(&timer.name).stem));
+        return Ok(format!("{}.service", Name::parse(&timer.name).stem));
     };
-    let (wanted, own) = (timer.resolve(&setting)?, Name::of(&timer.name));
-    match Name::of(&wanted) {
+    let (wanted, own) = (timer.resolve(&setting)?, Name::parse(&timer.name));
+    match Name::parse(&wanted) {
         name if name.kind != "service" || !name.is_valid() => {
             Err(setting.error("it is not the name of a service"))
         }

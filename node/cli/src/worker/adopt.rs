@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_client::Client;
+use campanile_client::worker::parts::{Attempts, Entry, JobResult, deliver};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::pool::Pool;
 use super::spool::{self, Found, FoundFile, Record};
-use campanile_client::Client;
-use campanile_client::worker::parts::{Attempts, Entry, JobResult, deliver};
 
 /// Time between two searches for new files.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ pub(super) struct Adopter {
     pool: Arc<Pool>,
     queue: String,
     attempts: Attempts,
-    /// The ids of the files that need no second look.
+    /// The ids of the files that were already examined.
     known: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -54,12 +54,13 @@ impl Adopter {
     pub(super) async fn watch(&self) -> Infallible {
         loop {
             sleep(SEARCH_INTERVAL).await;
-            self.look(false).await;
+            self.scan(false).await;
         }
     }
 
-    /// Starts to follow the new files of the queue. At the start of the worker, those with its name take its places.
-    pub(super) async fn look(&self, is_start: bool) {
+    /// Starts to follow the new files of the queue. When the worker starts, attempts that were leased under its name
+    /// count against its concurrency.
+    pub(super) async fn scan(&self, is_start: bool) {
         let Some(directory) = self.pool.settings.spool.clone() else { return };
         // Only one search runs at a time, also if the disk hangs.
         let Ok(mut known) = timeout(SEARCH_LIMIT, self.known.clone().lock_owned()).await else { return };
@@ -77,9 +78,9 @@ impl Adopter {
                     Ok(Examined::Unrelated) => {}
                     Ok(Examined::Ours(adopted)) => {
                         let Record { attempt, worker, .. } = &adopted.record;
-                        let takes_place = is_start && *worker == pool.settings.worker;
-                        let entry = attempts.enter(&attempt.firing, attempt.attempt, takes_place);
-                        note(&entry, &adopted.found);
+                        let takes_slot = is_start && *worker == pool.settings.worker;
+                        let entry = attempts.enter(&attempt.firing, attempt.attempt, takes_slot);
+                        report_progress(&entry, &adopted.found);
                         tokio::spawn(follow(pool.client.clone(), *adopted, entry));
                     }
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -131,8 +132,8 @@ fn examine(path: &Path, client: &Client, queue: &str) -> io::Result<Examined> {
     Ok(Examined::Unrelated)
 }
 
-/// Tells the worker how far an attempt is. It takes no firings while a result waits in the spool.
-fn note(entry: &Entry, found: &Found) {
+/// Passes the progress of an attempt to the worker, which leases no firings while a result waits in the spool.
+fn report_progress(entry: &Entry, found: &Found) {
     entry.set_overdue(found.progress.is_overdue || found.progress.outcome.is_some());
     found.progress.outcome.iter().for_each(|outcome| entry.set_outcome(outcome));
 }
@@ -146,7 +147,7 @@ async fn follow(client: Arc<Client>, adopted: Adopted, entry: Entry) {
         let state = spawn_blocking(move || io::Result::Ok((same.take_over()?, same.read()?))).await;
         let Ok(Ok((is_taken, newer))) = state else { return };
         if newer.progress != found.progress {
-            note(&entry, &newer);
+            report_progress(&entry, &newer);
         }
         found = newer;
         if is_taken {

@@ -13,6 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::lease::LeasedFiring;
+use campanile_api::output::KEPT;
+use campanile_client::S3Bucket;
 use campanile_core::definition::ScheduleName;
 use rustix::fs::{Access, access};
 use tokio::fs::File;
@@ -24,10 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::connection::duration;
-use crate::error::CliError;
-use campanile_api::lease::LeasedFiring;
-use campanile_api::output::KEPT;
-use campanile_client::S3Bucket;
+use crate::terminal::error::CliError;
 
 /// Maximum number of chunks that wait for the disk. Then the command waits.
 const MAX_CHUNKS: usize = 16;
@@ -41,13 +41,13 @@ const REPORT_DELAY: Duration = Duration::from_secs(30);
 /// Where a worker keeps the whole outputs.
 #[derive(Debug)]
 pub(super) struct OutputArchive {
-    place: Arc<Place>,
+    destination: Arc<Destination>,
     /// Has a task for each output that is not stored yet.
     writers: TaskTracker,
 }
 
 #[derive(Debug)]
-enum Place {
+enum Destination {
     Directory(PathBuf),
     /// The prefix is empty or ends with a slash.
     Bucket {
@@ -68,11 +68,9 @@ pub(super) struct ArchivedOutput {
 
 impl OutputArchive {
     /// Opens a directory, which is created if it is missing, or a bucket, without connecting.
-    ///
-    /// # Errors
     /// Fails if the directory is not writable, or if the settings of the bucket are missing.
     pub(super) fn open(target: &str) -> Result<Self, CliError> {
-        let place = match target.strip_prefix("s3://") {
+        let destination = match target.strip_prefix("s3://") {
             Some(address) => {
                 let (name, prefix) = address.split_once('/').unwrap_or((address, ""));
                 if name.is_empty() {
@@ -85,24 +83,24 @@ impl OutputArchive {
                     "" => String::new(),
                     prefix => format!("{prefix}/"),
                 };
-                Place::Bucket { bucket: Box::new(S3Bucket::from_env(name)?), prefix }
+                Destination::Bucket { bucket: Box::new(S3Bucket::from_env(name)?), prefix }
             }
-            None => Place::Directory(open_directory(Path::new(target)).map_err(|error| {
+            None => Destination::Directory(open_directory(Path::new(target)).map_err(|error| {
                 let hint = "--output-archive needs a directory that this user can write to";
                 CliError::usage(format!("{target}: {error}"), hint)
             })?),
         };
-        Ok(Self { place: Arc::new(place), writers: TaskTracker::new() })
+        Ok(Self { destination: Arc::new(destination), writers: TaskTracker::new() })
     }
 
     /// Starts to store the output of an attempt. `kill` ends an upload early.
     pub(super) fn start(&self, leased: &LeasedFiring, kill: &CancellationToken) -> ArchivedOutput {
         let (chunks, written) = mpsc::channel(MAX_CHUNKS);
-        let (place, kill) = (self.place.clone(), kill.clone());
+        let (destination, kill) = (self.destination.clone(), kill.clone());
         let (firing, name) = (leased.firing.clone(), object_name(leased));
         let writer = self.writers.spawn(async move {
             let stored = match name {
-                Ok(name) => place.store(&name, written, &kill).await,
+                Ok(name) => destination.store(&name, written, &kill).await,
                 Err(error) => Err(error),
             };
             stored.unwrap_or_else(|error| {
@@ -131,13 +129,13 @@ impl ArchivedOutput {
     /// part of the output, returns a line that says where the whole output is.
     pub(super) async fn finish(self) -> Option<String> {
         drop(self.chunks);
-        // The outcome counts only before the deadline.
+        // Use only a quarter of the remaining time, because an outcome that is reported after the deadline is rejected.
         let left = self.time_limit.saturating_sub(self.started.elapsed()) / 4;
         timeout(left.min(REPORT_DELAY), self.writer).await.ok()?.ok()?
     }
 }
 
-impl Place {
+impl Destination {
     /// Stores an output until its end. Returns the line for [`ArchivedOutput::finish`]. An empty output has
     /// no object.
     async fn store(
@@ -203,7 +201,7 @@ async fn write(file: fs::File, first: Vec<u8>, mut chunks: mpsc::Receiver<Vec<u8
             end.is_cut = true;
             break;
         }
-        in_time(file.write_all(&chunk)).await?;
+        with_disk_timeout(file.write_all(&chunk)).await?;
         end.bytes += chunk.len() as u64;
         end.has_newline = chunk.ends_with(b"\n");
         match chunks.recv().await {
@@ -211,16 +209,16 @@ async fn write(file: fs::File, first: Vec<u8>, mut chunks: mpsc::Receiver<Vec<u8
             None => break,
         }
     }
-    in_time(file.flush()).await?;
+    with_disk_timeout(file.flush()).await?;
     Ok(end)
 }
 
 /// Runs file operations on another thread, so that a slow disk does not delay the heartbeats.
 async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    in_time(async { spawn_blocking(work).await? }).await
+    with_disk_timeout(async { spawn_blocking(work).await? }).await
 }
 
-async fn in_time<T>(access: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+async fn with_disk_timeout<T>(access: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(DISK_LIMIT, access)
         .await
         .unwrap_or_else(|_| Err(io::Error::other(format!("the disk did not respond within {DISK_LIMIT:?}"))))

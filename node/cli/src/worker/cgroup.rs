@@ -16,12 +16,11 @@ use super::procfs::field;
 
 /// Where systems mount the hierarchy: alone, or beside those of version 1.
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
-/// The start of the name of each cgroup.
+/// Prefix of the name of each cgroup.
 const PREFIX: &str = "campanile-";
 /// The file with the processes. Writing a process id moves the process there; 0 is the writer.
 const PROCESSES: &str = "cgroup.procs";
 
-/// The cgroup of a command.
 #[derive(Debug)]
 pub(super) struct Cgroup(pub(super) PathBuf);
 
@@ -92,7 +91,7 @@ impl Cgroup {
         ["oom", "oom_kill"].iter().all(|name| field(&events, name).is_some_and(|count| count > 0))
     }
 
-    /// Returns the processor time of all processes that were in it.
+    /// Returns the CPU time of all processes that were in it.
     pub(super) fn cpu_time(&self) -> Option<Duration> {
         field(&read(&self.0, "cpu.stat"), "usage_usec").map(Duration::from_micros)
     }

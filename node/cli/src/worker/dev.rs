@@ -4,6 +4,10 @@ use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use campanile_api::command::DEFAULT_QUEUE;
+use campanile_client::worker::Options;
+use campanile_client::{ApiRequest, Client};
+use campanile_server::telemetry::{Log, LogFormat};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -13,12 +17,8 @@ use super::queues::{Plan, work};
 use super::shutdown::ShutdownSignals;
 use super::users::AllowedUsers;
 use super::{LAST_OUTPUT, PARALLEL_COMMANDS, host_name};
-use crate::error::CliError;
-use crate::io::Io;
-use campanile_api::command::DEFAULT_QUEUE;
-use campanile_client::worker::Options;
-use campanile_client::{ApiRequest, Client};
-use campanile_server::telemetry::{Log, LogFormat};
+use crate::terminal::error::CliError;
+use crate::terminal::io::Io;
 
 /// Duration of a lease. If the node is killed, it retries its commands this long after they started.
 const TTL: Duration = Duration::from_secs(10);
@@ -37,9 +37,6 @@ pub struct DevWorker {
 impl DevWorker {
     /// Starts a thread that waits until the node is ready, and then runs commands. A signal that stops the node
     /// also stops the commands.
-    ///
-    /// # Errors
-    /// Fails if the thread cannot be started.
     pub fn start(client: Client) -> io::Result<Self> {
         let node_ended = CancellationToken::new();
         let ended = node_ended.clone();
@@ -94,22 +91,23 @@ async fn run_commands(client: Client, node_ended: &CancellationToken) -> Result<
         drain_within: Some(Duration::ZERO),
         settings,
     };
-    let ends = ShutdownSignals::default();
+    let shutdown = ShutdownSignals::default();
     // Without the node no outcome can be reported, so wait only until the commands have ended.
     let commands_ended = async {
         node_ended.cancelled().await;
-        ends.stop.cancel();
-        ends.commands_ended().await;
+        shutdown.stop.cancel();
+        shutdown.commands_ended().await;
     };
     tokio::select! {
-        done = work(plan, &ends) => done,
+        done = work(plan, &shutdown) => done,
         () = commands_ended => Ok(()),
     }
 }
 
 async fn node_is_ready(client: &Client) {
     loop {
-        // Wait first: if the port belongs to another node, this one ends at once.
+        // Wait first: if the port belongs to another node, this node exits immediately, and the worker must not use the
+        // other one.
         sleep(POLL_INTERVAL).await;
         if client.try_once(&ApiRequest::get("/readyz")).await.is_ok() {
             return;

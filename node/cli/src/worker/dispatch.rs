@@ -1,8 +1,10 @@
-//! Passes a lease to a supervisor, and follows it to its report. Reports in its place if it ends before that.
+//! Passes a lease to a supervisor and follows it until it has reported. If the supervisor dies first, reports for it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_client::worker::Outcome;
+use campanile_client::worker::parts::{Attempt, Entry, Grant, Holder, JobResult, deliver};
 use tokio::time::sleep;
 
 use super::adopt::Adopter;
@@ -10,8 +12,6 @@ use super::messages::{Channel, Event, Order};
 use super::pool::{Pool, Supervisor};
 use super::shutdown::ShutdownSignals;
 use super::spool;
-use campanile_client::worker::Outcome;
-use campanile_client::worker::parts::{Attempt, Entry, Grant, Holder, JobResult, deliver};
 
 /// How long a worker that has stopped its commands waits for their reports. One that drains waits for a whole lease.
 const LAST_REPORT: Duration = Duration::from_secs(10);
@@ -23,11 +23,11 @@ const LAST_START: Duration = Duration::from_secs(2);
 pub(super) struct Dispatcher {
     pub(super) pool: Arc<Pool>,
     pub(super) adopter: Arc<Adopter>,
-    pub(super) ends: ShutdownSignals,
+    pub(super) shutdown: ShutdownSignals,
 }
 
 /// How a supervisor has left its attempt.
-enum Left {
+enum Handover {
     /// The attempt has ended, or the worker no longer waits for it.
     Done(JobResult),
     /// The supervisor has ended without a report.
@@ -40,29 +40,29 @@ impl Dispatcher {
         let (client, attempt) = (&self.pool.client, Attempt::from(&*grant.leased));
         if attempt.attempt > 1 {
             // Another worker on this machine may have started the earlier attempt.
-            self.adopter.look(false).await;
+            self.adopter.scan(false).await;
             let holder = Holder::new(client.clone(), &grant, self.pool.settings.grace);
             tokio::select! {
                 biased;
                 result = holder.after_earlier(&entry) => if let Some(result) = result { return result },
-                () = self.gives_up(grant.ttl) => return JobResult::Lost,
+                () = self.give_up(grant.ttl) => return JobResult::Lost,
             }
         }
         let _slot = self.pool.occupy();
-        let (left, id) = match self.pool.assign(&grant).await {
+        let (handover, id) = match self.pool.assign(&grant).await {
             Ok(supervisor) => {
                 let id = supervisor.traces.id.clone();
                 (self.follow(supervisor, &entry, &grant).await, Some(id))
             }
-            Err(error) => (Left::Unreported(unusable(&error.to_string())), None),
+            Err(error) => (Handover::Unreported(unusable(&error.to_string())), None),
         };
-        let result = match left {
-            Left::Done(result) => result,
-            Left::Unreported(outcome) => {
+        let result = match handover {
+            Handover::Done(result) => result,
+            Handover::Unreported(outcome) => {
                 let result = tokio::select! {
                     biased;
                     result = deliver(client, &attempt, &outcome) => result,
-                    () = self.gives_up(grant.ttl) => return JobResult::Lost,
+                    () = self.give_up(grant.ttl) => return JobResult::Lost,
                 };
                 if let Some((directory, id)) = self.pool.settings.spool.as_deref().zip(id) {
                     let _ = tokio::fs::remove_file(spool::path(directory, &id)).await;
@@ -76,58 +76,58 @@ impl Dispatcher {
         result
     }
 
-    async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> Left {
-        let (Supervisor { mut channel, mut traces }, ends) = (supervisor, &self.ends);
-        let (mut running, mut outcome, mut is_started) = (Some(ends.running.token()), None, false);
+    async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> Handover {
+        let (Supervisor { mut channel, mut traces }, shutdown) = (supervisor, &self.shutdown);
+        let (mut running, mut outcome, mut is_started) = (Some(shutdown.running.token()), None, false);
         let (mut sent_terminate, mut sent_kill) = (false, false);
-        let (gives_up, last_start) = (self.gives_up(grant.ttl), after(ends.detach.cancelled(), LAST_START));
-        tokio::pin!(gives_up, last_start);
+        let (give_up, last_start) = (self.give_up(grant.ttl), after(shutdown.detach.cancelled(), LAST_START));
+        tokio::pin!(give_up, last_start);
         loop {
             tokio::select! {
                 biased;
                 event = channel.receive() => match event {
                     None => break,
                     Some(Event::Ready) => {}
-                    Some(Event::Unusable(why)) => return Left::Unreported(unusable(&why)),
+                    Some(Event::Unusable(why)) => return Handover::Unreported(unusable(&why)),
                     Some(Event::Started(first)) => (traces.first, is_started) = (first, true),
                     Some(Event::Overdue(is_overdue)) => entry.set_overdue(is_overdue),
                     Some(Event::Ended(ending)) => {
                         entry.set_outcome(&ending.outcome);
-                        ends.note(ending.is_interrupted, ending.spawn_error);
+                        shutdown.record_ending(ending.is_interrupted, ending.spawn_error);
                         outcome = Some(ending.outcome);
                         drop(running.take());
                     }
                     Some(Event::Reported(result)) => {
-                        ends.finishing.spawn(wait_for_exit(channel, ends.clone()));
-                        return Left::Done(result);
+                        shutdown.finishing.spawn(wait_for_exit(channel, shutdown.clone()));
+                        return Handover::Done(result);
                     }
                 },
-                () = ends.orders.kill.cancelled(), if !sent_kill => {
+                () = shutdown.orders.kill.cancelled(), if !sent_kill => {
                     sent_kill = true;
                     let _ = channel.send(&Order::Kill).await;
                 }
-                () = ends.orders.terminate.cancelled(), if !sent_terminate => {
+                () = shutdown.orders.terminate.cancelled(), if !sent_terminate => {
                     sent_terminate = true;
                     let _ = channel.send(&Order::Terminate).await;
                 }
-                () = ends.detach.cancelled(), if is_started => return leave(grant),
-                () = &mut last_start => return leave(grant),
-                () = &mut gives_up, if outcome.is_some() => return leave(grant),
+                () = shutdown.detach.cancelled(), if is_started => return leave_to_supervisor(grant),
+                () = &mut last_start => return leave_to_supervisor(grant),
+                () = &mut give_up, if outcome.is_some() => return leave_to_supervisor(grant),
             }
         }
         if let Some(outcome) = outcome {
-            return Left::Unreported(outcome);
+            return Handover::Unreported(outcome);
         }
         tracing::error!(firing = grant.leased.firing, "the supervisor has ended, stopping its command");
-        Left::Unreported(traces.stop().await)
+        Handover::Unreported(traces.stop().await)
     }
 
     /// Waits until the worker shuts down and has waited long enough for the cluster.
-    async fn gives_up(&self, ttl: Duration) {
+    async fn give_up(&self, ttl: Duration) {
         tokio::select! {
-            () = self.ends.detach.cancelled() => {}
-            () = after(self.ends.orders.requested(), LAST_REPORT) => {}
-            () = after(self.ends.stop.cancelled(), ttl.max(LAST_REPORT)) => {}
+            () = self.shutdown.detach.cancelled() => {}
+            () = after(self.shutdown.orders.requested(), LAST_REPORT) => {}
+            () = after(self.shutdown.stop.cancelled(), ttl.max(LAST_REPORT)) => {}
         }
     }
 }
@@ -136,9 +136,9 @@ fn unusable(why: &str) -> Outcome {
     Outcome::retry(format!("the supervisor of the command cannot be started: {why}"))
 }
 
-fn leave(grant: &Grant) -> Left {
+fn leave_to_supervisor(grant: &Grant) -> Handover {
     tracing::info!(firing = grant.leased.firing, "leaving the attempt to its supervisor");
-    Left::Done(JobResult::Lost)
+    Handover::Done(JobResult::Lost)
 }
 
 async fn after(event: impl Future<Output = ()>, time: Duration) {
@@ -147,9 +147,9 @@ async fn after(event: impl Future<Output = ()>, time: Duration) {
 }
 
 /// Waits until a supervisor has stored and printed its output, or until the order to kill.
-async fn wait_for_exit(mut channel: Channel, ends: ShutdownSignals) {
+async fn wait_for_exit(mut channel: Channel, shutdown: ShutdownSignals) {
     tokio::select! {
         () = async { while channel.receive::<Event>().await.is_some() {} } => {}
-        () = ends.orders.kill.cancelled() => drop(channel.send(&Order::Kill).await),
+        () = shutdown.orders.kill.cancelled() => drop(channel.send(&Order::Kill).await),
     }
 }

@@ -6,8 +6,9 @@
 use std::ffi::OsStr;
 use std::process::Command;
 
-use super::users::Account;
 use campanile_api::lease::LeasedFiring;
+
+use super::users::Account;
 
 /// Variables that are kept, because the command may call the API with its own token.
 const SHARED: [&str; 2] = ["CAMPANILE_ENDPOINT", "CAMPANILE_CA_FILE"];

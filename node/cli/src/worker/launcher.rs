@@ -18,13 +18,13 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+use campanile_api::command::Command as ScheduledCommand;
+use campanile_api::command::service::Service;
 use serde::{Deserialize, Serialize};
 
 use super::platform;
 use super::program::{self, PREFIX};
 use super::users::{Account, AllowedUsers, Identity};
-use campanile_api::command::Command as ScheduledCommand;
-use campanile_api::command::service::Service;
 
 /// The only argument of a launcher.
 const LAUNCH: &str = "launch-command";
@@ -36,7 +36,7 @@ const NOT_STARTED: u8 = 127;
 /// What a launcher runs, and with which rights.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Launch {
-    /// Its variables are passed separately, because the length of one variable is limited.
+    /// The command without its variables. They are passed one by one, because the size of a single variable is limited.
     command: ScheduledCommand,
     account: Option<Account>,
     /// Who the command runs as, unless that is the worker.
@@ -47,8 +47,6 @@ pub(super) struct Launch {
 
 impl Launch {
     /// Decides about the rights of a command whose user is allowed.
-    ///
-    /// # Errors
     /// Returns the reason if a line needs rights that the worker does not give.
     pub(super) async fn new(
         given: &ScheduledCommand,
@@ -61,7 +59,7 @@ impl Launch {
             return Err(format!("a line has the prefix `+` or `!`, and {why}"));
         }
         let has_worker_rights = own_user.is_ok();
-        let identity = Identity::of(account, service.group.as_deref(), has_worker_rights).await?;
+        let identity = Identity::look_up(account, service.group.as_deref(), has_worker_rights).await?;
         let command = ScheduledCommand { env: BTreeMap::new(), ..given.clone() };
         Ok(Self { command, account: account.cloned(), identity, has_worker_rights })
     }
@@ -108,7 +106,7 @@ impl Launch {
         Ok(variables)
     }
 
-    /// Returns the exit code. A command that is no service replaces this process.
+    /// Returns the exit code of a service. Any other command replaces this process.
     fn run(mut self) -> Result<u8, String> {
         if self.command.systemd {
             return service::run(&self);
@@ -128,11 +126,11 @@ impl Launch {
 pub(super) fn launch_if_asked() -> Option<ExitCode> {
     std::env::args_os().nth(1).filter(|first| first == LAUNCH)?;
     let ended = Launch::received().and_then(Launch::run);
-    Some(ended.inspect_err(|why| say(why)).unwrap_or(NOT_STARTED).into())
+    Some(ended.inspect_err(|why| log_to_output(why)).unwrap_or(NOT_STARTED).into())
 }
 
 /// Adds a line to the output of the command.
-fn say(text: &str) {
+fn log_to_output(text: &str) {
     let _ = writeln!(io::stderr(), "campanile: {text}");
 }
 

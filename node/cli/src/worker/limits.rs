@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use campanile_api::command::Command;
+use campanile_api::size::ByteSize;
 use campanile_core::time::Span;
 use rustix::process::getpid;
 use tokio::time::{Instant, sleep};
@@ -9,12 +11,10 @@ use tokio::time::{Instant, sleep};
 use super::cgroup::Cgroup;
 use super::procfs::{self, Process};
 use crate::connection::duration;
-use campanile_api::command::Command;
-use campanile_api::size::ByteSize;
 
 /// Minimum and maximum time between two samples.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-/// Between these limits, the pause after a sample is this many times as long as the sample.
+/// The pause after a sample is this many times as long as the sample took, within [`INTERVAL`].
 const PAUSE_FACTOR: u32 = 50;
 
 /// A limit that a command has exceeded.
@@ -34,7 +34,6 @@ impl Limit {
     }
 }
 
-/// The limits of a command.
 #[derive(Debug)]
 pub(super) struct Limits<'a> {
     memory: Option<ByteSize>,
@@ -42,7 +41,7 @@ pub(super) struct Limits<'a> {
     cgroup: Option<&'a Cgroup>,
     /// True if the kernel enforces the limit of the memory.
     has_controller: bool,
-    /// The processor time that the cgroup had before the command.
+    /// The CPU time that the cgroup had before the command.
     cpu_before: Duration,
 }
 

@@ -8,6 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::lease::LeasedFiring;
+use campanile_client::worker::Outcome;
+use campanile_client::worker::parts::{ClientSettings, Grant, JobResult};
+use campanile_server::telemetry::Log;
 use rustix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,23 +21,17 @@ use tokio::time::Instant;
 
 use super::procfs::ProcessId;
 use super::program::Program;
-use campanile_api::lease::LeasedFiring;
-use campanile_client::worker::Outcome;
-use campanile_client::worker::parts::{ClientSettings, Grant, JobResult};
-use campanile_server::telemetry::Log;
 
 /// The only argument of a supervisor.
 pub(super) const SUPERVISE: &str = "supervise-command";
-/// With the value 0, the allocator uses no huge pages, and turns them off for its process. One such page is more than
-/// all other memory of a supervisor.
+/// Set to 0, this stops the allocator from using huge pages, and turns them off for its process. A single huge page is
+/// larger than all other memory of a supervisor.
 pub(super) const ALLOW_HUGE_PAGES: &str = "MIMALLOC_ALLOW_THP";
 
 /// How a worker runs its commands.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Settings {
-    /// The name of the worker.
     pub(super) worker: String,
-    /// What to run.
     pub(super) program: Program,
     /// Time between SIGTERM and SIGKILL.
     pub(super) grace: Duration,
@@ -53,7 +51,6 @@ pub(super) struct Settings {
 pub(super) struct Setup {
     pub(super) settings: Settings,
     pub(super) client: ClientSettings,
-    /// The id of the supervisor.
     pub(super) id: String,
     /// The cgroup that the supervisor creates for its command.
     pub(super) cgroup: Option<PathBuf>,
@@ -113,7 +110,7 @@ impl From<Outcome> for Ending {
 
 impl From<&Grant> for Assignment {
     fn from(grant: &Grant) -> Self {
-        // In this order, a pause between two readings makes the lease older, never younger.
+        // Read this clock first, so that a delay between the readings makes the lease look older, never younger.
         let now = monotonic();
         let reading = |at: Instant| now.saturating_sub(at.elapsed());
         Self {

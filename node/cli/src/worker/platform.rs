@@ -7,13 +7,13 @@
 //! | after its file was replaced | starts supervisors from the old program | from the new one |
 //! | `user`, limits, `systemd` | yes | refused |
 
+use campanile_api::command::Command;
+
 #[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "platform/linux.rs")]
 #[cfg_attr(not(all(target_os = "linux", not(feature = "portable"))), path = "platform/portable.rs")]
 mod system;
 
 pub(super) use system::*;
-
-use campanile_api::command::Command;
 
 /// Returns why this worker cannot run a command, if one of its fields needs Linux.
 pub(super) fn refusal(command: &Command) -> Option<String> {

@@ -11,15 +11,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use campanile_api::ledger::hex;
+use campanile_client::Client;
+use campanile_client::worker::parts::{ClientSettings, Grant};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::messages::{ALLOW_HUGE_PAGES, Assignment, Channel, Event, SUPERVISE, Settings, Setup};
 use super::tree::Traces;
 use super::{cgroup, platform};
-use campanile_api::ledger::hex;
-use campanile_client::Client;
-use campanile_client::worker::parts::{ClientSettings, Grant};
 
 /// Number of idle supervisors of a worker that has had little to do. Each takes a few megabytes.
 const MIN_IDLE: usize = 4;

@@ -7,14 +7,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::io::Errno;
-
 use campanile_api::output::grouped;
 use campanile_server::telemetry::{self, Log};
+use rustix::io::Errno;
 
 /// Maximum number of bytes that wait for the reader. Further lines are dropped until it has caught up.
 const MAX_WAITING: usize = 1024 * 1024;
-/// A pipe does not mix a write of this size with those of other processes.
+/// `PIPE_BUF`: a pipe does not interleave a write of this size with those of other processes.
 const ATOMIC: usize = 4096;
 /// At the end, the reader gets this much time for each write, and for all of them.
 const LAST_WRITES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
@@ -36,7 +35,7 @@ struct Shared {
 struct State {
     /// Whole lines, in pieces for one write each. They stay here until they are written.
     waiting: VecDeque<Vec<u8>>,
-    /// Their length.
+    /// The total length of `waiting`.
     bytes: usize,
     /// The number of dropped lines that follow them.
     dropped: u64,
@@ -128,7 +127,7 @@ impl State {
             let last = lines[..ATOMIC.min(lines.len())].iter().rposition(is_end);
             let length = last.or_else(|| lines.iter().position(is_end)).map_or(lines.len(), |end| end + 1);
             let (piece, rest) = lines.split_at(length);
-            // The first piece is being written.
+            // Never append to the first piece, which the thread may be writing.
             match self.waiting.iter_mut().skip(1).next_back() {
                 Some(last) if last.len() + length <= ATOMIC => last.extend_from_slice(piece),
                 _ => self.waiting.push_back(piece.to_vec()),

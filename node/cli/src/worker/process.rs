@@ -8,9 +8,14 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
+use campanile_api::lease::LeasedFiring;
+use campanile_api::mask::Mask;
+use campanile_api::policy::RetryOnCodes;
+use campanile_client::worker::parts::Holder;
+use campanile_client::worker::{JobOutput, Outcome, StopReason};
 use campanile_core::definition::RetryOn;
 use campanile_core::time::Span;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -19,7 +24,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::cgroup::Cgroup;
 use super::limits::{Limit, Limits};
 use super::messages::{ALLOW_HUGE_PAGES, Ending, Settings};
-use super::output::forward_output;
 use super::platform;
 use super::printer::Printer;
 use super::procfs::ProcessId;
@@ -28,11 +32,6 @@ use super::shutdown::StopOrders;
 use super::tree::{MARK, Reaper, Tree, still_running};
 use super::users::Account;
 use crate::connection::duration;
-use campanile_api::lease::LeasedFiring;
-use campanile_api::mask::Mask;
-use campanile_api::policy::RetryOnCodes;
-use campanile_client::worker::parts::Holder;
-use campanile_client::worker::{Outcome, StopReason};
 
 /// The exit code of a shell for a command that it cannot start.
 const NOT_STARTED: i32 = 127;
@@ -43,11 +42,13 @@ const OVER_LIMIT: i32 = SIGNALS + 9;
 /// Time for reading the rest of the output of a stopped command. It can have passed the pipe to another process.
 const LAST_OUTPUT: Duration = Duration::from_secs(2);
 
-/// Runs one command.
+const CHUNK: usize = 16 * 1024;
+/// Longer lines are printed in pieces.
+const MAX_LINE: usize = 64 * 1024;
+
 #[derive(Debug)]
 pub(super) struct Runner {
     pub(super) settings: Settings,
-    /// The id of the supervisor.
     pub(super) id: String,
     /// The supervisor is in it until the command has started.
     pub(super) cgroup: Option<Cgroup>,
@@ -63,7 +64,7 @@ pub(super) struct Running {
     tree: Tree,
     input: pipe::Sender,
     output: pipe::Receiver,
-    /// The processor time that the cgroup had before.
+    /// The CPU time that the cgroup had before.
     cpu_before: Duration,
 }
 
@@ -81,8 +82,6 @@ enum StopCause {
 
 impl Runner {
     /// Starts the command of a firing.
-    ///
-    /// # Errors
     /// Returns what to report if it cannot be started.
     pub(super) async fn start(&self, leased: &LeasedFiring) -> Result<Running, Ending> {
         let (program, retry_on) = (&self.settings.program, leased.retry_on.as_ref());
@@ -107,7 +106,7 @@ impl Runner {
     }
 
     fn spawn(&self, mut command: Command, account: Option<&Account>) -> io::Result<Running> {
-        let ((stdin, input), (output, stdout)) = (pipe_of(account)?, pipe_of(account)?);
+        let ((stdin, input), (output, stdout)) = (pipe_for(account)?, pipe_for(account)?);
         let (input, output) =
             (pipe::Sender::from_owned_fd(input.into())?, pipe::Receiver::from_owned_fd(output.into())?);
         // One pipe for both streams keeps the order of the writes. The group keeps `kill 0` away from the supervisor.
@@ -152,7 +151,7 @@ impl Runner {
         let ended = tokio::select! {
             biased;
             status = ended(&mut tree, &mut reader) => limits.hit_in_kernel().map(StopCause::Limit).map_or(Ok(status), Err),
-            cause = self.has_to_end(holder, &limits) => Err(cause),
+            cause = self.wait_for_stop_cause(holder, &limits) => Err(cause),
         };
         let cause = match ended {
             Ok(status) => {
@@ -170,7 +169,7 @@ impl Runner {
         (ending, if let StopCause::Job(reason) = cause { Some(reason) } else { None })
     }
 
-    async fn has_to_end(&self, holder: &Holder, limits: &Limits<'_>) -> StopCause {
+    async fn wait_for_stop_cause(&self, holder: &Holder, limits: &Limits<'_>) -> StopCause {
         let timed_out = async {
             match holder.job().leased().command.as_ref().and_then(|command| command.timeout) {
                 Some(limit) => {
@@ -200,7 +199,7 @@ impl Runner {
     ) -> usize {
         let firing = &holder.job().leased().firing;
         tracing::debug!(firing, ?cause, "stopping the command");
-        // During a grace period, the memory would continue to grow.
+        // Skip the grace period for a memory limit, because the memory would keep growing during it.
         if !self.orders.kill.is_cancelled() && !matches!(cause, StopCause::Limit(Limit::Memory(_))) {
             tree.terminate();
             tokio::select! {
@@ -226,7 +225,7 @@ fn secrets_of(leased: &LeasedFiring) -> Mask {
 }
 
 /// Returns a pipe that the user of the command can open again.
-fn pipe_of(account: Option<&Account>) -> io::Result<(PipeReader, PipeWriter)> {
+fn pipe_for(account: Option<&Account>) -> io::Result<(PipeReader, PipeWriter)> {
     let (reader, writer) = io::pipe()?;
     if let Some(Err(error)) = account.map(|account| account.give(&reader)) {
         tracing::warn!(%error, "the command cannot open /dev/stdin, /dev/stdout and /dev/stderr");
@@ -293,10 +292,55 @@ fn failure(code: i32, why: String, retry_on: Option<&RetryOnCodes>) -> Outcome {
     if is_retried { Outcome::retry(why) } else { Outcome::failed(why) }
 }
 
+/// Reads `from` to its end, adds it to `output` and `archive`, and passes it to `print`. That gets whole lines, so that
+/// lines of parallel commands do not mix. None of them gets what `mask` hides.
+async fn forward_output(
+    mut from: impl AsyncRead + Unpin,
+    mut print: Option<impl FnMut(&[u8])>,
+    mut mask: Mask,
+    output: JobOutput,
+    mut archive: Option<mpsc::Sender<Vec<u8>>>,
+) {
+    let (mut chunk, mut line) = (Vec::new(), Vec::new());
+    let mut has_ended = false;
+    while !has_ended {
+        // A read error ends the stream. The output until then is kept.
+        chunk.reserve(CHUNK);
+        has_ended = !from.read_buf(&mut chunk).await.is_ok_and(|read| read > 0);
+        if !mask.is_empty() {
+            chunk = if has_ended { mask.finish() } else { mask.push(&chunk) };
+        }
+        output.write(&chunk);
+        if let Some(chunks) = archive.as_ref().filter(|_| !chunk.is_empty())
+            && chunks.send(chunk.clone()).await.is_err()
+        {
+            // The archive accepts no more output: it is full, or has logged an error.
+            archive = None;
+        }
+        if let Some(print) = &mut print {
+            line.extend_from_slice(&chunk);
+            let last_end = chunk.iter().rposition(|byte| *byte == b'\n');
+            let whole = last_end.map(|end| line.len() - chunk.len() + end + 1);
+            if let Some(length) = whole.or((line.len() > MAX_LINE).then_some(line.len())) {
+                print(&line[..length]);
+                line.drain(..length);
+            }
+        }
+        chunk.clear();
+        // A command that writes without a pause must not delay the timers.
+        tokio::task::yield_now().await;
+    }
+    if let Some(mut print) = print.filter(|_| !line.is_empty()) {
+        line.push(b'\n');
+        print(&line);
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::*;
     use campanile_api::policy::AnyCode;
+
+    use super::*;
 
     #[test]
     fn exit_codes_and_signals_determine_the_outcome() {
@@ -334,5 +378,14 @@ mod tests {
             stopped_by(StopCause::Timeout(Span::from_secs(7200))),
             Outcome::timed_out("stopped after 2h, its timeout")
         );
+    }
+
+    #[tokio::test]
+    async fn output_is_printed_in_whole_lines() {
+        let mut printed = Vec::new();
+        let print = |lines: &[u8]| printed.push(String::from_utf8_lossy(lines).into_owned());
+        let from = (&b"one\ntw"[..]).chain(&b"o\nthr"[..]);
+        forward_output(from, Some(print), Mask::default(), JobOutput::default(), None).await;
+        assert_eq!(printed, ["one\n", "two\n", "thr\n"]);
     }
 }

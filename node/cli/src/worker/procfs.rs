@@ -26,11 +26,11 @@ pub(super) struct Process {
     pub(super) parent: i32,
     pub(super) group: i32,
     pub(super) session: i32,
-    /// True if all its threads have ended, and only its parent has not noticed.
+    /// True for a zombie: all its threads have ended, but its parent has not reaped it.
     pub(super) has_ended: bool,
-    /// Its own processor time.
+    /// Its own CPU time.
     pub(super) cpu: Duration,
-    /// The processor time of its children that have ended.
+    /// The CPU time of its children that have ended.
     pub(super) children_cpu: Duration,
 }
 
@@ -42,11 +42,10 @@ impl Process {
     fn parse(pid: i32, stat: &str) -> Option<Self> {
         // The name before the fields can contain anything. The numbers are those of proc(5).
         let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        let number = |place: usize| fields.get(place - 3)?.parse::<u64>().ok();
-        let id = |place: usize| i32::try_from(number(place)?).ok();
-        let time = |place: usize| {
-            Some(TICK * u32::try_from(number(place)? + number(place + 1)?).unwrap_or(u32::MAX))
-        };
+        let number = |nth: usize| fields.get(nth - 3)?.parse::<u64>().ok();
+        let id = |nth: usize| i32::try_from(number(nth)?).ok();
+        let time =
+            |nth: usize| Some(TICK * u32::try_from(number(nth)? + number(nth + 1)?).unwrap_or(u32::MAX));
         Some(Self {
             id: ProcessId { pid, started: number(22)? },
             parent: id(4)?,
@@ -95,7 +94,6 @@ pub(super) fn is_usable() -> bool {
     fs::read_link("/proc/self").is_ok_and(|own| own == Path::new(&getpid().as_raw_pid().to_string()))
 }
 
-/// Returns all processes.
 pub(super) fn all() -> Vec<Process> {
     let Some(entries) = is_usable().then(|| fs::read_dir("/proc").ok()).flatten() else { return Vec::new() };
     entries.filter_map(|entry| Process::read(entry.ok()?.file_name().to_str()?.parse().ok()?)).collect()

@@ -7,16 +7,19 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use campanile_api::command::{Command as ScheduledCommand, split_words};
+use campanile_api::lease::LeasedFiring;
+use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 
 use super::launcher::Launch;
 use super::users::{Account, AllowedUsers};
 use super::{env, platform};
-use campanile_api::command::{Command as ScheduledCommand, split_words};
-use campanile_api::lease::LeasedFiring;
 
 const SHELL: &str = "/bin/sh";
 /// Runs the other arguments in the directory `$1`.
@@ -41,7 +44,8 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// Returns why this worker does not run the command of a firing: it needs Linux, or a token for some namespaces wrote it.
+    /// Returns why this worker refuses a command: it needs Linux, or the worker is privileged and the command was
+    /// written with a token that is limited to namespaces.
     pub(super) fn refusal(&self, leased: &LeasedFiring) -> Option<String> {
         if let Some(why) = leased.command.as_ref().and_then(platform::refusal) {
             return Some(why);
@@ -57,8 +61,6 @@ impl Program {
     }
 
     /// Returns the process to start for a firing, and its user if the command names one.
-    ///
-    /// # Errors
     /// Returns the reason if this worker cannot run the command.
     pub(super) async fn command(&self, leased: &LeasedFiring) -> Result<(Command, Option<Account>), String> {
         match self {
@@ -155,8 +157,42 @@ fn export_script(env: &BTreeMap<String, String>) -> String {
     env.keys().map(|name| format!("export {name}=\"${PREFIX}{name}\"; unset {PREFIX}{name}; ")).collect()
 }
 
+/// Checks that a program can be started. Looks up `name` as `exec` does: as a path, or in `PATH` if it has no slash.
+pub(super) fn check_program(name: &OsStr) -> Result<(), String> {
+    check_in(name, std::env::var_os("PATH").as_deref())
+}
+
+fn check_in(name: &OsStr, path: Option<&OsStr>) -> Result<(), String> {
+    if name.is_empty() {
+        return Err("the command has no name".into());
+    }
+    let shown = name.display();
+    let is_path = name.as_bytes().contains(&b'/');
+    let candidates: Vec<PathBuf> = if is_path {
+        vec![name.into()]
+    } else {
+        let path = path.unwrap_or(OsStr::new("/bin:/usr/bin"));
+        std::env::split_paths(path).map(|folder| folder.join(name)).collect()
+    };
+    if candidates.iter().any(|candidate| is_program(candidate)) {
+        return Ok(());
+    }
+    match candidates.iter().find(|candidate| candidate.exists()) {
+        Some(there) => Err(format!("{} is not an executable file for this user", there.display())),
+        None if is_path => Err(format!("{shown} does not exist")),
+        None => Err(format!("{shown:?} was not found in PATH")),
+    }
+}
+
+/// Returns true if this thread can execute a file.
+pub(super) fn is_program(path: &Path) -> bool {
+    path.is_file() && access(path, Access::EXEC_OK).is_ok()
+}
+
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     fn words_of(command: &ScheduledCommand) -> Vec<String> {
@@ -187,5 +223,21 @@ mod tests {
         let env = [("LD_PRELOAD".to_owned(), "/tmp/x.so".to_owned())].into();
         let expected = "export LD_PRELOAD=\"$CAMPANILE_SET_LD_PRELOAD\"; unset CAMPANILE_SET_LD_PRELOAD; ";
         assert_eq!(export_script(&env), expected);
+    }
+
+    #[test]
+    fn a_program_is_found_as_exec_finds_it() {
+        let check = |name: &str, path: &str| check_in(OsStr::new(name), Some(OsStr::new(path)));
+        assert_eq!(check("sh", "/nowhere:/bin"), Ok(()));
+        assert_eq!(check("/bin/sh", "/nowhere"), Ok(()));
+        for (name, expected) in [
+            ("/nowhere/x", "/nowhere/x does not exist"),
+            ("echo a line for a shell", "\"echo a line for a shell\" was not found in PATH"),
+            ("/etc/passwd", "/etc/passwd is not an executable file for this user"),
+            ("/etc", "/etc is not an executable file for this user"),
+            ("", "the command has no name"),
+        ] {
+            assert_eq!(check(name, "/bin:/nowhere").unwrap_err(), expected);
+        }
     }
 }

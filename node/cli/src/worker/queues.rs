@@ -6,6 +6,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_client::worker::{Options, Worker, WorkerStats};
+use campanile_client::{Client, Error};
+use campanile_server::signals::Signals;
 use futures_util::future::join_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -17,10 +20,7 @@ use super::pool::Pool;
 use super::shutdown::ShutdownSignals;
 use super::tree::Reaper;
 use super::{platform, spool};
-use crate::error::{CliError, ExitStatus};
-use campanile_client::worker::{Options, Worker, WorkerStats};
-use campanile_client::{Client, Error};
-use campanile_server::signals::Signals;
+use crate::terminal::error::{CliError, ExitStatus};
 
 /// Maximum delay of the exit while supervisors store and print the last outputs. They may end with the worker.
 const LAST_OUTPUTS: Duration = Duration::from_secs(60);
@@ -29,7 +29,6 @@ const LAST_OUTPUTS: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) client: Client,
-    /// The options for each queue.
     pub(super) queues: Vec<Options>,
     pub(super) namespaces: Vec<String>,
     pub(super) is_permanent: bool,
@@ -40,12 +39,10 @@ pub(super) struct Plan {
     pub(super) settings: Settings,
 }
 
-/// Runs the firings of all queues until a signal, or until `ends` says so.
-///
-/// # Errors
+/// Runs the firings of all queues until a signal, or until `shutdown` says so.
 /// Returns the error of a queue that cannot be used, or of a command that cannot be started. Fails without a
 /// message if a command was stopped before its end.
-pub(super) async fn work(plan: Plan, ends: &ShutdownSignals) -> Result<(), CliError> {
+pub(super) async fn work(plan: Plan, shutdown: &ShutdownSignals) -> Result<(), CliError> {
     let workers = workers(&plan)?;
     platform::check_process_list()?;
     if let Some(directory) = &plan.settings.spool
@@ -56,16 +53,18 @@ pub(super) async fn work(plan: Plan, ends: &ShutdownSignals) -> Result<(), CliEr
     }
     let slots = plan.queues.iter().map(|options| options.concurrency).sum();
     let pool = Arc::new(Pool::new(&plan.client, plan.settings.clone(), slots)?);
-    let (reaper, signals) = (Reaper::new()?, obey_signals(&plan, ends)?);
+    let (reaper, signals) = (Reaper::new()?, handle_signals(&plan, shutdown)?);
     let queues: Vec<&str> = plan.queues.iter().map(|options| options.queue.as_str()).collect();
     let concurrency = slots / queues.len();
     tracing::info!(queues = queues.join(", "), concurrency, cgroups = pool.has_cgroups(), "worker started");
     let running = async {
         let done =
-            join_all(workers.iter().zip(queues).map(|(worker, queue)| run(worker, queue, &pool, ends))).await;
-        ends.finishing.close();
-        if !ends.detach.is_cancelled() && timeout(LAST_OUTPUTS, ends.finishing.wait()).await.is_err() {
-            tracing::warn!(outputs = ends.finishing.len(), "the last outputs are not archived yet");
+            join_all(workers.iter().zip(queues).map(|(worker, queue)| run(worker, queue, &pool, shutdown)))
+                .await;
+        shutdown.finishing.close();
+        if !shutdown.detach.is_cancelled() && timeout(LAST_OUTPUTS, shutdown.finishing.wait()).await.is_err()
+        {
+            tracing::warn!(outputs = shutdown.finishing.len(), "the last outputs are not archived yet");
         }
         done
     };
@@ -73,7 +72,7 @@ pub(super) async fn work(plan: Plan, ends: &ShutdownSignals) -> Result<(), CliEr
         biased;
         () = signals => return Err(CliError::AlreadyReported(ExitStatus::Failed)),
         done = running => done,
-        never = prepare_and_drain(&pool, plan.drain_within, ends) => match never {},
+        never = prepare_and_drain(&pool, plan.drain_within, shutdown) => match never {},
         never = reap(reaper) => match never {},
     };
     let (mut settled, mut unsettled) = (0, 0);
@@ -83,10 +82,10 @@ pub(super) async fn work(plan: Plan, ends: &ShutdownSignals) -> Result<(), CliEr
         unsettled += totals.lost;
     }
     tracing::info!(settled, unsettled, "worker stopped");
-    if let Some(why) = ends.spawn_error() {
+    if let Some(why) = shutdown.spawn_error() {
         return Err(CliError::failed(why, "fix the command, then start the worker again"));
     }
-    if ends.has_interrupted() { Err(CliError::AlreadyReported(ExitStatus::Failed)) } else { Ok(()) }
+    if shutdown.has_interrupted() { Err(CliError::AlreadyReported(ExitStatus::Failed)) } else { Ok(()) }
 }
 
 fn workers(plan: &Plan) -> Result<Vec<Worker>, Error> {
@@ -102,26 +101,26 @@ async fn run(
     worker: &Worker,
     queue: &str,
     pool: &Arc<Pool>,
-    ends: &ShutdownSignals,
+    shutdown: &ShutdownSignals,
 ) -> Result<WorkerStats, Error> {
     let adopter = Arc::new(Adopter::new(pool.clone(), queue.to_owned(), worker.attempts().clone()));
-    adopter.look(true).await;
+    adopter.scan(true).await;
     let dispatcher =
-        Arc::new(Dispatcher { pool: pool.clone(), adopter: adopter.clone(), ends: ends.clone() });
+        Arc::new(Dispatcher { pool: pool.clone(), adopter: adopter.clone(), shutdown: shutdown.clone() });
     let done = tokio::select! {
         biased;
-        done = worker.serve(|grant, entry| Box::pin(dispatcher.clone().run(grant, entry)), &ends.stop) => done,
+        done = worker.serve(|grant, entry| Box::pin(dispatcher.clone().run(grant, entry)), &shutdown.stop) => done,
         never = adopter.watch() => match never {},
     };
     // A worker that detaches is about to be replaced, and should get the firings for its name meanwhile.
-    if !ends.detach.is_cancelled() {
+    if !shutdown.detach.is_cancelled() {
         worker.sign_off().await;
     }
     done
 }
 
 /// Listens for signals. The future follows them, and returns after the third.
-fn obey_signals(plan: &Plan, ends: &ShutdownSignals) -> std::io::Result<impl Future<Output = ()>> {
+fn handle_signals(plan: &Plan, shutdown: &ShutdownSignals) -> std::io::Result<impl Future<Output = ()>> {
     // SIGHUP keeps its effect under `nohup`, and on a node in the same process.
     let drains_on_hangup = !platform::ignores_hangup() && !plan.settings.ends_with_worker;
     let mut hangup = drains_on_hangup.then(|| signal(SignalKind::hangup())).transpose()?;
@@ -135,11 +134,11 @@ fn obey_signals(plan: &Plan, ends: &ShutdownSignals) -> std::io::Result<impl Fut
                 Some(()) = async { hangup.as_mut()?.recv().await }, if count == 0 => "SIGHUP",
             };
             count += 1;
-            ends.stop.cancel();
+            shutdown.stop.cancel();
             match count {
                 _ if plan.detaches => {
                     tracing::info!(signal, "detaching: no new firings, running commands continue");
-                    ends.detach.cancel();
+                    shutdown.detach.cancel();
                 }
                 1 => tracing::info!(
                     signal,
@@ -147,7 +146,7 @@ fn obey_signals(plan: &Plan, ends: &ShutdownSignals) -> std::io::Result<impl Fut
                 ),
                 2 => {
                     tracing::info!(signal, "killing the commands, other workers retry their firings");
-                    ends.orders.kill.cancel();
+                    shutdown.orders.kill.cancel();
                 }
                 _ => return tracing::info!(signal, "exiting"),
             }
@@ -159,17 +158,17 @@ fn obey_signals(plan: &Plan, ends: &ShutdownSignals) -> std::io::Result<impl Fut
 async fn prepare_and_drain(
     pool: &Pool,
     drain_within: Option<Duration>,
-    ends: &ShutdownSignals,
+    shutdown: &ShutdownSignals,
 ) -> Infallible {
     tokio::select! {
         biased;
-        () = ends.stop.cancelled() => pool.close(),
+        () = shutdown.stop.cancelled() => pool.close(),
         never = pool.maintain() => match never {},
     }
     if let Some(limit) = drain_within {
         sleep(limit).await;
         tracing::warn!("drain timeout reached: stopping the commands, other workers retry them");
-        ends.orders.terminate.cancel();
+        shutdown.orders.terminate.cancel();
     }
     std::future::pending().await
 }

@@ -1,8 +1,7 @@
 //! Signals between the worker and the tasks that follow its commands during shutdown.
 
-use std::sync::Arc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -20,8 +19,8 @@ pub(super) struct ShutdownSignals {
     pub(super) finishing: TaskTracker,
     /// Has a token for each running command.
     pub(super) running: TaskTracker,
-    cut_short: Arc<AtomicBool>,
-    broken: Arc<OnceLock<String>>,
+    interrupted: Arc<AtomicBool>,
+    first_spawn_error: Arc<OnceLock<String>>,
 }
 
 /// The orders to stop commands, in the worker and in a supervisor.
@@ -52,21 +51,21 @@ impl ShutdownSignals {
 
     /// Records how a command has ended. If the one command of the worker cannot be started, stops the worker: more
     /// firings would only lose their attempts.
-    pub(super) fn note(&self, is_interrupted: bool, spawn_error: Option<String>) {
-        self.cut_short.fetch_or(is_interrupted, Ordering::Relaxed);
+    pub(super) fn record_ending(&self, is_interrupted: bool, spawn_error: Option<String>) {
+        self.interrupted.fetch_or(is_interrupted, Ordering::Relaxed);
         if let Some(why) = spawn_error {
-            let _ = self.broken.set(why);
+            let _ = self.first_spawn_error.set(why);
             self.stop.cancel();
         }
     }
 
     /// Returns true if a command was stopped before its end.
     pub(super) fn has_interrupted(&self) -> bool {
-        self.cut_short.load(Ordering::Relaxed)
+        self.interrupted.load(Ordering::Relaxed)
     }
 
     /// Returns why the command cannot be started.
     pub(super) fn spawn_error(&self) -> Option<String> {
-        self.broken.get().cloned()
+        self.first_spawn_error.get().cloned()
     }
 }

@@ -9,14 +9,14 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use campanile_client::worker::Outcome;
+use campanile_client::worker::parts::Attempt;
 use rustix::fs::{Access, OFlags, access};
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
 use super::messages::line;
 use super::tree::Traces;
-use campanile_client::worker::Outcome;
-use campanile_client::worker::parts::Attempt;
 
 /// The kind and the format version of a file.
 pub(super) const FORMAT: &str = "campanile-attempt/1";
@@ -87,8 +87,8 @@ impl OwnFile {
     /// Writes the whole file, and creates it if it is missing. An outcome is durable afterwards.
     pub(super) fn write(&mut self, progress: &Progress) -> io::Result<()> {
         let path = path(&self.directory, &self.record.traces.id);
-        let is_in_place = |file: &File| Some(file.metadata().ok()?.ino() == fs::metadata(&path).ok()?.ino());
-        let file = match self.file.take().filter(|file| is_in_place(file) == Some(true)) {
+        let is_same_file = |file: &File| Some(file.metadata().ok()?.ino() == fs::metadata(&path).ok()?.ino());
+        let file = match self.file.take().filter(|file| is_same_file(file) == Some(true)) {
             Some(file) => file,
             None => {
                 prepare(&self.directory)?;
@@ -99,7 +99,7 @@ impl OwnFile {
             }
         };
         let (file, text) = (self.file.insert(file), [line(&self.record), line(progress)].concat());
-        // The rest of a longer text is ignored: it follows the second line.
+        // No truncation is needed: what is left of a longer text comes after the second line, where readers ignore it.
         file.write_all_at(&text, 0)?;
         if progress.outcome.is_some() {
             file.sync_all()?;
@@ -178,6 +178,7 @@ fn parse(text: &[u8]) -> Found {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     const GOLDEN: &str = concat!(

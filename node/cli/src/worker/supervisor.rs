@@ -10,6 +10,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_client::Client;
+use campanile_client::worker::Outcome;
+use campanile_client::worker::parts::{Attempt, Holder, JobResult};
+use campanile_server::signals::Signals;
 use rustix::process::{getpid, setsid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -27,10 +31,6 @@ use super::procfs::ProcessId;
 use super::shutdown::StopOrders;
 use super::spool::{FORMAT, OwnFile, Progress, Record};
 use super::tree::Traces;
-use campanile_client::Client;
-use campanile_client::worker::Outcome;
-use campanile_client::worker::parts::{Attempt, Holder, JobResult};
-use campanile_server::signals::Signals;
 
 /// Maximum delay of the report by a slow spool.
 const SPOOL_LIMIT: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ const SPOOL_RETRY: Duration = Duration::from_secs(5);
 /// How long a supervisor that has got a signal tries to report. A later worker finds the result in the spool.
 const LAST_REPORT: Duration = Duration::from_secs(10);
 /// How long a supervisor without a worker tries to report a result that is in the spool.
-const LONGEST_REPORT: Duration = Duration::from_secs(24 * 3600);
+const MAX_REPORT_TIME: Duration = Duration::from_secs(24 * 3600);
 /// How long a thread for files waits for more work.
 const IDLE_THREAD: Duration = Duration::from_millis(100);
 
@@ -94,7 +94,7 @@ async fn serve(socket: UnixStream) -> io::Result<()> {
         tokio::select! {
             biased;
             () = supervisor.run(&holder) => {}
-            () = supervisor.obey(channel, signals) => {}
+            () = supervisor.follow_orders(channel, signals) => {}
             never = holder.track_overdue(|is_overdue| supervisor.set_overdue(is_overdue)) => match never {},
         }
     }
@@ -233,7 +233,7 @@ impl<'a> Supervisor<'a> {
         let without_worker = async {
             self.worker_is_gone.cancelled().await;
             if !self.runner.settings.ends_with_worker {
-                tokio::join!(self.is_stored.cancelled(), sleep(LONGEST_REPORT));
+                tokio::join!(self.is_stored.cancelled(), sleep(MAX_REPORT_TIME));
             }
         };
         tokio::select! {
@@ -248,7 +248,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Follows the orders of the worker, and signals. Never returns.
-    async fn obey(&self, mut channel: Channel, mut signals: Signals) {
+    async fn follow_orders(&self, mut channel: Channel, mut signals: Signals) {
         let StopOrders { terminate, kill } = &self.runner.orders;
         loop {
             tokio::select! {

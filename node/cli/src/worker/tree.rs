@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use campanile_client::worker::Outcome;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, wait};
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::cgroup::Cgroup;
 use super::platform;
 use super::procfs::{self, Process, ProcessId};
-use campanile_client::worker::Outcome;
 
 /// The variable that has the id of the supervisor in each process of its command.
 pub(super) const MARK: &str = "CAMPANILE_SUPERVISOR";
@@ -118,7 +118,7 @@ impl Tree {
 
     fn signal(&mut self, signals: &[Signal]) {
         let all = descendants();
-        // The id of a group without processes can be used again.
+        // Signal the group only while it has processes, because the id of an empty group can be reused.
         let has_group = self.status.is_none() || all.iter().any(|one| one.group == self.first);
         for signal in signals {
             if let Some(group) = Pid::from_raw(self.first).filter(|_| has_group) {
@@ -194,11 +194,11 @@ impl Traces {
             let is_known = Some(one.id) == self.first || known.iter().any(|known| known.id == one.id);
             is_known || members.contains(&one.id.pid) || platform::has_variable(one, &mark)
         });
-        // If one of them is in the session, its id was not used again.
+        // Trust the session id only if one of these processes is in it, because otherwise it may have been reused.
         let has_session = sure.iter().any(|one| one.session == self.session);
         let mut found =
             procfs::trees(&all, |one| sure.contains(one) || (has_session && one.session == self.session));
-        // A command can start a worker.
+        // Never kill this worker, which the command itself may have started.
         found.retain(|one| !one.has_ended && one.id.pid != getpid().as_raw_pid());
         found
     }

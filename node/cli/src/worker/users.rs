@@ -48,15 +48,13 @@ impl AllowedUsers {
 
     /// Returns the account of the user that a command names. Returns `None` if it names none, and runs as the
     /// user of the worker.
-    ///
-    /// # Errors
     /// Returns the reason if the user does not exist or is not allowed.
     pub(super) async fn account(&self, user: Option<&str>) -> Result<Option<Account>, String> {
         let own = geteuid().as_raw();
         let account = match user {
             Some(user) => lookup(user).await?,
             None if self.0.is_empty() => return Ok(None),
-            // A list of users also limits the commands that name none.
+            // --allow-user also applies to commands without a user, which run as the user of the worker.
             None => lookup(&own.to_string()).await?,
         };
         self.check(&account, own)?;
@@ -79,7 +77,7 @@ impl AllowedUsers {
 impl Identity {
     /// Returns the identity of a command, or `None` if it is that of the worker. Unless `allows_any_group`, the user
     /// must be a member of `group`.
-    pub(super) async fn of(
+    pub(super) async fn look_up(
         account: Option<&Account>,
         group: Option<&str>,
         allows_any_group: bool,
@@ -87,12 +85,12 @@ impl Identity {
         let own = (geteuid().as_raw(), getegid().as_raw());
         let mut identity = Self { uid: own.0, gid: own.1, groups: Vec::new() };
         if let Some(Account { name, uid, gid, .. }) = account.filter(|account| !account.is_worker()) {
-            let groups = ask("id", &["-G", "--", name], &format!("the groups of {name}")).await?;
+            let groups = run_lookup("id", &["-G", "--", name], &format!("the groups of {name}")).await?;
             let groups = groups.split_whitespace().filter_map(|group| group.parse().ok()).collect();
             identity = Self { uid: *uid, gid: *gid, groups };
         }
         if let Some(group) = group {
-            let entry = ask("getent", &["group", group], &format!("the group {group}")).await?;
+            let entry = run_lookup("getent", &["group", group], &format!("the group {group}")).await?;
             let gid = entry.split(':').nth(2).and_then(|gid| gid.parse().ok());
             let gid = gid.ok_or_else(|| format!("the group {group} does not exist on this machine"))?;
             if !allows_any_group && !identity.groups.contains(&gid) {
@@ -155,13 +153,13 @@ impl Account {
 
 /// Looks up a user by its name or id. `getent` also finds the users of directories such as LDAP.
 async fn lookup(user: &str) -> Result<Account, String> {
-    let found = ask("getent", &["passwd", user], &format!("the user {user}")).await?;
+    let found = run_lookup("getent", &["passwd", user], &format!("the user {user}")).await?;
     let account = found.lines().next().and_then(Account::parse);
     account.ok_or_else(|| format!("the user {user} does not exist on this machine"))
 }
 
 /// Returns the output of a program that looks up `subject`.
-async fn ask(program: &str, arguments: &[&str], subject: &str) -> Result<String, String> {
+async fn run_lookup(program: &str, arguments: &[&str], subject: &str) -> Result<String, String> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     match timeout(LOOKUP_TIMEOUT, command.output()).await {
@@ -174,6 +172,7 @@ async fn ask(program: &str, arguments: &[&str], subject: &str) -> Result<String,
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     #[test]

@@ -1,5 +1,5 @@
-//! Cron ignores exit codes, so many lines end with 1 when they have nothing to do. This keeps those runs from failing, and
-//! leaves the real failures of the job visible.
+//! Adapts the exit code of a command line. Cron ignores exit codes, so many lines exit with 1 when they have nothing to
+//! do. Those runs must not count as failures, while real failures of the job stay visible.
 
 use super::shell::{self, Command, Operator};
 
@@ -117,8 +117,8 @@ fn lock_without_wait(line: &str, command: &Command) -> Option<usize> {
             None => word.contains(short),
         })
     };
-    let gives_up = has(&["nonblock", "nb", "wait", "timeout"], &['n', 'w']);
-    (gives_up && !has(&["conflict-exit-code"], &['E'])).then(|| command.words[at].end)
+    let is_nonblocking = has(&["nonblock", "nb", "wait", "timeout"], &['n', 'w']);
+    (is_nonblocking && !has(&["conflict-exit-code"], &['E'])).then(|| command.words[at].end)
 }
 
 #[cfg(test)]

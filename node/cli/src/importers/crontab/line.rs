@@ -5,7 +5,6 @@ const ACCOUNTS: [&str; 10] =
     ["root", "www-data", "nobody", "apache", "wwwrun", "ubuntu", "ec2-user", "postgres", "munin", "logcheck"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// Types of lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Line<'a> {
     Blank,
@@ -24,18 +23,18 @@ pub(super) enum Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    pub(super) fn of(text: &'a str) -> Self {
+    pub(super) fn parse(text: &'a str) -> Self {
         let trimmed = text.trim_matches(is_blank);
         if trimmed.is_empty() {
             return Self::Blank;
         }
         if let Some(comment) = trimmed.strip_prefix('#') {
-            return Self::of_comment(comment.trim_matches(is_blank));
+            return Self::parse_comment(comment.trim_matches(is_blank));
         }
         setting(trimmed).unwrap_or(Self::Entry(text))
     }
 
-    fn of_comment(text: &'a str) -> Self {
+    fn parse_comment(text: &'a str) -> Self {
         match text.split_once(':').map(|(key, value)| (key.trim(), value.trim())) {
             Some(("name", name)) if !name.is_empty() => Self::Name(name),
             Some(("campanile", directive)) => Self::Directive(directive),
@@ -101,7 +100,7 @@ pub(super) struct ParseError {
 impl<'a> Entry<'a> {
     pub(super) fn read(text: &'a str, shape: FieldCount, system: bool) -> Result<Self, ParseError> {
         let mut words = Words { text, rest: text };
-        if shape == FieldCount::Five && is_of_anacron(text, system) {
+        if shape == FieldCount::Five && is_anacron_line(text, system) {
             return Err(ParseError {
                 detail: "is a line of an anacrontab: a period, a delay, a name and a command".to_owned(),
                 hint: "leave it to anacron, or write it as a crontab line such as `@daily COMMAND`",
@@ -122,7 +121,8 @@ impl<'a> Entry<'a> {
         let user =
             if system { Some(words.next().ok_or_else(|| without("user and command"))?.1) } else { None };
         let command = words.rest.trim_matches(is_blank);
-        // No user and no program has such a name. The first field is most likely meant as seconds.
+        // A sixth field that looks like a weekday is neither a user nor a program, so the first field most likely means
+        // seconds.
         let mut after = user.into_iter().chain(command.split(is_blank).filter(|word| !word.is_empty()));
         let (first, second) = (after.next().unwrap_or_default(), after.next());
         if expected == 5
@@ -135,7 +135,7 @@ impl<'a> Entry<'a> {
                 hint: "cron has no seconds; if the first field is seconds, add '# campanile: seconds' above",
             });
         }
-        // The program `root` of CERN is called with options.
+        // `root` followed by an option is the ROOT program of CERN, not the user.
         if !system && ACCOUNTS.contains(&first) && second.is_some_and(|word| !word.starts_with('-')) {
             return Err(ParseError {
                 detail: format!("has the user '{first}' before its command"),
@@ -150,7 +150,7 @@ impl<'a> Entry<'a> {
 }
 
 /// Returns true for `7 10 cron.weekly COMMAND` or `@monthly 15 backup COMMAND`. The user in a system crontab can be a number.
-fn is_of_anacron(text: &str, system: bool) -> bool {
+fn is_anacron_line(text: &str, system: bool) -> bool {
     let words: Vec<&str> = text.split_whitespace().take(4).collect();
     let [period, delay, name, _] = words[..] else { return false };
     let is_number = |word: &str| word.parse::<u32>().is_ok();
@@ -242,6 +242,42 @@ impl<'a> Words<'a> {
     }
 }
 
+/// Splits a command from its standard input like cron: the first `%` ends the command, and the others are line breaks.
+/// `\%` is a literal `%`; other backslashes are kept. Adds a missing line
+/// break at the end of the input. A `%` at the end means no input.
+pub(super) fn split_stdin(text: &str) -> (String, Option<String>) {
+    let mut parts = split_at_percent(text).into_iter();
+    let command = parts.next().unwrap_or_default().trim_end().to_owned();
+    let lines: Vec<String> = parts.collect();
+    if lines.is_empty() || lines == [""] {
+        return (command, None);
+    }
+    let mut input = lines.join("\n");
+    if !input.ends_with('\n') {
+        input.push('\n');
+    }
+    (command, Some(input))
+}
+
+/// Splits a text at each `%` that is not escaped.
+fn split_at_percent(text: &str) -> Vec<String> {
+    let mut parts = vec![String::new()];
+    let mut escaped = false;
+    for letter in text.chars() {
+        let part = parts.last_mut().expect("parts is never empty");
+        match letter {
+            '%' if escaped => {
+                part.pop();
+                part.push('%');
+            }
+            '%' => parts.push(String::new()),
+            _ => part.push(letter),
+        }
+        escaped = letter == '\\' && !escaped;
+    }
+    parts
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -261,7 +297,7 @@ mod tests {
             ("@daily x=1 run", Line::Entry("@daily x=1 run")),
             ("=x", Line::Entry("=x")),
         ] {
-            assert_eq!(Line::of(text), line, "{text:?}");
+            assert_eq!(Line::parse(text), line, "{text:?}");
         }
     }
 
@@ -310,6 +346,23 @@ mod tests {
         ] {
             let error = Entry::read(text, shape, system).expect_err(text);
             assert!(error.detail.contains(expected), "{text:?}: {}", error.detail);
+        }
+    }
+
+    #[test]
+    fn percent_signs_separate_command_and_input_like_in_cron() {
+        for (text, command, input) in [
+            ("date", "date", None),
+            (r"date +\%F", "date +%F", None),
+            (r"grep a\\b", r"grep a\\b", None),
+            ("cat%hello", "cat", Some("hello\n")),
+            ("cat %one%two%", "cat", Some("one\ntwo\n")),
+            (r"mail x%100\% done%", "mail x", Some("100% done\n")),
+            (r"a\\%b", r"a\\", Some("b\n")),
+            ("cat%", "cat", None),
+            ("cat%%", "cat", Some("\n")),
+        ] {
+            assert_eq!(split_stdin(text), (command.to_owned(), input.map(str::to_owned)), "{text}");
         }
     }
 }

@@ -3,11 +3,11 @@
 use campanile_api::command::split_words;
 
 /// Maximum length of a derived name.
-const LONGEST: usize = 60;
+const MAX_LENGTH: usize = 60;
 
 /// Maximum number of arguments in a name, and their maximum length.
-const ARGUMENTS: usize = 3;
-const LONGEST_ARGUMENT: usize = 30;
+const MAX_ARGUMENTS: usize = 3;
+const MAX_ARGUMENT_LENGTH: usize = 30;
 
 /// Commands that only prepare for the next one, or decide whether it runs.
 const PREPARATIONS: [&str; 16] = [
@@ -31,7 +31,7 @@ const PREPARATIONS: [&str; 16] = [
 /// Options without a value. After any other one, a word can be a password.
 const SWITCHES: [&str; 5] = ["-q", "--quiet", "--silent", "-v", "--verbose"];
 /// File extensions that are removed from the name.
-const ENDINGS: [&str; 8] = [".sh", ".bash", ".py", ".pl", ".php", ".rb", ".js", ".jar"];
+const EXTENSIONS: [&str; 8] = [".sh", ".bash", ".py", ".pl", ".php", ".rb", ".js", ".jar"];
 
 /// A program that runs another program, whose name is more useful.
 struct Wrapper {
@@ -82,7 +82,7 @@ pub(super) fn from_command(command: &str) -> Option<(String, String)> {
     let plain =
         |letter: char| if letter.is_ascii_alphanumeric() || ".-_".contains(letter) { letter } else { '-' };
     let name = |text: &str| {
-        let name: String = text.to_lowercase().chars().map(plain).take(LONGEST).collect();
+        let name: String = text.to_lowercase().chars().map(plain).take(MAX_LENGTH).collect();
         Some(name.trim_matches(['-', '.']).to_owned()).filter(|name| !name.is_empty())
     };
     let words = main_program(command)?;
@@ -108,13 +108,13 @@ fn subcommands<'a>(program: &str, arguments: impl Iterator<Item = &'a str>) -> V
         let host = url.and_then(|url| url.split(['/', '?']).next()?.rsplit('@').next()?.split(':').next());
         return host.map(str::to_owned).into_iter().collect();
     }
-    // A token or a password has digits or capitals.
+    // Words with digits or capitals could be tokens or passwords, which must not end up in a name.
     let is_plain = |word: &&str| {
-        word.len() <= LONGEST_ARGUMENT
+        word.len() <= MAX_ARGUMENT_LENGTH
             && word.starts_with(|letter: char| letter.is_ascii_lowercase())
             && word.bytes().all(|byte| byte.is_ascii_lowercase() || b":._-".contains(&byte))
     };
-    arguments.take_while(is_plain).take(ARGUMENTS).map(|word| base_name(word).to_owned()).collect()
+    arguments.take_while(is_plain).take(MAX_ARGUMENTS).map(|word| base_name(word).to_owned()).collect()
 }
 
 /// Splits a command line at `&`, `|`, `;` and line breaks outside of quotes.
@@ -184,7 +184,7 @@ fn is_assignment(word: &str) -> bool {
 fn base_name(word: &str) -> &str {
     let word = word.trim_matches(['"', '\'', '(', ')', '{', '}', '`', '!']);
     let base = word.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
-    ENDINGS.iter().find_map(|ending| base.strip_suffix(ending)).unwrap_or(base)
+    EXTENSIONS.iter().find_map(|ending| base.strip_suffix(ending)).unwrap_or(base)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Replaces `~` in time fields (cronie, OpenBSD). Cron chooses a random value at each start; the import
 //! chooses one value.
 
-use crate::importers::hash;
+use crate::importers;
 
 /// Ranges of minute, hour, day of month, month and day of week. Days end at 28, so that every month has them.
 const FIELDS: [(u32, u32); 5] = [(0, 59), (0, 23), (1, 28), (1, 12), (0, 6)];
@@ -13,10 +13,11 @@ pub(super) fn resolve_ranges(text: &str, seed: &str) -> Option<String> {
     }
     let words: Vec<&str> = text.split(' ').collect();
     let seconds = words.len().saturating_sub(FIELDS.len());
-    let written = words.iter().enumerate().map(|(place, word)| {
-        let field = place.checked_sub(seconds).map_or(FIELDS[0], |place| FIELDS[place]);
+    let written = words.iter().enumerate().map(|(index, word)| {
+        let field = index.checked_sub(seconds).map_or(FIELDS[0], |index| FIELDS[index]);
         let items = word.split(',').map(|item| {
-            chosen(item, field, hash::fnv1a(&format!("{place} {seed}"))).unwrap_or_else(|| item.to_owned())
+            chosen(item, field, importers::fnv1a(&format!("{index} {seed}")))
+                .unwrap_or_else(|| item.to_owned())
         });
         items.collect::<Vec<_>>().join(",")
     });

@@ -5,7 +5,7 @@ use std::ops::Range;
 /// Words that begin a compound command, and those that end one.
 pub(super) const OPENERS: [&str; 6] = ["if", "for", "while", "until", "{", "[["];
 const CLOSERS: [&str; 3] = ["fi", "done", "}"];
-/// Words after which a command begins.
+/// Words after which a command begins, so that the next word can be a keyword again.
 const LEADERS: [&str; 9] = ["if", "while", "until", "{", "then", "else", "elif", "do", "!"];
 
 /// What follows a command.

@@ -3,22 +3,29 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::time::Span;
-use serde_json::{Map, Value, json};
-
-use super::{HINT_MACHINE, command, text_of};
-use crate::importers::go_cron::duration;
-use crate::importers::spanned::{Entry, ObjectReader};
-use crate::importers::{CommandTarget, Import, ImportOptions, LONGEST_ATTEMPT, Severity, SourceLocation};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use campanile_api::command::Command;
 use campanile_api::payload::Payload;
 use campanile_api::target::Target;
 use campanile_api::time::DurationText;
 use campanile_api::webhook::Webhook;
+use campanile_core::definition::MAX_DEADLINE;
+use campanile_core::time::Span;
+use serde_json::{Map, Value, json};
+
+use super::{HINT_MACHINE, text_of};
+use crate::importers::go_cron::duration;
+use crate::importers::spanned::{Entry, ObjectReader};
+use crate::importers::{CommandTarget, Import, ImportOptions, MAX_ATTEMPT_TIME, Severity, SourceLocation};
 
 /// HTTP methods that webhooks support.
 const METHODS: [&str; 5] = ["POST", "PUT", "PATCH", "GET", "DELETE"];
 /// Default timeout of Dkron's http executor.
 const HTTP_TIMEOUT: Span = Span::from_secs(30);
+
+/// The values that Go reads as true.
+const TRUE: [&str; 6] = ["1", "t", "T", "true", "TRUE", "True"];
 
 /// The target and payload of a schedule.
 pub(super) struct JobAction {
@@ -39,7 +46,7 @@ pub(super) fn read(
         Some(("http", at)) => http(config, at, name, import),
         Some(("shell", _)) => Some(match &settings.target {
             CommandTarget::Queue(queue) => {
-                let target = command::convert(config, name, queue, import).into();
+                let target = worker_command(config, name, queue, import).into();
                 JobAction { target, payload: Payload::default() }
             }
             CommandTarget::Webhook(url) => shell(config, url, import),
@@ -53,7 +60,7 @@ pub(super) fn read(
             })
         }
         None => {
-            import.report(job.place(), Severity::Error, format!("{name:?} has no executor"), "");
+            import.report(job.location(), Severity::Error, format!("{name:?} has no executor"), "");
             None
         }
     }
@@ -121,11 +128,11 @@ fn seconds(config: &mut ObjectReader<'_>, import: &mut Import) -> Option<Duratio
     let entry = config.get("timeout")?;
     match text_of(entry).parse::<u64>() {
         // No limit.
-        Ok(0) => Some(DurationText(LONGEST_ATTEMPT)),
-        Ok(seconds) => Some(limited(Span::from_secs(seconds), entry.place, import)),
+        Ok(0) => Some(DurationText(MAX_ATTEMPT_TIME)),
+        Ok(seconds) => Some(limited(Span::from_secs(seconds), entry.location, import)),
         Err(_) => {
             let detail = format!("the timeout {:?} is not a number of seconds", text_of(entry));
-            import.report(entry.place, Severity::Warning, detail, "");
+            import.report(entry.location, Severity::Warning, detail, "");
             None
         }
     }
@@ -167,20 +174,97 @@ fn shell(mut config: ObjectReader<'_>, url: &str, import: &mut Import) -> JobAct
 /// Returns the time limit of the command as the timeout of the webhook, which responds when the command has ended.
 fn time_limit(entry: &Entry, import: &mut Import) -> Option<DurationText> {
     match duration(&text_of(entry)) {
-        Some(Span::ZERO) => Some(DurationText(LONGEST_ATTEMPT)),
-        Some(limit) => Some(limited(limit.max(Span::from_secs(1)), entry.place, import)),
+        Some(Span::ZERO) => Some(DurationText(MAX_ATTEMPT_TIME)),
+        Some(limit) => Some(limited(limit.max(Span::from_secs(1)), entry.location, import)),
         None => {
             let detail = format!("the timeout {:?} is not a duration", text_of(entry));
-            import.report(entry.place, Severity::Warning, detail, "");
+            import.report(entry.location, Severity::Warning, detail, "");
             None
         }
     }
 }
 
-fn limited(limit: Span, place: SourceLocation, import: &mut Import) -> DurationText {
-    if limit > LONGEST_ATTEMPT {
-        let detail = format!("the timeout is {limit}, but an attempt can take at most {LONGEST_ATTEMPT}");
-        import.report(place, Severity::Warning, detail, "the receiver must respond before that");
+fn limited(limit: Span, location: SourceLocation, import: &mut Import) -> DurationText {
+    if limit > MAX_ATTEMPT_TIME {
+        let detail = format!("the timeout is {limit}, but an attempt can take at most {MAX_ATTEMPT_TIME}");
+        import.report(location, Severity::Warning, detail, "the receiver must respond before that");
     }
-    DurationText(limit.min(LONGEST_ATTEMPT))
+    DurationText(limit.min(MAX_ATTEMPT_TIME))
+}
+
+/// Returns the command for the workers of `queue`.
+fn worker_command(mut config: ObjectReader<'_>, job: &str, queue: &str, import: &mut Import) -> Command {
+    let mut setting = |name: &'static str| {
+        let entry = config.get(name)?;
+        Some((text_of(entry), entry.location)).filter(|(text, _)| !text.is_empty())
+    };
+    let run = setting("command").map(|(text, _)| text).unwrap_or_default();
+    let mut command = Command {
+        shell: setting("shell").is_some_and(|(text, _)| TRUE.contains(&text.as_str())),
+        stdin: setting("payload").and_then(|(text, at)| stdin(&text, at, import)).unwrap_or_default(),
+        env: setting("env").map(|(text, at)| env(&text, at, import)).unwrap_or_default(),
+        user: setting("su").map(|(text, at)| user(&text, at, import)),
+        working_dir: setting("cwd").and_then(|(text, at)| directory(text, at, import)),
+        timeout: setting("timeout").and_then(|(text, at)| timeout(&text, at, import)),
+        queue: queue.to_owned(),
+        ..Command::new(&run)
+    };
+    command.env.insert("ENV_JOB_NAME".to_owned(), job.to_owned());
+    config.warn_unread(HINT_MACHINE, import);
+    command
+}
+
+/// Decodes the standard input.
+fn stdin(text: &str, at: SourceLocation, import: &mut Import) -> Option<String> {
+    let decoded = STANDARD.decode(text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    if decoded.is_none() {
+        let detail = "the payload is not a text in base64, so it is not carried over";
+        import.report(at, Severity::Warning, detail, "let the command read it from a file");
+    }
+    decoded
+}
+
+/// Parses the variables, a text such as `A=b,C=d`.
+fn env(text: &str, at: SourceLocation, import: &mut Import) -> BTreeMap<String, String> {
+    let mut env = BTreeMap::new();
+    for variable in text.split(',').map(str::trim_start).filter(|variable| !variable.is_empty()) {
+        match variable.split_once('=') {
+            Some((name, value)) => {
+                env.insert(name.to_owned(), value.to_owned());
+            }
+            None => {
+                let detail = format!("the variable {variable:?} has no value, so it is not carried over");
+                import.report(at, Severity::Warning, detail, "Dkron ends a value at a comma");
+            }
+        }
+    }
+    env
+}
+
+/// Returns the user of `user:group`.
+fn user(text: &str, at: SourceLocation, import: &mut Import) -> String {
+    let (user, group) = text.split_once(':').unwrap_or((text, ""));
+    if !group.is_empty() {
+        let detail = format!("the group {group:?} is not carried over");
+        import.report(at, Severity::Warning, detail, "the command has all groups of its user");
+    }
+    user.to_owned()
+}
+
+fn directory(text: String, at: SourceLocation, import: &mut Import) -> Option<String> {
+    if text.starts_with('/') {
+        return Some(text);
+    }
+    let detail = format!("the cwd {text:?} is not an absolute path, so it is not carried over");
+    import.report(at, Severity::Warning, detail, "set \"working_dir\" of the command");
+    None
+}
+
+fn timeout(text: &str, at: SourceLocation, import: &mut Import) -> Option<DurationText> {
+    let Some(limit) = duration(text) else {
+        import.report(at, Severity::Warning, format!("the timeout {text:?} is not a duration"), "");
+        return None;
+    };
+    // Zero means no limit.
+    (limit > Span::ZERO).then(|| DurationText(limit.clamp(Span::from_secs(1), MAX_DEADLINE)))
 }

@@ -10,9 +10,10 @@
 
 use std::collections::BTreeMap;
 
+use campanile_api::action::Action;
+
 use crate::importers::spanned::SpannedValue;
 use crate::importers::{Import, Severity, SourceLocation};
-use campanile_api::action::Action;
 
 /// A job whose schedule was added to the import.
 pub(super) struct ConvertedJob<'a> {
@@ -29,54 +30,54 @@ pub(super) struct ConvertedJob<'a> {
 /// Sets `on_success` and `on_failure`, and reports jobs that nothing starts.
 pub(super) fn link(jobs: &[ConvertedJob<'_>], import: &mut Import) {
     let mut by_name: BTreeMap<&str, usize> = BTreeMap::new();
-    for (place, job) in jobs.iter().enumerate() {
-        by_name.entry(job.name).or_insert(place);
+    for (index, job) in jobs.iter().enumerate() {
+        by_name.entry(job.name).or_insert(index);
     }
     let mut children: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     // Jobs to link, each with the job that runs after it and its dependent jobs.
-    let mut open: Vec<(usize, Option<usize>)> = Vec::new();
-    for (place, job) in jobs.iter().enumerate() {
+    let mut pending: Vec<(usize, Option<usize>)> = Vec::new();
+    for (index, job) in jobs.iter().enumerate() {
         for dependent in job.dependents {
             let name = dependent.text().unwrap_or_default();
             if !by_name.contains_key(name) {
                 let detail = format!("the dependent job {name:?} is not carried over");
-                import.report(dependent.place, Severity::Warning, detail, "");
+                import.report(dependent.location, Severity::Warning, detail, "");
             }
         }
         let Some((parent, at)) = job.parent else {
-            open.push((place, None));
+            pending.push((index, None));
             continue;
         };
         if let Some(parent) = by_name.get(parent) {
-            children.entry(*parent).or_default().push(place);
+            children.entry(*parent).or_default().push(index);
         } else {
             let detail = format!("{:?} runs after {parent:?}, which is not carried over", job.name);
             let hint = "set \"on_success\" of another schedule to start it, or trigger it";
             import.report(at, Severity::Warning, detail, hint);
-            open.push((place, None));
+            pending.push((index, None));
         }
     }
-    while let Some((place, next)) = open.pop() {
-        let mut chain = children.remove(&place).unwrap_or_default();
+    while let Some((index, next)) = pending.pop() {
+        let mut chain = children.remove(&index).unwrap_or_default();
         if chain.len() > 1 || next.is_some() {
             // A paused schedule would end the chain.
-            let is_paused = |place: &usize| import.schedules[jobs[*place].schedule].draft.definition.paused;
+            let is_paused = |index: &usize| import.schedules[jobs[*index].schedule].draft.definition.paused;
             let (paused, active) = chain.into_iter().partition(is_paused);
             chain = active;
-            leave_out(paused, jobs, import, &mut open);
+            leave_out(paused, jobs, import, &mut pending);
         }
         if chain.len() > 1 {
-            report_order(&jobs[place], &chain, jobs, import);
+            report_order(&jobs[index], &chain, jobs, import);
         }
         let follow_up = |next: Option<usize>| {
             let name = import.schedules[jobs[next?].schedule].draft.name.name();
             Some(Action { schedule: Some(name.to_owned()), ..Action::default() })
         };
         let (on_success, on_failure) = (follow_up(chain.first().copied().or(next)), follow_up(next));
-        let definition = &mut import.schedules[jobs[place].schedule].draft.definition;
+        let definition = &mut import.schedules[jobs[index].schedule].draft.definition;
         (definition.on_success, definition.on_failure) = (on_success, on_failure);
         for (n, child) in chain.iter().enumerate() {
-            open.push((*child, chain.get(n + 1).copied().or(next)));
+            pending.push((*child, chain.get(n + 1).copied().or(next)));
         }
     }
 }
@@ -86,23 +87,23 @@ fn leave_out(
     paused: Vec<usize>,
     jobs: &[ConvertedJob<'_>],
     import: &mut Import,
-    open: &mut Vec<(usize, Option<usize>)>,
+    pending: &mut Vec<(usize, Option<usize>)>,
 ) {
-    for place in paused {
-        let job = &jobs[place];
+    for index in paused {
+        let job = &jobs[index];
         if let Some((parent, at)) = job.parent {
             let detail = format!("{:?} is disabled, so it does not follow {parent:?}", job.name);
             let hint = "to use it again, set \"on_success\" of another schedule and resume it";
             import.report(at, Severity::Warning, detail, hint);
         }
-        open.push((place, None));
+        pending.push((index, None));
     }
 }
 
 fn report_order(parent: &ConvertedJob<'_>, chain: &[usize], jobs: &[ConvertedJob<'_>], import: &mut Import) {
-    let names: Vec<&str> = chain.iter().map(|place| jobs[*place].name).collect();
+    let names: Vec<&str> = chain.iter().map(|index| jobs[*index].name).collect();
     let detail =
         format!("the dependent jobs of {:?} run one after the other: {}", parent.name, names.join(", "));
-    let place = SourceLocation { line: import.schedules[parent.schedule].line, column: None };
-    import.report(place, Severity::Info, detail, "Dkron starts them at the same time");
+    let location = SourceLocation { line: import.schedules[parent.schedule].line, column: None };
+    import.report(location, Severity::Info, detail, "Dkron starts them at the same time");
 }

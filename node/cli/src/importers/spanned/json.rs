@@ -6,12 +6,13 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{DEEPEST, Entry, Kind, SourceLocation, SpannedValue, Unreadable};
+use super::{Entry, Kind, MAX_DEPTH, SpannedValue, Unreadable};
+use crate::importers::SourceLocation;
 
 pub(super) fn read(text: &str) -> Result<SpannedValue, Unreadable> {
     let raw: &RawValue = serde_json::from_str(text).map_err(|error| unreadable(&error, error.line()))?;
     let lines = text.match_indices('\n').map(|(at, _)| at).collect();
-    Source { text, lines }.node(raw, DEEPEST)
+    Source { text, lines }.node(raw, MAX_DEPTH)
 }
 
 /// Converts a parser error. `line` is passed separately, because the parser may have seen only a part of the text.
@@ -19,7 +20,7 @@ fn unreadable(error: &serde_json::Error, line: usize) -> Unreadable {
     let text = error.to_string();
     let detail = text.split(" at line ").next().unwrap_or_default();
     Unreadable {
-        place: Some(SourceLocation { line, column: None }),
+        location: Some(SourceLocation { line, column: None }),
         detail: format!("is not JSON: {detail}"),
     }
 }
@@ -32,30 +33,32 @@ struct Source<'a> {
 
 impl<'a> Source<'a> {
     fn node(&self, raw: &'a RawValue, depth: usize) -> Result<SpannedValue, Unreadable> {
-        let place = self.place(raw);
+        let location = self.location(raw);
         if depth == 0 {
-            let detail = format!("is not JSON: nested deeper than {DEEPEST} levels");
-            return Err(Unreadable { place: Some(place), detail });
+            let detail = format!("is not JSON: nested deeper than {MAX_DEPTH} levels");
+            return Err(Unreadable { location: Some(location), detail });
         }
-        Ok(SpannedValue { place, kind: self.kind(raw, depth - 1)? })
+        Ok(SpannedValue { location, kind: self.kind(raw, depth - 1)? })
     }
 
     fn kind(&self, raw: &'a RawValue, depth: usize) -> Result<Kind, Unreadable> {
         let text = raw.get();
-        let line = self.place(raw).line;
-        let trouble = |error: serde_json::Error| unreadable(&error, line + error.line().saturating_sub(1));
+        let line = self.location(raw).line;
+        let syntax_error =
+            |error: serde_json::Error| unreadable(&error, line + error.line().saturating_sub(1));
         match text.as_bytes().first() {
             Some(b'[') => {
-                let items: Vec<&'a RawValue> = serde_json::from_str(text).map_err(trouble)?;
+                let items: Vec<&'a RawValue> = serde_json::from_str(text).map_err(syntax_error)?;
                 items.into_iter().map(|item| self.node(item, depth)).collect::<Result<_, _>>().map(Kind::List)
             }
             Some(b'{') => {
-                let pairs: Pairs<'a> = serde_json::from_str(text).map_err(trouble)?;
-                let entry =
-                    |(key, raw)| Ok(Entry { place: self.place(raw), key, value: self.node(raw, depth)? });
+                let pairs: Pairs<'a> = serde_json::from_str(text).map_err(syntax_error)?;
+                let entry = |(key, raw)| {
+                    Ok(Entry { location: self.location(raw), key, value: self.node(raw, depth)? })
+                };
                 pairs.0.into_iter().map(entry).collect::<Result<_, _>>().map(Kind::Map)
             }
-            _ => Ok(match serde_json::from_str(text).map_err(trouble)? {
+            _ => Ok(match serde_json::from_str(text).map_err(syntax_error)? {
                 Value::Bool(flag) => Kind::Flag(flag),
                 Value::Number(number) => Kind::Number(number),
                 Value::String(text) => Kind::Text(text),
@@ -64,7 +67,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn place(&self, raw: &RawValue) -> SourceLocation {
+    fn location(&self, raw: &RawValue) -> SourceLocation {
         let at = (raw.get().as_ptr() as usize).saturating_sub(self.text.as_ptr() as usize);
         SourceLocation { line: self.lines.partition_point(|end| *end < at) + 1, column: None }
     }
@@ -106,10 +109,10 @@ mod tests {
         let node = read("\n[\n\t{\"a\":\n 1, \"b\": [null,\n \"x\\u00e4\"]}]\n").expect("JSON");
         let Kind::List(items) = &node.kind else { panic!("{node:?}") };
         let entries = items[0].entries();
-        assert_eq!((node.place.line, items[0].place.line), (2, 3));
-        assert_eq!(entries.iter().map(|entry| entry.place.line).collect::<Vec<_>>(), [4, 4]);
+        assert_eq!((node.location.line, items[0].location.line), (2, 3));
+        assert_eq!(entries.iter().map(|entry| entry.location.line).collect::<Vec<_>>(), [4, 4]);
         let Kind::List(inner) = &entries[1].value.kind else { panic!("{entries:?}") };
-        assert_eq!((inner[1].place.line, inner[1].text()), (5, Some("xä")));
+        assert_eq!((inner[1].location.line, inner[1].text()), (5, Some("xä")));
         assert_eq!(node.to_value(), serde_json::json!([{"a": 1, "b": [null, "xä"]}]));
     }
 
@@ -120,7 +123,7 @@ mod tests {
             [("", 1), ("{\"a\": 1,\n}", 2), ("[1]\n[2]", 2), ("[\n1,\n1e]", 3), (&deep, 1), ("nope", 1)]
         {
             let error = read(text).expect_err("invalid JSON");
-            assert_eq!(error.place.map(|place| place.line), Some(line), "{error:?}");
+            assert_eq!(error.location.map(|location| location.line), Some(line), "{error:?}");
             assert!(error.detail.starts_with("is not JSON: "), "{error:?}");
         }
     }

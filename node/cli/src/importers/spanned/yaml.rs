@@ -6,22 +6,23 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use serde_json::Number;
 use serde_saphyr::{Location, Spanned};
 
-use super::{Entry, Kind, SourceLocation, SpannedValue, Unreadable};
-use crate::yaml;
+use super::{Entry, Kind, SpannedValue, Unreadable};
+use crate::importers::SourceLocation;
+use crate::input::yaml;
 
 pub(super) fn read(text: &str) -> Result<Vec<SpannedValue>, Unreadable> {
     let documents = yaml::parse_all::<Spanned<Kind>>(text).map_err(|error| Unreadable {
-        place: error.location.map(place),
+        location: error.location.map(source_location),
         detail: format!("cannot be read: {}", error.detail),
     })?;
     Ok(documents.into_iter().map(node).filter(|node| node.kind != Kind::Null).collect())
 }
 
 fn node(spanned: Spanned<Kind>) -> SpannedValue {
-    SpannedValue { place: place(spanned.referenced), kind: spanned.value }
+    SpannedValue { location: source_location(spanned.referenced), kind: spanned.value }
 }
 
-fn place(location: Location) -> SourceLocation {
+fn source_location(location: Location) -> SourceLocation {
     let number = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     SourceLocation { line: number(location.line()), column: Some(number(location.column())) }
 }
@@ -93,7 +94,7 @@ impl<'de> Visitor<'de> for Reader {
         let mut entries = Vec::new();
         while let Some(key) = fields.next_key::<Spanned<String>>()? {
             let value = node(fields.next_value::<Spanned<Kind>>()?);
-            entries.push(Entry { place: place(key.referenced), key: key.value, value });
+            entries.push(Entry { location: source_location(key.referenced), key: key.value, value });
         }
         Ok(Kind::Map(entries))
     }
@@ -104,16 +105,20 @@ mod tests {
     use super::*;
 
     /// Collects `line:column path` of every value.
-    fn places(path: &str, node: &SpannedValue, into: &mut Vec<String>) {
+    fn positions(path: &str, node: &SpannedValue, into: &mut Vec<String>) {
         for entry in node.entries() {
             let path = format!("{path}.{}", entry.key);
-            into.push(format!("{}:{} {path}", entry.place.line, entry.place.column.unwrap_or_default()));
-            places(&path, &entry.value, into);
+            into.push(format!(
+                "{}:{} {path}",
+                entry.location.line,
+                entry.location.column.unwrap_or_default()
+            ));
+            positions(&path, &entry.value, into);
         }
         if let Kind::List(items) = &node.kind {
             for (n, item) in items.iter().enumerate() {
-                into.push(format!("{} {path}[{n}]", item.place.line));
-                places(&format!("{path}[{n}]"), item, into);
+                into.push(format!("{} {path}[{n}]", item.location.line));
+                positions(&format!("{path}[{n}]"), item, into);
             }
         }
     }
@@ -123,7 +128,7 @@ mod tests {
         let text = "# x\na:\n  b: 1\n  c:\n    - d: x\n    - y\n---\n---\ne: {f: true}\n";
         let mut found = Vec::new();
         for document in read(text).expect("YAML") {
-            places("", &document, &mut found);
+            positions("", &document, &mut found);
         }
         assert_eq!(
             found,

@@ -22,7 +22,7 @@ pub(super) struct Name<'a> {
 }
 
 impl<'a> Name<'a> {
-    pub(super) fn of(name: &'a str) -> Self {
+    pub(super) fn parse(name: &'a str) -> Self {
         let (stem, kind) = name.rsplit_once('.').unwrap_or((name, ""));
         let (prefix, instance) =
             stem.split_once('@').map_or((stem, None), |(prefix, rest)| (prefix, Some(rest)));
@@ -54,14 +54,14 @@ impl<'a> Name<'a> {
 
     /// Returns the names whose drop-ins apply to the unit, the most specific first: its own, that of its template, and
     /// its starts up to a dash.
-    pub(super) fn with_families(self) -> Vec<String> {
+    pub(super) fn drop_in_names(self) -> Vec<String> {
         let mut all = vec![format!("{}.{}", self.stem, self.kind)];
-        all.extend(self.template().iter().flat_map(|template| Name::of(template).with_families()));
+        all.extend(self.template().iter().flat_map(|template| Name::parse(template).drop_in_names()));
         if let Some(dash @ 1..) = self.prefix.strip_suffix('-').unwrap_or(self.prefix).rfind('-') {
             let instance =
                 self.instance.filter(|instance| !instance.is_empty()).map(|instance| format!("@{instance}"));
             let shorter = format!("{}{}.{}", &self.prefix[..=dash], instance.unwrap_or_default(), self.kind);
-            all.extend(Name::of(&shorter).with_families());
+            all.extend(Name::parse(&shorter).drop_in_names());
         }
         all
     }

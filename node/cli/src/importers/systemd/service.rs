@@ -10,10 +10,10 @@ use campanile_core::definition::MAX_DEADLINE;
 use campanile_core::time::Span;
 
 use super::Job;
-use super::unit::{NOWHERE, Setting, Unit, lists};
+use super::unit::{NOWHERE, Setting, Unit, list_has};
 use crate::importers::{Import, Severity};
 
-/// The settings of a worker of which all values count, and those of which the last does.
+/// The settings that a worker understands. In `LISTS` every line counts, in `SINGLE` only the last one.
 const LISTS: &str = "ExecCondition ExecStartPre ExecStart ExecStartPost ExecStop ExecStopPost SuccessExitStatus \
     TimeoutSec TimeoutStartSec TimeoutStopSec";
 const SINGLE: [&str; 6] = ["Type", "Group", "WorkingDirectory", "UMask", "KillMode", "RuntimeMaxSec"];
@@ -51,7 +51,7 @@ pub(super) fn convert(timer: &mut Unit, unit: &mut Unit, job: &mut Job<'_>) -> R
         true => command.working_dir = Some(directory),
         false => service.directory = Some(directory),
     }
-    // systemd limits each line. The limit of the only one is that of the command.
+    // systemd applies its timeout to each line. With a single line, that is the same as the timeout of the command.
     let limits = Span::from_secs(1)..=MAX_DEADLINE;
     if service.lines.len() == 1 && service.limit(Step::Start).is_none_or(|limit| limits.contains(&limit)) {
         command.timeout = service.limit(Step::Start).map(DurationText);
@@ -79,7 +79,7 @@ fn service(timer: &mut Unit, unit: &mut Unit, notes: &mut Import) -> Result<Serv
     }
     let of_timer = service.conditions.len();
     let mut settings = unit.take("Unit", decides);
-    settings.extend(unit.take("Service", |key| lists(LISTS, key)));
+    settings.extend(unit.take("Service", |key| list_has(LISTS, key)));
     settings.extend(SINGLE.into_iter().filter_map(|key| unit.last("Service", key)));
     for setting in settings {
         add(&mut service, unit, &setting)?;

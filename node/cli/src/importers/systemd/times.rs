@@ -13,9 +13,9 @@ use crate::importers::rhythm;
 
 /// Returns the specs of an event. Those without a time after `now` are left out.
 pub(super) fn specs(event: &Event, zone: &str, now: Timestamp) -> Result<Vec<Spec>, String> {
-    let is_steady = matches!(zone, "UTC" | "Etc/UTC");
-    let (time_zone, dst_gap) = (Some(zone.to_owned()), (!is_steady).then(|| "skip".to_owned()));
-    if let Some(cron) = pattern(event, is_steady) {
+    let is_utc = matches!(zone, "UTC" | "Etc/UTC");
+    let (time_zone, dst_gap) = (Some(zone.to_owned()), (!is_utc).then(|| "skip".to_owned()));
+    if let Some(cron) = pattern(event, is_utc) {
         Cron::parse(&rhythm::cron_spec(&cron, zone)).map_err(|error| error.detail)?;
         return Ok(vec![Spec::Cron(CronFields { cron, time_zone, dst_gap, ..CronFields::default() })]);
     }
@@ -44,7 +44,7 @@ fn has_all_years(event: &Event) -> bool {
 }
 
 /// Returns the cron pattern of an event, if it has one.
-fn pattern(event: &Event, is_steady: bool) -> Option<String> {
+fn pattern(event: &Event, is_utc: bool) -> Option<String> {
     let weekday = |day: u32| WEEKDAYS[day as usize][..3].to_owned();
     let weekdays = match event.weekdays.len() {
         7 => "*".to_owned(),
@@ -62,7 +62,7 @@ fn pattern(event: &Event, is_steady: bool) -> Option<String> {
         true => return None,
     };
     let [seconds, minutes, hours] = [(&event.seconds, 59), (&event.minutes, 59), (&event.hours, 23)]
-        .map(|(values, last)| field(values, (0, last), is_steady));
+        .map(|(values, last)| field(values, (0, last), is_utc));
     let pattern = format!("{minutes} {hours} {days} {} {weekdays}", field(&event.months, (1, 12), true));
     Some(if seconds == "0" { pattern } else { format!("{seconds} {pattern}") })
 }
@@ -118,7 +118,7 @@ fn rules(event: &Event) -> Result<Vec<(String, String)>, String> {
     let hours: Vec<String> = event.hours.iter().map(u32::to_string).collect();
     let hours = match MAX_TIMES / (event.minutes.len() * event.seconds.len()) {
         0 => return Err(format!("with a year or `~`, an hour can have at most {MAX_TIMES} times")),
-        fitting => hours.chunks(fitting),
+        hours_per_rule => hours.chunks(hours_per_rule),
     };
     let mut rules = Vec::new();
     for (from, to, step) in runs(&event.years) {

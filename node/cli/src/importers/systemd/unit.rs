@@ -5,7 +5,7 @@ use campanile_api::command::service::{Condition, syntax};
 use super::name::{Name, Owner};
 use crate::importers::{Import, Severity, SourceLocation};
 
-/// The place of diagnostics, which name their file and line themselves.
+/// The location for diagnostics whose text already names the file and the line.
 pub(super) const NOWHERE: SourceLocation = SourceLocation { line: 0, column: None };
 
 /// The settings that say when a timer elapses. An empty value of one clears all.
@@ -33,16 +33,16 @@ pub(super) struct Setting {
     pub(super) value: String,
 }
 
-/// Returns true if a list with spaces between its words has this one.
-pub(super) fn lists(list: &str, word: &str) -> bool {
+/// Returns true if a space-separated list contains `word`.
+pub(super) fn list_has(list: &str, word: &str) -> bool {
     list.split(' ').any(|known| known == word)
 }
 
-/// Returns what an empty value of a key clears.
+/// Returns the group of keys that an empty value of `key` resets.
 fn family(key: &str) -> &str {
     match Condition::split_key(key) {
         Some((_, test)) => &key[..key.len() - test.len()],
-        None if lists(TIMES, key) => TIMES,
+        None if list_has(TIMES, key) => TIMES,
         None => key,
     }
 }
@@ -69,7 +69,7 @@ impl Unit {
             if !value.is_empty() {
                 let [file, section, key, value] = [file, &section, key, value].map(str::to_owned);
                 self.settings.push(Setting { file, line, section, key, value });
-            } else if !lists(NEVER_CLEARED, key) {
+            } else if !list_has(NEVER_CLEARED, key) {
                 self.settings.retain(|one| one.section != section || family(&one.key) != family(key));
             }
         }
@@ -102,10 +102,10 @@ impl Unit {
     }
 
     pub(super) fn specifier(&self, letter: char) -> Result<String, String> {
-        Name::of(&self.name).specifier(letter, self.owner.as_ref())
+        Name::parse(&self.name).specifier(letter, self.owner.as_ref())
     }
 
-    /// Returns the value of a setting with those of its specifiers.
+    /// Returns the value of a setting with its specifiers, such as `%i`, expanded.
     pub(super) fn resolve(&self, setting: &Setting) -> Result<String, String> {
         syntax::resolve(&setting.value, &|letter| self.specifier(letter)).map_err(|why| setting.error(&why))
     }

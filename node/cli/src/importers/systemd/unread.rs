@@ -3,22 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use super::unit::{NOWHERE, Setting, Unit, lists};
+use super::unit::{NOWHERE, Setting, Unit, list_has};
 use crate::importers::{Import, Severity};
 
-/// They describe or order units, or have no meaning in a cluster.
+/// Settings that describe or order units, or have no meaning in a cluster. They are dropped silently.
 const WITHOUT_EFFECT: &str = "Description Documentation After Before DefaultDependencies SourcePath CollectMode \
     IgnoreOnIsolate RefuseManualStart RefuseManualStop AccuracySec WakeSystem RemainAfterElapse FixedRandomDelay \
     ExecReload RestartSec GuessMainPID";
-/// Sandboxes, priorities, logging, further times, and what happens to other units.
+/// Settings that are dropped with a warning: sandboxes, priorities, logging, further times, and effects on other units.
 const LEFT_OUT: &str = "OnActiveSec OnBootSec OnStartupSec OnClockChange OnTimezoneChange DeferReactivation \
     Wants Conflicts PartOf OnFailure OnSuccess OnFailureJobMode FailureAction SuccessAction StopWhenUnneeded \
     Nice Slice TasksMax TasksAccounting TimerSlackNSec KillSignal SendSIGHUP SendSIGKILL IgnoreSIGPIPE NotifyAccess \
     NoNewPrivileges LockPersonality CapabilityBoundingSet SecureBits KeyringMode RemoveIPC ProcSubset MountFlags \
     ReadWritePaths ReadOnlyPaths InaccessiblePaths ReadWriteDirectories ReadOnlyDirectories InaccessibleDirectories \
     ExecPaths NoExecPaths DeviceAllow DevicePolicy AppArmorProfile TimeoutStopFailureMode";
-/// The starts of more such keys.
-const LEFT_OUT_STARTS: &str = "Protect Private Restrict SystemCall Memory CPU IO BlockIO IP OOM ManagedOOM Limit Syslog Log SocketBind Startup";
+/// Prefixes of more such keys.
+const LEFT_OUT_PREFIXES: &str = "Protect Private Restrict SystemCall Memory CPU IO BlockIO IP OOM ManagedOOM Limit Syslog Log SocketBind Startup";
 /// Keys that are refused, with what to do about them.
 const REMEDIES: [(&str, &str); 6] = [
     ("Requires BindsTo", "a worker starts no other units; use ExecStartPre=+systemctl start UNIT"),
@@ -38,10 +38,10 @@ const REMEDIES: [(&str, &str); 6] = [
 /// Reports the settings that are left out, or fails for the first that must not be.
 pub(super) fn report(unit: &Unit, import: &mut Import) -> Result<(), String> {
     let mut by_file: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (place, setting) in unit.settings.iter().enumerate() {
+    for (index, setting) in unit.settings.iter().enumerate() {
         let key = setting.key.as_str();
-        let is_replaced = lists("StandardInput StandardOutput StandardError ExitType", key)
-            && unit.settings[place + 1..]
+        let is_replaced = list_has("StandardInput StandardOutput StandardError ExitType", key)
+            && unit.settings[index + 1..]
                 .iter()
                 .any(|later| (&later.section, &*later.key) == (&setting.section, key));
         if is_replaced || has_no_effect(setting) {
@@ -49,7 +49,7 @@ pub(super) fn report(unit: &Unit, import: &mut Import) -> Result<(), String> {
         }
         if !is_left_out(setting) {
             let remedy =
-                REMEDIES.iter().find(|(keys, _)| lists(keys, key)).map(|(_, remedy)| (*remedy).to_owned());
+                REMEDIES.iter().find(|(keys, _)| list_has(keys, key)).map(|(_, remedy)| (*remedy).to_owned());
             return Err(setting.error(&remedy.unwrap_or_else(|| {
                 format!(
                     "the import does not know it in [{}]; remove it if the job does not need it",
@@ -76,10 +76,10 @@ fn has_no_effect(setting: &Setting) -> bool {
     match (setting.key.as_str(), setting.value.as_str()) {
         ("Wants" | "Conflicts", _) => names_only_targets(setting),
         ("StandardOutput" | "StandardError", to) => {
-            lists("inherit null journal syslog kmsg", to.trim_end_matches("+console"))
+            list_has("inherit null journal syslog kmsg", to.trim_end_matches("+console"))
         }
         ("StandardInput", "null") | ("ExitType", "main") | ("StartLimitIntervalSec", "0") => true,
-        (key, _) => lists(WITHOUT_EFFECT, key),
+        (key, _) => list_has(WITHOUT_EFFECT, key),
     }
 }
 
@@ -89,13 +89,13 @@ fn is_left_out(setting: &Setting) -> bool {
     let is_reached = |unit: &str| {
         let reached =
             "sysinit basic multi-user default timers local-fs network network-online nss-lookup time-sync";
-        unit.strip_suffix(".target").is_some_and(|target| lists(reached, target))
+        unit.strip_suffix(".target").is_some_and(|target| list_has(reached, target))
     };
     match key {
         "Requires" | "Requisite" | "BindsTo" => setting.value.split_whitespace().all(is_reached),
         "LogsDirectory" => false,
         // A credential without a path is optional.
         "LoadCredential" | "ImportCredential" => !setting.value.contains(':'),
-        _ => lists(LEFT_OUT, key) || LEFT_OUT_STARTS.split(' ').any(|start| key.starts_with(start)),
+        _ => list_has(LEFT_OUT, key) || LEFT_OUT_PREFIXES.split(' ').any(|start| key.starts_with(start)),
     }
 }

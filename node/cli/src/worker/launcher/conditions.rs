@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use campanile_api::command::service::{Condition, PathTest, syntax};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
 use super::{Launch, if_present, wildcard};
-use campanile_api::command::service::{Condition, PathTest, syntax};
 
 /// Files that do not count as the content of a directory: by their names, and by their extensions.
 const HOUSEKEEPING: [&str; 3] = ["lost+found", "aquota.user", "aquota.group"];
@@ -69,17 +69,17 @@ fn is_content(name: &str) -> bool {
     !(name.starts_with('.') || name.ends_with('~') || is_backup || HOUSEKEEPING.contains(&name))
 }
 
-/// Asks systemd, which has many rules for each of these facts.
+/// Tests a condition on the machine with `systemd-analyze`, because systemd has many rules for each of them.
 fn test_machine(condition: &Condition) -> io::Result<bool> {
     let plain = Condition { is_assert: false, is_alternative: false, is_negated: false, ..condition.clone() };
     let mut analyze = Command::new("systemd-analyze");
     analyze.arg("condition").arg(plain.to_string()).env("SYSTEMD_LOG_TARGET", "console").stdin(Stdio::null());
-    let answer =
+    let output =
         analyze.output().map_err(|error| io::Error::other(format!("it needs systemd-analyze: {error}")))?;
-    let text = String::from_utf8_lossy(&answer.stderr);
-    if answer.status.success() || (text.contains("Conditions failed") && !text.contains("Couldn't determine"))
+    let text = String::from_utf8_lossy(&output.stderr);
+    if output.status.success() || (text.contains("Conditions failed") && !text.contains("Couldn't determine"))
     {
-        return Ok(answer.status.success());
+        return Ok(output.status.success());
     }
     Err(io::Error::other(format!("systemd-analyze says: {}", text.lines().next().unwrap_or_default())))
 }
@@ -112,12 +112,12 @@ fn is_mount_point(path: &Path) -> io::Result<bool> {
 }
 
 /// Returns the paths in one column of a table of mounts.
-fn column(table: &Path, place: usize) -> io::Result<Vec<PathBuf>> {
+fn column(table: &Path, index: usize) -> io::Result<Vec<PathBuf>> {
     let text = String::from_utf8_lossy(&fs::read(table)?).into_owned();
     let rows = text.lines().filter(|row| !row.trim_start().starts_with('#'));
     let unescape = |path: &str| {
         let plain = path.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n");
         PathBuf::from(plain.replace("\\134", "\\"))
     };
-    Ok(rows.filter_map(|row| row.split_ascii_whitespace().nth(place)).map(unescape).collect())
+    Ok(rows.filter_map(|row| row.split_ascii_whitespace().nth(index)).map(unescape).collect())
 }

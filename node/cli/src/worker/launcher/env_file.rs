@@ -6,9 +6,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::{say, wildcard};
+use super::{log_to_output, wildcard};
 
-/// The largest file, in bytes. The system limits the variables of a process to about that.
+/// Maximum size of a file, in bytes. The system limits the environment of a process to about that.
 const MAX_SIZE: usize = 2 << 20;
 
 /// Returns the variables of all files. Later ones override earlier ones.
@@ -26,7 +26,7 @@ pub(super) fn read_all(patterns: &[String]) -> Result<BTreeMap<String, String>, 
             match read(&path) {
                 Ok(found) => variables.extend(found),
                 Err(error) if is_optional && error.kind() != io::ErrorKind::PermissionDenied => {
-                    say(&format!("env_file {} is ignored: {error}", path.display()));
+                    log_to_output(&format!("env_file {} is ignored: {error}", path.display()));
                 }
                 Err(error) => return Err(format!("env_file {}: {error}", path.display())),
             }
@@ -53,9 +53,9 @@ fn read(path: &Path) -> io::Result<Vec<(String, String)>> {
         if is_plain && !name.starts_with(|first: char| first.is_ascii_digit()) {
             variables.push((name.to_owned(), value));
         } else if !std::mem::replace(&mut has_warned, true) {
-            // The text of the line can be secret.
+            // Report only the line number, because the line can contain a secret.
             let line = content[..content.len() - from_name].split(|byte| *byte == b'\n').count();
-            say(&format!(
+            log_to_output(&format!(
                 "{}:{line}: lines without a valid name before `=` are ignored; remove `export` or a byte order mark",
                 path.display()
             ));

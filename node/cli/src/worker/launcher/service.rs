@@ -5,18 +5,18 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 
+use campanile_api::command::service::{End, Line, Service, Step};
 use campanile_core::time::Span;
+use campanile_server::signals::Signals;
 use rustix::fs::{Mode, RawMode};
 use rustix::process::umask;
 
-use super::{Launch, NOT_STARTED, conditions, is_for_launcher, own_variables, say};
+use super::{Launch, NOT_STARTED, conditions, is_for_launcher, log_to_output, own_variables};
 use crate::connection::duration;
-use crate::worker::check_command::is_program;
 use crate::worker::env::SERVICE_PATH;
 use crate::worker::platform;
+use crate::worker::program::is_program;
 use crate::worker::tree::{Reaper, Tree};
-use campanile_api::command::service::{End, Line, Service, Step};
-use campanile_server::signals::Signals;
 
 /// The exit codes of systemd for a directory that cannot be entered, and a program that cannot be started.
 const NO_DIRECTORY: u8 = 200;
@@ -57,7 +57,7 @@ pub(super) fn run(launch: &Launch) -> Result<u8, String> {
             None => {}
             Some(assert) if is_assert => return Err(format!("{assert} is not met")),
             Some(condition) => {
-                say(&format!("skipped: {condition} is not met"));
+                log_to_output(&format!("skipped: {condition} is not met"));
                 return Ok(0);
             }
         }
@@ -103,7 +103,7 @@ impl Run<'_> {
         for line in self.service.lines_of(step).cloned().collect::<Vec<_>>() {
             let Err(halt) = self.line(step, &line).await else { continue };
             let (key, program) = (step.key(), &line.program);
-            say(&match halt {
+            log_to_output(&match halt {
                 Halt::Skipped => format!("skipped: {key}={program} is not met"),
                 Halt::Failed(End::Code(code)) => format!("{key}={program}: exit code {code}"),
                 Halt::Failed(signal) => format!("{key}={program}: killed by signal {signal}"),
@@ -116,7 +116,8 @@ impl Run<'_> {
     }
 
     async fn line(&mut self, step: Step, line: &Line) -> Result<(), Halt> {
-        let started = self.start(step, line).inspect_err(|why| say(why)).map_err(|_| Halt::NotStarted)?;
+        let started =
+            self.start(step, line).inspect_err(|why| log_to_output(why)).map_err(|_| Halt::NotStarted)?;
         let (end, has_dumped) = match started {
             Ok(tree) => {
                 let status = self.wait(step, tree).await?;
@@ -175,18 +176,19 @@ impl Run<'_> {
 
     fn spawn(&self, line: &Line, variables: &BTreeMap<String, String>) -> Result<i32, u8> {
         let fail = |code: u8, why: String| {
-            say(&why);
+            log_to_output(&why);
             code
         };
-        // An absolute path replaces the directory.
-        let mut places = SERVICE_PATH.split(':').map(|directory| Path::new(directory).join(&line.program));
+        // `join` drops the directory if the program is an absolute path.
+        let mut candidates =
+            SERVICE_PATH.split(':').map(|directory| Path::new(directory).join(&line.program));
         let missing = || fail(NO_PROGRAM, format!("{} is not an executable file", line.program));
-        let mut command = Command::new(places.find(|path| is_program(path)).ok_or_else(missing)?);
+        let mut command = Command::new(candidates.find(|path| is_program(path)).ok_or_else(missing)?);
         if let Some((name, arguments)) = line.expand(variables).split_first() {
             command.arg0(name).args(arguments);
         }
         if let Some((directory, is_optional)) = self.directory() {
-            // The dot needs the right to enter the directory.
+            // The trailing `.` checks the permission to enter the directory.
             match std::fs::metadata(format!("{directory}/.")) {
                 Ok(_) => command.current_dir(if directory.is_empty() { "/" } else { &directory }),
                 Err(_) if is_optional => command.current_dir("/"),
@@ -196,7 +198,7 @@ impl Run<'_> {
         if self.launch.command.stdin.is_empty() {
             command.stdin(Stdio::null());
         }
-        // The group keeps `kill 0` away from this process.
+        // A process group of its own keeps `kill 0` in the program away from this process.
         let child = command.env_clear().envs(variables).process_group(0).spawn();
         let child = child
             .map_err(|error| fail(NO_PROGRAM, format!("{} cannot be started: {error}", line.program)))?;

@@ -1,11 +1,12 @@
 //! Finds the files of a pattern with `*`, `?` and `[a-z]` (glob(7)). Unlike glob(3), it reports a lack of rights.
 
+use std::fs;
+use std::io;
 use std::path::PathBuf;
-use std::{fs, io};
 
 use super::if_present;
 
-/// The most paths that match the start of a pattern.
+/// Maximum number of paths that match a prefix of the pattern.
 const MAX_MATCHES: usize = 10_000;
 
 /// Returns the paths that match an absolute pattern, in the order of their bytes.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rustix::process::{Gid, Signal, Uid, getpid, set_child_subreaper};
 use rustix::thread;
 
-use crate::error::CliError;
+use crate::terminal::error::CliError;
 use crate::worker::procfs::{self, Process};
 
 pub(in crate::worker) const IS_LINUX: bool = true;
@@ -70,7 +70,7 @@ pub(in crate::worker) fn allow_huge_pages(allow: bool) {
     let _ = thread::disable_transparent_huge_pages(!allow);
 }
 
-/// Leaves this thread only the rights of a user, for good.
+/// Permanently drops the privileges of this thread to those of a user.
 pub(in crate::worker) fn set_thread_user(uid: u32, gid: u32, groups: &[u32]) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
     thread::set_thread_groups(&groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, getpid, getsid};
 
-use crate::error::CliError;
+use crate::terminal::error::CliError;
 use crate::worker::procfs::{Process, ProcessId};
 
 pub(in crate::worker) const IS_LINUX: bool = false;
@@ -32,7 +32,7 @@ pub(in crate::worker) fn has_variable(_: &Process, _: &str) -> bool {
     false
 }
 
-/// A child inherits an ignored signal, and so survives it.
+/// Tests it with a child: it inherits an ignored SIGHUP, and then survives sending the signal to itself.
 pub(in crate::worker) fn ignores_hangup() -> bool {
     Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).status().is_ok_and(|status| status.success())
 }

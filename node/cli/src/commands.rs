@@ -1,0 +1,338 @@
+//! The commands, each in its own file, and the code that parses the arguments and calls one of them.
+//!
+//! ```text
+//! args ──▶ command ──▶ client requests ──▶ output
+//!             ├── serve, demo, config check: returned to `main`, which runs the server code
+//!             └── worker: also returned, because the commands it runs print their own output
+//! ```
+//!
+//! Client commands use only the HTTP API, so they work with any node of any version. They do not depend on Raft or
+//! storage. Data goes to standard output, messages go to standard error.
+
+mod agenda;
+mod audit;
+mod backfill;
+mod backup;
+mod calendar;
+mod cert;
+mod cluster;
+mod cluster_files;
+mod context;
+mod dead_letter;
+mod explain;
+mod firing;
+mod health;
+mod help;
+mod import;
+mod init;
+mod ledger;
+mod login;
+mod logs;
+mod maintenance;
+mod namespace;
+mod notify;
+mod outage;
+mod preview;
+mod queue;
+mod release;
+mod restore;
+mod schedule;
+mod secret;
+mod status;
+mod timer;
+mod token;
+mod verify;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use campanile_core::maintenance::MaintenanceKind;
+use campanile_server::config::{ConfigCheckArgs, ServeArgs};
+use clap::error::ErrorKind;
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use crate::connection::suggest;
+use crate::input::args::{self, DemoArgs, RemoteArgs};
+use crate::input::time_args;
+use crate::terminal::error::{self, CliError, ExitStatus};
+use crate::terminal::io::Io;
+use crate::terminal::local_time;
+use crate::worker::{self, WorkerArgs};
+
+/// Arguments of the `campanile` binary.
+#[derive(Debug, Parser)]
+#[command(
+    name = "campanile",
+    version,
+    about = "A highly available cron: a majority of nodes stores each run before it starts"
+)]
+struct Cli {
+    /// Read and print times in UTC instead of the local time zone. A TIME is 08:07, -1h, +30m, now, tomorrow,
+    /// 2026-12-24, '2026-12-24 08:07' or RFC 3339
+    #[arg(long, global = true)]
+    utc: bool,
+    /// The selected command.
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// The commands of `campanile`.
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Start three nodes with sample schedules on this machine; Ctrl-C stops and removes them
+    Demo(DemoArgs),
+    /// Write all files of a new cluster; these are certificates, configurations and the first token
+    Init(init::InitArgs),
+    /// Run a node
+    Serve(ServeArgs),
+    /// Check a node's configuration
+    Config {
+        /// The selected command.
+        #[command(subcommand)]
+        command: ConfigCommand,
+    },
+    /// Sign in to a cluster with OpenID Connect
+    Login(login::LoginArgs),
+    /// End the sign-in of a context
+    Logout(login::LogoutArgs),
+    /// Show as which user commands run, and what it can do
+    Whoami(login::WhoamiArgs),
+    /// Manage contexts: names for clusters and their credentials
+    Context {
+        /// The selected command.
+        #[command(subcommand)]
+        command: context::ContextCommand,
+    },
+    /// Show whether jobs run and what needs attention; exit code 6 if none run, 9 if something needs attention
+    Status(status::StatusArgs),
+    /// Manage schedules: list, show, create, pause, trigger
+    Schedule(RemoteArgs<schedule::ScheduleCommand>),
+    /// Manage timers: delayed triggers of a schedule, each with a key
+    Timer(RemoteArgs<timer::TimerCommand>),
+    /// Show what runs when, over all schedules
+    Agenda(agenda::AgendaArgs),
+    /// Manage calendars: named dates on which schedules do not run
+    Calendar(RemoteArgs<calendar::CalendarCommand>),
+    /// Manage backfills: runs of a past time range; `schedule backfill` starts one
+    Backfill(RemoteArgs<backfill::BackfillCommand>),
+    /// Inspect firings: the runs of schedules and their results
+    Firing(RemoteArgs<firing::FiringCommand>),
+    /// Print the output of a job, and follow it while the job runs
+    Logs(logs::LogsArgs),
+    /// Manage dead letters: firings that failed for good
+    DeadLetter(RemoteArgs<dead_letter::DeadLetterCommand>),
+    /// Manage queues: waiting firings, limits, pauses
+    Queue(RemoteArgs<queue::QueueCommand>),
+    /// Manage freezes: times in which schedules do not run
+    Freeze(RemoteArgs<maintenance::MaintenanceCommand>),
+    /// Manage silences: times without messages about schedules
+    Silence(RemoteArgs<maintenance::MaintenanceCommand>),
+    /// Show namespaces, and limit their schedules, timers and firings
+    Namespace(RemoteArgs<namespace::NamespaceCommand>),
+    /// Manage secrets: passwords, keys and URLs for jobs and recipients
+    Secret(RemoteArgs<secret::SecretCommand>),
+    /// Manage API tokens: what programs and people can do
+    Token(RemoteArgs<token::TokenCommand>),
+    /// Show who changed what
+    Audit(RemoteArgs<audit::AuditCommand>),
+    /// Create, renew and show TLS certificates
+    Cert {
+        /// The selected command.
+        #[command(subcommand)]
+        command: cert::CertCommand,
+    },
+    /// Set who gets messages about failed runs, and test them
+    Notify(RemoteArgs<notify::NotifyCommand>),
+    /// Run the commands of schedules on this machine
+    Worker(WorkerArgs),
+    /// Read or export the ledger, the record of every decision
+    Ledger(ledger::LedgerArgs),
+    /// Check the ledger for missing or duplicate firings; reads each node, or an export
+    Verify(Box<verify::VerifyArgs>),
+    /// Back up the state and the ledger of the cluster to one file
+    Backup(backup::BackupArgs),
+    /// Start a new cluster from a backup, or inspect a backup offline
+    Restore(restore::RestoreArgs),
+    /// Explain why a schedule ran or not, or what a pattern means; a pattern is cron or a recurrence rule
+    Explain(explain::ExplainArgs),
+    /// Show outages: times in which no job could start; each has the firings that were late or skipped
+    Outage(RemoteArgs<outage::OutageCommand>),
+    /// Convert crontabs and other schedulers' jobs to schedules
+    Import(import::ImportArgs),
+    /// Show and manage the nodes of the cluster
+    Cluster(RemoteArgs<cluster::ClusterCommand>),
+    /// Check whether each endpoint is alive and ready; exit code 6 if one is not
+    Health(health::HealthArgs),
+    /// Print a shell completion script
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+}
+
+/// The commands of `campanile config`.
+#[derive(Debug, Clone, Subcommand)]
+enum ConfigCommand {
+    /// Validate a configuration as `serve` does; exit code 2 if it has errors
+    Check(ConfigCheckArgs),
+}
+
+/// A command that the caller of [`run`] must execute, because it needs more than a client.
+#[derive(Debug, Clone)]
+pub enum ServerCommand {
+    /// Run a node.
+    Serve(ServeArgs),
+    /// Run three nodes and a receiver.
+    Demo(DemoArgs),
+    /// Validate a configuration.
+    ConfigCheck(ConfigCheckArgs),
+    /// Process a queue with [`worker`](crate::worker()).
+    Worker(Box<WorkerArgs>),
+}
+
+/// Result of [`run`].
+#[derive(Debug)]
+pub enum CliResult {
+    /// The command has ended and has printed its output.
+    Exit(ExitStatus),
+    /// The caller must run this command.
+    Local(ServerCommand),
+}
+
+/// Returns the definition of the command line, from which its reference page is made.
+pub fn command() -> clap::Command {
+    Cli::command()
+}
+
+/// Runs the command line of this process. Calls `local` for commands that need the server code.
+pub fn main(local: impl FnOnce(ServerCommand) -> ExitCode) -> ExitCode {
+    match Io::with_process(|io| run(std::env::args_os(), io)) {
+        CliResult::Exit(exit) => exit.into(),
+        CliResult::Local(command) => local(command),
+    }
+}
+
+/// Parses `args`, with the program name first, and runs the command with the streams and clock of
+/// `io`.
+pub fn run(args: impl IntoIterator<Item = OsString>, io: &mut Io<'_>) -> CliResult {
+    let args: Vec<OsString> = args.into_iter().collect();
+    let (command, matches) = match parse(&args, io) {
+        Ok(parsed) => parsed,
+        Err(error) => return CliResult::Exit(usage(&with_help(error, &args), io)),
+    };
+    if args::is_wide(&matches) {
+        io.columns = None;
+    }
+    let done = match command {
+        Command::Serve(args) => return CliResult::Local(ServerCommand::Serve(args)),
+        Command::Demo(args) => return CliResult::Local(ServerCommand::Demo(args)),
+        Command::Worker(args) if args.action.is_none() => {
+            return CliResult::Local(ServerCommand::Worker(Box::new(args)));
+        }
+        Command::Config { command: ConfigCommand::Check(args) } => {
+            return CliResult::Local(ServerCommand::ConfigCheck(args));
+        }
+        command => client_command(command, &matches, io),
+    };
+    CliResult::Exit(error::finish(done, io))
+}
+
+/// Returns the command, and the arguments of its innermost subcommand.
+fn parse(args: &[OsString], io: &mut Io<'_>) -> Result<(Command, ArgMatches), clap::Error> {
+    time_args::set_clock(io.now, &io.zone);
+    let read = || {
+        let matches = Cli::command().try_get_matches_from(args)?;
+        Cli::from_arg_matches(&matches).map(|cli| (cli, matches))
+    };
+    let (mut cli, mut matches) = read()?;
+    if cli.utc && io.zone != local_time::UTC {
+        // The times were read in the local time zone, so read them again.
+        io.zone = local_time::UTC.to_owned();
+        time_args::set_clock(io.now, &io.zone);
+        (cli, matches) = read()?;
+    }
+    while let Some((_, inner)) = matches.remove_subcommand() {
+        matches = inner;
+    }
+    Ok((cli.command, matches))
+}
+
+/// Replaces the default help of clap with ours. It is built only on demand, so that other commands do not pay for it.
+fn with_help(error: clap::Error, args: &[OsString]) -> clap::Error {
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            help::add_to(Cli::command()).try_get_matches_from(args).err().unwrap_or(error)
+        }
+        _ => error,
+    }
+}
+
+fn client_command(command: Command, matches: &ArgMatches, io: &mut Io<'_>) -> Result<(), CliError> {
+    // A client command waits for one response at a time, so one thread is enough.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let done = match command {
+        Command::Login(args) => runtime.block_on(login::login(args, io)),
+        Command::Logout(args) => runtime.block_on(login::logout(args, io)),
+        Command::Whoami(args) => runtime.block_on(login::whoami(args, io)),
+        Command::Context { command } => runtime.block_on(context::run(command, io)),
+        Command::Status(args) => runtime.block_on(status::run(args, io)),
+        Command::Schedule(args) => runtime.block_on(schedule::run(args, io)),
+        Command::Timer(args) => runtime.block_on(timer::run(args, io)),
+        Command::Agenda(args) => runtime.block_on(agenda::run(args, io)),
+        Command::Calendar(args) => runtime.block_on(calendar::run(args, io)),
+        Command::Backfill(args) => runtime.block_on(backfill::run(args, io)),
+        Command::Firing(args) => runtime.block_on(firing::run(args, io)),
+        Command::Logs(args) => runtime.block_on(logs::run(args, io)),
+        Command::Worker(WorkerArgs { connect, action: Some(command), .. }) => {
+            runtime.block_on(worker::run_subcommand(&connect, command, io))
+        }
+        Command::DeadLetter(args) => runtime.block_on(dead_letter::run(args, io)),
+        Command::Queue(args) => runtime.block_on(queue::run(args, io)),
+        Command::Freeze(args) => runtime.block_on(maintenance::run(MaintenanceKind::Freeze, args, io)),
+        Command::Silence(args) => runtime.block_on(maintenance::run(MaintenanceKind::Silence, args, io)),
+        Command::Namespace(args) => runtime.block_on(namespace::run(args, io)),
+        Command::Secret(args) => runtime.block_on(secret::run(args, io)),
+        Command::Token(args) => runtime.block_on(token::run(args, io)),
+        Command::Audit(args) => runtime.block_on(audit::run(args, io)),
+        Command::Init(args) => init::run(&args, io),
+        Command::Cert { command } => cert::run(command, io),
+        Command::Notify(args) => runtime.block_on(notify::run(args, io)),
+        Command::Ledger(args) => runtime.block_on(ledger::run(args, io)),
+        Command::Verify(args) => runtime.block_on(verify::run(*args, io)),
+        Command::Import(args) => runtime.block_on(import::run(args, io)),
+        Command::Cluster(args) => runtime.block_on(cluster::run(args, io)),
+        Command::Health(args) => runtime.block_on(health::run(args, io)),
+        Command::Backup(args) => runtime.block_on(backup::run(args, io)),
+        Command::Restore(args) => restore::run(&args, io),
+        Command::Explain(args) => match (explain::schedule_name(&args)?, &args.timer) {
+            (Some(name), Some(key)) => runtime.block_on(timer::explain(&args, &name, key, io)),
+            (Some(name), None) => runtime.block_on(explain::explain_schedule(&args, &name, io)),
+            (None, _) => explain::explain_pattern(&args, io),
+        },
+        Command::Outage(args) => runtime.block_on(outage::run(args, io)),
+        Command::Completions { shell } => completions(shell, io),
+        Command::Serve(_) | Command::Demo(_) | Command::Worker(_) | Command::Config { .. } => {
+            unreachable!("returned to the caller above")
+        }
+    };
+    done.map_err(|failure| runtime.block_on(suggest::add_to(failure, matches)))
+}
+
+fn completions(shell: clap_complete::Shell, io: &mut Io<'_>) -> Result<(), CliError> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "campanile", &mut script);
+    Ok(io.out.write_all(&script)?)
+}
+
+/// Prints help and version to standard output, and usage errors to standard error.
+fn usage(error: &clap::Error, io: &mut Io<'_>) -> ExitStatus {
+    let text = error.render();
+    let is_coloured = io.color && (io.terminal || error.use_stderr());
+    let text = if is_coloured { text.ansi().to_string() } else { text.to_string() };
+    let text = io.columns.map(|columns| help::fit(&text, columns)).unwrap_or(text);
+    let (stream, exit): (&mut dyn std::io::Write, ExitStatus) =
+        if error.use_stderr() { (&mut *io.err, ExitStatus::Usage) } else { (&mut *io.out, ExitStatus::Done) };
+    // A write error cannot be reported: this is the stream for errors.
+    let _ = stream.write_all(text.as_bytes()).and_then(|()| stream.flush());
+    exit
+}

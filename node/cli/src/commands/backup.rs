@@ -1,0 +1,160 @@
+//! `campanile backup`: downloads a backup, from a node with a quorum if there is one. The file gets its final name only after it was
+//! checked and synced to disk.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Write};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use campanile_api::problem::Code;
+use campanile_api::time;
+use campanile_client::{ApiRequest, Client, Download, Error};
+use campanile_core::time::{Span, Timestamp};
+use campanile_server::archive::backup::{STALE_SINCE, inspect};
+use campanile_storage::files;
+use clap::Args;
+
+use super::restore::{FILE, print, reading};
+use crate::connection::response::has_code;
+use crate::connection::{connect, span};
+use crate::input::args::{Connect, Output};
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::io::Io;
+use crate::terminal::progress::Progress;
+
+/// Arguments of `campanile backup`.
+#[derive(Debug, Args)]
+pub(super) struct BackupArgs {
+    #[command(flatten)]
+    connect: Connect,
+    /// Output flags for the summary of the backup; only with FILE.
+    #[command(flatten)]
+    output: Output,
+    /// Fail if no quorum confirms that the data is current, instead of writing it with a warning
+    #[arg(long)]
+    require_current: bool,
+    /// File to write [default: standard output]. Without secrets.key_file, it contains secrets in plain text
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+const PATH: &str = "/v1/backup";
+const OLD_NODE: &str = "the node runs an older release, which cannot confirm that its data is current";
+const MIB: f64 = 1_048_576.0;
+
+pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliError> {
+    let client = connect(&args.connect)?;
+    match args.file.as_deref().filter(|file| *file != Path::new("-")) {
+        None if io.terminal => Err(CliError::usage(
+            "a backup is binary data, which a terminal cannot show",
+            "campanile backup FILE",
+        )),
+        None => {
+            // The exit code reports an incomplete download. The caller must then delete the redirected output.
+            let (download, warning) = open(&client, args.require_current, io.now).await?;
+            download.copy_into(|chunk| io.out.write_all(chunk)).await?;
+            warning.iter().for_each(|warning| io.warn(warning));
+            Ok(())
+        }
+        Some(file) => {
+            let (unfinished, started) = (PartialFile::create(file)?, Instant::now());
+            let (download, warning) = open(&client, args.require_current, io.now).await?;
+            let bytes = fetch(download, &unfinished, io).await?;
+            let mut progress = Progress::default();
+            let contents = inspect(&unfinished.path, |read| reading(&mut progress, io, read, bytes));
+            progress.clear(io);
+            let contents = contents.map_err(|error| {
+                CliError::failed(format!("the download is not a complete backup: {error}"), "try again")
+            })?;
+            unfinished.finish(file)?;
+            io.now = io.now + span(started.elapsed());
+            print(io, args.output.format, &contents, FILE, file)?;
+            warning.iter().for_each(|warning| io.warn(warning));
+            Ok(())
+        }
+    }
+}
+
+/// Starts the download at a node that has a quorum. Without one, starts it at any node, and also returns a warning.
+async fn open(
+    client: &Client,
+    require_current: bool,
+    now: Timestamp,
+) -> Result<(Download, Option<String>), CliError> {
+    let started = Instant::now();
+    let error = match client.download(&ApiRequest::get(PATH).query("consistency", "linearizable")).await {
+        Ok(download) => return Ok((download, None)),
+        Err(error) => error,
+    };
+    // Nodes before format version 7 do not know the parameter.
+    let is_old_node = has_code(&error, Code::BadRequest);
+    let lacks_quorum = has_code(&error, Code::NoQuorum) || matches!(error, Error::TimedOut { .. });
+    if require_current && is_old_node {
+        return Err(CliError::failed(OLD_NODE, "upgrade the node, or leave out --require-current"));
+    } else if require_current && lacks_quorum {
+        let detail = format!(
+            "no backup was written, because no quorum has confirmed that the data is current: {error}"
+        );
+        let hint = "to save what this node has, leave out --require-current".into();
+        return Err(CliError::Input { exit: ExitStatus::Unreachable, detail, hint });
+    } else if require_current || !is_old_node && !error.is_retryable() {
+        return Err(error.into());
+    }
+    let download = client.download(&ApiRequest::get(PATH)).await?;
+    let warning = download.header(STALE_SINCE).map(|since| {
+        let age =
+            time::parse(since).map(|since| (now + span(started.elapsed())).since(since).as_millis() / 1_000);
+        let age = age.map(|seconds| format!(", {} ago", Span::from_secs(seconds))).unwrap_or_default();
+        format!(
+            "THIS BACKUP MAY BE STALE: the node has no quorum, and its data is from {since}{age}; \
+             keep your older backups, and use --require-current in scripts"
+        )
+    });
+    Ok((download, warning.or_else(|| is_old_node.then(|| OLD_NODE.to_owned()))))
+}
+
+async fn fetch(download: Download, unfinished: &PartialFile, io: &mut Io<'_>) -> Result<u64, CliError> {
+    let (mut out, mut bytes) = (&unfinished.file, 0_u64);
+    let shows_progress = io.terminal && io::stderr().is_terminal();
+    let copied = download
+        .copy_into(|chunk| {
+            bytes += chunk.len() as u64;
+            if shows_progress {
+                // The total size is unknown, so show only the received bytes.
+                let _ = write!(io.err, "\r\x1b[2K{:.1} MiB", bytes as f64 / MIB);
+            }
+            out.write_all(chunk)
+        })
+        .await;
+    if shows_progress {
+        let _ = io.err.write_all(b"\r\x1b[2K");
+    }
+    copied?;
+    Ok(bytes)
+}
+
+/// A download under a temporary name. It is deleted on drop unless [`PartialFile::finish`] has renamed it.
+struct PartialFile {
+    path: PathBuf,
+    file: File,
+}
+
+impl PartialFile {
+    fn create(file: &Path) -> Result<Self, CliError> {
+        let path = file.with_added_extension("partial");
+        let file = files::create_private(&path)
+            .map_err(|error| CliError::usage(format!("cannot write {}: {error}", path.display()), ""))?;
+        Ok(Self { path, file })
+    }
+
+    fn finish(self, file: &Path) -> Result<(), CliError> {
+        Ok(files::persist(&self.file, &self.path, file)?)
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        // After `finish`, no file has this name.
+        let _ = fs::remove_file(&self.path);
+    }
+}

@@ -1,0 +1,245 @@
+//! Recognizes passwords in the variables and headers of imported schedules, and moves them into secrets (`--secrets`).
+
+use std::collections::BTreeMap;
+
+use campanile_api::mask::url_passwords;
+use campanile_api::target::Target;
+use campanile_client::{ApiRequest, Client};
+use serde_json::json;
+
+use crate::commands::secret::print_warnings;
+use crate::connection::response::typed;
+use crate::importers::ImportedSchedule;
+use crate::terminal::error::CliError;
+use crate::terminal::io::Io;
+
+/// The longest name of a secret.
+const MAX_NAME: usize = 200;
+
+/// Words that mark a name as a secret, also as the suffix of a longer word such as `PGPASSWORD`.
+const SUFFIXES: [&str; 10] = [
+    "PASS",
+    "PASSWD",
+    "PASSWORD",
+    "PASSPHRASE",
+    "SECRET",
+    "TOKEN",
+    "APIKEY",
+    "ACCESSKEY",
+    "SECRETKEY",
+    "CREDENTIAL",
+];
+/// The same, but only as a whole word.
+const WORDS: [&str; 6] = ["PW", "PWD", "KEY", "AUTH", "AUTHORIZATION", "COOKIE"];
+/// Words and pairs of words that only look like one of these.
+const HARMLESS: [&str; 12] = [
+    "ASKPASS",
+    "BYPASS",
+    "COMPASS",
+    "PROXY PASS",
+    "CACHE KEY",
+    "HOST KEY",
+    "IDEMPOTENCY KEY",
+    "OBJECT KEY",
+    "PARTITION KEY",
+    "PRIMARY KEY",
+    "PUBLIC KEY",
+    "SORT KEY",
+];
+/// If one of these follows, the value only describes a secret or says where it is, as in `PASSWORD_FILE`.
+const DESCRIPTIONS: [&str; 28] = [
+    "ALGORITHM",
+    "CMD",
+    "COMMAND",
+    "COUNT",
+    "DAYS",
+    "DIR",
+    "ENDPOINT",
+    "EXPIRY",
+    "FILE",
+    "HOST",
+    "ID",
+    "LENGTH",
+    "MAX",
+    "METHOD",
+    "MIN",
+    "MODE",
+    "NAME",
+    "PATH",
+    "PORT",
+    "PREFIX",
+    "SIZE",
+    "SOCK",
+    "TTL",
+    "TYPE",
+    "URI",
+    "URL",
+    "USER",
+    "USERNAME",
+];
+/// Values that turn something on or off.
+const SWITCHES: [&str; 9] = ["", "0", "1", "true", "false", "yes", "no", "on", "off"];
+/// The starts of well-known tokens.
+const TOKENS: [&str; 14] = [
+    "AGE-SECRET-KEY-",
+    "Bearer ",
+    "gho_",
+    "ghp_",
+    "ghs_",
+    "github_pat_",
+    "glpat-",
+    "hvs.",
+    "rk_live_",
+    "sk_live_",
+    "xoxb-",
+    "xoxp-",
+    "https://discord.com/api/webhooks/",
+    "https://hooks.slack.com/",
+];
+
+/// The values that look like secrets, by the name of their secret.
+pub(super) struct Secrets(BTreeMap<String, String>);
+
+impl Secrets {
+    /// Finds the values that look like secrets. With `replace`, puts references in their place; otherwise prints how to
+    /// do so.
+    ///
+    /// Schedules with the same value share a secret, which is named after the first. So the import of another file never
+    /// replaces it.
+    pub(super) fn extract<'a>(
+        schedules: impl Iterator<Item = &'a mut ImportedSchedule>,
+        replace: bool,
+        io: &mut Io<'_>,
+    ) -> Self {
+        let mut names: BTreeMap<(String, String, String), String> = BTreeMap::new();
+        for found in schedules {
+            let schedule = &found.draft.name;
+            let (plain, refs) = match &mut found.draft.definition.target {
+                Target { command: Some(command), .. } => (&mut command.env, &mut command.secret_env),
+                Target { webhook: Some(webhook), .. } => (&mut webhook.headers, &mut webhook.secret_headers),
+                _ => continue,
+            };
+            plain.retain(|key, value| {
+                let name =
+                    format!("{}.{}.{}", schedule.namespace(), schedule.name(), key.to_ascii_lowercase());
+                if !is_secret(key, value) || name.len() > MAX_NAME {
+                    return true;
+                }
+                let name = names
+                    .entry((schedule.namespace().to_owned(), key.clone(), value.clone()))
+                    .or_insert(name);
+                refs.extend(replace.then(|| (key.clone(), name.clone())));
+                !replace
+            });
+        }
+        let mut keys: Vec<&str> = names.keys().map(|(_, key, _)| key.as_str()).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        if !replace && !keys.is_empty() {
+            let note = io.paint("36", "note:");
+            io.message(&format!(
+                "{note} {} can be secret, and everyone who can read a schedule sees it",
+                keys.join(", ")
+            ));
+            io.message("  hint: add --secrets to store such values as secrets");
+        }
+        Self(names.into_iter().filter(|_| replace).map(|((.., value), name)| (name, value)).collect())
+    }
+
+    /// Creates or replaces the secrets.
+    pub(super) async fn store(&self, client: &Client, io: &mut Io<'_>) -> Result<(), CliError> {
+        for (name, value) in &self.0 {
+            let put = ApiRequest::put(format!("/v1/secrets/{name}"), json!({ "secret": value }));
+            let stored = client.send(&put).await?;
+            io.message(&format!("stored the secret {name}"));
+            print_warnings(io, &typed(stored.body)?);
+        }
+        Ok(())
+    }
+
+    /// Says which secrets the printed schedules need.
+    pub(super) fn print_needed(&self, io: &mut Io<'_>) {
+        for name in self.0.keys() {
+            io.message(&format!(
+                "needs the secret {name}: --apply stores it, or `campanile secret put {name} -f FILE`"
+            ));
+        }
+    }
+}
+
+/// Returns true if the name or the value says that the value is secret.
+fn is_secret(name: &str, value: &str) -> bool {
+    // A value can contain settings of its own, as a URL query, a connection string or a list of options does.
+    let mut settings = value.split(['?', '&', ';', ' ', '\n']).filter_map(|setting| setting.split_once('='));
+    let is_jwt = value.starts_with("eyJ") && value.matches('.').count() == 2;
+    // `PWD` is the working directory of the shell, not a password.
+    (name != "PWD" && is_named_secret(name, value))
+        || settings.any(|(name, value)| is_named_secret(name, value))
+        || url_passwords(value).next().is_some()
+        || TOKENS.iter().any(|start| value.starts_with(start))
+        || value.contains("PRIVATE KEY-----")
+        || is_jwt
+}
+
+fn is_named_secret(name: &str, value: &str) -> bool {
+    let words = words(name);
+    let announces = |at: usize| {
+        let word = words[at].as_str();
+        let is_secret = |word: &str| WORDS.contains(&word) || SUFFIXES.iter().any(|end| word.ends_with(end));
+        (is_secret(word) || word.strip_suffix('S').is_some_and(is_secret))
+            && !HARMLESS.contains(&word)
+            && !HARMLESS.contains(&words[at.saturating_sub(1)..=at].join(" ").as_str())
+            && words.get(at + 1).is_none_or(|next| !DESCRIPTIONS.contains(&next.as_str()))
+    };
+    let is_switch = SWITCHES.iter().any(|switch| value.trim().eq_ignore_ascii_case(switch));
+    (0..words.len()).any(announces) && !is_switch && !is_path(value)
+}
+
+/// Splits `DB_PASS2`, `x-api-key` and `apiKey` into their words, in capitals.
+fn words(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    for (char, next) in name.chars().zip(name.chars().skip(1).chain([' '])) {
+        spaced.push(if char.is_ascii_alphabetic() { char.to_ascii_uppercase() } else { ' ' });
+        spaced.extend((char.is_ascii_lowercase() && next.is_ascii_uppercase()).then_some(' '));
+    }
+    spaced.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Returns true for a path such as `/etc/key.pem`. A key in base64 can also begin with a slash, but hardly with a word.
+fn is_path(value: &str) -> bool {
+    let top = value.strip_prefix('/').and_then(|rest| rest.split_once('/'));
+    top.is_some_and(|(top, _)| top.len() >= 3 && top.bytes().all(|byte| byte.is_ascii_lowercase()))
+        || ["~/", "./", "$HOME/"].iter().any(|start| value.starts_with(start))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn secrets_among(pairs: &str) -> Vec<&str> {
+        let is_secret =
+            |pair: &&str| pair.split_once('=').is_some_and(|(name, value)| is_secret(name, value));
+        pairs.split(", ").map(str::trim).filter(is_secret).collect()
+    }
+
+    #[test]
+    fn secrets_are_found_by_a_word_of_their_name_or_by_their_value() {
+        let all = "PGPASSWORD=x, MYSQL_PWD=x, x-api-key=x, apiKey=x, B2_ACCOUNT_KEY=x, SSHPASS=x, DB_PASS2=x, \
+            SECRET_KEY_BASE=x, BORG_PASSPHRASE=x, Authorization=x, API_TOKENS=x, FILE_SERVER_PASSWORD=x, PASSWORD_OF_USER=x, \
+            REDISCLI_AUTH=x, AWS_SECRET_ACCESS_KEY=/k3Y/x+z, DB=postgres://u:p@h/d, CACHE=redis://:p@h, \
+            DB=host=h password=p, DB=Server=h;Pwd=p, URL=https://h/?a=1&access_token=t, OPTS=-v --password=p, \
+            TOKEN_URL=https://u:p@h, GH=ghp_x, ID=eyJh.eyJz.x, PEM=-----BEGIN EC PRIVATE KEY-----, \
+            CHAT=https://hooks.slack.com/services/T/B/x";
+        assert_eq!(secrets_among(all), Vec::from_iter(all.split(", ")));
+    }
+
+    #[test]
+    fn similar_words_switches_and_places_are_no_secrets() {
+        let none = "FTP_PASSIVE=auto, PASSENGER_ENV=prod, BYPASS=cache, TOKENIZER=bert, KEYBOARD=de, MONKEY=x, \
+            SECRETARY=ada, AUTHOR=ada, PGPASSFILE=p, SSH_ASKPASS=p, PWD=/p, OLDPWD=/p, TOKEN=, USE_TOKEN=True, \
+            RESTIC_PASSWORD_FILE=p, BORG_PASSCOMMAND=cat p, TOKEN_TTL=300, AWS_ACCESS_KEY_ID=x, SSH_KEY=/etc/ssh/k, \
+            GOOGLE_APPLICATION_CREDENTIALS=~/k.json, SORT_KEY=name, Idempotency-Key=x, DB=postgres://u@h:5432/d, \
+            URL=https://h:8443/a@b?page=2, RSH=ssh -o StrictHostKeyChecking=accept-new";
+        assert_eq!(secrets_among(none), [""; 0]);
+    }
+}

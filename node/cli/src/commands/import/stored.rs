@@ -1,0 +1,175 @@
+//! Reads the schedules that an import would replace, so that it leaves their pauses and the jobs of other machines alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use campanile_api::apply::ApplyResponse;
+use campanile_api::cluster::Cluster;
+use campanile_api::diff::FieldChange;
+use campanile_client::{ApiRequest, Client, Error};
+use serde_json::{Value, json};
+
+use crate::commands::schedule::apply::apply_all;
+use crate::connection::response::{Summary, Target, read_as, typed};
+use crate::input::manifest::ScheduleManifest;
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::format::escape_control;
+use crate::terminal::io::Io;
+
+/// Maximum number of names listed in one message.
+const MAX_NAMED: usize = 3;
+/// Each schedule extends the time limit of a dry run by this.
+const TIME_PER_SCHEDULE: Duration = Duration::from_millis(5);
+
+/// Returns the schedules that match a query parameter, by `namespace/name`.
+pub(super) async fn list(
+    client: &Client,
+    key: &str,
+    value: &str,
+) -> Result<BTreeMap<String, Summary>, CliError> {
+    let mut found = BTreeMap::new();
+    let mut pages = client.pages(ApiRequest::get("/v1/schedules").query(key, &value), None);
+    while let Some(schedules) = pages.next().await? {
+        let schedules: Vec<Summary> = typed(schedules.into())?;
+        found.extend(schedules.into_iter().map(|schedule| (schedule.full_name(), schedule)));
+    }
+    Ok(found)
+}
+
+/// The schedules that have the names of imported ones.
+pub(super) struct Stored(BTreeMap<String, Summary>);
+
+impl Stored {
+    pub(super) async fn read(client: &Client, documents: &[ScheduleManifest]) -> Result<Self, CliError> {
+        let namespaces: BTreeSet<&str> = documents.iter().map(|document| document.name.namespace()).collect();
+        let mut all = BTreeMap::new();
+        for namespace in namespaces {
+            all.append(&mut list(client, "namespace", namespace).await?);
+        }
+        Ok(Self(documents.iter().filter_map(|document| all.remove_entry(document.name.as_str())).collect()))
+    }
+
+    pub(super) fn has(&self, document: &ScheduleManifest) -> bool {
+        self.0.contains_key(document.name.as_str())
+    }
+
+    /// Fails if a document has the name of a schedule with another queue.
+    pub(super) fn check_queues(&self, documents: &[ScheduleManifest]) -> Result<(), CliError> {
+        let moved = documents.iter().filter_map(|document| {
+            let old = self.0.get(document.name.as_str())?.target.queue();
+            let new: Target = read_as(&document.body["target"]).unwrap_or_default();
+            (old != new.queue()).then(|| format!("{} ({})", document.name, target_text(old)))
+        });
+        let hint = "import into another namespace with --namespace, or add --replace to move these jobs";
+        refuse("the import would replace schedules of another queue", &moved.collect::<Vec<_>>(), hint)
+    }
+
+    /// Stores the documents, and says what that has changed. No schedule that exists is paused or resumed.
+    pub(super) async fn replace(
+        &self,
+        client: &Client,
+        mut documents: Vec<ScheduleManifest>,
+        prune: Option<(String, String)>,
+        io: &mut Io<'_>,
+    ) -> Result<(), CliError> {
+        let mut lines = Vec::new();
+        for ScheduleManifest { name, body, .. } in &mut documents {
+            let Some(old) = self.0.get(name.as_str()) else { continue };
+            match (old.is_paused(), body["paused"] == true) {
+                (false, true) => {
+                    lines.push(format!("{name}: not paused, although its job is disabled in the input"))
+                }
+                (true, false) => lines.push(format!("{name}: stays paused")),
+                _ => {}
+            }
+            // Keep `paused` only if the definition has it: a pause by `schedule pause` continues without the field.
+            match old.is_paused() && old.paused {
+                true => body["paused"] = true.into(),
+                false => drop(body.as_object_mut().map(|fields| fields.shift_remove("paused"))),
+            }
+        }
+        lines.extend(downgrade_for_old_cluster(client, &mut documents).await);
+        if !self.0.is_empty() {
+            lines.extend(changes(client, &documents).await?);
+        }
+        apply_all(client, documents, prune, io).await?;
+        lines.iter().for_each(|line| io.message(&escape_control(line)));
+        Ok(())
+    }
+}
+
+/// Leaves out the fields of format version 7 if the cluster would refuse them. Returns a line that says so.
+async fn downgrade_for_old_cluster(client: &Client, documents: &mut [ScheduleManifest]) -> Option<String> {
+    let without = |body: &Value| {
+        let mut body = body.clone();
+        if let Some(events) = body.pointer_mut("/notify/on").and_then(Value::as_array_mut) {
+            events.retain(|event| event != "output");
+        }
+        if let Some(command) = body.pointer_mut("/target/command").and_then(Value::as_object_mut) {
+            command.shift_remove("success_codes");
+        }
+        body
+    };
+    let count = documents.iter().filter(|document| without(&document.body) != document.body).count();
+    if count == 0 || format_version(client).await? >= 7 {
+        return None;
+    }
+    documents.iter_mut().for_each(|document| document.body = without(&document.body));
+    Some(format!(
+        "the cluster is too old to mail output and to accept success_codes, which {count} schedules need: upgrade all \
+         nodes, and import again"
+    ))
+}
+
+/// Returns `None` if the request fails, as it does with a token that is limited to namespaces. The schedules are then
+/// sent unchanged, and an old cluster rejects the whole import.
+pub(super) async fn format_version(client: &Client) -> Option<u16> {
+    let cluster = client.send(&ApiRequest::get("/v1/cluster")).await.ok()?;
+    Some(typed::<Cluster>(cluster.body).ok()?.format_version)
+}
+
+/// Returns a line for each field that the documents change in a schedule that exists.
+async fn changes(client: &Client, documents: &[ScheduleManifest]) -> Result<Vec<String>, CliError> {
+    let bodies: Vec<&Value> = documents.iter().map(|document| &document.body).collect();
+    let request = ApiRequest::post("/v1/apply", json!({ "schedules": bodies, "dry_run": true }));
+    let more_time = TIME_PER_SCHEDULE * u32::try_from(documents.len()).unwrap_or(u32::MAX);
+    let dry_run: ApplyResponse = match client.with_timeout(client.timeout() + more_time).send(&request).await
+    {
+        // The real request fails in the same way, and reports the errors with their positions in the input.
+        Err(Error::Problem(problem)) if !problem.errors.is_empty() => return Ok(Vec::new()),
+        response => typed(response?.body)?,
+    };
+    let mut lines = Vec::new();
+    for diff in dry_run.diffs.iter().flatten().filter(|diff| diff.change == "changed") {
+        for FieldChange { pointer, from, to } in &diff.fields {
+            let (from, to) = (&*from.0, &*to.0);
+            // Never print variables or headers, or a whole target that contains them, because they can be passwords.
+            let is_private = ["/env", "/headers"].iter().any(|part| pointer.contains(part))
+                || (pointer.starts_with("/target") && (from.starts_with('{') || to.starts_with('{')));
+            let what = match (from, to) {
+                (_, "") if is_private => "removed".to_owned(),
+                _ if is_private => "changed".to_owned(),
+                (_, "") => format!("{from} removed"),
+                ("", _) => format!("{to} added"),
+                _ => format!("{from} -> {to}"),
+            };
+            lines.push(format!("{}: {pointer}: {what}", diff.schedule));
+        }
+    }
+    Ok(lines)
+}
+
+/// Fails with a conflict that lists the first names, unless there are none.
+pub(super) fn refuse(problem: &str, names: &[String], hint: &str) -> Result<(), CliError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let (named, others) = names.split_at(names.len().min(MAX_NAMED));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let detail = format!("{problem}: {}{more}; nothing was changed", named.join(", "));
+    Err(CliError::Input { exit: ExitStatus::Conflict, detail, hint: hint.to_owned() })
+}
+
+fn target_text(queue: Option<&str>) -> String {
+    queue.map_or_else(|| "a webhook".to_owned(), |queue| format!("queue {queue}"))
+}

@@ -1,0 +1,192 @@
+//! `campanile notify`: sets who gets messages about failed runs, and tests them.
+
+use std::path::PathBuf;
+
+use campanile_api::notify::{NotifyTestResponse, NotifyTestResult, Recipients};
+use campanile_client::{ApiRequest, Client};
+use campanile_core::definition::ScheduleName;
+use clap::{ArgGroup, Args, Subcommand};
+use serde_json::{Value, json};
+
+use crate::connection::response::{list_in, read_as};
+use crate::connection::{connect, print_list, without_nulls};
+use crate::input::args::{self, RemoteArgs};
+use crate::input::manifest::read_object;
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::format::{NOTHING, joined, optional, shown};
+use crate::terminal::io::Io;
+use crate::terminal::print::{Format, print_one, print_typed};
+use crate::terminal::table::{Column, TableSpec};
+
+/// Subcommands of `campanile notify`.
+#[derive(Debug, Subcommand)]
+pub(super) enum NotifyCommand {
+    /// Send a test message to the recipients of a schedule, a namespace or the cluster
+    Test(NotifyTestArgs),
+    /// List the recipients of namespaces and the cluster
+    #[command(visible_alias = "list")]
+    Ls,
+    /// Replace the recipients of a namespace or the cluster; those in the configuration of the nodes stay
+    Put(NotifyPutArgs),
+    /// Remove the recipients that `put` has set
+    #[command(visible_alias = "delete")]
+    Rm {
+        /// The namespace [default: the recipients of the cluster]
+        #[arg(short, long, value_parser = args::segment)]
+        namespace: Option<String>,
+    },
+}
+
+/// Arguments of `campanile notify put`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "file"]))]
+pub(super) struct NotifyPutArgs {
+    /// The namespace [default: the recipients of the cluster]
+    #[arg(short, long, value_parser = args::segment)]
+    namespace: Option<String>,
+    /// E-mail address; repeat it for several
+    #[arg(long, value_name = "ADDRESS")]
+    email: Vec<String>,
+    /// Secret with the URL of a Slack incoming webhook
+    #[arg(long, value_name = "SECRET", value_parser = args::segment)]
+    slack_secret: Option<String>,
+    /// Secret with the routing key of a PagerDuty service
+    #[arg(long, value_name = "SECRET", value_parser = args::segment)]
+    pagerduty_secret: Option<String>,
+    /// URL that receives each message as JSON
+    #[arg(long, value_name = "URL")]
+    webhook: Option<String>,
+    /// Secret with such a URL
+    #[arg(long, value_name = "SECRET", value_parser = args::segment, conflicts_with = "webhook")]
+    webhook_secret: Option<String>,
+    /// Events to report [default: failed,recovered,missing]
+    #[arg(long, value_name = "EVENTS", value_delimiter = ',')]
+    on: Option<Vec<String>>,
+    /// Report failures only from this number in a row on
+    #[arg(long, value_name = "N")]
+    after_failures: Option<u32>,
+    /// YAML or JSON file with the fields of `notify`; `-` reads standard input
+    #[arg(short, long, value_name = "FILE")]
+    #[arg(conflicts_with_all = ["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "on", "after_failures"])]
+    file: Option<PathBuf>,
+}
+
+/// Arguments of `campanile notify test`.
+#[derive(Debug, Args)]
+pub(super) struct NotifyTestArgs {
+    /// Name of a schedule [default: test the recipients of the cluster]
+    #[arg(value_name = "NAME", value_parser = args::name)]
+    name: Option<ScheduleName>,
+    /// Test the recipients of this namespace
+    #[arg(short, long, value_name = "NAMESPACE", value_parser = args::segment, conflicts_with = "name")]
+    namespace: Option<String>,
+}
+
+static RECIPIENTS: TableSpec<Recipients> = TableSpec {
+    plural: "recipients",
+    columns: &[
+        Column::new("NAMESPACE", |it: &Recipients| whose(it.namespace.as_deref())),
+        Column::new("SOURCE", |it: &Recipients| shown(&it.source)).minor(1),
+        Column::new("ON", |it: &Recipients| joined(it.notify.on.as_deref().unwrap_or_default(), NOTHING))
+            .minor(3),
+        Column::new("AFTER FAILURES", |it: &Recipients| optional(it.notify.after_failures)).minor(2),
+        Column::new("TO", channels).prose(),
+    ],
+    name: |it| whose(it.namespace.as_deref()),
+};
+
+static RESULTS: TableSpec<NotifyTestResult> = TableSpec {
+    plural: "recipients",
+    columns: &[
+        Column::new("CHANNEL", |result: &NotifyTestResult| shown(&result.channel)),
+        Column::new("RECIPIENT", |result: &NotifyTestResult| shown(&result.recipient)),
+        Column::new("RESULT", |result: &NotifyTestResult| {
+            result.error.as_ref().map_or("accepted".into(), shown)
+        })
+        .prose(),
+    ],
+    name: |result| shown(&result.recipient),
+};
+
+pub(super) async fn run(args: RemoteArgs<NotifyCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
+    let client = connect(&args.connect)?;
+    let format = args.output.format;
+    match args.command {
+        NotifyCommand::Test(test_args) => test(&client, &test_args, format, io).await,
+        NotifyCommand::Ls => {
+            print_list(&client, ApiRequest::get(path_of(None)), None, &RECIPIENTS, format, io).await
+        }
+        NotifyCommand::Put(put) => {
+            let response =
+                client.send(&ApiRequest::put(path_of(put.namespace.as_deref()), body(&put, io)?)).await?;
+            let name = whose(put.namespace.as_deref());
+            print_typed(io, format, &response.body, &name, |io, now| {
+                Ok(writeln!(io.out, "recipients of {name}: {}", channels(&now))?)
+            })
+        }
+        NotifyCommand::Rm { namespace } => {
+            client.send(&ApiRequest::delete(path_of(namespace.as_deref()))).await?;
+            let done = json!({ "namespace": namespace, "deleted": true });
+            let name = whose(namespace.as_deref());
+            print_one(io, format, &done, &name, |io, _| {
+                Ok(writeln!(io.out, "removed the recipients of {name}")?)
+            })
+        }
+    }
+}
+
+fn path_of(namespace: Option<&str>) -> String {
+    format!("/v1/recipients{}", namespace.map(|name| format!("/{name}")).unwrap_or_default())
+}
+
+fn body(args: &NotifyPutArgs, io: &mut Io<'_>) -> Result<Value, CliError> {
+    if let Some(file) = &args.file {
+        return read_object(io, file);
+    }
+    Ok(json!({
+        "on": args.on, "email": args.email, "webhook": args.webhook, "after_failures": args.after_failures,
+        "secrets": { "slack": args.slack_secret, "pagerduty": args.pagerduty_secret, "webhook": args.webhook_secret },
+    }))
+}
+
+fn whose(namespace: Option<&str>) -> String {
+    shown(&namespace.unwrap_or("(cluster)"))
+}
+
+/// Lists the addresses and channels, without URLs and keys.
+fn channels(Recipients { notify, .. }: &Recipients) -> String {
+    let channels = [("slack", &notify.slack), ("pagerduty", &notify.pagerduty), ("webhook", &notify.webhook)];
+    let channels = channels.into_iter().filter_map(|(channel, address)| match notify.secrets.get(channel) {
+        Some(secret) => Some(format!("{channel} (secret {})", shown(secret))),
+        None => address.as_ref().map(|_| channel.to_owned()),
+    });
+    let email = (!notify.email.is_empty()).then(|| joined(&notify.email, ""));
+    let all: Vec<String> = email.into_iter().chain(channels).collect();
+    if all.is_empty() { "nobody".to_owned() } else { all.join(", ") }
+}
+
+async fn test(
+    client: &Client,
+    args: &NotifyTestArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let body = without_nulls(
+        json!({ "schedule": args.name.as_ref().map(ScheduleName::as_str), "namespace": args.namespace }),
+    );
+    let response = client.send(&ApiRequest::post("/v1/notify/test", body)).await?.body;
+    let results = read_as::<NotifyTestResponse>(&response)?.items;
+    if matches!(format, Format::Json | Format::Yaml) {
+        print_one(io, format, &response, "", |_, _| Ok(()))?;
+    } else if !results.is_empty() {
+        RESULTS.print(io, format, list_in(&response, "items"))?;
+    }
+    if results.is_empty() {
+        let hint = "set notify in the schedule, or run `campanile notify put`";
+        return Err(CliError::failed("there are no recipients", hint));
+    }
+    match results.iter().all(|result| result.error.is_none()) {
+        true => Ok(()),
+        false => Err(CliError::AlreadyReported(ExitStatus::Failed)),
+    }
+}

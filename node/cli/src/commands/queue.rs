@@ -1,0 +1,238 @@
+//! `campanile queue`: shows waiting and leased firings, and manages the limits of queues.
+
+use campanile_api::queue::Queue;
+use campanile_client::{ApiRequest, Client, Precondition};
+use campanile_core::time::Span;
+use clap::{ArgGroup, Args, Subcommand};
+use serde_json::json;
+
+use crate::connection::{connect, print_list, remove_each, without_nulls};
+use crate::input::args::{self, RemoteArgs};
+use crate::terminal::error::CliError;
+use crate::terminal::format::{self, joined, optional, shown};
+use crate::terminal::io::Io;
+use crate::terminal::print::{Format, print_separator, print_typed};
+use crate::terminal::table::{Column, TableSpec, pairs};
+
+/// Subcommands of `campanile queue`.
+#[derive(Debug, Subcommand)]
+pub(super) enum QueueCommand {
+    /// List queues with waiting and leased firings and limits
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Maximum number of results [default: all]
+        #[arg(long, value_name = "N")]
+        limit: Option<u64>,
+    },
+    /// Show queues
+    Get {
+        /// Names of the queues
+        #[arg(required = true, value_name = "NAME", value_parser = args::segment)]
+        names: Vec<String>,
+    },
+    /// Set the limits or the namespaces of a queue; if a limit is given, the others are reset
+    Put(QueuePutArgs),
+    /// Reset the limits and namespaces of queues and resume them; their firings stay
+    #[command(visible_alias = "delete")]
+    Rm {
+        /// Names of the queues
+        #[arg(required = true, value_name = "NAME", value_parser = args::segment)]
+        names: Vec<String>,
+    },
+    /// Pause a queue; leased firings continue
+    Pause {
+        /// Name of the queue
+        #[arg(value_name = "NAME", value_parser = args::segment)]
+        name: String,
+        /// Reason for the pause, shown with the queue
+        #[arg(long, value_name = "TEXT")]
+        note: String,
+    },
+    /// Resume a paused queue
+    Resume {
+        /// Name of the queue
+        #[arg(value_name = "NAME", value_parser = args::segment)]
+        name: String,
+    },
+}
+
+/// Arguments of `campanile queue put`. At least one limit is required: without any, the command would reset
+/// the queue like `rm`, which is usually a mistake.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("limits").required(true).multiple(true))]
+pub(super) struct QueuePutArgs {
+    /// Name of the queue
+    #[arg(value_name = "NAME", value_parser = args::segment)]
+    name: String,
+    /// Maximum number of leased firings [default: no limit]
+    #[arg(long, value_name = "N", group = "limits")]
+    max_in_flight: Option<u32>,
+    /// Maximum number of leased firings with the same concurrency key [default: 1]
+    #[arg(long = "per-key", value_name = "N", group = "limits")]
+    max_in_flight_per_key: Option<u32>,
+    /// Maximum lease rate, such as 10/1s or 600/1h [default: no limit]
+    #[arg(long, value_name = "N/DURATION", value_parser = parse_rate, group = "limits")]
+    rate: Option<Rate>,
+    /// Namespace whose schedules can use the queue; repeat it or separate with commas [default: as before]
+    #[arg(long = "namespace", short, value_name = "NAMESPACE", value_delimiter = ',', value_parser = args::segment, group = "limits")]
+    namespaces: Vec<String>,
+    /// Let the schedules of all namespaces use the queue
+    #[arg(long, group = "limits", conflicts_with = "namespaces")]
+    all_namespaces: bool,
+    /// Replace only this version (the ETag that `get` shows)
+    #[arg(long, value_name = "ETAG")]
+    if_match: Option<String>,
+}
+
+/// Maximum number of leases per period.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Rate {
+    count: u32,
+    per: Span,
+}
+
+/// Parses a rate such as `10/1s`. The node checks the allowed range.
+fn parse_rate(text: &str) -> Result<Rate, String> {
+    let parts = text.split_once('/').map(|(count, per)| (count.trim().parse(), args::span(per.trim())));
+    match parts {
+        Some((Ok(count), Ok(per))) => Ok(Rate { count, per }),
+        _ => Err("use a rate such as 10/1s, which means 10 leases per second".to_owned()),
+    }
+}
+
+static QUEUES: TableSpec<Queue> = TableSpec {
+    plural: "queues",
+    columns: &[
+        Column::new("NAME", |queue: &Queue| shown(&queue.name)),
+        Column::new("STATE", |queue: &Queue| if queue.paused.is_some() { "paused" } else { "open" }.into()),
+        Column::new("WAITING", |queue: &Queue| shown(&queue.depth)),
+        Column::new("LEASED", |queue: &Queue| shown(&queue.leased)),
+        Column::new("OLDEST {zone}", |queue: &Queue| optional(queue.oldest_waiting_since.as_ref())),
+        Column::new("MAX", |queue: &Queue| optional(queue.max_in_flight.as_ref())).minor(4),
+        Column::new("PER KEY", |queue: &Queue| shown(&queue.max_in_flight_per_key)).minor(2),
+        Column::new("RATE", |queue: &Queue| optional(rate(queue))).minor(3),
+        Column::new("NAMESPACES", |queue: &Queue| joined(&queue.namespaces, "all")).minor(1),
+        Column::new("NOTE", |queue: &Queue| optional(queue.paused.as_ref().map(|pause| &pause.note)))
+            .minor(5)
+            .prose(),
+    ],
+    name: |queue| shown(&queue.name),
+};
+
+pub(super) async fn run(args: RemoteArgs<QueueCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
+    let client = connect(&args.connect)?;
+    let format = args.output.format;
+    match args.command {
+        QueueCommand::Ls { limit } => {
+            print_list(&client, ApiRequest::get("/v1/queues"), limit, &QUEUES, format, io).await
+        }
+        QueueCommand::Get { names } => get(&client, &names, format, io).await,
+        QueueCommand::Put(args) => put(&client, args, format, io).await,
+        QueueCommand::Rm { names } => {
+            remove_each(&client, &names, path_of, format, io, |name| {
+                format!("reset the limits of {name}; its firings stay")
+            })
+            .await
+        }
+        QueueCommand::Pause { name, note } => {
+            let request = ApiRequest::post(format!("{}/pause", path_of(&name)), json!({ "note": note }));
+            let response = client.send(&request).await?;
+            print_typed(io, format, &response.body, &name, |io, queue: Queue| {
+                Ok(writeln!(io.out, "paused {name}, {} leased firings continue", queue.leased)?)
+            })
+        }
+        QueueCommand::Resume { name } => {
+            let request = ApiRequest::post(format!("{}/resume", path_of(&name)), json!({}));
+            let response = client.send(&request).await?;
+            print_typed(io, format, &response.body, &name, |io, queue: Queue| {
+                Ok(writeln!(io.out, "resumed {name}, {} firings wait", queue.depth)?)
+            })
+        }
+    }
+}
+
+/// Returns the URL path of a queue. The name is validated, so it needs no escaping.
+fn path_of(name: &str) -> String {
+    format!("/v1/queues/{name}")
+}
+
+async fn get(client: &Client, names: &[String], format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+    for (index, name) in names.iter().enumerate() {
+        let response = client.send(&ApiRequest::get(path_of(name))).await?;
+        if index > 0 {
+            print_separator(io, format)?;
+        }
+        print_typed(io, format, &response.body, name, |io, queue| {
+            Ok(pairs(io, overview(&queue, response.etag.as_deref()))?)
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the rows of a queue's table view, without unset limits.
+fn overview(queue: &Queue, etag: Option<&str>) -> Vec<(&'static str, String)> {
+    let paused = queue.paused.as_ref().map(|it| format!("since {} by {}: {}", it.at, it.by, shown(&it.note)));
+    let updated = queue.updated_at.map(|at| format!("{at} by {}", optional(queue.updated_by.as_ref())));
+    let rows = [
+        ("Name", shown(&queue.name)),
+        ("Paused", optional(paused)),
+        ("Waiting", shown(&queue.depth)),
+        ("Oldest", optional(queue.oldest_waiting_since.as_ref())),
+        ("Available at", optional(queue.next_available_at.as_ref())),
+        ("Leased", shown(&queue.leased)),
+        ("Max leased", optional(queue.max_in_flight.as_ref())),
+        ("Max per key", shown(&queue.max_in_flight_per_key)),
+        ("Rate", optional(rate(queue))),
+        ("Namespaces", joined(&queue.namespaces, "")),
+        ("Updated", updated.unwrap_or("never, default limits".into())),
+        ("ETag", etag.unwrap_or_default().to_owned()),
+    ];
+    rows.into_iter().filter(|(_, text)| !matches!(text.as_str(), "" | format::NOTHING)).collect()
+}
+
+async fn put(client: &Client, args: QueuePutArgs, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+    let mut body = without_nulls(json!({
+        "max_in_flight": args.max_in_flight, "max_in_flight_per_key": args.max_in_flight_per_key,
+        "rate": args.rate.map(|rate| json!({ "count": rate.count, "per": rate.per.to_string() })),
+    }));
+    if args.all_namespaces || !args.namespaces.is_empty() {
+        if body == json!({}) {
+            body = client.send(&ApiRequest::get(path_of(&args.name))).await?.body;
+        }
+        body["namespaces"] = json!(args.namespaces);
+    }
+    let condition = args.if_match.map_or(Precondition::None, Precondition::Unchanged);
+    let response = client.send(&ApiRequest::put(path_of(&args.name), body).precondition(condition)).await?;
+    print_typed(io, format, &response.body, &args.name, |io, queue| {
+        let done = if response.status == 201 { "created" } else { "put" };
+        Ok(writeln!(io.out, "{done} {}: {}", args.name, limits(&queue))?)
+    })
+}
+
+/// Describes all limits after a `put`, so that the user notices limits that the command has reset.
+fn limits(queue: &Queue) -> String {
+    let max = queue.max_in_flight.map_or("no limit on leases".into(), |max| format!("at most {max} leased"));
+    let rate = rate(queue).map_or("no rate limit".into(), |rate| format!("at most {rate}"));
+    let only = if queue.namespaces.is_empty() { "" } else { ", only for " };
+    format!("{max}, {} per key, {rate}{only}{}", queue.max_in_flight_per_key, joined(&queue.namespaces, ""))
+}
+
+/// Returns the rate in the form that `put` accepts.
+fn rate(queue: &Queue) -> Option<String> {
+    queue.rate.map(|rate| format!("{}/{}", rate.count, rate.per))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_is_a_number_in_a_duration() {
+        let read = parse_rate("10/1s");
+        assert_eq!(read, Ok(Rate { count: 10, per: Span::from_secs(1) }));
+        assert_eq!(parse_rate("600 / 1h").map(|rate| rate.per), Ok(Span::from_secs(3_600)));
+        for bad in ["", "10", "10/", "/1s", "x/1s", "10/s", "-1/1s", "10/1s/1s"] {
+            assert!(parse_rate(bad).is_err(), "{bad:?}");
+        }
+    }
+}

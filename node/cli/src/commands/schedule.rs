@@ -1,0 +1,428 @@
+//! `campanile schedule`: calls the subcommands, and implements the short ones.
+
+pub(super) mod apply;
+pub(super) mod create;
+mod edit;
+mod put;
+mod remove;
+mod view;
+mod watermark;
+
+use std::path::PathBuf;
+
+use campanile_api::health::Dismissal;
+use campanile_api::overview::CONDITIONS;
+use campanile_api::ping::PingUrl;
+use campanile_client::{ApiRequest, Client};
+use campanile_core::cron::timestamp_text;
+use campanile_core::definition::{Overlap, ScheduleName};
+use campanile_core::time::Timestamp;
+use clap::{Args, Subcommand, ValueEnum};
+use serde_json::{Value, json};
+
+use super::backfill::{self, CreateBackfillArgs};
+use super::firing::fire;
+use super::preview;
+use crate::connection::response::{Summary, read_as};
+use crate::connection::{connect, path_of, print_list, without_nulls};
+use crate::input::args::{RemoteArgs, Stale, as_of, name, pair, segment};
+use crate::input::files::payload;
+use crate::input::time_args::{self, timestamp};
+use crate::terminal::error::CliError;
+use crate::terminal::format::shown;
+use crate::terminal::io::Io;
+use crate::terminal::print::{Format, print_one, print_separator, print_typed};
+use crate::terminal::progress::{slow_read, with_status_line};
+use apply::ApplyArgs;
+use create::CreateArgs;
+use edit::EditArgs;
+use remove::RemoveArgs;
+use view::REVISIONS;
+use watermark::SetWatermarkArgs;
+
+/// Subcommands of `campanile schedule`. A name is `namespace/name`; the default namespace is
+/// `default`.
+#[derive(Debug, Subcommand)]
+pub(super) enum ScheduleCommand {
+    /// List schedules with their state and next firing
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Only schedules of this namespace
+        #[arg(short, long, value_parser = segment)]
+        namespace: Option<String>,
+        /// Only schedules with this label; repeat it to require several
+        #[arg(short, long, value_name = "KEY=VALUE", value_parser = pair)]
+        label: Vec<(String, String)>,
+        /// Only schedules in this state
+        #[arg(long, value_enum)]
+        state: Option<ScheduleState>,
+        /// Only schedules with this condition. `unhealthy`: its work does not get done. `waiting`: no worker takes its firings, or one of its workers is away
+        #[arg(long, value_name = "CONDITION", value_parser = CONDITIONS.map(|(name, _)| name), conflicts_with = "as_of")]
+        status: Option<String>,
+        /// Only schedules whose name contains this text
+        #[arg(short, long, value_name = "TEXT")]
+        query: Option<String>,
+        /// Sort order
+        #[arg(long, value_enum, default_value_t)]
+        sort: Sort,
+        /// Maximum number of results [default: all]
+        #[arg(long, value_name = "N")]
+        limit: Option<u64>,
+        /// Show the list as it was at a past time (such as -1h) or log index, in order of creation
+        #[arg(long, value_name = "TIME|INDEX", value_parser = as_of, conflicts_with = "sort")]
+        #[arg(allow_hyphen_values = true)]
+        as_of: Option<String>,
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Show schedules; `apply` and `put` accept the output of `-o yaml`, also with --as-of
+    Get {
+        /// Names of the schedules
+        #[arg(required = true, value_name = "NAME", value_parser = name)]
+        names: Vec<ScheduleName>,
+        /// Show them as they were at a past time (such as -1h) or log index, including schedules deleted
+        /// since
+        #[arg(long, value_name = "TIME|INDEX", value_parser = as_of, allow_hyphen_values = true)]
+        as_of: Option<String>,
+        #[command(flatten)]
+        stale: Stale,
+    },
+    /// Create or replace schedules from YAML or JSON files, one request per document
+    Put {
+        /// File or directory; `-` reads standard input
+        #[arg(short, long = "file", value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+        /// Replace only this revision (the ETag of a response); for a single document
+        #[arg(long, value_name = "ETAG")]
+        if_match: Option<String>,
+        /// Show changed fields and scheduled times, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Create or replace schedules from files and directories, all or nothing
+    Apply {
+        #[command(flatten)]
+        set: ApplyArgs,
+        /// Show changed fields and scheduled times, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask before --prune deletes more than 10 % of the schedules with the label
+        #[arg(short, long, requires = "prune")]
+        yes: bool,
+    },
+    /// Show what `apply` would change; exit code 1 if there are changes
+    Diff {
+        #[command(flatten)]
+        set: ApplyArgs,
+    },
+    /// Create a schedule from flags; fails if it exists
+    Create(Box<CreateArgs>),
+    /// Change a schedule in an editor (VISUAL or EDITOR), and show the changes before they are stored
+    Edit(EditArgs),
+    /// Delete schedules with their timers, by name or by filter. A filter keeps schedules with timers, finished ones
+    /// whose last firing has not ended, and those that change meanwhile (exit code 4)
+    #[command(visible_alias = "delete")]
+    Rm(RemoveArgs),
+    /// Pause a schedule
+    Pause {
+        /// Name of the schedule
+        #[arg(value_name = "NAME", value_parser = name)]
+        name: ScheduleName,
+        /// Reason for the pause, shown with the schedule
+        #[arg(long, value_name = "TEXT")]
+        note: Option<String>,
+        /// Resume automatically at this time, such as tomorrow or +2h. 08:07 is the next one
+        #[arg(long, value_name = "TIME", value_parser = timestamp)]
+        until: Option<Timestamp>,
+        /// Replace a pause that is open or ends later; without this, that pause stays
+        #[arg(long, requires = "until")]
+        replace: bool,
+        /// What happens to firings that wait: they run, are held until the resume, or are cancelled [default: run]
+        #[arg(long, value_name = "CHOICE", value_parser = ["run", "hold", "cancel"])]
+        waiting: Option<String>,
+    },
+    /// Resume a paused schedule
+    Resume {
+        /// Name of the schedule
+        #[arg(value_name = "NAME", value_parser = name)]
+        name: ScheduleName,
+        /// Run what was missed during the pause, following the catch-up policy [default: only with
+        /// automatic_backfill]
+        #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+        catch_up: Option<bool>,
+    },
+    /// Dismiss the failure of schedules whose work was done in another way; their next failure alerts again
+    Dismiss {
+        /// Names of the schedules
+        #[arg(required = true, value_name = "NAME", value_parser = name)]
+        names: Vec<ScheduleName>,
+    },
+    /// Run a schedule once, now or for a past scheduled time
+    #[command(visible_alias = "run")]
+    Trigger(TriggerArgs),
+    /// Run a past time range: only what has not run, or everything with --refire
+    Backfill(CreateBackfillArgs),
+    /// Move the watermark of a schedule to run past times again or to skip ahead
+    Watermark(SetWatermarkArgs),
+    /// List the revisions of a schedule's definition, newest first
+    Revisions(RevisionsArgs),
+    /// Show the next scheduled times, with local time and daylight-saving changes
+    Next {
+        /// Name of the schedule
+        #[arg(value_name = "NAME", value_parser = name)]
+        name: ScheduleName,
+        /// Number of times to show
+        #[arg(short, long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1000))]
+        count: u16,
+        /// Start after this time. 08:07 is the next one [default: now]
+        #[arg(long, value_name = "TIME", value_parser = timestamp, allow_hyphen_values = true)]
+        after: Option<Timestamp>,
+    },
+    /// Print the secret URL that the job of a schedule with the target `ping` requests
+    PingUrl {
+        /// Name of the schedule
+        #[arg(value_name = "NAME", value_parser = name)]
+        name: ScheduleName,
+    },
+}
+
+/// Schedule states to filter by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum ScheduleState {
+    /// Runs at its scheduled times
+    Active,
+    /// Stopped by a user or a rule
+    Paused,
+    /// Cannot be evaluated
+    Errored,
+    /// Has no more scheduled times
+    Finished,
+}
+
+/// Sort orders of `schedule ls`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub(super) enum Sort {
+    /// By name
+    #[default]
+    Name,
+    /// By next run
+    Next,
+}
+
+/// Arguments of `campanile schedule trigger`.
+#[derive(Debug, Args)]
+pub(super) struct TriggerArgs {
+    /// Name of the schedule
+    #[arg(value_name = "NAME", value_parser = name)]
+    name: ScheduleName,
+    /// Payload to send instead of the schedule's own: JSON, or @FILE
+    #[arg(long, value_name = "JSON")]
+    payload: Option<String>,
+    /// Overlap mode, instead of that of the schedule
+    #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
+    overlap: Option<String>,
+    /// Run for this past scheduled time, even if it has already run. 08:07 is the last one
+    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    scheduled_at: Option<Timestamp>,
+    /// Wait for the result, at most --timeout; exit code 7 on timeout, 8 if the firing failed
+    #[arg(long)]
+    wait: bool,
+    /// Key that makes retries safe: within 24 hours, the same key returns the same firing [default: random]
+    #[arg(long, value_name = "TEXT")]
+    idempotency_key: Option<String>,
+}
+
+/// Arguments of `campanile schedule revisions`.
+#[derive(Debug, Args)]
+pub(super) struct RevisionsArgs {
+    /// Name of the schedule
+    #[arg(value_name = "NAME", value_parser = name)]
+    name: ScheduleName,
+    /// Maximum number of results [default: all]
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+}
+
+pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
+    if let ScheduleCommand::Create(create) = &args.command {
+        args.connect.timeout = create::request_timeout(create, &args.connect)?;
+    }
+    let client = connect(&args.connect)?;
+    let format = args.output.format;
+    match args.command {
+        ScheduleCommand::Ls { namespace, label, state, status, query, sort, limit, as_of, stale } => {
+            let is_past = as_of.is_some();
+            let request = stale.apply_to(
+                ls(namespace, &label, state, query, sort).query_if("status", status).query_if("as_of", as_of),
+            );
+            match is_past {
+                true => print_list(&client, request, limit, &view::PAST_SCHEDULES, format, io).await,
+                false => print_list(&client, request, limit, &view::SCHEDULES, format, io).await,
+            }
+        }
+        ScheduleCommand::Get { names, as_of, stale } => get(&client, &names, as_of, stale, format, io).await,
+        ScheduleCommand::Put { files, if_match, dry_run } => {
+            let mode = if dry_run { put::PutMode::Dry } else { put::PutMode::Real };
+            put::run(&client, &files, if_match, mode, format, io).await
+        }
+        ScheduleCommand::Apply { set, dry_run, yes } => {
+            let mode = apply::Mode { dry_run, yes };
+            apply::apply(&client, &set.files, set.label, mode, format, io).await
+        }
+        ScheduleCommand::Diff { set } => apply::diff(&client, &set.files, set.label, format, io).await,
+        ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
+        ScheduleCommand::Edit(args) => edit::run(&client, &args, format, io).await,
+        ScheduleCommand::Rm(args) => remove::run(&client, &args, format, io).await,
+        ScheduleCommand::Pause { name, note, until, replace, waiting } => {
+            let (end, replace) = (until.map(timestamp_text), replace.then_some(true));
+            let body =
+                without_nulls(json!({ "note": note, "until": end, "replace": replace, "waiting": waiting }));
+            let schedule = act(&client, &name, "pause", body).await?;
+            print_typed(io, format, &schedule, name.as_str(), |io, schedule: Summary| {
+                let done = longer_pause(&name, &schedule, until).unwrap_or_else(|| format!("paused {name}"));
+                Ok(writeln!(io.out, "{done}{}", left_by_pause(&schedule))?)
+            })
+        }
+        ScheduleCommand::Resume { name, catch_up } => {
+            let schedule =
+                act(&client, &name, "resume", without_nulls(json!({ "catch_up": catch_up }))).await?;
+            print_one(io, format, &schedule, name.as_str(), |io, _| Ok(writeln!(io.out, "resumed {name}")?))
+        }
+        ScheduleCommand::Dismiss { names } => {
+            for name in names {
+                let done = act(&client, &name, "dismiss", json!({})).await?;
+                print_typed(
+                    io,
+                    format,
+                    &done,
+                    name.as_str(),
+                    |io, Dismissal { dismissed }| match dismissed {
+                        true => Ok(writeln!(io.out, "dismissed the failure of {name}")?),
+                        false => Ok(writeln!(io.out, "{name} has no failure to dismiss")?),
+                    },
+                )?;
+            }
+            Ok(())
+        }
+        ScheduleCommand::Trigger(args) => trigger(&client, args, format, io).await,
+        ScheduleCommand::Backfill(args) => backfill::create(&client, args, format, io).await,
+        ScheduleCommand::Watermark(args) => watermark::run(&client, args, format, io).await,
+        ScheduleCommand::Revisions(args) => list_revisions(&client, args, format, io).await,
+        ScheduleCommand::PingUrl { name } => {
+            let ping = act(&client, &name, "ping_url", serde_json::json!({})).await?;
+            let first = client.endpoints().first().map(ToString::to_string).unwrap_or_default();
+            let PingUrl { url, path, .. } = read_as(&ping)?;
+            let url = shown(&url.unwrap_or_else(|| format!("{}{path}", first.trim_end_matches('/'))));
+            print_one(io, format, &ping, &url, |io, _| Ok(writeln!(io.out, "{url}")?))
+        }
+        ScheduleCommand::Next { name, count, after } => {
+            let request = ApiRequest::get(format!("{}/next", path_of(&name))).query("count", &count);
+            let response = client.send(&request.query_if("after", after.map(timestamp_text))).await?;
+            preview::print(io, format, &response.body)
+        }
+    }
+}
+
+fn ls(
+    namespace: Option<String>,
+    labels: &[(String, String)],
+    state: Option<ScheduleState>,
+    query: Option<String>,
+    sort: Sort,
+) -> ApiRequest {
+    let word = |value: Option<clap::builder::PossibleValue>| value.map(|value| value.get_name().to_owned());
+    let mut request = ApiRequest::get("/v1/schedules")
+        .query_if("namespace", namespace)
+        .query_if("state", state.and_then(|state| word(state.to_possible_value())))
+        .query_if("q", query);
+    for (key, value) in labels {
+        request = request.query("label", &format!("{key}={value}"));
+    }
+    match sort {
+        Sort::Name => request,
+        Sort::Next => request.query("sort", "next"),
+    }
+}
+
+async fn get(
+    client: &Client,
+    names: &[ScheduleName],
+    as_of: Option<String>,
+    stale: Stale,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    for (index, name) in names.iter().enumerate() {
+        let request = stale.apply_to(ApiRequest::get(path_of(name))).query_if("as_of", as_of.as_ref());
+        let response = with_status_line(client.send(&request), io, slow_read).await?;
+        if index > 0 {
+            print_separator(io, format)?;
+        }
+        print_one(io, format, &response.body, name.as_str(), |io, schedule| {
+            view::print(io, schedule, response.etag.as_deref())
+        })?;
+    }
+    Ok(())
+}
+
+/// Describes the firings that wait although a schedule is paused.
+fn left_by_pause(schedule: &Summary) -> String {
+    let held = u64::from(schedule.status.held.unwrap_or_default());
+    let firings = |count: u64| format!("{count} waiting firing{}", if count == 1 { "" } else { "s" });
+    match (schedule.waiting().saturating_sub(held), held) {
+        (0, 0) => String::new(),
+        (0, held) => format!("; it holds {} until it is resumed", firings(held)),
+        (free, _) => {
+            format!("; {} will still run, unless you add --waiting hold or --waiting cancel", firings(free))
+        }
+    }
+}
+
+/// Describes the pause of a schedule if it lasts beyond the requested end.
+fn longer_pause(name: &ScheduleName, schedule: &Summary, requested: Option<Timestamp>) -> Option<String> {
+    let requested = requested.filter(|_| schedule.is_paused())?;
+    let end = match schedule.status.until {
+        Some(until) if until.0 <= requested => return None,
+        Some(until) => format!("until {until}"),
+        None => "without an end".to_owned(),
+    };
+    let note = schedule.status.note.as_ref().filter(|note| !note.is_empty());
+    let note = note.map(|note| format!(" ({})", shown(note))).unwrap_or_default();
+    Some(format!("{name} stays paused {end}{note}; to end that pause earlier, add --replace"))
+}
+
+/// Posts an action, and returns the schedule after it.
+async fn act(client: &Client, name: &ScheduleName, verb: &str, body: Value) -> Result<Value, CliError> {
+    Ok(client.send(&ApiRequest::post(format!("{}/{verb}", path_of(name)), body)).await?.body)
+}
+
+async fn trigger(
+    client: &Client,
+    args: TriggerArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let mut body = json!({});
+    if let Some(text) = &args.payload {
+        body["payload"] = payload(io, text)?;
+    }
+    if let Some(overlap) = &args.overlap {
+        body["overlap"] = overlap.clone().into();
+    }
+    if let Some(scheduled_at) = args.scheduled_at {
+        body["scheduled_at"] = timestamp_text(scheduled_at).into();
+    }
+    let request =
+        ApiRequest::post(format!("{}/trigger", path_of(&args.name)), body).key(args.idempotency_key);
+    fire(client, &request, args.wait, &format!("triggered {}", args.name), format, io).await
+}
+
+async fn list_revisions(
+    client: &Client,
+    args: RevisionsArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let request = ApiRequest::get(format!("{}/revisions", path_of(&args.name)));
+    print_list(client, request, args.limit, &REVISIONS, format, io).await
+}

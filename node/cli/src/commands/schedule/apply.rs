@@ -1,0 +1,366 @@
+//! `campanile schedule apply` and `diff`: applies a set of files with one request, all or nothing, or shows what that
+//! would change, as fields and as scheduled times.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use campanile_api::apply::{ApplyResponse, ScheduleDiff};
+use campanile_api::diff::{FieldChange, OccurrenceDiff, ScheduleDryRun};
+use campanile_api::schedule::Warning;
+use campanile_client::{ApiRequest, Client, Error};
+use clap::Args;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::connection::response::{Summary, list_in, read_as, typed};
+use crate::input::args;
+use crate::input::files::confirm_or_fail;
+use crate::input::manifest::{ScheduleManifest, read_all};
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::format::{escape_control, shown};
+use crate::terminal::io::Io;
+use crate::terminal::ordered;
+use crate::terminal::print::{Format, print_warnings_of_set};
+use crate::terminal::progress::with_status_line;
+
+/// Arguments that select a set of schedules.
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    /// File, or directory of .yaml, .yml, .json and .jsonl files, read in order of their names; `-` reads
+    /// standard input; repeat it for several
+    #[arg(short, long = "file", value_name = "FILE|DIR", required = true)]
+    pub(super) files: Vec<PathBuf>,
+    /// Delete schedules that have the label and are not in the files
+    #[arg(long, requires = "label")]
+    prune: bool,
+    /// Label to prune by; every schedule in the files must have it
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = args::pair, requires = "prune")]
+    pub(super) label: Option<(String, String)>,
+}
+
+/// Maximum number of names listed in one message.
+const MAX_NAMED: usize = 3;
+/// The request timeout grows with the size of the set: by 45 s for 10,000 schedules of 300 bytes.
+const TIME_PER_BYTE: Duration = Duration::from_micros(15);
+
+/// Maximum number of scheduled times shown per schedule. Other output formats show all.
+const MAX_TIMES_SHOWN: usize = 8;
+
+const RED: &str = "31";
+const GREEN: &str = "32";
+const YELLOW: &str = "33";
+
+/// Options of `schedule apply`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Mode {
+    /// Print the changes without applying them.
+    pub(super) dry_run: bool,
+    /// Delete many schedules without asking.
+    pub(super) yes: bool,
+}
+
+/// The schedules to apply, and the label to prune by.
+struct ScheduleSet {
+    documents: Vec<ScheduleManifest>,
+    prune: Option<(String, String)>,
+}
+
+#[derive(Serialize)]
+struct ApplyBody<'a> {
+    schedules: Vec<&'a Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prune_label: Option<String>,
+    dry_run: bool,
+}
+
+impl ScheduleSet {
+    /// Reads the schedules from files and directories.
+    fn read(io: &mut Io<'_>, files: &[PathBuf], prune: Option<(String, String)>) -> Result<Self, CliError> {
+        let set = Self { documents: read_all(io, files)?, prune };
+        set.check_label()?;
+        Ok(set)
+    }
+
+    /// Fails if a schedule lacks the prune label. It would stay in the cluster after its file is deleted.
+    fn check_label(&self) -> Result<(), CliError> {
+        let Some((key, value)) = &self.prune else { return Ok(()) };
+        let has_label =
+            |document: &&ScheduleManifest| document.body["labels"][key.as_str()] == value.as_str();
+        let without: Vec<&ScheduleManifest> =
+            self.documents.iter().filter(|document| !has_label(document)).collect();
+        let names: Vec<&str> =
+            without.iter().take(MAX_NAMED).map(|document| document.name.as_str()).collect();
+        let more = without.len() - names.len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        match without.len() {
+            0 => Ok(()),
+            count => Err(CliError::usage(
+                format!(
+                    "{count} of {} schedules do not have the label {key}={value}: {}{more}",
+                    self.documents.len(),
+                    names.join(", ")
+                ),
+                "--prune needs the label on every schedule of the files",
+            )),
+        }
+    }
+
+    fn body(&self, dry_run: bool) -> Result<String, CliError> {
+        let body = ApplyBody {
+            schedules: self.documents.iter().map(|document| &document.body).collect(),
+            prune_label: self.prune.as_ref().map(|(key, value)| format!("{key}={value}")),
+            dry_run,
+        };
+        Ok(serde_json::to_string(&body).map_err(io::Error::from)?)
+    }
+
+    /// Converts a JSON pointer into the request to a position in the files: `billing.yaml, schedule 3 (billing/run)
+    /// /specs/0/cron`.
+    fn describe_pointer(&self, pointer: &str) -> Option<String> {
+        let rest = pointer.strip_prefix("/schedules/")?;
+        let (index, rest) = rest.split_once('/').map_or((rest, ""), |(index, rest)| (index, rest));
+        let document = self.documents.get(index.parse::<usize>().ok()?)?;
+        let pointer = if rest.is_empty() { String::new() } else { format!(" /{rest}") };
+        Some(format!("{} ({}){pointer}", document.source, document.name))
+    }
+
+    /// Splits the pointer of a warning into the position of its schedule in the files, and the pointer to the field.
+    fn locate(&self, warning: Warning) -> (String, Warning) {
+        let pointer = &warning.pointer;
+        // `/schedules/3/jitter` consists of `/schedules/3` and `/jitter`.
+        let length = pointer.match_indices('/').nth(2).map_or(pointer.len(), |(offset, _)| offset);
+        let (schedule, field) = pointer.split_at(length);
+        match self.describe_pointer(schedule) {
+            Some(source) => (source, Warning { pointer: field.into(), ..warning }),
+            None => (String::new(), warning),
+        }
+    }
+}
+
+pub(super) async fn apply(
+    client: &Client,
+    files: &[PathBuf],
+    prune: Option<(String, String)>,
+    mode: Mode,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let set = ScheduleSet::read(io, files, prune)?;
+    if mode.dry_run {
+        let changes = fetch_changes(client, &set, io).await?;
+        return print_set(io, format, &changes);
+    }
+    if !mode.yes {
+        confirm_prune(client, &set, io).await?;
+    }
+    let applied = send(client, &set, false, io).await?;
+    print_applied(io, format, &applied)
+}
+
+/// Applies schedules that another command has read, and prints the result.
+pub(crate) async fn apply_all(
+    client: &Client,
+    documents: Vec<ScheduleManifest>,
+    prune: Option<(String, String)>,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let set = ScheduleSet { documents, prune };
+    let applied = send(client, &set, false, io).await?;
+    print_applied(io, Format::Table, &applied)
+}
+
+/// Returns the changes that applying the set would make.
+async fn fetch_changes(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> Result<Value, CliError> {
+    send(client, set, true, io).await
+}
+
+/// Asks for confirmation if `--prune` would delete more than one schedule, and more than 10 % of those with
+/// the label.
+async fn confirm_prune(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> Result<(), CliError> {
+    let Some((key, value)) = &set.prune else { return Ok(()) };
+    let kept: BTreeSet<&str> = set.documents.iter().map(|document| document.name.as_str()).collect();
+    let (mut pruned, mut labelled) = (0, 0);
+    let mut pages =
+        client.pages(ApiRequest::get("/v1/schedules").query("label", &format!("{key}={value}")), None);
+    while let Some(schedules) = pages.next().await? {
+        let schedules: Vec<Summary> = typed(schedules.into())?;
+        labelled += schedules.len();
+        pruned += schedules.iter().filter(|schedule| !kept.contains(schedule.full_name().as_str())).count();
+    }
+    if pruned <= 1 || pruned * 10 <= labelled {
+        return Ok(());
+    }
+    let question =
+        format!("--prune deletes {pruned} of the {labelled} schedules with the label {key}={value}");
+    confirm_or_fail(io, question, "check them with `schedule diff`, then add --yes")
+}
+
+/// Sends the set, and rewrites the pointers of errors and warnings to positions in the files.
+async fn send(client: &Client, set: &ScheduleSet, dry_run: bool, io: &mut Io<'_>) -> Result<Value, CliError> {
+    let body = set.body(dry_run)?;
+    let more_time = TIME_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
+    let client = client.with_timeout(client.timeout() + more_time);
+    let request = ApiRequest::post_text("/v1/apply", body, "application/json");
+    let count = set.documents.len();
+    let words = |seconds| Some(format!("{count} schedules sent, waiting for the cluster: {seconds} s"));
+    match with_status_line(client.send(&request), io, words).await {
+        Ok(response) => {
+            let ApplyResponse { warnings, .. } = read_as(&response.body)?;
+            print_warnings_of_set(io, warnings.into_iter().map(|warning| set.locate(warning)).collect());
+            Ok(response.body)
+        }
+        Err(Error::Problem(mut problem)) => {
+            for error in &mut problem.errors {
+                if let Some(source) = set.describe_pointer(&error.pointer) {
+                    error.pointer = source;
+                }
+            }
+            Err(Error::Problem(problem).into())
+        }
+        Err(other) => Err(other.into()),
+    }
+}
+
+fn print_applied(io: &mut Io<'_>, format: Format, applied: &Value) -> Result<(), CliError> {
+    match format {
+        Format::Json => return Ok(writeln!(io.out, "{}", ordered::json(applied)?)?),
+        Format::Yaml => return Ok(write!(io.out, "{}", ordered::yaml(applied)?)?),
+        Format::Jsonl => return Ok(writeln!(io.out, "{applied}")?),
+        Format::Table | Format::Name => {}
+    }
+    let applied: &ApplyResponse = &read_as(applied)?;
+    let ApplyResponse { created, changed, unchanged, pruned, .. } = applied;
+    for (change, names) in
+        [("created", created), ("changed", changed), ("unchanged", unchanged), ("pruned", pruned)]
+    {
+        if format == Format::Table && change == "unchanged" {
+            if !names.is_empty() {
+                io.message(&format!("{} unchanged", names.len()));
+            }
+            continue;
+        }
+        for name in names.iter().map(shown) {
+            match format {
+                Format::Name => writeln!(io.out, "{name}")?,
+                _ => writeln!(io.out, "{change} {name}")?,
+            }
+        }
+    }
+    if format == Format::Table {
+        print_retired(io, applied)?;
+    }
+    Ok(())
+}
+
+/// Prints the tasks that `--prune` keeps.
+fn print_retired(io: &mut Io<'_>, applied: &ApplyResponse) -> io::Result<()> {
+    let mut names = applied.retired.iter().map(shown);
+    names.try_for_each(|name| writeln!(io.out, "retired {name}: it stays while it is in use"))
+}
+
+/// Shows what applying the files would change. Exits with code 1 if there are changes.
+pub(super) async fn diff(
+    client: &Client,
+    files: &[PathBuf],
+    prune: Option<(String, String)>,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let set = ScheduleSet::read(io, files, prune)?;
+    let dry_run = fetch_changes(client, &set, io).await?;
+    print_set(io, format, &dry_run)?;
+    let diffs = !list_in(&dry_run, "diffs").is_empty();
+    if diffs { Err(CliError::AlreadyReported(ExitStatus::Failed)) } else { Ok(()) }
+}
+
+/// Prints the changes that a set of schedules would make.
+fn print_set(io: &mut Io<'_>, format: Format, dry_run: &Value) -> Result<(), CliError> {
+    match format {
+        Format::Json => writeln!(io.out, "{}", ordered::json(dry_run)?)?,
+        Format::Yaml => write!(io.out, "{}", ordered::yaml(dry_run)?)?,
+        Format::Jsonl => list_in(dry_run, "diffs").iter().try_for_each(|diff| writeln!(io.out, "{diff}"))?,
+        Format::Name => {
+            let diffs = read_as::<ApplyResponse>(dry_run)?.diffs;
+            diffs.iter().flatten().try_for_each(|diff| writeln!(io.out, "{}", shown(&diff.schedule)))?;
+        }
+        Format::Table => {
+            let dry_run: ApplyResponse = read_as(dry_run)?;
+            dry_run.diffs.iter().flatten().try_for_each(|diff| print_diff(io, diff))?;
+            print_retired(io, &dry_run)?;
+            if !dry_run.unchanged.is_empty() {
+                io.message(&format!("{} unchanged", dry_run.unchanged.len()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Prints the changes that a `put` of one schedule would make.
+pub(super) fn print_dry_run(io: &mut Io<'_>, name: &str, dry_run: ScheduleDryRun) -> Result<(), CliError> {
+    let ScheduleDryRun { change, fields, times, text, next, .. } = dry_run;
+    print_diff(
+        io,
+        &ScheduleDiff { schedule: name.to_owned(), change, fields, times: Some(times), text, next },
+    )
+}
+
+fn print_diff(io: &mut Io<'_>, diff: &ScheduleDiff) -> Result<(), CliError> {
+    let change = shown(&diff.change);
+    let (sign, colour) = match change.as_str() {
+        "created" => ("+", GREEN),
+        "pruned" => ("-", RED),
+        "changed" => ("~", YELLOW),
+        _ => ("=", ""),
+    };
+    let head = format!("{sign} {} {change}", shown(&diff.schedule));
+    writeln!(io.out, "{}", paint(io, colour, &head))?;
+    if change == "unchanged" {
+        return Ok(());
+    }
+    for FieldChange { pointer, from, to } in &diff.fields {
+        // The values are JSON, so that strings and numbers look different.
+        let line = match (&*from.0, &*to.0) {
+            ("", to) => format!("{pointer}: {to}"),
+            (from, "") => format!("{pointer}: {from} removed"),
+            (from, to) => format!("{pointer}: {from} -> {to}"),
+        };
+        writeln!(io.out, "    {}", escape_control(&line))?;
+    }
+    if change != "pruned" {
+        writeln!(io.out, "    {}", shown(&diff.text))?;
+    }
+    print_time_changes(io, diff.times.as_ref())
+}
+
+/// Prints the removed and added scheduled times in order.
+pub(crate) fn print_time_changes(io: &mut Io<'_>, times: Option<&OccurrenceDiff>) -> Result<(), CliError> {
+    let Some(OccurrenceDiff { until, added, removed, unchanged }) = times else {
+        writeln!(io.out, "    scheduled times: not computed, too many schedules")?;
+        return Ok(());
+    };
+    let mut moves = Vec::new();
+    for (runs, sign, colour) in [(removed, "-", RED), (added, "+", GREEN)] {
+        moves.extend(runs.iter().map(|run| (run.scheduled_at, sign, colour, shown(&run.local))));
+    }
+    moves.sort();
+    let (removed, added) = (removed.len(), added.len());
+    writeln!(
+        io.out,
+        "    scheduled times until {until}: {removed} removed, {added} added, {unchanged} kept"
+    )?;
+    for (scheduled_at, sign, colour, local) in moves.iter().take(MAX_TIMES_SHOWN) {
+        let line = paint(io, colour, &format!("{sign} {scheduled_at}  {local}"));
+        writeln!(io.out, "      {line}")?;
+    }
+    if moves.len() > MAX_TIMES_SHOWN {
+        writeln!(io.out, "      … {} more", moves.len() - MAX_TIMES_SHOWN)?;
+    }
+    Ok(())
+}
+
+/// Colours a text only if standard output is a terminal.
+fn paint(io: &Io<'_>, colour: &str, text: &str) -> String {
+    if io.terminal && !colour.is_empty() { io.paint(colour, text) } else { text.to_owned() }
+}

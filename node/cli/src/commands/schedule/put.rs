@@ -1,0 +1,98 @@
+//! `campanile schedule put`: creates or replaces schedules from files, one request per document.
+
+use std::path::PathBuf;
+
+use campanile_api::diff::ScheduleDryRun;
+use campanile_client::{ApiRequest, ApiResponse, Client, Precondition};
+
+use super::apply;
+use crate::connection::path_of;
+use crate::connection::response::{Summary, typed};
+use crate::input::manifest::{ScheduleManifest, read_all};
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::format;
+use crate::terminal::io::Io;
+use crate::terminal::print::{Format, print_one, print_typed, print_warnings_of_set};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PutMode {
+    Real,
+    Dry,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    files: &[PathBuf],
+    if_match: Option<String>,
+    mode: PutMode,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let documents = read_all(io, files)?;
+    if if_match.is_some() && documents.len() > 1 {
+        return Err(CliError::usage("--if-match needs a single schedule, but the input has several", ""));
+    }
+    let condition = if_match.map_or(Precondition::None, Precondition::Unchanged);
+    put_each(client, &documents, &condition, mode, format, io).await
+}
+
+/// Puts each document and continues after a rejection. Returns the exit code of the first failure.
+pub(super) async fn put_each(
+    client: &Client,
+    documents: &[ScheduleManifest],
+    condition: &Precondition,
+    mode: PutMode,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let mut first_failure: Option<ExitStatus> = None;
+    let mut warnings = Vec::new();
+    for document in documents {
+        let request =
+            ApiRequest::put(path_of(&document.name), document.body.clone()).precondition(condition.clone());
+        let request = request.query_if("dry_run", (mode == PutMode::Dry).then_some("true"));
+        match client.send(&request).await {
+            Ok(response) => {
+                print_result(document, &response, mode, format, io)?;
+                let found = match mode {
+                    PutMode::Dry => typed::<ScheduleDryRun>(response.body)?.warnings,
+                    PutMode::Real => typed::<Summary>(response.body)?.into_warnings(),
+                };
+                warnings.extend(found.into_iter().map(|warning| (document.name.to_string(), warning)));
+            }
+            Err(error) => {
+                let failure = CliError::Api(error);
+                io.message(&format!("{} ({}):", document.name, format::escape_control(&document.source)));
+                failure.print(io);
+                first_failure.get_or_insert(failure.exit());
+                // These failures would repeat for every document.
+                if matches!(
+                    failure.exit(),
+                    ExitStatus::Unreachable | ExitStatus::TimedOut | ExitStatus::Auth | ExitStatus::Usage
+                ) {
+                    break;
+                }
+            }
+        }
+    }
+    print_warnings_of_set(io, warnings);
+    first_failure.map_or(Ok(()), |exit| Err(CliError::AlreadyReported(exit)))
+}
+
+/// Prints the result of one document, or of its dry run.
+fn print_result(
+    document: &ScheduleManifest,
+    response: &ApiResponse,
+    mode: PutMode,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let name = document.name.as_str();
+    if mode == PutMode::Dry {
+        return print_typed(io, format, &response.body, name, |io, would| {
+            apply::print_dry_run(io, name, would)
+        });
+    }
+    let done = if response.status == 201 { "created" } else { "put" };
+    print_one(io, format, &response.body, name, |io, _| Ok(writeln!(io.out, "{done} {name}")?))
+}

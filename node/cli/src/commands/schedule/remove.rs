@@ -1,0 +1,170 @@
+//! `campanile schedule rm`: deletes schedules by their names, or all that match a filter.
+
+use campanile_api::problem::Code;
+use campanile_client::{ApiRequest, Client, Precondition};
+use campanile_core::definition::ScheduleName;
+use clap::{ArgGroup, Args};
+use serde_json::json;
+
+use super::{ScheduleState, Sort};
+use crate::connection::path_of;
+use crate::connection::response::{Summary, has_code, typed};
+use crate::input::args::{name, pair, segment};
+use crate::input::files::confirm_or_fail;
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::io::Io;
+use crate::terminal::print::{Format, print_one};
+use crate::terminal::wrap::wrap_command;
+
+/// Arguments of `campanile schedule rm`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("selection").required(true).multiple(true))]
+pub(crate) struct RemoveArgs {
+    /// Names of the schedules
+    #[arg(value_name = "NAME", value_parser = name, group = "selection")]
+    #[arg(conflicts_with_all = ["namespace", "label", "state"])]
+    names: Vec<ScheduleName>,
+    /// The schedules of this namespace
+    #[arg(short, long, value_parser = segment, group = "selection")]
+    namespace: Option<String>,
+    /// The schedules with this label; repeat it to require several
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = pair, group = "selection")]
+    label: Vec<(String, String)>,
+    /// The schedules in this state
+    #[arg(long, value_enum, group = "selection")]
+    state: Option<ScheduleState>,
+    /// Show the schedules, and delete nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before the schedules of a filter are deleted
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    args: &RemoveArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    if args.names.is_empty() {
+        return by_filter(client, args, format, io).await;
+    }
+    let mut before = None;
+    for name in &args.names {
+        before = client.send(&ApiRequest::get(path_of(name))).await?.applied_index;
+    }
+    for name in &args.names {
+        warn_of_dependents(client, name, &args.names, io).await;
+        if !args.dry_run {
+            client.send(&ApiRequest::delete(path_of(name))).await?;
+        }
+        print(io, format, name, args.dry_run)?;
+    }
+    if let Some(index) = before.filter(|_| io.terminal && !args.dry_run) {
+        print_undo(io, &args.names, index);
+    }
+    Ok(())
+}
+
+/// Prints the command that creates schedules again as they were at a log index.
+fn print_undo(io: &mut Io<'_>, names: &[ScheduleName], index: u64) {
+    let names = names.iter().map(ScheduleName::as_str).collect::<Vec<_>>().join(" ");
+    let undo =
+        format!("  campanile schedule get {names} --as-of {index} -o yaml | campanile schedule apply -f -");
+    io.message("to get the definitions back, without their timers and with new ping URLs:");
+    let _ = writeln!(io.err, "{}", wrap_command(&undo, io.columns.unwrap_or(usize::MAX)));
+}
+
+/// Warns of the schedules that run after one, and are not deleted with it.
+async fn warn_of_dependents(client: &Client, name: &ScheduleName, deleted: &[ScheduleName], io: &mut Io<'_>) {
+    let Ok(schedule) = client.send(&ApiRequest::get(path_of(name))).await else { return };
+    let dependents = typed::<Summary>(schedule.body).map(|it| it.status.dependents).unwrap_or_default();
+    for dependent in dependents.iter().filter(|it| deleted.iter().all(|name| name.as_str() != *it)) {
+        io.warn(&format!("{dependent} runs after {name}, and does not start without it; change its `after`"));
+    }
+}
+
+async fn by_filter(
+    client: &Client,
+    args: &RemoveArgs,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let listed = matching(client, args, io).await?;
+    if listed.is_empty() {
+        io.message("no schedule was deleted");
+    } else if !args.dry_run && !args.yes {
+        let plural = if listed.len() == 1 { "" } else { "s" };
+        let question =
+            format!("this deletes {} schedule{plural}, and the dead letters of each", listed.len());
+        confirm_or_fail(io, question, "check them with --dry-run, then add --yes")?;
+    }
+    let (mut result, names) = (Ok(()), Vec::from_iter(listed.iter().map(|(name, _)| name.clone())));
+    for (name, version) in &listed {
+        warn_of_dependents(client, name, &names, io).await;
+        if args.dry_run || delete_unchanged(client, name, version).await? {
+            print(io, format, name, args.dry_run)?;
+        } else {
+            io.message(&format!("kept {name}: it was changed in the meantime"));
+            result = Err(CliError::AlreadyReported(ExitStatus::Conflict));
+        }
+    }
+    result
+}
+
+/// Returns the schedules to delete, each with its [`version`]. Reports those that match and stay.
+async fn matching(
+    client: &Client,
+    args: &RemoveArgs,
+    io: &mut Io<'_>,
+) -> Result<Vec<(ScheduleName, String)>, CliError> {
+    let mut pages =
+        client.pages(super::ls(args.namespace.clone(), &args.label, args.state, None, Sort::Name), None);
+    let mut listed = Vec::new();
+    while let Some(schedules) = pages.next().await? {
+        for schedule in &typed::<Vec<Summary>>(schedules.into())? {
+            let name = name(&schedule.full_name()).map_err(|why| CliError::failed(why, ""))?;
+            match work_left(schedule) {
+                Some(why) => io.message(&format!("kept {name}: {why}; delete it by its name")),
+                None => listed.push((name, version(schedule))),
+            }
+        }
+    }
+    Ok(listed)
+}
+
+/// Returns why a filter does not delete a schedule. A one-off is `finished` as soon as its firing exists.
+fn work_left(schedule: &Summary) -> Option<&'static str> {
+    if schedule.status.timers > Some(0) {
+        return Some("it has timers");
+    }
+    (schedule.status.state == "finished" && schedule.unfinished() > 0)
+        .then_some("its last firing has not ended")
+}
+
+/// Returns a substitute for the ETag of a schedule, because the items of a list have none.
+fn version(Summary { uid, revision, updated_at, status, .. }: &Summary) -> String {
+    json!([uid, revision, updated_at, status.state]).to_string()
+}
+
+/// Deletes a schedule unless it has changed since it was listed. Returns true if it is gone.
+async fn delete_unchanged(client: &Client, name: &ScheduleName, listed: &str) -> Result<bool, CliError> {
+    let current = match client.send(&ApiRequest::get(path_of(name))).await {
+        Err(error) if has_code(&error, Code::NotFound) => return Ok(true),
+        response => response?,
+    };
+    let schedule = typed(current.body)?;
+    let is_unchanged = version(&schedule) == listed && work_left(&schedule).is_none();
+    let Some(etag) = current.etag.filter(|_| is_unchanged) else { return Ok(false) };
+    match client.send(&ApiRequest::delete(path_of(name)).precondition(Precondition::Unchanged(etag))).await {
+        Err(error) if has_code(&error, Code::VersionConflict) => Ok(false),
+        response => Ok(response.map(|_| true)?),
+    }
+}
+
+fn print(io: &mut Io<'_>, format: Format, name: &ScheduleName, dry_run: bool) -> Result<(), CliError> {
+    let value = json!({ "namespace": name.namespace(), "name": name.name(), "deleted": !dry_run });
+    let done = if dry_run { "would delete" } else { "deleted" };
+    print_one(io, format, &value, name.as_str(), |io, _| Ok(writeln!(io.out, "{done} {name}")?))
+}

@@ -1,0 +1,350 @@
+//! `campanile status`: whether jobs run and what needs attention, on one screen. The nodes evaluate health; this
+//! command only groups and sorts their results.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use campanile_api::cluster::{Cluster, ClusterProblem};
+use campanile_api::health::Health;
+use campanile_api::overview::{Overview, ScheduleCounts};
+use campanile_api::problem::Code;
+use campanile_api::restore::RestoreGap;
+use campanile_api::time::Rfc3339;
+use campanile_client::{ApiRequest, Client};
+use campanile_core::health::Reason;
+use clap::Args;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::connection::connect;
+use crate::connection::response::{Summary, has_code, typed};
+use crate::input::args::{self, Connect, Output};
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::format::{escape_control, shown};
+use crate::terminal::io::Io;
+use crate::terminal::print::{Format, print_one};
+
+/// Maximum number of unhealthy schedules that are read.
+const MAX_READ: u64 = 1_000;
+/// Maximum number of problems in the table view. The other formats have all that were read.
+const MAX_SHOWN: usize = 6;
+/// Maximum number of schedules that a line names.
+const MAX_NAMED: usize = 3;
+/// The reason of the item for a cluster that is held after a restore.
+const RESTORED: &str = "restored";
+
+/// Arguments of `campanile status`.
+#[derive(Debug, Args)]
+pub(super) struct StatusArgs {
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    output: Output,
+    /// Only schedules of this namespace
+    #[arg(short, long, value_parser = args::segment)]
+    namespace: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Status {
+    /// `None` for a user who is limited to namespaces.
+    jobs_run: Option<bool>,
+    summary: String,
+    /// Of the selected namespace, or of all that the user can read.
+    schedules: ScheduleCounts,
+    attention: Vec<Item>,
+}
+
+/// One cause, with the schedules that it holds up.
+#[derive(Debug, Default, Serialize)]
+struct Item {
+    /// A schedule, `cluster`, or `worker NAME`.
+    subject: String,
+    reason: String,
+    detail: String,
+    /// The error line of its last run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    since: Option<Rfc3339>,
+    holds_up: Vec<String>,
+    next: String,
+}
+
+pub(super) async fn run(args: StatusArgs, io: &mut Io<'_>) -> Result<(), CliError> {
+    let status = read(&connect(&args.connect)?, args.namespace.as_deref()).await?;
+    match args.output.format {
+        Format::Name => status.attention.iter().try_for_each(|item| writeln!(io.out, "{}", item.subject))?,
+        format => print_one(io, format, &json!(status), "", |io, _| Ok(print(io, &status)?))?,
+    }
+    match (status.jobs_run != Some(false), status.attention.is_empty()) {
+        (true, true) => Ok(()),
+        (true, false) => Err(CliError::AlreadyReported(ExitStatus::NeedsAttention)),
+        (false, _) => Err(CliError::AlreadyReported(ExitStatus::Unreachable)),
+    }
+}
+
+async fn read(client: &Client, namespace: Option<&str>) -> Result<Status, CliError> {
+    let stale = |path| ApiRequest::get(path).query("consistency", "stale");
+    let (jobs_run, summary, problems) = match client.send(&stale("/v1/cluster")).await {
+        // If no jobs run, this user sees it in the health of the schedules, or as an error of the next request.
+        Err(error) if has_code(&error, Code::Forbidden) => {
+            (None, "This user cannot see the nodes.".into(), Vec::new())
+        }
+        response => {
+            let Cluster { committing, leader, summary, problems, .. } = typed(response?.body)?;
+            (committing.or(Some(leader.is_some())), summary, problems)
+        }
+    };
+    // Without a quorum only stale reads succeed. Otherwise read current data, so that good news is never out of date.
+    let get = |path| if jobs_run == Some(false) { stale(path) } else { ApiRequest::get(path) };
+    let overview: Overview =
+        typed(client.send(&get("/v1/overview").query_if("namespace", namespace)).await?.body)?;
+    let list = |status: &str| get("/v1/schedules").query("status", status).query_if("namespace", namespace);
+    let health = |schedule: Summary| Some((schedule.full_name(), *schedule.status.health?));
+    let unhealthy = schedules(client, list("unhealthy")).await?.into_iter().filter_map(health).collect();
+    let waiting =
+        if overview.schedules.waiting > 0 { schedules(client, list("waiting")).await? } else { Vec::new() };
+    // Skip what is shown elsewhere: the first line says that no jobs run, and a restore has its own item with its time.
+    let is_shown = |kind: &str| ![ClusterProblem::JOBS_STOPPED, ClusterProblem::RESTORE_HELD].contains(&kind);
+    let problems = problems.into_iter().filter(|problem| is_shown(&problem.kind)).map(cluster_item);
+    let restore = if jobs_run == Some(true) { held_restore(client).await? } else { None };
+    let attention = restore
+        .into_iter()
+        .chain(problems)
+        .chain(away_workers(&waiting))
+        .chain(by_cause(&unhealthy))
+        .collect();
+    Ok(Status { jobs_run, summary, schedules: overview.schedules, attention })
+}
+
+async fn schedules(client: &Client, list: ApiRequest) -> Result<Vec<Summary>, CliError> {
+    let (mut pages, mut all) = (client.pages(list, Some(MAX_READ)), Vec::new());
+    while let Some(schedules) = pages.next().await? {
+        all.extend(typed::<Vec<Summary>>(schedules.into())?);
+    }
+    Ok(all)
+}
+
+/// Returns an item if the cluster is held after a restore. Its schedules then count as held, and not as unhealthy.
+async fn held_restore(client: &Client) -> Result<Option<Item>, CliError> {
+    match client.send(&ApiRequest::get("/v1/restore/gap")).await {
+        Err(error) if has_code(&error, Code::NotFound) => Ok(None),
+        response => {
+            let gap: RestoreGap = typed(response?.body)?;
+            Ok(Some(Item {
+                subject: "cluster".into(),
+                reason: RESTORED.into(),
+                detail: "it is held after a restore, and starts nothing until it is released".into(),
+                since: Some(gap.until),
+                next: "campanile cluster release".into(),
+                ..Item::default()
+            }))
+        }
+    }
+}
+
+fn cluster_item(ClusterProblem { kind, detail, .. }: ClusterProblem) -> Item {
+    let next = if kind == ClusterProblem::NOTIFICATION_FAILED {
+        "campanile notify ls"
+    } else {
+        "campanile cluster status"
+    };
+    Item { subject: "cluster".into(), reason: kind, detail, next: next.into(), ..Item::default() }
+}
+
+/// Returns an item for each machine that is away and that a schedule needs, also if no run is due yet.
+fn away_workers(waiting: &[Summary]) -> Vec<Item> {
+    let mut needed_by = BTreeMap::<&String, Vec<String>>::new();
+    for schedule in waiting {
+        schedule
+            .status
+            .away_workers
+            .iter()
+            .for_each(|name| needed_by.entry(name).or_default().push(schedule.full_name()));
+    }
+    let item = |(name, schedules): (&String, Vec<String>)| Item {
+        subject: format!("worker {}", shown(name)),
+        reason: Reason::WorkerAway.as_str().into(),
+        detail: format!(
+            "it is away, and would run {}; start it, or use `campanile worker forget`",
+            names(&schedules)
+        ),
+        next: "campanile worker ls".into(),
+        ..Item::default()
+    };
+    needed_by.into_iter().map(item).collect()
+}
+
+/// Returns one item for each root cause, the newest first.
+fn by_cause(unhealthy: &BTreeMap<String, Health>) -> Vec<Item> {
+    let mut held_up = BTreeMap::<&String, Vec<String>>::new();
+    for name in unhealthy.keys() {
+        let mut chain = vec![name];
+        while let Some(cause) = &unhealthy[chain[chain.len() - 1]].cause
+            && unhealthy.contains_key(cause)
+            && !chain.contains(&cause)
+        {
+            chain.push(cause);
+        }
+        held_up.entry(chain[chain.len() - 1]).or_default().extend((chain.len() > 1).then(|| name.clone()));
+    }
+    let item = |(name, holds_up): (&String, Vec<String>)| {
+        let Health { reason, detail, error, since, .. } = unhealthy[name].clone();
+        let (reason, detail) = (reason.unwrap_or_default(), detail.unwrap_or_default());
+        Item {
+            subject: name.clone(),
+            reason,
+            detail,
+            error,
+            since,
+            holds_up,
+            next: unhealthy[name].next_command(name),
+        }
+    };
+    let mut items: Vec<Item> = held_up.into_iter().map(item).collect();
+    items.sort_by_key(|item| Reverse(item.since.map(|since| since.0)));
+    items
+}
+
+/// Groups the schedules that have the same error, or wait for the same thing. Groups are ordered by their newest item.
+fn grouped(items: &[Item]) -> Vec<Vec<&Item>> {
+    let cause = |item: &'_ Item| match (item.subject.contains('/'), &item.error) {
+        // An exit code alone says nothing about the cause.
+        (true, Some(error)) => Some(error.clone()).filter(|error| !error.starts_with("exit code ")),
+        (true, None) if item.next == "campanile worker ls" => Some(item.detail.clone()),
+        _ => None,
+    };
+    let (mut groups, mut positions) = (Vec::<Vec<&Item>>::new(), BTreeMap::new());
+    for item in items {
+        let position =
+            cause(item).map_or(groups.len(), |cause| *positions.entry(cause).or_insert(groups.len()));
+        groups.resize_with(groups.len().max(position + 1), Vec::new);
+        groups[position].push(item);
+    }
+    groups
+}
+
+/// Moves the largest group to the last line of the screen, if newer problems would push it off: it may be an outage.
+fn keep_largest_on_screen<T>(groups: &mut [Vec<T>]) {
+    let largest = (0..groups.len()).min_by_key(|index| Reverse(groups[*index].len()));
+    if let Some(index) = largest.filter(|index| *index >= MAX_SHOWN) {
+        groups[MAX_SHOWN - 1..=index].rotate_right(1);
+    }
+}
+
+/// Returns `a, b, c and 4 more`.
+fn names(all: &[String]) -> String {
+    let more =
+        all.len().checked_sub(MAX_NAMED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    format!("{}{}", all[..all.len().min(MAX_NAMED)].join(", "), more.unwrap_or_default())
+}
+
+fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
+    let verdict = match status.jobs_run {
+        Some(true) if status.attention.iter().any(|item| item.reason == RESTORED) => "No jobs start.",
+        Some(true) => "Jobs run.",
+        Some(false) => "No jobs run.",
+        None => "The cluster has a majority.",
+    };
+    let first = io.wrapped(&format!("{verdict} {}", escape_control(&status.summary)));
+    writeln!(io.out, "{first}")?;
+    let ScheduleCounts { total, unhealthy, held, .. } = status.schedules;
+    if status.jobs_run != Some(false) {
+        let healthy = total.saturating_sub(unhealthy + held);
+        writeln!(io.out, "Schedules: {healthy} healthy, {unhealthy} unhealthy, {held} held.\n")?;
+        if status.attention.is_empty() {
+            writeln!(io.out, "Nothing needs attention.")?;
+        }
+    } else {
+        writeln!(io.out, "  $ campanile cluster status\n")?;
+    }
+    let mut groups = grouped(&status.attention);
+    keep_largest_on_screen(&mut groups);
+    groups.iter().take(MAX_SHOWN).try_for_each(|group| print_group(io, group))?;
+    if groups.len() > MAX_SHOWN {
+        let more: usize = groups[MAX_SHOWN..].iter().map(Vec::len).sum();
+        writeln!(io.out, "and {more} more\n  $ campanile schedule ls --status unhealthy")?;
+    }
+    Ok(())
+}
+
+fn print_group(io: &mut Io<'_>, group: &[&Item]) -> std::io::Result<()> {
+    let (first, since) = (group[0], group.iter().filter_map(|item| item.since).map(|since| since.0).min());
+    let since = since.map(|since| format!(", since {}", io.short_time(since))).unwrap_or_default();
+    let holds_up = match group.iter().flat_map(|item| &item.holds_up).collect::<Vec<_>>().as_slice() {
+        [] => String::new(),
+        [one] => format!(", holds up {one}"),
+        all => format!(", holds up {} schedules", all.len()),
+    };
+    let (subject, lines) = match (group, &first.error) {
+        ([_], None) => (first.subject.clone(), vec![first.detail.clone()]),
+        ([_], Some(error)) => (first.subject.clone(), vec![format!("{}: {error}", first.detail)]),
+        (_, error) => {
+            let schedules: Vec<String> = group.iter().map(|item| item.subject.clone()).collect();
+            (
+                format!("{} schedules", group.len()),
+                vec![error.as_ref().unwrap_or(&first.detail).clone(), names(&schedules)],
+            )
+        }
+    };
+    let lines: Vec<String> = lines.iter().map(|line| io.local_times(&escape_control(line))).collect();
+    let text = io.wrapped(&format!("{subject}{since}{holds_up}\n  {}", lines.join("\n  ")));
+    writeln!(io.out, "{text}\n  $ {}", first.next)?;
+    if group.len() > 1 && first.reason == Reason::Failed.as_str() {
+        writeln!(io.out, "  $ campanile dead-letter rerun --failing")?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_stands_for_what_it_holds_up() {
+        let unhealthy = [
+            ("a/alone", "of_a_later_release", None),
+            ("a/load", "key_held", Some("z/dump")),
+            ("a/report", "upstream", Some("a/load")),
+            ("a/waits", "upstream", Some("a/paused")),
+            ("z/dump", "stuck", None),
+        ];
+        let unhealthy = unhealthy.map(|(name, reason, cause)| {
+            let (reason, cause) = (Some(reason.to_owned()), cause.map(str::to_owned));
+            (name.to_owned(), Health { reason, cause, ..Health::of(None, None) })
+        });
+        let line = |item: &Item| format!("{} [{}] {}", item.subject, item.holds_up.join(" "), item.next);
+        assert_eq!(
+            by_cause(&unhealthy.into()).iter().map(line).collect::<Vec<_>>(),
+            [
+                "a/alone [] campanile schedule get a/alone",
+                "a/waits [] campanile schedule get a/paused",
+                "z/dump [a/load a/report] campanile schedule get z/dump",
+            ]
+        );
+    }
+
+    #[test]
+    fn newer_problems_do_not_push_an_outage_off_the_screen() {
+        let mut groups: Vec<Vec<usize>> =
+            (0..9).map(|age| vec![age; if age == 7 { 71 } else { 1 }]).collect();
+        keep_largest_on_screen(&mut groups);
+        assert_eq!(groups.iter().map(|group| group[0]).collect::<Vec<_>>(), [0, 1, 2, 3, 4, 7, 5, 6, 8]);
+    }
+
+    #[test]
+    fn the_newest_problem_comes_first_with_those_that_have_the_same_error() {
+        let errors = ["disk full", "refused", "exit code 1", "exit code 1", "refused"];
+        let failed = |(second, error): (i64, &str)| {
+            let since = Some(Rfc3339(campanile_core::time::Timestamp::from_millis(second * 1_000)));
+            (format!("a/{second}"), Health { since, error: Some(error.into()), ..Health::of(None, None) })
+        };
+        let items = by_cause(&(0..).zip(errors).map(failed).collect());
+        let subjects =
+            |group: Vec<&Item>| group.iter().map(|item| &*item.subject).collect::<Vec<_>>().join(" ");
+        assert_eq!(
+            grouped(&items).into_iter().map(subjects).collect::<Vec<_>>(),
+            ["a/4 a/1", "a/3", "a/2", "a/0"]
+        );
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads files, standard input, and the answer to a confirmation prompt.
+
+use std::io::Read;
+use std::path::Path;
+
+use campanile_core::text::NotText;
+use serde_json::Value;
+
+use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::io::Io;
+
+/// Maximum size of an input file. A list of 100,000 schedules with their status has about 120 MiB.
+const MAX_FILE: u64 = 256 * 1024 * 1024;
+
+/// Maximum length of an answer to a prompt, in bytes.
+const MAX_ANSWER: usize = 64;
+
+/// Reads a file, or standard input for `-`. Fails above 256 MiB.
+pub(crate) fn read_file(io: &mut Io<'_>, path: &Path) -> Result<Vec<u8>, CliError> {
+    let cannot_read =
+        |error: std::io::Error| CliError::usage(format!("cannot read {}: {error}", path.display()), "");
+    let bytes = read_at_most(io, path, MAX_FILE + 1).map_err(cannot_read)?;
+    if bytes.len() as u64 > MAX_FILE {
+        return Err(CliError::usage(
+            format!("{} is larger than 256 MiB", path.display()),
+            "split it into several files",
+        ));
+    }
+    Ok(bytes)
+}
+
+/// Reads a text file, or standard input for `-`.
+pub(super) fn read_text_file(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
+    decode(path, &read_file(io, path)?)
+}
+
+/// Returns the text of a file that was read from `path`.
+pub(crate) fn decode(path: &Path, file: &[u8]) -> Result<String, CliError> {
+    campanile_core::text::decode(file).map_err(|NotText { line, .. }| {
+        CliError::usage(format!("{}: line {line} is not UTF-8 text", path.display()), NotText::HINT)
+    })
+}
+
+/// Reads at most `limit` bytes of a file, or of standard input for `-`.
+pub(crate) fn read_at_most(io: &mut Io<'_>, path: &Path, limit: u64) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if path == Path::new("-") {
+        (&mut *io.input).take(limit).read_to_end(&mut bytes)?;
+    } else {
+        std::fs::File::open(path)?.take(limit).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
+}
+
+/// Parses a payload flag: JSON, or `@FILE` with a JSON file.
+pub(crate) fn payload(io: &mut Io<'_>, text: &str) -> Result<Value, CliError> {
+    let json = match text.strip_prefix('@') {
+        Some(path) => read_text_file(io, Path::new(path))?,
+        None => text.to_owned(),
+    };
+    serde_json::from_str(&json).map_err(|error| {
+        CliError::usage(
+            format!("the payload is not JSON at line {} column {}", error.line(), error.column()),
+            "a string needs quotes: --payload '\"text\"'",
+        )
+    })
+}
+
+/// Fails unless the user confirms `question`. Without a terminal it fails with `hint`.
+pub(crate) fn confirm_or_fail(io: &mut Io<'_>, question: String, hint: &str) -> Result<(), CliError> {
+    if !io.terminal {
+        return Err(CliError::usage(question, hint));
+    }
+    io.message(&question);
+    if confirm(io)? {
+        return Ok(());
+    }
+    io.message("cancelled, nothing was changed");
+    Err(CliError::AlreadyReported(ExitStatus::Failed))
+}
+
+/// Asks for confirmation on standard error and reads one line. Only `y` and `yes` confirm.
+pub(crate) fn confirm(io: &mut Io<'_>) -> Result<bool, CliError> {
+    let _ = io.err.write_all(b"continue? [y/N] ").and_then(|()| io.err.flush());
+    let (mut line, mut byte) = (Vec::new(), [0]);
+    while line.len() < MAX_ANSWER && io.input.read(&mut byte)? == 1 && byte[0] != b'\n' {
+        line.push(byte[0]);
+    }
+    let answer = String::from_utf8_lossy(&line).trim().to_ascii_lowercase();
+    Ok(matches!(answer.as_str(), "y" | "yes"))
+}

@@ -1,0 +1,289 @@
+//! Reads schedule definitions from files and directories, as YAML or JSON with any number of documents.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use campanile_core::definition::ScheduleName;
+use serde_json::Value;
+
+use super::files::read_text_file;
+use super::yaml;
+use crate::terminal::error::CliError;
+use crate::terminal::io::Io;
+use crate::terminal::progress::Progress;
+
+/// File extensions that are read in a directory.
+const EXTENSIONS: [&str; 4] = ["yaml", "yml", "json", "jsonl"];
+/// Maximum depth of nested directories.
+const MAX_DEPTH: usize = 16;
+/// Number of files after which the progress is drawn again.
+const FILES_PER_STEP: usize = 100;
+
+/// Fields that only responses have. They are removed, so that the output of `schedule get` can be put again.
+const RESPONSE_ONLY_FIELDS: [&str; 8] =
+    ["uid", "revision", "created_at", "updated_at", "updated_by", "status", "as_of", "exists_now"];
+
+/// A definition from a file.
+pub(crate) struct ScheduleManifest {
+    /// File and position of the definition, for messages.
+    pub(crate) source: String,
+    pub(crate) name: ScheduleName,
+    pub(crate) body: Value,
+}
+
+/// Reads the definitions of files and directories in order. Reads everything before anything is sent, so
+/// that a syntax error in the last file leaves the cluster unchanged.
+pub(crate) fn read_all(io: &mut Io<'_>, paths: &[PathBuf]) -> Result<Vec<ScheduleManifest>, CliError> {
+    let mut files = Vec::new();
+    paths.iter().try_for_each(|path| collect(path, &mut Visited::default(), &mut files))?;
+    let mut progress = Progress::default();
+    let documents = read_files(io, &files, &mut progress);
+    progress.clear(io);
+    let documents = documents?;
+    if documents.is_empty() {
+        return Err(CliError::usage("the input has no schedules", ""));
+    }
+    Ok(documents)
+}
+
+fn read_files(
+    io: &mut Io<'_>,
+    files: &[PathBuf],
+    progress: &mut Progress,
+) -> Result<Vec<ScheduleManifest>, CliError> {
+    let mut documents = Vec::new();
+    for (index, file) in files.iter().enumerate() {
+        if index % FILES_PER_STEP == FILES_PER_STEP - 1 {
+            let words = format!("{index} of {} files read", files.len());
+            progress.draw(io, index as f64 / files.len() as f64, &words);
+        }
+        documents.extend(read(io, file)?);
+    }
+    Ok(documents)
+}
+
+/// The directories that a search has entered, without symbolic links.
+#[derive(Default)]
+struct Visited {
+    ancestors: Vec<PathBuf>,
+    all: BTreeSet<PathBuf>,
+}
+
+/// Collects the files of a directory and its subdirectories in order of their names, without hidden ones.
+fn collect(path: &Path, visited: &mut Visited, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
+    if path == Path::new("-") || !path.is_dir() {
+        files.push(path.to_owned());
+        return Ok(());
+    }
+    let cannot_read = |error| CliError::usage(format!("cannot read {}: {error}", path.display()), "");
+    let real = path.canonicalize().map_err(cannot_read)?;
+    if visited.ancestors.contains(&real) {
+        let detail = format!("{} is a link to a directory that contains it", path.display());
+        return Err(CliError::usage(detail, "remove the link"));
+    }
+    if visited.ancestors.len() > MAX_DEPTH {
+        let detail = format!("{} is more than {MAX_DEPTH} directories deep", path.display());
+        return Err(CliError::usage(detail, "move it up, or name only the directories with schedules"));
+    }
+    if !visited.all.insert(real.clone()) {
+        return Ok(());
+    }
+    visited.ancestors.push(real);
+    let mut entries: Vec<PathBuf> = std::fs::read_dir(path)
+        .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
+        .map_err(cannot_read)?;
+    entries.sort();
+    for entry in entries {
+        let hidden = entry.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
+        let known = entry.extension().is_some_and(|ending| EXTENSIONS.iter().any(|known| ending == *known));
+        if !hidden && (known || entry.is_dir()) {
+            collect(&entry, visited, files)?;
+        }
+    }
+    visited.ancestors.pop();
+    Ok(())
+}
+
+/// Reads the definitions of one file: documents or lists of documents.
+fn read(io: &mut Io<'_>, path: &Path) -> Result<Vec<ScheduleManifest>, CliError> {
+    let text = read_text_file(io, path)?;
+    let file = if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
+    read_text(&file, &text)
+}
+
+/// Reads the definitions of a text. `file` names it in errors.
+pub(crate) fn read_text(file: &str, text: &str) -> Result<Vec<ScheduleManifest>, CliError> {
+    let values = parse(text).map_err(|why| CliError::usage(format!("{file}: {why}"), ""))?;
+    let definitions: Vec<Value> = values.into_iter().flat_map(unfold).collect();
+    definitions
+        .into_iter()
+        .enumerate()
+        .map(|(index, body)| {
+            let origin = format!("{file}, schedule {}", index + 1);
+            document(origin.clone(), body).map_err(|why| CliError::usage(format!("{origin} {why}"), ""))
+        })
+        .collect()
+}
+
+/// Reads a file with one object, such as a freeze.
+pub(crate) fn read_object(io: &mut Io<'_>, path: &Path) -> Result<Value, CliError> {
+    let wrong = |why: &str| CliError::usage(format!("{}: {why}", path.display()), "");
+    match <[Value; 1]>::try_from(parse(&read_text_file(io, path)?).map_err(|why| wrong(&why))?) {
+        Ok([object]) if object.is_object() => Ok(object),
+        _ => Err(wrong("the file must have one YAML or JSON object")),
+    }
+}
+
+/// Parses a stream of JSON documents, as printed by `-o json` and `-o jsonl`, or a YAML stream.
+fn parse(text: &str) -> Result<Vec<Value>, String> {
+    if text.trim_start().starts_with(['{', '['])
+        && let Ok(values) = serde_json::Deserializer::from_str(text).into_iter::<Value>().collect()
+    {
+        return Ok(values);
+    }
+    yaml::parse_values(text).map_err(|error| error.to_string())
+}
+
+/// Splits a list, or a response with `items`, into its schedules. An empty document has none.
+fn unfold(value: Value) -> Vec<Value> {
+    match value {
+        Value::Null => Vec::new(),
+        Value::Array(items) => items,
+        Value::Object(mut map) if map.get("items").is_some_and(Value::is_array) => {
+            match map.remove("items") {
+                Some(Value::Array(items)) => items,
+                _ => Vec::new(),
+            }
+        }
+        other => vec![other],
+    }
+}
+
+/// Validates the name of a definition and removes the fields that only responses have.
+fn document(origin: String, body: Value) -> Result<ScheduleManifest, String> {
+    let Value::Object(mut fields) = body else { return Err("is not a schedule: it has no fields".into()) };
+    let Some(Value::String(name)) = fields.get("name") else {
+        return Err("has no name, or its name is not a string".into());
+    };
+    let name = match fields.get("namespace") {
+        None | Some(Value::Null) => ScheduleName::parse(name),
+        Some(Value::String(namespace)) => ScheduleName::new(namespace, name),
+        Some(_) => return Err("has a namespace that is not a string".into()),
+    };
+    let name = name.map_err(|bad| format!("has a bad name: the {} {}", bad.segment, bad.why))?;
+    // Keep a status with the state `paused`: the node then rejects it and explains how to pause a schedule.
+    let is_paused = fields.get("paused").is_some_and(|paused| *paused == true);
+    let requests_pause = fields.get("status").is_some_and(|status| status["state"] == "paused") && !is_paused;
+    for added in RESPONSE_ONLY_FIELDS.into_iter().filter(|added| !(requests_pause && *added == "status")) {
+        fields.remove(added);
+    }
+    // `null` means the default. Without these fields, a list of 100,000 schedules fits into one request.
+    fields.retain(|_, value| !value.is_null());
+    fields.insert("namespace".into(), name.namespace().into());
+    fields.insert("name".into(), name.name().into());
+    Ok(ScheduleManifest { source: origin, name, body: Value::Object(fields) })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn names(text: &str) -> Result<Vec<String>, String> {
+        let values = parse(text)?;
+        let documents = values.into_iter().flat_map(unfold).map(|body| document(String::new(), body));
+        documents.map(|document| document.map(|document| document.name.to_string())).collect()
+    }
+
+    #[test]
+    fn definitions_are_read_from_every_form_that_is_printed() {
+        for text in [
+            "name: a\n---\nnamespace: b\nname: c\n",
+            "{\"name\": \"a\"}\n{\"namespace\": \"b\", \"name\": \"c\"}\n",
+            "[{\"name\": \"a\"}, {\"name\": \"b/c\"}]",
+            "- name: a\n- name: b/c\n",
+            "items:\n- name: a\n- {name: b/c}\n",
+            "{name: a}\n---\n---\n{name: b/c}\n",
+        ] {
+            assert_eq!(names(text), Ok(vec!["default/a".to_owned(), "b/c".to_owned()]), "{text}");
+        }
+        assert_eq!(names("# nothing\n"), Ok(vec![]));
+    }
+
+    #[test]
+    fn thousands_of_yaml_documents_and_items_are_read() {
+        let merged =
+            format!("- &a {{name: a, labels: {{x: y}}}}\n{}", "- {<<: *a, name: b}\n".repeat(19_999));
+        for text in [
+            "name: a\n---\n".repeat(20_000),
+            "- {name: a, specs: [1, 2, 3, 4, 5, 6, 7, 8, 9]}\n".repeat(20_000),
+            merged,
+        ] {
+            assert_eq!(names(&text).map(|names| names.len()), Ok(20_000));
+        }
+    }
+
+    #[test]
+    fn a_limit_of_yaml_is_named_in_words() {
+        let level = |n| format!("a{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 9].join(", "));
+        let aliases = format!("a0: &a0 [x]\n{}", (1..10).map(level).collect::<String>());
+        assert!(parse(&aliases).is_err_and(|why| why.starts_with("aliases repeat too many values")));
+        for depth in [100, 100_000] {
+            let text = format!("payload: {}{}", "[".repeat(depth), "]".repeat(depth));
+            // The program parses on its main thread, which has a larger stack than that of a test.
+            let thread = std::thread::Builder::new().stack_size(8 << 20).spawn(move || parse(&text));
+            let why = thread.expect("a thread").join().expect("no panic").expect_err("too deep");
+            assert!(why.starts_with("lists and maps are nested more than"), "{why}");
+        }
+    }
+
+    #[test]
+    fn deep_and_looping_directories_are_errors() {
+        let error = |root: &Path| {
+            let collected = collect(root, &mut Visited::default(), &mut Vec::new());
+            collected.err().map(|error| format!("{error:?}")).unwrap_or_default()
+        };
+        let root = tempfile::tempdir().expect("a directory");
+        let deepest = root.path().join("d/".repeat(MAX_DEPTH));
+        std::fs::create_dir_all(&deepest).expect("directories");
+        assert_eq!(error(root.path()), "");
+        std::fs::create_dir(deepest.join("d")).expect("a directory");
+        assert!(error(root.path()).contains("is more than 16 directories deep"));
+        std::os::unix::fs::symlink(".", root.path().join("a")).expect("a link");
+        assert!(error(root.path()).contains("is a link to a directory that contains it"));
+    }
+
+    #[test]
+    fn yaml_errors_fit_on_one_line() {
+        let why = parse("a: b: c\n").expect_err("no YAML");
+        assert!(why.starts_with("line 1 column") && !why.contains('\n'), "{why:?}");
+    }
+
+    #[test]
+    fn invalid_definitions_are_rejected_with_a_reason() {
+        for text in [
+            "just text",
+            "name: 5",
+            "specs: []",
+            "name: a b",
+            "name: a\nnamespace: 5",
+            "name: a\nname: b",
+            "a: [",
+        ] {
+            assert!(names(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn fields_that_only_responses_have_are_removed() {
+        let response = json!({"name": "a", "uid": "7", "revision": 2, "status": {}, "updated_by": "me", "labels": {"x": "y"}});
+        let put = document(String::new(), response).expect("a document").body;
+        assert_eq!(put, json!({"namespace": "default", "name": "a", "labels": {"x": "y"}}));
+        for (paused, is_left) in [(true, false), (false, true)] {
+            let body = json!({"name": "a", "paused": paused, "status": {"state": "paused"}});
+            let put = document(String::new(), body).expect("a document").body;
+            assert_eq!(put.get("status").is_some(), is_left, "a status alone does not pause");
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Parses times on the command line: `08:07`, `-1h`, `tomorrow`, `2026-12-24`, or RFC 3339.
+//!
+//! Times without an offset are in the time zone of the terminal. clap calls a parser with the text alone, so
+//! the clock of the command is a variable of its thread.
+
+use std::cell::RefCell;
+
+use campanile_core::cron::parse_timestamp;
+use campanile_core::time::{Span, Timestamp};
+
+use crate::terminal::local_time::{DAY, at_wall_clock, wall_clock};
+
+thread_local! {
+    /// The current time and the time zone of the terminal.
+    static CLOCK: RefCell<(Timestamp, String)> = const { RefCell::new((Timestamp::EPOCH, String::new())) };
+}
+
+/// Sets the current time and the time zone for the parsers on this thread.
+pub(crate) fn set_clock(now: Timestamp, zone: &str) {
+    CLOCK.set((now, zone.to_owned()));
+}
+
+/// The day of a time without a date.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Nearest {
+    /// The last time that a clock showed it.
+    Past,
+    /// The next time that a clock shows it.
+    Future,
+}
+
+/// Parses a time that is usually in the future. `08:07` is the next one.
+pub(crate) fn timestamp(text: &str) -> Result<Timestamp, String> {
+    parse_with_clock(text, Nearest::Future)
+}
+
+/// Parses a time that is usually in the past. `08:07` is the last one.
+pub(crate) fn past_time(text: &str) -> Result<Timestamp, String> {
+    parse_with_clock(text, Nearest::Past)
+}
+
+/// A valid time whose day depends on other arguments if it has no date.
+#[derive(Debug, Clone)]
+pub(crate) struct TimeText {
+    text: String,
+    last: Timestamp,
+}
+
+impl TimeText {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        past_time(text).map(|last| Self { text: text.trim().to_owned(), last })
+    }
+
+    /// Returns the time. `08:07` is the last one.
+    pub(crate) const fn last(&self) -> Timestamp {
+        self.last
+    }
+
+    /// Returns the time. `08:07` is the first one from `start` on.
+    pub(crate) fn next_from(&self, start: Timestamp) -> Timestamp {
+        let has_no_date = self.text.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte));
+        let next = CLOCK.with_borrow(|(_, zone)| local(&self.text, Nearest::Future, start, zone));
+        next.filter(|_| has_no_date).unwrap_or(self.last)
+    }
+}
+
+fn parse_with_clock(text: &str, nearest: Nearest) -> Result<Timestamp, String> {
+    CLOCK.with_borrow(|(now, zone)| parse(text.trim(), nearest, *now, zone)).ok_or_else(|| {
+        "use a time such as 08:07, -1h, +30m, now, tomorrow, 2026-12-24, '2026-12-24 08:07' or \
+         2026-12-24T08:07:00+01:00"
+            .to_owned()
+    })
+}
+
+fn parse(text: &str, nearest: Nearest, now: Timestamp, zone: &str) -> Option<Timestamp> {
+    let span = |text: &str| text.parse::<Span>().ok();
+    match text.as_bytes().first()? {
+        b'-' => return span(&text[1..]).map(|ago| now - ago),
+        b'+' => return span(&text[1..]).map(|ahead| now + ahead),
+        _ if text == "now" => return Some(now),
+        _ => {}
+    }
+    with_offset(text).or_else(|| local(text, nearest, now, zone))
+}
+
+/// Parses RFC 3339. The seconds can be left out.
+fn with_offset(text: &str) -> Option<Timestamp> {
+    parse_timestamp(text).or_else(|| {
+        let (minute, offset) = text.split_at_checked(16)?;
+        parse_timestamp(&format!("{minute}:00{offset}"))
+    })
+}
+
+/// Parses a local date, a local time, or both.
+fn local(text: &str, nearest: Nearest, now: Timestamp, zone: &str) -> Option<Timestamp> {
+    let (date, time) = match text.split_once([' ', 'T']) {
+        Some((date, time)) => (Some(date), time),
+        None if text.contains(':') => (None, text),
+        None => (Some(text), "00:00"),
+    };
+    let today = wall_clock(now, zone)?.div_euclid(DAY);
+    let day = match date {
+        None | Some("today") => today,
+        Some("tomorrow") => today + 1,
+        Some("yesterday") => today - 1,
+        Some(date) => parse_timestamp(&format!("{date}T00:00:00Z"))?.as_millis().div_euclid(DAY),
+    };
+    // `8:07` is `08:07:00`.
+    let seconds = if time.matches(':').count() == 1 { ":00" } else { "" };
+    let time = parse_timestamp(&format!("1970-01-01T{time:0>5}{seconds}Z"))?.as_millis();
+    let at = |day: i64| at_wall_clock(day * DAY + time, zone);
+    match (date, nearest, at(day)?) {
+        (None, Nearest::Past, found) if found > now => at(day - 1),
+        (None, Nearest::Future, found) if found < now => at(day + 1),
+        (_, _, found) => Some(found),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use campanile_core::cron::timestamp_text;
+
+    use super::*;
+
+    /// Parses a text in Berlin on 2026-12-01 at 09:00:30.
+    fn in_berlin(text: &str, nearest: Nearest) -> Option<String> {
+        let now = parse_timestamp("2026-12-01T08:00:30Z");
+        parse(text, nearest, now?, "Europe/Berlin").map(timestamp_text)
+    }
+
+    #[test]
+    fn times_are_local_unless_they_have_an_offset() {
+        for (text, at) in [
+            ("now", "2026-12-01T08:00:30Z"),
+            ("-1h", "2026-12-01T07:00:30Z"),
+            ("+1d30m", "2026-12-02T08:30:30Z"),
+            ("today", "2026-11-30T23:00:00Z"),
+            ("tomorrow", "2026-12-01T23:00:00Z"),
+            ("yesterday 8:07", "2026-11-30T07:07:00Z"),
+            ("2026-07-01", "2026-06-30T22:00:00Z"),
+            ("2026-12-24 08:07", "2026-12-24T07:07:00Z"),
+            ("2026-12-24T08:07:09", "2026-12-24T07:07:09Z"),
+            ("2026-12-24T08:07Z", "2026-12-24T08:07:00Z"),
+            ("2026-12-24 08:07:00-05:00", "2026-12-24T13:07:00Z"),
+        ] {
+            for nearest in [Nearest::Past, Nearest::Future] {
+                assert_eq!(in_berlin(text, nearest).as_deref(), Some(at), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_time_without_a_date_is_the_nearest_in_the_direction_of_the_flag() {
+        for (text, past, future) in [
+            ("08:07", "2026-12-01T07:07:00Z", "2026-12-02T07:07:00Z"),
+            ("09:00:30", "2026-12-01T08:00:30Z", "2026-12-01T08:00:30Z"),
+            ("23:30", "2026-11-30T22:30:00Z", "2026-12-01T22:30:00Z"),
+        ] {
+            assert_eq!(in_berlin(text, Nearest::Past).as_deref(), Some(past), "{text}");
+            assert_eq!(in_berlin(text, Nearest::Future).as_deref(), Some(future), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_texts_are_rejected() {
+        for text in [
+            "",
+            "-",
+            "+x",
+            "someday",
+            "8",
+            "25:00",
+            "08:60",
+            "2026-02-30",
+            "2026-12-24 ",
+            "24.12.2026",
+            "08:07+01:00",
+            "2026-12-24T08:07:00+1",
+            "-1h é",
+            "é",
+        ] {
+            assert_eq!(in_berlin(text, Nearest::Past), None, "{text:?}");
+        }
+    }
+}
