@@ -10,7 +10,7 @@
 //!
 //! | file | what it gets |
 //! |---|---|
-//! | `node/api/src/RESOURCE.rs` | the types of the request and the response |
+//! | `node/api/src/FOLDER/RESOURCE.rs` | the types of the request and the response |
 //! | `service/RESOURCE.rs` | the operation; a new kind of write also needs a command in `campanile_core` |
 //! | `http/RESOURCE.rs` | the handler, with its `#[utoipa::path]` |
 //! | `http.rs` | a line in `operations` |
