@@ -52,7 +52,6 @@ const FENCES: &[CrateUsage] = &[
         inside: &[
             "node/server/src/http",
             "node/server/src/auth.rs",
-            "node/server/src/auth.rs",
             "node/src/demo",
             "node/tests/",
             "raft/src/transport",

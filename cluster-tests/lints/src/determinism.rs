@@ -16,7 +16,6 @@ const FOLDERS: &[&str] = &[
     "node/server/src/service",
     "node/server/src/history",
     "node/server/src/auth.rs",
-    "node/server/src/auth.rs",
     "node/server/src/peer",
     "node/server/src/reports",
     "node/server/src/planners.rs",
