@@ -11,7 +11,7 @@ use campanile_core::format::FormatVersion;
 use campanile_core::schedule::ScheduleState;
 use campanile_core::spec::{Exclusion, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
-use campanile_storage::{CodecError, Kind};
+use campanile_storage::codec::{CodecError, EventCodec, Kind};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

@@ -7,7 +7,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod child;
-mod history;
+pub(crate) mod history;
 mod ledger;
 mod rig;
 

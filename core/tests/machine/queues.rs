@@ -6,8 +6,6 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
 
-#[path = "../world/dice.rs"]
-mod dice;
 mod naive;
 
 use std::sync::Arc;
@@ -34,7 +32,7 @@ use campanile_core::snapshot::MachineSnapshot;
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
 
-use dice::Dice;
+use crate::world::Dice;
 use naive::{Item, Naive};
 
 const QUEUES: [&str; 2] = ["q", "p"];

@@ -18,7 +18,7 @@ use std::thread;
 
 use crate::transcripts::transcript::Runner;
 use crate::transcripts::transcript::audit::{Case, all_cases};
-use crate::world::dice::Dice;
+use crate::world::Dice;
 use generate::Generator;
 
 /// The number of sequences without `SEQUENCES`. They reach every case.

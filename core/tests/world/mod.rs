@@ -1,6 +1,8 @@
 //! A simulated cluster that executes a history of user operations, with random leaders, ticks, restarts and clock
 //! steps.
 
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
+
 mod decided;
 mod dice;
 mod history;

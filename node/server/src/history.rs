@@ -37,9 +37,9 @@ use campanile_core::id::{AttemptNumber, RerunNumber, ScheduleUid};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use campanile_raft::{runtime, versioned};
+use campanile_storage::StorageError;
 use campanile_storage::history::{Entry, History, Key, Order, Scan, Window};
 use campanile_storage::ledger::{LedgerReader, Position, Row};
-use campanile_storage::{Kind, StorageError};
 use tokio::sync::Semaphore;
 
 use crate::clock::Now;

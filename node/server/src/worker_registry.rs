@@ -6,11 +6,11 @@ use std::ops::{Bound, Not};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use campanile_core::collections::fair_semaphore::FairSemaphore;
+use campanile_core::collections::fair_share::tenant_of;
 use campanile_core::definition::WorkerLabels;
-use campanile_core::places::FairSemaphore;
 use campanile_core::queue::Namespaces;
 use campanile_core::roster::{WorkerKey, WorkerProfile};
-use campanile_core::shares::tenant_of;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -4,9 +4,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "../log_faults/history.rs"]
-mod history;
-
 use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
@@ -14,7 +11,8 @@ use campanile_storage::{
     StorageError,
     log::{Entry, Limits, Log, LogStore, MemoryDisk, MemoryLog, OnDurable, SledLog, Writer},
 };
-use history::{History, mix};
+
+use crate::log_faults::history::{self, History, mix};
 
 /// The results that the callbacks received, in order.
 #[derive(Clone, Default)]

@@ -22,7 +22,7 @@ use campanile_core::time::Span;
 
 use crate::transcripts::transcript::verbs::firing_words;
 use crate::transcripts::transcript::{Runner, shown};
-use crate::world::dice::Dice;
+use crate::world::Dice;
 
 /// Lines that every sequence has, with their weights.
 const BASIS: &[(u64, &str)] = &[

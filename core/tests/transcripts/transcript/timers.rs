@@ -11,7 +11,7 @@ use campanile_core::format::{Needs, Since};
 use campanile_core::id::{LogIndex, RerunNumber};
 use campanile_core::machine::Machine;
 use campanile_core::reply::TimersChanged;
-use campanile_core::staged::StagedPart;
+use campanile_core::state::staged_sets::StagedPart;
 use campanile_core::time::Timestamp;
 use campanile_core::timer::TimerLimits;
 

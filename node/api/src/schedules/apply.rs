@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use campanile_core::definition::{Definition as CoreDefinition, ScheduleName};
 use campanile_core::deployment::DeploymentId;
-use campanile_core::staged::MAX_SET;
+use campanile_core::state::staged_sets::MAX_SET;
 use campanile_core::task::{KEPT_FORMER_NAMES, is_task};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
+use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::definition::ScheduleName;
 use campanile_core::due::HostIndex;
 use campanile_core::firing::{Firing, FiringId};
 use campanile_core::id::{AttemptNumber, ScheduleUid};
 use campanile_core::machine::Machine;
-use campanile_core::places::FairSemaphore;
 use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
 use tokio::sync::Notify;

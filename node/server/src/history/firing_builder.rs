@@ -7,12 +7,12 @@ use campanile_core::definition::Target;
 use campanile_core::event::{AfterAttempt, BY_CATCH_UP, BY_EARLY_PING, Event, EventRow, SkipReason};
 use campanile_core::firing::{Firing as Live, FiringId, FiringKind, FiringResult, Phase};
 use campanile_core::format::Since;
-use campanile_core::gap::MAY_HAVE_RUN;
 use campanile_core::hold::Hold;
 use campanile_core::id::{LogIndex, Revision};
 use campanile_core::machine::Machine;
 use campanile_core::period::Period;
 use campanile_core::reply::DecidedFiring;
+use campanile_core::state::recovery_window::MAY_HAVE_RUN;
 use campanile_core::time::Timestamp;
 use campanile_storage::ledger::Position;
 

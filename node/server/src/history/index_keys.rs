@@ -9,7 +9,7 @@
 //! from the others.
 
 use campanile_core::definition::ScheduleName;
-use campanile_core::event::{Event, EventRow as CoreRow, Subject};
+use campanile_core::event::{Event, Subject};
 use campanile_core::firing::FiringId;
 use campanile_core::format::Since;
 use campanile_core::hash::mix;

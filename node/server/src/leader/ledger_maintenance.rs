@@ -240,7 +240,6 @@ mod tests {
     use campanile_core::machine::Machine;
     use campanile_core::reply::Reply;
     use campanile_raft::{ProposeError, versioned};
-    use campanile_storage::Kind;
     use campanile_storage::ledger::{Ledger, MaintenanceMode, Options};
     use tokio_util::sync::CancellationToken;
 

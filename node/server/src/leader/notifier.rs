@@ -20,6 +20,8 @@ use std::time::Duration;
 
 use campanile_api::notify::NotifyEvent;
 use campanile_api::output::is_cut;
+use campanile_core::collections::fair_semaphore::FairSemaphore;
+use campanile_core::collections::fair_share::ADMIN;
 use campanile_core::command::{Operation, RemoveNotices};
 use campanile_core::definition::NoticeKind;
 use campanile_core::firing::FiringId;
@@ -27,8 +29,6 @@ use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
-use campanile_core::places::FairSemaphore;
-use campanile_core::shares::ADMIN;
 use campanile_core::time::Timestamp;
 use campanile_raft::runtime;
 use futures_util::future::BoxFuture;

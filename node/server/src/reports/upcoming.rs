@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 
 use campanile_core::definition::ScheduleName;
-use campanile_core::earliest::{MAX_DEPTH, StartEstimator};
 use campanile_core::firing::FiringResult;
 use campanile_core::hold::{self, Hold};
 use campanile_core::id::ScheduleUid;
@@ -12,6 +11,7 @@ use campanile_core::machine::Machine;
 use campanile_core::maintenance::Deferral;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::period::Period;
+use campanile_core::query::start_estimate::{MAX_DEPTH, StartEstimator};
 use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};

@@ -7,9 +7,9 @@ use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::command::{DeleteMaintenance, Operation, Precondition, PutMaintenance};
 use campanile_core::format::{Needs, Since};
-use campanile_core::gap;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::state::recovery_window;
 
 use super::Service;
 use super::named_resource::WrittenResource;
@@ -52,7 +52,7 @@ impl Service {
         }
         // An edit could let jobs start before anybody has decided about the work that is in doubt.
         let is_held = || self.cluster.state().held_gap_at(self.now()).is_some();
-        if (kind, name) == (MaintenanceKind::Freeze, gap::FREEZE) && is_held() {
+        if (kind, name) == (MaintenanceKind::Freeze, recovery_window::FREEZE) && is_held() {
             let why =
                 "this freeze holds the cluster after a restore; end it with `campanile cluster release`";
             return Err(Problem::new(Code::Conflict, why).into());

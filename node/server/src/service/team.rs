@@ -4,8 +4,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use campanile_core::places::FairSemaphore;
-use campanile_core::shares::ADMIN;
+use campanile_core::collections::fair_semaphore::FairSemaphore;
+use campanile_core::collections::fair_share::ADMIN;
 use campanile_core::token::Access;
 
 tokio::task_local! {

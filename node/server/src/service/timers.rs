@@ -16,7 +16,7 @@ use campanile_core::format::Since;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::reply::{Rejection, Reply, TimersChanged};
-use campanile_core::staged::StagedPart;
+use campanile_core::state::staged_sets::StagedPart;
 use campanile_core::time::Timestamp;
 use campanile_core::timer::Timer as CoreTimer;
 use tokio::time::timeout_at;

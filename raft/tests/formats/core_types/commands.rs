@@ -12,7 +12,7 @@ use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::*;
 use campanile_core::notice::ReportedNotice;
 use campanile_core::secret::SecretText;
-use campanile_core::staged::{StagedPart, StagedSchedule};
+use campanile_core::state::staged_sets::{StagedPart, StagedSchedule};
 use campanile_core::time::Span;
 
 use super::values::{

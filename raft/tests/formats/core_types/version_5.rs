@@ -18,7 +18,7 @@ use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Revision, Sched
 use campanile_core::identities::RandomId;
 use campanile_core::queue::{Namespaces, QueueSettings};
 use campanile_core::roster::WorkerProfile;
-use campanile_core::staged::StagedPart;
+use campanile_core::state::staged_sets::StagedPart;
 use campanile_core::time::Span;
 use campanile_core::timer::TimerLimits;
 

@@ -8,9 +8,9 @@ use campanile_core::command::{
 };
 use campanile_core::definition::{self, Definition, NoticeKind, NotifySettings, Policy, Target};
 use campanile_core::format::{Needs, Since};
-use campanile_core::gap::BackupAnalysis;
 use campanile_core::id::{BackfillId, Epoch, ScheduleUid};
 use campanile_core::period::Period;
+use campanile_core::state::recovery_window::BackupAnalysis;
 use campanile_core::timer::TimerLimits;
 use campanile_core::trace::TraceContext;
 
